@@ -30,6 +30,7 @@ use signals::Ended;
 use terminal::Left;
 
 pub mod chaos;
+mod class;
 pub mod clean;
 pub mod client_programs;
 pub mod doctor;
@@ -140,6 +141,7 @@ async fn run(cli: Cli) -> Result<u8> {
         Some(Verb::Play { lesson, way, headless, reports, keep }) => {
             open(common, Wanted::lesson_by(common, &lesson, way)?, &Manner::of(common, reports, headless, keep)).await
         }
+        Some(Verb::Class { lessons, length, headless }) => class::run(common, &lessons, length, headless).await,
         Some(Verb::Replay { recording, headless, reports }) => {
             replay::run(common, recording, &Manner::of(common, reports, headless, false)).await
         }
@@ -318,7 +320,7 @@ impl Wanted {
 
 enum After {
     Nothing,
-    Lesson(&'static str),
+    Lesson(String),
     Start,
 }
 
@@ -342,12 +344,14 @@ async fn open_each(common: &Common, mut wanted: Wanted, manner: &Manner) -> Resu
             After::Start => None,
         };
         if common.record.is_some() || !manner.reports.is_empty() {
-            let begin = next.map_or("replab".to_owned(), |next| format!("replab play {}", &next[..2]));
+            let number =
+                |next: String| next.split('-').next().map_or(String::new(), |number| format!(" play {number}"));
+            let begin = format!("replab{}", next.map_or(String::new(), number));
             print::complain(&format!("another lab would write over the files of this one: {begin}"))?;
             return Ok((code, After::Nothing));
         }
-        let Some(next) = next else { return Ok((code, after)) };
-        wanted = Wanted::lesson(common, next)?;
+        let Some(next) = next else { return Ok((code, After::Start)) };
+        wanted = Wanted::lesson(common, &next)?;
     }
 }
 
@@ -438,7 +442,7 @@ async fn on_screen<R: Runtime>(
     manner: &Manner,
     ended: &mut Ended,
 ) -> Result<Outcome> {
-    let left = terminal::show(common, manner.keep, &mut session, ended).await;
+    let left = terminal::show(common, manner, &mut session, ended).await;
     let judged = plain::judge_for_reports(&mut session, manner).await;
     let report = Report::of_lab(&session.model);
     let pages = plain::pages(manner, &report, &session.model);

@@ -213,6 +213,18 @@ pub enum Verb {
         #[arg(long)]
         keep: bool,
     },
+    /// Play several lessons in one list, with a clock for all: a class. `replab notes` follows it in a second terminal.
+    Class {
+        /// Their numbers, their names, or files.
+        #[arg(value_name = "LESSON", default_values = ["01", "07", "08", "10", "20", "41", "51"])]
+        lessons: Vec<String>,
+        /// The time for all of them, e.g. 90m; as long as the lessons say, when left out.
+        #[arg(long = "for", value_name = "TIME", value_parser = length)]
+        length: Option<Duration>,
+        /// As plain lines, without a screen: tries all of them before the class.
+        #[arg(long)]
+        headless: bool,
+    },
     /// Show a recording; needs neither Docker nor PostgreSQL.
     Replay {
         /// The file, or the number or name of a lesson whose recording is shipped; the lab that was recorded last, when left out.

@@ -1,6 +1,7 @@
 //! Keys by name, as the terminal sends them, and what they may ask of the app. `ui` says what each means on its screens.
 
 use std::fmt;
+use std::str::FromStr;
 
 use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
 
@@ -40,29 +41,48 @@ pub enum Key {
     Other,
 }
 
+/// The names of the keys that aren't characters.
+const NAMES: [(Key, &str); 15] = [
+    (Key::Char(' '), "Space"),
+    (Key::Enter, "Enter"),
+    (Key::Esc, "Esc"),
+    (Key::Tab, "Tab"),
+    (Key::BackTab, "Shift-Tab"),
+    (Key::Backspace, "Backspace"),
+    (Key::Delete, "Delete"),
+    (Key::Left, "←"),
+    (Key::Right, "→"),
+    (Key::Up, "↑"),
+    (Key::Down, "↓"),
+    (Key::Home, "Home"),
+    (Key::End, "End"),
+    (Key::PageUp, "PgUp"),
+    (Key::PageDown, "PgDn"),
+];
+
 impl fmt::Display for Key {
     /// Writes it as the screen and docs/keys.md do.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Char(' ') => "Space",
-            Self::Char(c) => return write!(f, "{c}"),
-            Self::Ctrl(c) => return write!(f, "Ctrl-{}", c.to_ascii_uppercase()),
-            Self::Enter => "Enter",
-            Self::Esc => "Esc",
-            Self::Tab => "Tab",
-            Self::BackTab => "Shift-Tab",
-            Self::Backspace => "Backspace",
-            Self::Delete => "Delete",
-            Self::Left => "←",
-            Self::Right => "→",
-            Self::Up => "↑",
-            Self::Down => "↓",
-            Self::Home => "Home",
-            Self::End => "End",
-            Self::PageUp => "PgUp",
-            Self::PageDown => "PgDn",
-            Self::Other => "another key",
-        })
+        match (NAMES.iter().find(|(key, _)| key == self), self) {
+            (Some((_, name)), _) => f.write_str(name),
+            (None, Self::Char(c)) => write!(f, "{c}"),
+            (None, Self::Ctrl(c)) => write!(f, "Ctrl-{}", c.to_ascii_uppercase()),
+            (None, _) => f.write_str("another key"),
+        }
+    }
+}
+
+impl FromStr for Key {
+    type Err = String;
+
+    /// Reads what [`Key`] writes, but no key with Ctrl.
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut letters = text.chars();
+        match (NAMES.iter().find(|(_, name)| *name == text), letters.next(), letters.next()) {
+            (Some((key, _)), ..) => Ok(*key),
+            (None, Some(letter), None) if !letter.is_control() => Ok(Self::Char(letter)),
+            _ => Err(format!("there is no key {text:?}")),
+        }
     }
 }
 
@@ -84,14 +104,14 @@ pub enum KeyInput {
 }
 
 /// What happens to the lab on quitting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuitHow {
     /// It is removed.
     Destroy,
     /// Its servers stay.
     Keep,
     /// It is removed, and the lesson of this name opens.
-    Next(&'static str),
+    Next(String),
     /// It is removed, and the start screen opens.
     Start,
 }

@@ -13,6 +13,7 @@ use place::Place;
 
 pub mod bindings;
 mod charts;
+pub mod class;
 mod commits;
 mod comparison;
 mod detection;

@@ -23,6 +23,7 @@ use crate::model::work::verdict::Verification;
 use crate::model::{Lsn, Model, Shared, Stage, Stamp};
 use crate::report::{Form, Report};
 use crate::runtime::Runtime;
+use crate::ui::class::Schedule;
 
 /// After the last step: time for all standbys to stream and catch up before the rows are read.
 const SETTLE: Duration = Duration::from_secs(10);
@@ -42,13 +43,15 @@ pub struct Manner {
     pub keep: bool,
     /// Only the tables of `compare` are printed.
     pub table: bool,
+    /// Where the lesson stands in its class, if it is one.
+    pub class: Option<Schedule>,
 }
 
 impl Manner {
     /// From the command line; without a terminal there is no screen.
     pub fn of(common: &Common, reports: Vec<PathBuf>, headless: bool, keep: bool) -> Self {
         let headless = headless || common.json || !super::on_terminal();
-        Self { quiet: common.quiet, json: common.json, reports, headless, keep, table: false }
+        Self { quiet: common.quiet, json: common.json, reports, headless, keep, table: false, class: None }
     }
 }
 

@@ -1,5 +1,6 @@
 //! `replab notes`: the presenter's notes of a running lab, on a screen or as lines.
 
+use std::future::pending;
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
@@ -17,69 +18,96 @@ use crate::model::safe_text;
 use crate::ui;
 use crate::ui::notes::Notes;
 
-/// The command of `replab do` that a key stands for.
-fn command_for(key: Key, notes: Option<&Notes>) -> Option<String> {
+/// Time between two looks for the next lab.
+const LOOK: Duration = Duration::from_millis(500);
+
+/// What a key asks of the lab: a key of its screen, or what moves the lesson.
+fn asked_by(key: Key, notes: Option<&Notes>) -> Option<Ask> {
+    let act = |words: &str| Some(Ask::Do(words.to_owned()));
+    if notes.is_some_and(|notes| notes.shows.is_some()) {
+        return Some(Ask::Press(key.to_string()));
+    }
     let chapter = notes.map_or(0, |notes| notes.chapter_number);
-    Some(match key {
-        Key::Char(' ' | '.') | Key::Enter => "next".to_owned(),
-        Key::Backspace => "back".to_owned(),
-        Key::Char('H') => "hint".to_owned(),
-        Key::Char(digit @ '1'..='9') => format!("answer {digit}"),
-        Key::Char('[') => format!("chapter {}", chapter.max(1)),
-        Key::Char(']') => format!("chapter {}", chapter + 1),
-        _ => return None,
-    })
+    match key {
+        Key::Char(' ' | '.') | Key::Enter => act("next"),
+        Key::Backspace => act("back"),
+        Key::Char('H') => act("hint"),
+        Key::Char(digit @ '1'..='9') => act(&format!("answer {digit}")),
+        Key::Char('[') => act(&format!("chapter {}", chapter.max(1))),
+        Key::Char(']') => act(&format!("chapter {}", chapter + 1)),
+        Key::Char('Z' | 't' | 'J' | 'i' | 'N' | 'C' | '?') | Key::Tab => Some(Ask::Press(key.to_string())),
+        _ => None,
+    }
 }
 
-/// Shows the notes until the lab ends (None), or until the user or a signal ends this (the exit code).
-async fn on_screen(common: &Common, line: &mut Line, ended: &mut Ended) -> Result<Option<u8>> {
+/// Shows the notes until the user or a signal ends this (the exit code), or until the lab that the user named ends (None). Without such a
+/// name it waits for the next lab.
+async fn on_screen(common: &Common, lab: Option<&str>, ended: &mut Ended) -> Result<Option<u8>> {
+    let mut line = if lab.is_some() { Some(Line::open(lab, Ask::Notes).await?) } else { None };
     let mut screen = Screen::take()?;
     let view = view(common, screen.size());
-    let mut notes = None;
-    let mut clock = interval(Duration::from_secs(1));
+    let (mut notes, mut why) = (None::<Notes>, String::new());
+    let (mut clock, mut looks) = (interval(Duration::from_secs(1)), interval(LOOK));
     loop {
-        let (lab, age) = (line.lab.clone(), line.age());
-        if screen.draw(|frame| ui::notes::render(frame, &lab, notes.as_ref(), age, &view)).is_err() {
+        let drawn = match &line {
+            Some(line) => screen.draw(|frame| ui::notes::render(frame, &line.lab, notes.as_ref(), line.age(), &view)),
+            None => screen.draw(|frame| ui::notes::render_waiting(frame, &why, &view)),
+        };
+        if drawn.is_err() {
             return Ok(Some(exit::HUNG_UP));
         }
         tokio::select! {
-            received = line.notes() => match received {
+            received = next_notes(&mut line) => match received {
                 Some(now) => notes = now,
-                None => return Ok(None),
+                None if lab.is_some() => return Ok(None),
+                None => (line, notes) = (None, None),
+            },
+            _ = looks.tick(), if line.is_none() => match Line::open(None, Ask::Notes).await {
+                Ok(next) => line = Some(next),
+                Err(error) => why = error.to_string(),
             },
             _ = clock.tick() => {}
-            input = screen.input() => match input {
-                Some(KeyInput::Key(Key::Char('q') | Key::Esc | Key::Ctrl('c'))) => return Ok(Some(exit::OK)),
-                Some(KeyInput::Key(Key::Ctrl('z'))) => drop(suspend::ask()?),
-                Some(KeyInput::Key(key)) => if let Some(words) = command_for(key, notes.as_ref()).filter(|_| !common.read_only) {
-                    socket_client::play(&lab, &words).await;
-                },
-                Some(_) => {}
-                None => return Ok(Some(exit::HUNG_UP)),
+            input = screen.input() => match (input, &line) {
+                (Some(KeyInput::Key(Key::Ctrl('c'))), _) => return Ok(Some(exit::OK)),
+                (Some(KeyInput::Key(Key::Ctrl('z'))), _) => drop(suspend::ask()?),
+                (Some(KeyInput::Key(Key::Char('q') | Key::Esc)), _) if notes.as_ref().is_none_or(|notes| notes.shows.is_none()) => {
+                    return Ok(Some(exit::OK));
+                }
+                (Some(KeyInput::Key(key)), Some(line)) => {
+                    if let Some(ask) = asked_by(key, notes.as_ref()).filter(|_| !common.read_only) {
+                        socket_client::play(&line.lab, ask).await;
+                    }
+                }
+                (Some(_), _) => {}
+                (None, _) => return Ok(Some(exit::HUNG_UP)),
             },
             code = &mut *ended => return Ok(Some(code)),
         }
     }
 }
 
-/// `replab notes`: follows the lesson that plays, until its lab ends.
+async fn next_notes(line: &mut Option<Line>) -> Option<Option<Notes>> {
+    match line {
+        Some(line) => line.notes().await,
+        None => pending().await,
+    }
+}
+
+/// `replab notes`: follows the lesson that plays. On a screen it goes on with the next lab; as lines it ends with its lab.
 pub async fn notes(common: &Common, lab: Option<&str>) -> Result<u8> {
     let mut ended = signals::ended();
-    let mut line = Line::open(lab, Ask::Notes).await?;
-    let has_screen = !common.json && crate::app::on_terminal();
-    let code = if has_screen {
-        on_screen(common, &mut line, &mut ended).await?
+    let (code, lab) = if !common.json && crate::app::on_terminal() {
+        (on_screen(common, lab, &mut ended).await?, lab.unwrap_or_default().to_owned())
     } else {
+        let mut line = Line::open(lab, Ask::Notes).await?;
         tokio::select! {
-            followed = follow(common, &mut line) => {
-                followed?;
-                None
-            }
-            code = &mut ended => Some(code),
+            followed = follow(common, &mut line) => followed?,
+            code = &mut ended => return Ok(code),
         }
+        (None, line.lab)
     };
     if code.is_none() && !common.json && !common.quiet {
-        print(&format!("lab {} has ended\n", safe_text(&line.lab)))?;
+        print(&format!("lab {} has ended\n", safe_text(&lab)))?;
     }
     Ok(code.unwrap_or(exit::OK))
 }

@@ -14,6 +14,7 @@ use crate::app::recorder::Recorder;
 use crate::app::socket::{Asked, CommandSocket, Reply, Wish};
 use crate::app::{client_programs, eject, print};
 use crate::drive::{self, Context, Parts};
+use crate::keys::Key;
 use crate::model::basics::text::plural;
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::groups::Lab;
@@ -26,6 +27,8 @@ use crate::pg::secret::TemplateKey;
 use crate::pg::sql::{DATABASE, LESSON_ROLE};
 use crate::runtime::Runtime;
 use crate::scenario::SHIPPED;
+use crate::ui::class::Schedule;
+use crate::ui::notes::Notes;
 
 /// Messages that may wait; if there are more, their senders wait.
 const INBOX: usize = 4_096;
@@ -50,6 +53,24 @@ struct Caller {
     asked: Asked,
     passfile: String,
     journal: Vec<String>,
+}
+
+/// The lab's screen, as other programs know it.
+#[derive(Debug)]
+pub struct Projector {
+    /// Where the lesson stands in its class, if it is one.
+    class: Option<Schedule>,
+    /// What covers the cluster there, and takes the keys.
+    shows: Option<&'static str>,
+    /// The key that another program pressed last.
+    pressed: Option<Key>,
+}
+
+impl Projector {
+    /// A screen that shows nothing but the lab.
+    pub fn new(class: Option<Schedule>) -> Self {
+        Self { class, shows: None, pressed: None }
+    }
 }
 
 /// What [`Session::next`] took.
@@ -89,6 +110,8 @@ pub struct Session<R: Runtime> {
     socket: Option<CommandSocket>,
     /// Requests for the servers' addresses that came before there were any.
     early: Vec<Asked>,
+    /// The screen; None without one.
+    pub projector: Option<Projector>,
 }
 
 impl<R: Runtime> Session<R> {
@@ -122,6 +145,7 @@ impl<R: Runtime> Session<R> {
             parts: None,
             socket: None,
             early: Vec::new(),
+            projector: None,
         };
         session.take(Msg::Open(Box::new(opening)));
         Ok(session)
@@ -172,13 +196,34 @@ impl<R: Runtime> Session<R> {
         }
         if let Some(socket) = self.socket.as_mut().filter(|_| !routine) {
             socket.settle(&self.model);
-            socket.tell(&self.model);
+            self.tell();
         }
         if self.model.stage != Stage::Starting {
             for asked in std::mem::take(&mut self.early) {
                 self.serve(asked);
             }
         }
+    }
+
+    /// Sends the presenter's notes to the programs that follow them.
+    fn tell(&self) {
+        let Some(socket) = &self.socket else { return };
+        let mut notes = Notes::of(&self.model);
+        if let Some((notes, projector)) = notes.as_mut().zip(self.projector.as_ref()) {
+            notes.class.clone_from(&projector.class);
+            notes.shows = projector.shows.map(str::to_owned);
+        }
+        socket.tell(notes);
+    }
+
+    /// Notes what covers the cluster on the screen. Returns the key that another program pressed there, once.
+    pub fn at_the_projector(&mut self, shows: Option<&'static str>) -> Option<Key> {
+        let projector = self.projector.as_mut()?;
+        let pressed = projector.pressed.take();
+        if std::mem::replace(&mut projector.shows, shows) != shows {
+            self.tell();
+        }
+        pressed
     }
 
     /// Gives the model a command of the user or of the lab itself.
@@ -276,6 +321,13 @@ impl<R: Runtime> Session<R> {
                 let journal = told.iter().cloned().collect();
                 asked.reply(Reply { ok: told.is_ok(), error: told.err(), journal, ..Reply::default() });
             }
+            Wish::Press(key) => asked.answer(match &mut self.projector {
+                Some(projector) => {
+                    projector.pressed = Some(key);
+                    Ok(())
+                }
+                None => Err("this lab has no screen".to_owned()),
+            }),
             Wish::Play(key) => {
                 let before = self.model.script.clone();
                 self.take(Msg::Play(key));

@@ -22,7 +22,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::keys;
+use crate::keys::{self, Key};
 use crate::model::commands::Command;
 use crate::model::lab::journal::Who;
 use crate::model::lab::messages::Playback;
@@ -67,6 +67,8 @@ pub enum Ask {
     Do(String),
     /// The presenter's notes, now and after each change.
     Notes,
+    /// Presses a key at the lab's screen, named as in docs/keys.md.
+    Press(String),
 }
 
 /// The lab's first line.
@@ -110,7 +112,7 @@ pub struct Reply {
     pub rows: Vec<Vec<String>>,
 }
 
-/// What [`Ask::Do`] may ask for.
+/// What [`Ask::Do`] and [`Ask::Press`] may ask for.
 #[derive(Clone, Debug)]
 pub enum Wish {
     /// A command to the cluster.
@@ -121,6 +123,8 @@ pub enum Wish {
     Env,
     /// Writes the cluster as plain files into this folder.
     Eject(PathBuf),
+    /// Presses a key at the lab's screen.
+    Press(Key),
 }
 
 impl FromStr for Wish {
@@ -268,8 +272,7 @@ impl CommandSocket {
     }
 
     /// Sends the notes to the clients that follow them, if they have changed.
-    pub fn tell(&self, lab: &Shared) {
-        let now = Notes::of(lab);
+    pub fn tell(&self, now: Option<Notes>) {
         self.notes.send_if_modified(|told| {
             let changed = *told != now;
             *told = now;
@@ -372,6 +375,10 @@ async fn serve(stream: UnixStream, mut service: Service) -> io::Result<()> {
         Ok(Ask::Notes) => return tell(&mut out, &mut service.notes).await,
         Ok(Ask::Do(text)) => match text.parse() {
             Ok(wish) => return act(&mut out, &service, wish).await,
+            Err(why) => why,
+        },
+        Ok(Ask::Press(key)) => match key.parse() {
+            Ok(key) => return act(&mut out, &service, Wish::Press(key)).await,
             Err(why) => why,
         },
         Err(why) => why,

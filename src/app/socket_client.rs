@@ -132,9 +132,9 @@ fn understood(first: &str) -> Result<Head, String> {
     }
 }
 
-/// Moves the lesson of a lab on or back. A refusal isn't reported: the notes just stay as they are.
-pub async fn play(lab: &str, words: &str) {
-    if let Ok(mut line) = Line::open(Some(lab), Ask::Do(words.to_owned())).await {
+/// Moves the lesson of a lab, or presses a key at its screen. A refusal isn't reported: the notes just stay as they are.
+pub async fn play(lab: &str, ask: Ask) {
+    if let Ok(mut line) = Line::open(Some(lab), ask).await {
         drop(line.next().await);
     }
 }

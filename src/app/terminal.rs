@@ -19,8 +19,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use crate::app::eject;
 use crate::app::inputs::{Inputs, Typed};
 use crate::app::past::Winder;
+use crate::app::plain::Manner;
 use crate::app::progress::Keeper;
-use crate::app::session::{Came, Session};
+use crate::app::session::{Came, Projector, Session};
 use crate::app::signals::Ended;
 use crate::app::suspend::{self, Job, Jobs};
 use crate::app::tty::Tty;
@@ -52,7 +53,7 @@ const IDLE: Duration = Duration::from_millis(250);
 const STEP_BACK_US: u64 = 5_000_000;
 
 /// How the screen was left.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Left {
     /// By the user.
     Quit(QuitHow),
@@ -228,15 +229,17 @@ pub async fn choose(common: &Common, mut menu: StartMenu, ended: &mut Ended) -> 
     }
 }
 
-/// Shows a lab until the user leaves it. `keep`: whether its servers then stay, unless the user says otherwise.
+/// Shows a lab until the user leaves it.
 pub async fn show<R: Runtime>(
     common: &Common,
-    keep: bool,
+    manner: &Manner,
     session: &mut Session<R>,
     ended: &mut Ended,
 ) -> Result<Left> {
     let mut screen = Screen::take()?;
-    let mut view = View { keep, ..view(common, screen.size()) };
+    let class = manner.class.clone();
+    let mut view = View { keep: manner.keep, class: class.clone(), ..view(common, screen.size()) };
+    session.projector = Some(Projector::new(class));
     let mut clock = interval(TICK);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last = Instant::now();
@@ -265,27 +268,40 @@ pub async fn show<R: Runtime>(
                     CALM
                 };
         }
-        tokio::select! {
-            came = session.next() => if came == Came::News { due = last + FRAME },
-            _ = clock.tick() => session.take(Msg::Tick),
-            () = sleep_until(due) => {}
-            input = screen.input() => {
-                let Some(input) = input else { return Ok(Left::Gone) };
-                due = last + FRAME;
-                let lab = past.as_ref().map_or(&session.model, Winder::model);
-                match view.key(lab, input) {
-                    None => {}
-                    Some(intent @ (Intent::Past | Intent::Wind(_))) => wind(&mut past, session, &mut view, &intent),
-                    Some(Intent::Suspend) => suspend_or_say(&mut view)?,
-                    Some(Intent::Eject(folder)) => eject_shown(lab, &folder, &mut view),
-                    Some(intent) => {
-                        if let Some(left) = obey(session, &mut screen, intent).unwrap_or(Some(Left::Gone)) {
-                            return Ok(left);
-                        }
+        let input = if let Some(key) = session.at_the_projector(view.covered_by()) {
+            KeyInput::Key(key)
+        } else {
+            tokio::select! {
+                came = session.next() => {
+                    if came == Came::News {
+                        due = last + FRAME;
                     }
+                    continue;
+                }
+                _ = clock.tick() => {
+                    session.take(Msg::Tick);
+                    continue;
+                }
+                () = sleep_until(due) => continue,
+                input = screen.input() => match input {
+                    Some(input) => input,
+                    None => return Ok(Left::Gone),
+                },
+                code = &mut *ended => return Ok(Left::Signal(code)),
+            }
+        };
+        due = last + FRAME;
+        let lab = past.as_ref().map_or(&session.model, Winder::model);
+        match view.key(lab, input) {
+            None => {}
+            Some(intent @ (Intent::Past | Intent::Wind(_))) => wind(&mut past, session, &mut view, &intent),
+            Some(Intent::Suspend) => suspend_or_say(&mut view)?,
+            Some(Intent::Eject(folder)) => eject_shown(lab, &folder, &mut view),
+            Some(intent) => {
+                if let Some(left) = obey(session, &mut screen, intent).unwrap_or(Some(Left::Gone)) {
+                    return Ok(left);
                 }
             }
-            code = &mut *ended => return Ok(Left::Signal(code)),
         }
     }
 }

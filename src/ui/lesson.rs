@@ -202,7 +202,7 @@ fn foot(
     }
     match (script.stopped_at(), script.reread) {
         (Some(at), None) => lines.extend(stopped(script, at, width, theme)),
-        _ if finishes => lines.extend(finished(script, width, theme)),
+        _ if finishes => lines.extend(finished(script, width, view)),
         _ => lines.extend(next::lines(script, model, width, view)),
     }
     let room = room_beside(text, usize::from(height), lines.len()).min(if height < 14 { 3 } else { 6 });
@@ -225,7 +225,8 @@ fn stopped(script: &Script, at: usize, width: usize, theme: &Theme) -> Vec<Line<
     }
 }
 
-fn finished(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn finished(script: &Script, width: usize, view: &View) -> Vec<Line<'static>> {
+    let theme = &view.theme;
     let (good, bad) = script.tally();
     let (sign, style) = if bad == 0 { ("✔", theme.badge_good) } else { ("✖", theme.badge_bad) };
     let held = format!("{sign} Finished: {good} of {} checks held", good + bad);
@@ -233,7 +234,7 @@ fn finished(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'static>> 
         (_, 0) => String::new(),
         (right, asked) => format!("{right} of {asked} questions right"),
     };
-    let next = if crate::scenario::after(&script.name).is_some() { "N next lesson  " } else { "" };
+    let next = if view.next_lesson(script).is_some() { "N next lesson  " } else { "" };
     let keys = |text: String| Span::styled(text, theme.key);
     if width < 60 {
         let below = Line::from(vec![Span::raw(format!(" {score}")), keys(format!("  {next}X leaves"))]);

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::lessons::script::{Progress, Script, StepKind};
 use crate::model::{Shared, Stamp, safe_text};
+use crate::ui::class::Schedule;
 use crate::ui::view::View;
 use crate::ui::{figures, prose, widgets};
 
@@ -41,6 +42,12 @@ pub struct Notes {
     pub coming: Option<(usize, String)>,
     /// When the lesson began, in microseconds of the lab's life.
     pub began_us: Option<u64>,
+    /// Where the lesson stands in its class, if it is one.
+    #[serde(default)]
+    pub class: Option<Schedule>,
+    /// What covers the cluster on the lab's screen and takes the keys there: a window, or the past.
+    #[serde(default)]
+    pub shows: Option<String>,
 }
 
 impl Notes {
@@ -65,6 +72,8 @@ impl Notes {
             next: step(script, at + 1).filter(|_| goes_on),
             coming: (at + 1..script.steps.len()).find_map(|i| Some((script.page_of(i), note(i)?))).filter(|_| goes_on),
             began_us: script.began.map(|Stamp(us)| us),
+            class: None,
+            shows: None,
         })
     }
 
@@ -82,6 +91,12 @@ impl Notes {
                 text.push_str(&format!("  {:<5} {}\n", if n == 0 { word } else { "" }, safe_text(line)));
             }
         };
+        if let Some(class) = &self.class {
+            part("class", &class.clock(now));
+        }
+        if let Some(shows) = &self.shows {
+            part("shown", shows);
+        }
         part("now", &format!("{} ({})", self.now, self.state));
         part("text", &self.text);
         part("note", self.note.as_deref().unwrap_or_default());
@@ -124,6 +139,37 @@ fn state(script: &Script, now: Stamp) -> &'static str {
     }
 }
 
+/// Draws the time between two labs: no notes, and `why`.
+pub fn render_waiting(frame: &mut Frame, why: &str, view: &View) {
+    super::canvas(frame.buffer_mut(), view, |buf| {
+        let theme = &view.theme;
+        head(buf, " notes", view);
+        let body = foot(buf, &["  q quits"], theme.dim);
+        let width = usize::from(body.width);
+        let mut lines = prose::wrap("Waiting for a lesson: replab play 07", theme.strong, width);
+        lines.extend(prose::wrap(&safe_text(why), theme.dim, width));
+        widgets::lines(buf, body, lines);
+    });
+}
+
+fn head(buf: &mut Buffer, text: &str, view: &View) -> Rect {
+    let head = Rect { height: 1, ..buf.area };
+    buf.set_style(head, view.theme.badge);
+    let width = usize::from(buf.area.width).saturating_sub(9);
+    widgets::lines(buf, head, [Line::styled(prose::clip(text, width), view.theme.strong)]);
+    head
+}
+
+/// Draws the last lines, and returns the room between them and the head.
+fn foot(buf: &mut Buffer, texts: &[&str], style: Style) -> Rect {
+    let tall = (texts.len() as u16).min(buf.area.height);
+    let foot = Rect { y: buf.area.bottom() - tall, height: tall, ..buf.area };
+    let width = usize::from(buf.area.width);
+    widgets::lines(buf, foot, texts.iter().map(|text| Line::styled(prose::clip(text, width), style)));
+    let above = Rect { height: buf.area.height - tall, ..buf.area };
+    widgets::inset(widgets::below(above, 2), 2)
+}
+
 /// Draws the notes. `now` is the lab's age in microseconds.
 pub fn render(frame: &mut Frame, lab: &str, notes: Option<&Notes>, now: u64, view: &View) {
     super::canvas(frame.buffer_mut(), view, |buf| draw(buf, lab, notes, now, view));
@@ -131,30 +177,40 @@ pub fn render(frame: &mut Frame, lab: &str, notes: Option<&Notes>, now: u64, vie
 
 fn draw(buf: &mut Buffer, lab: &str, notes: Option<&Notes>, now: u64, view: &View) {
     let theme = &view.theme;
-    let head = Rect { height: 1, ..buf.area };
-    buf.set_style(head, theme.badge);
     let title = notes.map_or_else(|| "no lesson plays".to_owned(), |n| n.title.clone());
+    let head = head(buf, &format!(" notes · {title} · lab {}", safe_text(lab)), view);
     let width = usize::from(buf.area.width);
-    let text = format!(" notes · {title} · lab {}", safe_text(lab));
-    widgets::lines(buf, head, [Line::styled(prose::clip(&text, width.saturating_sub(9)), theme.strong)]);
     let Some(notes) = notes else { return };
     let clock = format!(" {} ", notes.clock(now));
     let right = prose::width(&clock).min(width) as u16;
     let corner = Rect { x: head.right() - right, width: right, ..head };
     widgets::lines(buf, corner, [Line::styled(clock, theme.strong)]);
-    let body = widgets::inset(widgets::below(buf.area, 2), 2);
-    let lines = body_of(notes, usize::from(body.width), view);
-    widgets::lines(buf, body, lines);
-    let foot = Rect { y: buf.area.bottom().saturating_sub(1), height: 1, ..buf.area };
-    let keys = "  Space next   Backspace back   1-9 answer   H hint   [ ] chapter   q quits; the lab goes on";
-    widgets::lines(buf, foot, [Line::styled(prose::clip(keys, width), theme.dim)]);
+    let body = match &notes.shows {
+        Some(shows) => {
+            let shows = format!("  The projector shows {}.", safe_text(shows));
+            foot(buf, &[&shows, "  All keys go there. Ctrl-C quits the notes."], theme.warn)
+        }
+        None => foot(
+            buf,
+            &[
+                "  Space next   Backspace back   1-9 answer   H hint   [ ] chapter   q quits",
+                "  at the projector: Z large  t past  J steps  i SQL  Tab panel  C contents  N next",
+            ],
+            theme.dim,
+        ),
+    };
+    widgets::lines(buf, body, body_of(notes, now, usize::from(body.width), view));
 }
 
-fn body_of(notes: &Notes, width: usize, view: &View) -> Vec<Line<'static>> {
+fn body_of(notes: &Notes, now: u64, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let chapter = notes.chapter.as_ref().map_or(String::new(), |name| format!(" · {name}"));
     let place = format!("text {} of {}{chapter}", notes.step.min(notes.steps), notes.steps);
-    let mut lines = vec![Line::styled(prose::clip(&place, width), theme.dim), Line::default()];
+    let mut lines = vec![Line::styled(prose::clip(&place, width), theme.dim)];
+    if let Some(class) = &notes.class {
+        lines.push(Line::styled(prose::clip(&class.clock(now), width), theme.info));
+    }
+    lines.push(Line::default());
     lines.extend(prose::wrap(&notes.now, theme.title, width));
     lines.push(Line::styled(prose::clip(&notes.state, width), theme.info));
     lines.push(Line::default());

@@ -11,6 +11,7 @@ use crate::model::lab::journal::Tone;
 use crate::model::lessons::condition::{Condition, Figure};
 use crate::model::lessons::script::{Part, Script, Spot};
 use crate::model::{Lab, Model, Node, NodeName, Stamp};
+use crate::ui::class::Schedule;
 use crate::ui::theme::{ColourMode, Glyphs, Shade, Theme};
 use crate::ui::windows::input_line::InputLine;
 
@@ -135,6 +136,9 @@ pub enum Outcome {
 
 /// A window over the screen. Each is one file in `windows`, with its state, its drawing and its keys.
 pub trait Window: Any + Debug + Send {
+    /// What the presenter's notes call it.
+    fn name(&self) -> &'static str;
+
     /// Draws the window.
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View);
 
@@ -199,6 +203,8 @@ pub struct View {
     pub mouse: bool,
     /// Whether quitting keeps the servers by default.
     pub keep: bool,
+    /// Where the lesson stands in its class, if it is one.
+    pub class: Option<Schedule>,
     /// The number of the group shown.
     pub group: usize,
     /// What the lesson's figures say in a lab of several groups, by their spelling: a model knows only its own group.
@@ -239,6 +245,7 @@ impl View {
             size: (80, 24),
             mouse: true,
             keep: false,
+            class: None,
             group: 0,
             elsewhere: BTreeMap::new(),
             focus: Panel::Cluster,
@@ -270,6 +277,20 @@ impl View {
     /// Whether the lesson has a panel.
     pub(super) fn has_lesson(&self, model: &Model) -> bool {
         model.script.is_some() && self.medium != Medium::Page
+    }
+
+    /// What covers the cluster and takes the keys, in words: a window, or the past.
+    pub fn covered_by(&self) -> Option<&'static str> {
+        let window = self.windows.last().map(|window| window.name());
+        window.or(self.past.as_ref().map(|_| "the past"))
+    }
+
+    /// The name of the lesson after this one: the next of its class, or by number.
+    pub(super) fn next_lesson(&self, script: &Script) -> Option<String> {
+        match &self.class {
+            Some(class) => class.next.clone(),
+            None => crate::scenario::after(&script.name).map(str::to_owned),
+        }
     }
 
     /// Focuses a panel.

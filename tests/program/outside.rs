@@ -201,7 +201,54 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     assert_eq!(lesson.exit(), 0);
     until("has ended");
     assert!(plain.wait().unwrap().success());
+    screen.until_text("Waiting for a lesson");
+    screen.keys("q");
     assert_eq!(screen.exit(), 0);
     screen.assert_restored();
+    house.assert_gone(&labs);
+}
+
+/// One list, one second terminal for all of it: keys of the notes reach the projector, `N` opens the next lesson of the class.
+#[test]
+fn a_class_goes_through_its_lessons_with_one_terminal_for_the_notes() {
+    let Some(house) = House::on(Ground::Process) else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let [first, second] = ["first", "second"].map(|name| {
+        let file = folder.path().join(format!("{name}.toml"));
+        fs::write(&file, TALK.replace("A talk", &format!("The {name} talk"))).unwrap();
+        file.to_str().unwrap().to_owned()
+    });
+    let mut notes = Terminal::start(&house, &["notes"], (100, 30));
+    notes.until_text("Waiting for a lesson");
+    let mut class = Terminal::start(&house, &["class", &first, &second, "--for", "40m"], (100, 30));
+    notes.until_text("The first talk");
+    notes.until_text("lesson 1 of 2 · minute 0, planned 0 to 20");
+    class.until_text("Space  goes on");
+    notes.keys("i");
+    notes.until_text("The projector shows the SQL window");
+    notes.keys("SELECT 40 + 2 AS told\r");
+    class.until("the answer as a table", |s| (s.contains("told") && s.contains("42")).then_some(()));
+    notes.keys("\x1b");
+    notes.until_text("waits for Space");
+    notes.until_text("Space next");
+    notes.keys("t");
+    notes.until_text("The projector shows the past");
+    notes.keys("t");
+    notes.until_text("Space next");
+    notes.keys("N");
+    class.until_text("This lesson isn't over");
+    notes.until_text("The projector shows a question");
+    notes.keys("y");
+    notes.until_text("The second talk");
+    notes.until_text("lesson 2 of 2");
+    class.until_text("The second talk");
+    let labs = house.labs_of(class.pid());
+    class.keys("q");
+    class.until_text("destroy the lab");
+    class.keys("\r");
+    assert_eq!(class.exit(), 0);
+    notes.until_text("Waiting for a lesson");
+    notes.keys("q");
+    assert_eq!(notes.exit(), 0);
     house.assert_gone(&labs);
 }

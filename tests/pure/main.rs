@@ -3,6 +3,7 @@
 #[path = "../kit/pure.rs"]
 mod kit;
 
+mod class;
 mod commands;
 mod format_1;
 mod groups;

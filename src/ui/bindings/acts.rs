@@ -14,6 +14,7 @@ use crate::ui::bindings::Made;
 use crate::ui::lesson::sql_answers;
 use crate::ui::topology;
 use crate::ui::view::{Panel, View, Window};
+use crate::ui::windows::confirm::{ConfirmWindow, Question};
 use crate::ui::windows::cursor::round;
 use crate::ui::windows::files::FilesWindow;
 use crate::ui::windows::follow::FollowWindow;
@@ -243,12 +244,17 @@ pub(in crate::ui) fn leave(model: &Model, view: &mut View) -> Made<Option<Intent
     }
 }
 
-pub(in crate::ui) fn next_lesson(model: &Model, _: &mut View) -> Made<Option<Intent>> {
+pub(in crate::ui) fn next_lesson(model: &Model, view: &mut View) -> Made<Option<Intent>> {
     let script = model.script.as_ref().ok_or("no lesson plays")?;
-    if !script.over() {
+    if !script.over() && view.class.is_none() {
         return Err("the lesson is not over yet; C shows what comes".to_owned());
     }
-    let next = crate::scenario::after(&script.name).ok_or("this was the last lesson")?;
+    let next = view.next_lesson(script).ok_or("this was the last lesson")?;
+    if !script.over() {
+        // A class that is late goes on before the end.
+        view.windows.push(Box::new(ConfirmWindow { question: Question::Next(next), choice: 0 }));
+        return Ok(None);
+    }
     Ok(Some(Intent::Quit(QuitHow::Next(next))))
 }
 

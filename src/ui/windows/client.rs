@@ -22,6 +22,10 @@ pub struct ClientWindow {
 }
 
 impl Window for ClientWindow {
+    fn name(&self) -> &'static str {
+        "the clients' window"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let theme = &view.theme;
         let log = &model.writer.log;

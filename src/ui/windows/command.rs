@@ -46,6 +46,10 @@ impl CommandWindow {
 }
 
 impl Window for CommandWindow {
+    fn name(&self) -> &'static str {
+        "the prompt"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let theme = &view.theme;
         let foot = "Tab completes   ↑↓ choose   Enter runs   Esc closes";

@@ -23,6 +23,8 @@ pub enum Question {
     Run(Command),
     /// What happens to the servers on quitting.
     Quit,
+    /// Whether to leave the lesson for this one before its end.
+    Next(String),
 }
 
 /// The window.
@@ -43,7 +45,7 @@ impl ConfirmWindow {
     /// The letter and the words of each answer.
     fn choices(&self, model: &Model) -> Vec<(char, &'static str)> {
         match self.question {
-            Question::Run(_) => vec![('y', "yes, do it"), ('n', "no")],
+            Question::Run(_) | Question::Next(_) => vec![('y', "yes, do it"), ('n', "no")],
             Question::Quit if model.stage == Stage::Live => vec![
                 ('d', "destroy the lab"),
                 ('k', "keep the servers"),
@@ -59,6 +61,7 @@ impl ConfirmWindow {
     fn decided(&self, letter: char) -> Option<Intent> {
         match (&self.question, letter) {
             (Question::Run(command), 'y') => Some(Intent::Command(command.clone())),
+            (Question::Next(next), 'y') => Some(Intent::Quit(QuitHow::Next(next.clone()))),
             (Question::Quit, 'd') => Some(Intent::Quit(QuitHow::Destroy)),
             (Question::Quit, 'k') => Some(Intent::Quit(QuitHow::Keep)),
             (Question::Quit, 'b') => Some(Intent::Quit(QuitHow::Start)),
@@ -68,10 +71,15 @@ impl ConfirmWindow {
 }
 
 impl Window for ConfirmWindow {
+    fn name(&self) -> &'static str {
+        "a question"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let theme = &view.theme;
         let (title, text) = match &self.question {
             Question::Run(command) => (format!("{command}?"), consequence(model, command)),
+            Question::Next(next) => (format!("Lesson {next} now?"), "This lesson isn't over. Its lab is removed.".to_owned()),
             Question::Quit if model.stage != Stage::Live => ("Quit?".to_owned(), "The lab is not up. What was made of it so far is removed.".to_owned()),
             Question::Quit => ("Quit?".to_owned(), "What should happen to the servers? Kept servers go on running without replab. Their links become direct. The last lines say how to connect to them and how to remove them.".to_owned()),
         };

@@ -55,6 +55,10 @@ pub struct ContentsWindow {
 }
 
 impl Window for ContentsWindow {
+    fn name(&self) -> &'static str {
+        "the contents"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let theme = &view.theme;
         let Some(script) = &model.script else { return };

@@ -38,6 +38,10 @@ impl FilesWindow {
 }
 
 impl Window for FilesWindow {
+    fn name(&self) -> &'static str {
+        "the files"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let node = &self.node;
         let theme = &view.theme;

@@ -28,6 +28,10 @@ impl FollowWindow {
 }
 
 impl Window for FollowWindow {
+    fn name(&self) -> &'static str {
+        "the window of upstreams"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let theme = &view.theme;
         let nodes = self.upstreams(model);

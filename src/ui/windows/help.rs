@@ -67,6 +67,10 @@ impl HelpWindow {
 }
 
 impl Window for HelpWindow {
+    fn name(&self) -> &'static str {
+        "keys and glossary"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let theme = &view.theme;
         let (words, filter) = (self.words, &self.filter);

@@ -79,6 +79,10 @@ impl LinkWindow {
 }
 
 impl Window for LinkWindow {
+    fn name(&self) -> &'static str {
+        "the window of a link"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let (me, other) = self.ends(model);
         let commands = self.commands(&me, &other);

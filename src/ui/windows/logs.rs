@@ -27,6 +27,10 @@ pub struct LogsWindow {
 }
 
 impl Window for LogsWindow {
+    fn name(&self) -> &'static str {
+        "a server's log"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let (name, filter) = (&self.node, &self.filter);
         let theme = &view.theme;

@@ -88,6 +88,10 @@ impl RuleWindow {
 }
 
 impl Window for RuleWindow {
+    fn name(&self) -> &'static str {
+        "the synchronous rule"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let theme = &view.theme;
         let foot = "↑↓ line   ←→ change   Space lists   [ ] moves   Enter applies   Esc closes";

@@ -64,6 +64,10 @@ impl SharedRowsWindow {
 }
 
 impl Window for SharedRowsWindow {
+    fn name(&self) -> &'static str {
+        "shared rows"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let commands = self.commands(model);
         let own = model.called.as_ref().map_or("", |name| name.as_str());

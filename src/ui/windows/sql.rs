@@ -49,6 +49,10 @@ impl SqlWindow {
 }
 
 impl Window for SqlWindow {
+    fn name(&self) -> &'static str {
+        "the SQL window"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let theme = &view.theme;
         let size = (buf.area.width.saturating_sub(6).min(120), buf.area.height.saturating_sub(4).min(30));

@@ -39,6 +39,10 @@ impl StepsWindow {
 }
 
 impl Window for StepsWindow {
+    fn name(&self) -> &'static str {
+        "the steps of an act"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let theme = &view.theme;
         let foot = "↑↓ scroll   ←→ other entries   y copies   Esc closes";

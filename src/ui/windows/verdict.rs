@@ -24,6 +24,10 @@ const NARROW: (u16, u16) = (12, 12);
 pub struct VerdictWindow;
 
 impl Window for VerdictWindow {
+    fn name(&self) -> &'static str {
+        "the verdict"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let theme = &view.theme;
         let Some(v) = &model.verification else {

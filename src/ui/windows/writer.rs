@@ -52,6 +52,10 @@ fn neighbour(row: &[u32], now: u32, up: bool) -> Option<u32> {
 }
 
 impl Window for WriterWindow {
+    fn name(&self) -> &'static str {
+        "the writer's window"
+    }
+
     fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
         let theme = &view.theme;
         let plan = &model.writer.plan;

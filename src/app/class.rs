@@ -1,0 +1,44 @@
+//! `replab class`: lessons one after another, in the order and the time that their teacher chose.
+
+use std::time::{Duration, Instant};
+
+use color_eyre::eyre::Result;
+
+use crate::app::plain::Manner;
+use crate::app::{After, Wanted, open_one, print, start_screen};
+use crate::cli::{Common, exit};
+use crate::scenario::{self, LoadError};
+use crate::ui::class::Schedule;
+
+/// Minutes of a lesson whose file doesn't say how long it takes.
+const UNTOLD: u32 = 10;
+
+/// Opens each lesson when the one before is left for it. `length` is the time for all; without one each takes as long as its file says.
+pub async fn run(common: &Common, lessons: &[String], length: Option<Duration>, headless: bool) -> Result<u8> {
+    if common.record.is_some() {
+        print::complain(
+            "--record names one file, and a class has many labs: leave it out, each lab is recorded anyway",
+        )?;
+        return Ok(exit::USAGE);
+    }
+    // A lesson that can't be read is refused now, and not in the middle of the class.
+    let minutes = |name: &String| Ok((name.clone(), scenario::load(name)?.minutes.unwrap_or(UNTOLD).into()));
+    let lessons = lessons.iter().map(minutes).collect::<Result<Vec<(String, u64)>, LoadError>>()?;
+    let manner = Manner::of(common, Vec::new(), headless, false);
+    let began = Instant::now();
+    let mut worst = exit::OK;
+    for (schedule, (name, _)) in
+        Schedule::of(&lessons, length.map(|time| time.as_secs() / 60)).into_iter().zip(&lessons)
+    {
+        let before_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
+        let manner = Manner { class: Some(Schedule { before_us, ..schedule }), ..manner.clone() };
+        let (code, after) = open_one(common, Wanted::lesson(common, name)?, &manner).await?;
+        worst = worst.max(code);
+        match after {
+            After::Start => return start_screen(common).await,
+            After::Nothing if !manner.headless || code > exit::FAILED => return Ok(code),
+            After::Nothing | After::Lesson(_) => {}
+        }
+    }
+    Ok(worst)
+}
