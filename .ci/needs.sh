@@ -3,37 +3,21 @@
 # started where this is root on a Debian-like system, else named.
 set -euo pipefail
 root() { [ "$(id -u)" = 0 ]; }
+has() { command -v "$1" >/dev/null 2>&1; }
 
-if ! ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 && ! command -v initdb >/dev/null 2>&1; then
-    if root && command -v apt-get >/dev/null 2>&1; then
-        apt-get update -qq
-        DEBIAN_FRONTEND=noninteractive apt-get install -y -qq postgresql >/dev/null
-    else
-        echo "PostgreSQL's programs are missing: sudo apt-get install postgresql" >&2
-        exit 4
-    fi
-fi
+missing=()
+ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || has initdb || missing+=(postgresql)
+# Runs other engines beside this one (tests/engines/engine.sh).
+has ip || missing+=(iproute2)
+# Runs the clusters that `replab eject` writes.
+docker compose version >/dev/null 2>&1 || has docker-compose || missing+=(docker-compose)
+# Plays the pages, in the full set.
+has chromium || missing+=(chromium fonts-dejavu-core)
 
-# What runs other engines beside this one (tests/engines/engine.sh); the rest is there on every Debian-like system.
-if ! command -v ip >/dev/null 2>&1; then
-    if root && command -v apt-get >/dev/null 2>&1; then
-        apt-get update -qq
-        DEBIAN_FRONTEND=noninteractive apt-get install -y -qq iproute2 >/dev/null
-    else
-        echo "ip is missing: sudo apt-get install iproute2" >&2
-        exit 4
-    fi
-fi
-
-# What runs the clusters that `replab eject` writes.
-if ! docker compose version >/dev/null 2>&1 && ! command -v docker-compose >/dev/null 2>&1; then
-    if root && command -v apt-get >/dev/null 2>&1; then
-        apt-get update -qq
-        DEBIAN_FRONTEND=noninteractive apt-get install -y -qq docker-compose >/dev/null
-    else
-        echo "Docker Compose is missing: sudo apt-get install docker-compose" >&2
-        exit 4
-    fi
+if [ ${#missing[@]} -gt 0 ]; then
+    root && has apt-get || { echo "Programs are missing: sudo apt-get install ${missing[*]}" >&2; exit 4; }
+    apt-get update -qq
+    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${missing[@]}" >/dev/null
 fi
 
 # An engine that somebody started by hand may have ended with that somebody's session.

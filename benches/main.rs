@@ -19,6 +19,7 @@ mod pgserver;
 mod readers;
 mod relay;
 mod scrub;
+mod share;
 mod watch;
 mod writer;
 
@@ -26,7 +27,7 @@ use std::process::ExitCode;
 
 type Run = fn() -> ExitCode;
 
-const BENCHES: [(&str, Run); 11] = [
+const BENCHES: [(&str, Run); 12] = [
     ("bring_up", bring_up::run),
     ("check", check::run),
     ("diff", diff::run),
@@ -36,6 +37,7 @@ const BENCHES: [(&str, Run); 11] = [
     ("readers", readers::run),
     ("relay", relay::run),
     ("scrub", scrub::run),
+    ("share", share::run),
     ("watch", watch::run),
     ("writer", writer::run),
 ];

@@ -26,6 +26,7 @@ use plain::Manner;
 use recorder::Recorder;
 use session::Session;
 use setup::{Needs, NoPlace, Place};
+use share::Classroom;
 use signals::Ended;
 use terminal::Left;
 
@@ -33,6 +34,7 @@ pub mod chaos;
 mod class;
 pub mod clean;
 pub mod client_programs;
+mod course;
 pub mod doctor;
 pub mod eject;
 mod export;
@@ -50,8 +52,10 @@ pub mod print;
 pub mod progress;
 pub mod recorder;
 pub mod replay;
+mod reports;
 pub mod session;
 pub mod setup;
+pub mod share;
 pub mod signals;
 pub mod socket;
 pub mod socket_client;
@@ -126,7 +130,7 @@ fn code_of(error: &color_eyre::Report) -> u8 {
 async fn run(cli: Cli) -> Result<u8> {
     let common = &cli.common;
     match cli.verb {
-        None if on_terminal() => start_screen(common).await,
+        None if on_terminal() => start_screen(common, &Classroom::default()).await,
         None => open(common, Wanted::lesson(common, "01")?, &Manner::of(common, Vec::new(), true, false)).await,
         Some(Verb::Up { standbys, masters, followers, topology, headless, reports, keep }) => {
             let topology = match (topology, masters) {
@@ -142,6 +146,11 @@ async fn run(cli: Cli) -> Result<u8> {
             open(common, Wanted::lesson_by(common, &lesson, way)?, &Manner::of(common, reports, headless, keep)).await
         }
         Some(Verb::Class { lessons, length, headless }) => class::run(common, &lessons, length, headless).await,
+        Some(Verb::Course { folder, lessons, from }) => course::run(common, &folder, &lessons, from.as_deref()).await,
+        Some(Verb::Share { address, lab }) => {
+            socket_client::act(common, lab.as_deref(), &[crate::keys::SHARE.to_owned(), address.unwrap_or_default()])
+                .await
+        }
         Some(Verb::Replay { recording, headless, reports }) => {
             replay::run(common, recording, &Manner::of(common, reports, headless, false)).await
         }
@@ -188,8 +197,8 @@ fn on_terminal() -> bool {
 }
 
 /// Opens what is chosen on the start screen until the user leaves it. Errors are shown there.
-async fn start_screen(common: &Common) -> Result<u8> {
-    let manner = Manner::of(common, Vec::new(), false, false);
+async fn start_screen(common: &Common, classroom: &Classroom) -> Result<u8> {
+    let manner = Manner { classroom: classroom.clone(), ..Manner::of(common, Vec::new(), false, false) };
     let mut said = Vec::new();
     loop {
         let menu = doctor::menu(common, std::mem::take(&mut said)).await?;
@@ -329,7 +338,7 @@ type Outcome = (u8, After);
 
 async fn open(common: &Common, wanted: Wanted, manner: &Manner) -> Result<u8> {
     match open_each(common, wanted, manner).await? {
-        (_, After::Start) => start_screen(common).await,
+        (_, After::Start) => start_screen(common, &manner.classroom).await,
         (code, _) => Ok(code),
     }
 }
@@ -358,6 +367,9 @@ async fn open_each(common: &Common, mut wanted: Wanted, manner: &Manner) -> Resu
 async fn open_one(common: &Common, mut wanted: Wanted, manner: &Manner) -> Result<Outcome> {
     wanted.topology.settings.extend(common.settings.iter().cloned());
     setup::can_run(&wanted.topology)?;
+    if let Some(told) = manner.classroom.begin(common).await.map_err(socket_client::NotAsked::new)? {
+        print::complain(&told)?;
+    }
     let mut ended = signals::ended();
     let proofs = TaskTracker::new();
     let found = setup::find(common, wanted.needs, &proofs);
@@ -417,6 +429,7 @@ impl Shown<'_> {
             }
         };
         let mut session = Session::open(runtime, key, opening, recorder)?;
+        session.classroom = self.manner.classroom.clone();
         // Chaos judges the results of its own commands: no other program may act on its lab.
         if self.chaos.is_none()
             && let Err(why) = places::sockets().and_then(|folder| session.listen(&folder))
@@ -445,7 +458,6 @@ async fn on_screen<R: Runtime>(
     let left = terminal::show(common, manner, &mut session, ended).await;
     let judged = plain::judge_for_reports(&mut session, manner).await;
     let report = Report::of_lab(&session.model);
-    let pages = plain::pages(manner, &report, &session.model);
     let live = session.model.stage == Stage::Live;
     // Remove the lab before any error is returned: nothing of it may stay behind.
     // A user who chose to destroy it overrides --keep.
@@ -454,9 +466,7 @@ async fn on_screen<R: Runtime>(
         Ok(Left::Gone | Left::Signal(_)) => manner.keep,
         Err(_) => false,
     };
-    let closed = leave(session, kept && live).await;
-    plain::write_pages(&pages)?;
-    closed?;
+    leave(session, kept && live, &report, manner).await?;
     judged?;
     Ok(match left? {
         Left::Quit(QuitHow::Next(lesson)) => (exit::OK, After::Lesson(lesson)),
@@ -467,15 +477,20 @@ async fn on_screen<R: Runtime>(
     })
 }
 
-/// Ends the lab; `keep` leaves its servers. An incomplete recording is an error too, but the lab has ended all the same.
-async fn leave<R: Runtime>(mut session: Session<R>, keep: bool) -> Result<()> {
+/// Ends the lab and writes its reports; `keep` leaves its servers. An incomplete recording is an error too, but the lab has ended all the same.
+async fn leave<R: Runtime>(mut session: Session<R>, keep: bool, report: &Report, manner: &Manner) -> Result<()> {
+    let (lab, recording) = (session.model.clone(), session.recorder.as_ref().map(|recorder| recorder.path.clone()));
     let cut_short = session.end_recording();
-    if keep {
+    let closing = async {
+        if !keep {
+            return session.close().await;
+        }
         let lines = session.keep(places::kept()?).await?;
-        print::print(&lines.iter().map(|l| format!("{l}\n")).collect::<String>())?;
-    } else {
-        session.close().await?;
-    }
+        Ok(print::print(&lines.iter().map(|l| format!("{l}\n")).collect::<String>())?)
+    };
+    let closed = closing.await;
+    reports::write(&manner.reports, report, &lab, || reports::recorded(recording.as_ref()?))?;
+    closed?;
     cut_short.map_or(Ok(()), |why| Err(eyre!(why)))
 }
 

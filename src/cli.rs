@@ -96,6 +96,12 @@ pub struct Common {
     /// Record the lab into this file; otherwise the recording is kept in the state folder.
     #[arg(long, global = true, value_name = "FILE")]
     pub record: Option<PathBuf>,
+    /// Let browsers see the lab, at this address of this machine, e.g. 192.168.1.5 or 192.168.1.5:8080.
+    #[arg(long, global = true, value_name = "ADDRESS")]
+    pub share: Option<String>,
+    /// Tell a teacher's list how far the exercise is, and by which commands; the address is the one on the projector.
+    #[arg(long, global = true, value_name = "ADDRESS/WORD")]
+    pub join: Option<String>,
     /// Print JSON on standard output.
     #[arg(long, global = true)]
     pub json: bool,
@@ -224,6 +230,25 @@ pub enum Verb {
         /// As plain lines, without a screen: tries all of them before the class.
         #[arg(long)]
         headless: bool,
+    },
+    /// Let browsers in the room see the lab that runs. Viewers can vote, and can't act.
+    Share {
+        /// An address of this machine, e.g. 192.168.1.5 or 192.168.1.5:8080; `off` ends it. Without one: where it is shared.
+        address: Option<String>,
+        /// The lab, where several run.
+        #[arg(long, value_name = "ID")]
+        lab: Option<String>,
+    },
+    /// Play the course, and write each lesson as a page for a browser, with an index.
+    Course {
+        /// Where the pages and their recordings go. A lesson whose recording is there isn't played again.
+        folder: PathBuf,
+        /// Only these lessons: numbers, names or files.
+        #[arg(value_name = "LESSON")]
+        lessons: Vec<String>,
+        /// Play nothing: take the recordings of this folder, one NAME.replab for each lesson.
+        #[arg(long, value_name = "FOLDER")]
+        from: Option<PathBuf>,
     },
     /// Show a recording; needs neither Docker nor PostgreSQL.
     Replay {

@@ -17,6 +17,14 @@ pub fn ejected(text: &str) -> Option<&str> {
     (!folder.is_empty()).then_some(folder)
 }
 
+/// The prompt's word that lets browsers see the lab. No [`Command`]: a lesson opens no port.
+pub const SHARE: &str = "share";
+
+/// What follows `share`, which may be nothing; None for any other text.
+pub fn shared(text: &str) -> Option<&str> {
+    text.trim().strip_prefix(SHARE).filter(|rest| rest.is_empty() || rest.starts_with(' ')).map(str::trim)
+}
+
 /// A key without the terminal's peculiarities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "keys are called what they are called")]
@@ -162,6 +170,10 @@ pub enum Intent {
     Copy(String),
     /// Write the cluster as plain files into this folder.
     Eject(String),
+    /// Let browsers see the lab at this address. `off` ends that; without an address it is asked for, or shown.
+    Share(String),
+    /// Tell the teacher that this pair is stuck, or no longer is.
+    Stuck,
     /// Suspend the program.
     Suspend,
     /// Take the mouse (true), or let it go so that the terminal can select text.

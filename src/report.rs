@@ -7,7 +7,7 @@ mod form;
 mod groups;
 pub mod handbook;
 mod handovers;
-mod html;
+pub(crate) mod html;
 mod junit;
 mod markdown;
 pub(crate) mod markup;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use color_eyre::eyre::{Result, bail};
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::app::plain::{self, Manner};
+use crate::app::plain::Manner;
 use crate::app::print;
 use crate::app::session::{Came, Session, TICK};
 use crate::app::signals::Ended;
@@ -87,11 +87,8 @@ pub async fn run<R: Runtime>(session: Session<R>, orders: &Orders, manner: &Mann
     }
     let report = Report { chaos: Some(story), ..Report::of_lab(&session.model) };
     let printed = print_summary(&session.model, &report, manner, first_entry);
-    let pages = plain::pages(manner, &report, &session.model);
     // Remove the lab before any error is returned: nothing of it may stay behind.
-    let closed = super::leave(session, false).await;
-    plain::write_pages(&pages)?;
-    closed?;
+    super::leave(session, false, &report, manner).await?;
     let ended = ended?;
     if ended.is_none() {
         printed?;

@@ -35,7 +35,7 @@ pub async fn run(common: &Common, lessons: &[String], length: Option<Duration>, 
         let (code, after) = open_one(common, Wanted::lesson(common, name)?, &manner).await?;
         worst = worst.max(code);
         match after {
-            After::Start => return start_screen(common).await,
+            After::Start => return start_screen(common, &manner.classroom).await,
             After::Nothing if !manner.headless || code > exit::FAILED => return Ok(code),
             After::Nothing | After::Lesson(_) => {}
         }

@@ -7,7 +7,7 @@ use ratatui::backend::{Backend as _, CrosstermBackend};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
-use crate::app::page::page;
+use crate::app::page::{self, page};
 use crate::app::past::told;
 use crate::app::print::{complain, print};
 use crate::app::replay::{self, NoRecording, Shown};
@@ -25,9 +25,8 @@ const SHOWN_S: u32 = 4;
 /// A scenario whose pauses are longer than this in all, in seconds, gets a hint.
 const LONG_REST: u64 = 60;
 const STANDARD_OUTPUT: &str = "-";
-/// The columns and rows of a picture; that of a page must be read on a phone, too, and has no panel for the lesson.
+/// The columns and rows of a picture.
 const SIZE: (u16, u16) = (100, 30);
-const PAGE_SIZE: (u16, u16) = (80, 30);
 
 /// `replab export`.
 pub fn run(common: &Common, words: &ExportWords) -> Result<u8> {
@@ -59,7 +58,7 @@ pub fn run(common: &Common, words: &ExportWords) -> Result<u8> {
         put(common, &target(&shown, words.out.as_deref(), &format!("-{}.svg", seconds(*at)))?, &picture)?;
     }
     if let Some(out) = &words.page {
-        let size = words.size.unwrap_or(PAGE_SIZE);
+        let size = words.size.unwrap_or(page::SIZE);
         let shades = [shade, common.theme.shade(Shade::Light)];
         put(common, &target(&shown, out.as_deref(), ".html")?, &page(&shown.reel, &shown.film, size, shades)?)?;
     }
@@ -85,7 +84,8 @@ fn target(shown: &Shown, named: Option<&Path>, ending: &str) -> Result<PathBuf> 
     Ok(path)
 }
 
-fn put(common: &Common, path: &Path, text: &str) -> Result<()> {
+/// Writes a file, and prints its name.
+pub(super) fn put(common: &Common, path: &Path, text: &str) -> Result<()> {
     if path.as_os_str() == STANDARD_OUTPUT {
         return Ok(print(text)?);
     }

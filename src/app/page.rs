@@ -10,27 +10,34 @@ use color_eyre::eyre::Result;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use ratatui::buffer::Buffer;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::app::past::told;
 use crate::model::lessons::script::{Progress, Script, Step};
 use crate::model::{Lab, Stamp, update};
 use crate::recording::{self, Reel};
+use crate::report::markup::Markup;
 use crate::ui::film::Film;
 use crate::ui::lesson::words::{Words, words};
 use crate::ui::past::PACE;
 use crate::ui::view::Medium;
 use crate::ui::{self, ColourMode, Shade, View};
 
-mod html;
+pub(super) mod html;
 
-/// The time between two pictures.
+/// The columns and rows of a page's picture: it must be read on a phone, too, and has no panel for the lesson.
+pub const SIZE: (u16, u16) = (80, 30);
+/// A page that is dark or light as the browser is.
+pub const SHADES: [Shade; 2] = [Shade::Dark, Shade::Light];
+/// The shortest time between two pictures.
 const FRAME_MS: u64 = 100;
+/// A recording that would have more pictures than this has fewer each second.
+const FRAMES: u64 = 9_000;
 /// A text is read for so long before its picture is taken: the screen has caught up with the servers then.
 const SETTLED_MS: u64 = 1_000;
 
 /// A text, and the number of the picture that the film stops at.
-struct Stop {
+pub(super) struct Stop {
     step: usize,
     frame: usize,
     words: Words,
@@ -45,6 +52,14 @@ struct Mark {
 
 /// The page of a recording. In an explicit shade it looks the same everywhere; else it is dark or light as the browser is.
 pub fn page(reel: &Reel, film: &[u8], size: (u16, u16), shades: [Shade; 2]) -> Result<String> {
+    let (player, lab) = player(reel, film, size, shades)?;
+    let title = reel.header.title.clone().unwrap_or_else(|| format!("replab, lab {}", reel.header.lab));
+    Ok(html::page(&title, lab.lesson().map_or("", |script| &script.summary), player))
+}
+
+/// The film with its words and its script, as a part of a page; and the lab at its end.
+pub(super) fn player(reel: &Reel, film: &[u8], size: (u16, u16), shades: [Shade; 2]) -> Result<(Markup, Lab)> {
+    let frame_ms = FRAME_MS.max(reel.end().0 / 1_000 / FRAMES);
     let mut camera = Camera::new(reel, size, shades);
     let mut lab = Lab::default();
     let mut tick = Stamp(0);
@@ -52,21 +67,19 @@ pub fn page(reel: &Reel, film: &[u8], size: (u16, u16), shades: [Shade; 2]) -> R
         while tick <= at {
             lab.pass_time(tick);
             camera.tick(&lab);
-            tick = Stamp(tick.0 + FRAME_MS * 1_000);
+            tick = Stamp(tick.0 + frame_ms * 1_000);
         }
         update(&mut lab, at, msg);
         camera.follow(&lab);
     }
     camera.finish(&lab);
-    let (looks, frames) = camera.film.finish();
+    let (looks, frames) = (camera.film.looks(), camera.frames);
     let marks: Vec<_> = camera.marks.iter().map(|mark| json!([mark.frame, mark.text, mark.is_chapter])).collect();
     let stops: Vec<usize> = camera.stops.iter().map(|stop| stop.frame).collect();
     let data = json!({
-        "cols": size.0, "rows": size.1, "ms": FRAME_MS, "looks": looks, "frames": frames, "stops": stops, "marks": marks,
+        "cols": size.0, "rows": size.1, "ms": frame_ms, "looks": looks, "frames": frames, "stops": stops, "marks": marks,
     });
-    let title = reel.header.title.clone().unwrap_or_else(|| format!("replab, lab {}", reel.header.lab));
-    let summary = lab.script.as_ref().map_or("", |script| &script.summary);
-    Ok(html::page(&title, summary, &camera.stops, &packed(&data.to_string())?))
+    Ok((html::recorded(&camera.stops, &packed(&data.to_string())?), lab))
 }
 
 /// As `DecompressionStream` and `atob` read it.
@@ -82,6 +95,7 @@ struct Camera<'a> {
     size: (u16, u16),
     shades: [Shade; 2],
     film: Film,
+    frames: Vec<Value>,
     stops: Vec<Stop>,
     marks: Vec<Mark>,
     /// How many marks of the recording and how many steps of the lesson were seen.
@@ -95,13 +109,14 @@ impl<'a> Camera<'a> {
     fn new(reel: &'a Reel, size: (u16, u16), shades: [Shade; 2]) -> Self {
         let themes = shades.map(|shade| View::new(ColourMode::Full, shade).theme);
         let film = Film::new(size, themes);
-        Self { reel, size, shades, film, stops: Vec::new(), marks: Vec::new(), marked: 0, seen: 0, reading: None }
+        let (frames, stops, marks) = Default::default();
+        Self { reel, size, shades, film, frames, stops, marks, marked: 0, seen: 0, reading: None }
     }
 
     fn shoot(&mut self, lab: &Lab) {
         let (reel, size, shades) = (self.reel, self.size, self.shades);
         let picture = |shade| picture(reel, lab, size, shade);
-        self.film.add(&picture(shades[0]), || picture(shades[1]));
+        self.frames.push(self.film.add(&picture(shades[0]), || picture(shades[1])));
     }
 
     /// The next moment of the film, unless it stands.
@@ -146,14 +161,14 @@ impl<'a> Camera<'a> {
     fn stop(&mut self, step: usize, lab: &Lab) {
         let lab = lab.with_text(step);
         if let Some(words) = words(&lab) {
-            self.stops.push(Stop { step, frame: self.film.len(), words });
+            self.stops.push(Stop { step, frame: self.frames.len(), words });
             self.shoot(&lab);
         }
     }
 
     /// Notes the marks up to now. They lead to the next picture.
     fn mark(&mut self, now: Stamp) {
-        let frame = self.film.len();
+        let frame = self.frames.len();
         for mark in self.reel.marks.iter().skip(self.marked).take_while(|mark| mark.at <= now) {
             self.marked += 1;
             self.marks.push(Mark { frame, text: mark.text.clone(), is_chapter: mark.is_chapter });
@@ -165,7 +180,7 @@ impl<'a> Camera<'a> {
             self.stop(step, &seen);
         }
         self.shoot(lab);
-        let last = self.film.len() - 1;
+        let last = self.frames.len() - 1;
         self.marks.iter_mut().for_each(|mark| mark.frame = mark.frame.min(last));
     }
 }

@@ -1,14 +1,15 @@
-//! A lab without a screen: plays a lesson to its end, or runs until interrupted, and prints plain lines. Also the reports of any lab's end.
+//! A lab without a screen: plays a lesson to its end, or runs until interrupted, and prints plain lines.
 
 use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use color_eyre::eyre::{Result, WrapErr};
+use color_eyre::eyre::Result;
 use tokio::time::interval;
 
 use crate::app::print::{NobodyReads, complain, line, print, tell};
 use crate::app::session::{Came, Session, TICK};
+use crate::app::share::Classroom;
 use crate::app::signals::Ended;
 use crate::cli::{Common, exit};
 use crate::model::basics::text::{first_up, safe_prose, things};
@@ -21,7 +22,7 @@ use crate::model::replication::status::Link;
 use crate::model::work::comparison::Comparison;
 use crate::model::work::verdict::Verification;
 use crate::model::{Lsn, Model, Shared, Stage, Stamp};
-use crate::report::{Form, Report};
+use crate::report::Report;
 use crate::runtime::Runtime;
 use crate::ui::class::Schedule;
 
@@ -45,13 +46,15 @@ pub struct Manner {
     pub table: bool,
     /// Where the lesson stands in its class, if it is one.
     pub class: Option<Schedule>,
+    /// The viewers and the teacher's list, which stay from one lab to the next.
+    pub classroom: Classroom,
 }
 
 impl Manner {
     /// From the command line; without a terminal there is no screen.
     pub fn of(common: &Common, reports: Vec<PathBuf>, headless: bool, keep: bool) -> Self {
         let headless = headless || common.json || !super::on_terminal();
-        Self { quiet: common.quiet, json: common.json, reports, headless, keep, table: false, class: None }
+        Self { quiet: common.quiet, json: common.json, reports, headless, keep, ..Self::default() }
     }
 }
 
@@ -66,12 +69,9 @@ pub async fn play<R: Runtime>(mut session: Session<R>, manner: &Manner, ended: &
     let judged = if matches!(ended, Ok(Some(_))) { judge_for_reports(&mut session, manner).await } else { Ok(()) };
     let report = Report::of_lab(&session.model);
     let printed = lines.catch_up(&session.model).and_then(|()| Ok(lines.end(&session.model, &report)?));
-    let pages = pages(manner, &report, &session.model);
     // Remove the lab before any error is returned: nothing of it may stay behind.
     let keep = manner.keep && matches!(session.model.stage, Stage::Live);
-    let closed = super::leave(session, keep).await;
-    write_pages(&pages)?;
-    closed?;
+    super::leave(session, keep, &report, manner).await?;
     judged?;
     let ended = ended?;
     if ended.is_none() {
@@ -174,21 +174,6 @@ async fn loop_until<R: Runtime>(
         lines.catch_up(&session.model)?;
     }
     Ok(())
-}
-
-/// The reports and their paths. Made before the lab is closed, written after it.
-pub fn pages(manner: &Manner, report: &Report, lab: &Lab) -> Vec<(PathBuf, String)> {
-    let page = |path: &PathBuf| Some((path.clone(), Form::of(path)?.text(report, lab)));
-    manner.reports.iter().filter_map(page).collect()
-}
-
-/// Writes the reports. If one can't be written, the others still are.
-pub fn write_pages(pages: &[(PathBuf, String)]) -> Result<()> {
-    let write = |(path, text): &(PathBuf, String)| {
-        std::fs::write(path, text).wrap_err_with(|| format!("can't write {}", path.display()))
-    };
-    let written: Vec<Result<()>> = pages.iter().map(write).collect();
-    written.into_iter().collect()
 }
 
 const INDENT: &str = "            ";

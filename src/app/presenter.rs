@@ -35,7 +35,7 @@ fn asked_by(key: Key, notes: Option<&Notes>) -> Option<Ask> {
         Key::Char(digit @ '1'..='9') => act(&format!("answer {digit}")),
         Key::Char('[') => act(&format!("chapter {}", chapter.max(1))),
         Key::Char(']') => act(&format!("chapter {}", chapter + 1)),
-        Key::Char('Z' | 't' | 'J' | 'i' | 'N' | 'C' | '?') | Key::Tab => Some(Ask::Press(key.to_string())),
+        Key::Char('Z' | 't' | 'J' | 'i' | 'N' | 'C' | 'U' | '?') | Key::Tab => Some(Ask::Press(key.to_string())),
         _ => None,
     }
 }

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr, eyre};
 
-use crate::app::plain::{self, Lines, Manner};
-use crate::app::{places, print, recorder, signals, terminal};
+use crate::app::plain::{Lines, Manner};
+use crate::app::{places, print, recorder, reports, signals, terminal};
 use crate::cli::{Common, exit};
 use crate::model::Lab;
 use crate::recording::shipped::{self, SHIPPED};
@@ -57,7 +57,7 @@ pub async fn run(common: &Common, recording: Option<String>, manner: &Manner) ->
         let until = crate::ui::past::moment(reel.end());
         print::complain(&format!("{name}: {why}; what comes before, up to {until}, is shown"))?;
     }
-    plain::write_pages(&plain::pages(manner, &Report::of_lab(&end), &end))?;
+    reports::write(&manner.reports, &Report::of_lab(&end), &end, || Some(film.clone()))?;
     if manner.headless {
         return lines(&film, &reel, manner);
     }
@@ -101,7 +101,7 @@ fn newest() -> Result<Option<Shown>> {
     Ok(None)
 }
 
-fn from_file(path: &Path, named: bool) -> Result<Shown> {
+pub(super) fn from_file(path: &Path, named: bool) -> Result<Shown> {
     let name = path.display().to_string();
     let known = SHIPPED.iter().map(|(lesson, _)| &lesson[..2]).collect::<Vec<_>>().join(", ");
     let unreadable = |error: std::io::Error| {

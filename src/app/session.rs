@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::app::recorder::Recorder;
+use crate::app::share::Classroom;
 use crate::app::socket::{Asked, CommandSocket, Reply, Wish};
 use crate::app::{client_programs, eject, print};
 use crate::drive::{self, Context, Parts};
@@ -18,6 +19,7 @@ use crate::keys::Key;
 use crate::model::basics::text::plural;
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::groups::Lab;
+use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, Msg, Opening, WriterPlan};
 use crate::model::nodes::sample::Role;
 use crate::model::work::readers::ReadOrders;
@@ -112,6 +114,8 @@ pub struct Session<R: Runtime> {
     early: Vec<Asked>,
     /// The screen; None without one.
     pub projector: Option<Projector>,
+    /// Viewers in browsers, and the teacher's list.
+    pub classroom: Classroom,
 }
 
 impl<R: Runtime> Session<R> {
@@ -146,6 +150,7 @@ impl<R: Runtime> Session<R> {
             socket: None,
             early: Vec::new(),
             projector: None,
+            classroom: Classroom::default(),
         };
         session.take(Msg::Open(Box::new(opening)));
         Ok(session)
@@ -179,7 +184,12 @@ impl<R: Runtime> Session<R> {
         if still >= STOOD_STILL_MS && self.model.stage == Stage::Live {
             self.take_in(at, Msg::StoodStill(still));
         }
+        let is_tick = msg == Msg::Tick;
         self.take_in(at, msg);
+        if is_tick {
+            let marks = self.recorder.as_ref().map_or(&[][..], |recorder| &recorder.reel.marks);
+            self.classroom.follow(&self.model, marks, &self.lab.secrets());
+        }
     }
 
     fn take_in(&mut self, at: Stamp, msg: Msg) {
@@ -213,6 +223,10 @@ impl<R: Runtime> Session<R> {
             notes.class.clone_from(&projector.class);
             notes.shows = projector.shows.map(str::to_owned);
         }
+        if let Some((notes, room)) = notes.as_mut().zip(self.classroom.room()) {
+            let vote = self.model.script.as_ref().and_then(|script| room.vote(script, true));
+            notes.room = std::iter::once(room.in_short()).chain(vote).chain(room.list()).collect();
+        }
         socket.tell(notes);
     }
 
@@ -228,7 +242,12 @@ impl<R: Runtime> Session<R> {
 
     /// Gives the model a command of the user or of the lab itself.
     pub fn ask(&mut self, command: Command, origin: Origin) {
-        self.take(Msg::Command(command, origin));
+        let before = self.model.journal.written();
+        self.take(Msg::Command(command.clone(), origin));
+        let is_refused = self.model.journal.since(before).next().is_some_and(|entry| entry.tone == Tone::Bad);
+        if origin != Origin::Lab && !is_refused {
+            self.classroom.heard(&command);
+        }
     }
 
     fn carry_out(&mut self, group: usize, effect: Effect) {
@@ -316,11 +335,8 @@ impl<R: Runtime> Session<R> {
                 }
                 Err(why) => asked.answer(Err(format!("can't keep a passfile: {why}"))),
             },
-            Wish::Eject(folder) => {
-                let told = eject::of_lab(&self.model, &folder);
-                let journal = told.iter().cloned().collect();
-                asked.reply(Reply { ok: told.is_ok(), error: told.err(), journal, ..Reply::default() });
-            }
+            Wish::Eject(folder) => asked.tell(eject::of_lab(&self.model, &folder)),
+            Wish::Share(address) => asked.tell(self.classroom.share(&address)),
             Wish::Press(key) => asked.answer(match &mut self.projector {
                 Some(projector) => {
                     projector.pressed = Some(key);

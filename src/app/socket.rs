@@ -125,6 +125,8 @@ pub enum Wish {
     Eject(PathBuf),
     /// Presses a key at the lab's screen.
     Press(Key),
+    /// Lets browsers see the lab at this address.
+    Share(String),
 }
 
 impl FromStr for Wish {
@@ -136,6 +138,9 @@ impl FromStr for Wish {
         }
         if let Some(folder) = keys::ejected(text) {
             return Ok(Self::Eject(folder.into()));
+        }
+        if let Some(address) = keys::shared(text) {
+            return Ok(Self::Share(address.to_owned()));
         }
         let command = text.parse::<Command>().map(Self::Command);
         command.or_else(|why| text.parse().map(Self::Play).map_err(|_: String| why.to_string()))
@@ -155,6 +160,12 @@ impl Asked {
     pub fn reply(self, reply: Reply) {
         // The client may have gone.
         drop(self.reply.send(reply));
+    }
+
+    /// Answers a request with a sentence, or with why it failed.
+    pub fn tell(self, told: Result<String, String>) {
+        let journal = told.iter().cloned().collect();
+        self.reply(Reply { ok: told.is_ok(), error: told.err(), journal, ..Reply::default() });
     }
 
     /// Answers a request that is done at once.

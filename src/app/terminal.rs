@@ -22,6 +22,7 @@ use crate::app::past::Winder;
 use crate::app::plain::Manner;
 use crate::app::progress::Keeper;
 use crate::app::session::{Came, Projector, Session};
+use crate::app::share::{Classroom, own_address};
 use crate::app::signals::Ended;
 use crate::app::suspend::{self, Job, Jobs};
 use crate::app::tty::Tty;
@@ -37,7 +38,9 @@ use crate::recording::keyframes::Film;
 use crate::runtime::Runtime;
 use crate::ui::bindings::TABLE;
 use crate::ui::start_menu::{Opens, StartIntent, StartMenu};
+use crate::ui::windows::command::CommandWindow;
 use crate::ui::windows::help::HelpWindow;
+use crate::ui::windows::share::ShareWindow;
 use crate::ui::{self, ColourMode, Glyphs, Shade, View};
 
 /// How often the model gets a tick, and the clock on the screen moves.
@@ -251,6 +254,9 @@ pub async fn show<R: Runtime>(
             view.say(Tone::Warn, said);
         }
         if Instant::now() >= due {
+            if session.classroom.on_screen(&mut view) && view.top::<ShareWindow>().is_none() {
+                view.windows.push(Box::new(ShareWindow::default()));
+            }
             follow_time(&mut past, session, &mut view);
             let lab = past.as_ref().map_or(&session.model, Winder::model);
             view.turn_over(lab);
@@ -297,6 +303,7 @@ pub async fn show<R: Runtime>(
             Some(intent @ (Intent::Past | Intent::Wind(_))) => wind(&mut past, session, &mut view, &intent),
             Some(Intent::Suspend) => suspend_or_say(&mut view)?,
             Some(Intent::Eject(folder)) => eject_shown(lab, &folder, &mut view),
+            Some(Intent::Share(address)) => share(&session.classroom, &address, &mut view),
             Some(intent) => {
                 if let Some(left) = obey(session, &mut screen, intent).unwrap_or(Some(Left::Gone)) {
                     return Ok(left);
@@ -393,6 +400,17 @@ fn eject_shown(lab: &Lab, folder: &str, view: &mut View) {
     }
 }
 
+/// Without an address the prompt suggests one: the person chooses where the lab listens.
+fn share(classroom: &Classroom, address: &str, view: &mut View) {
+    match classroom.share(address) {
+        Ok(told) => view.say(Tone::Good, told),
+        Err(_) if address.is_empty() => {
+            view.windows.push(Box::new(CommandWindow::with(format!("{} {}", keys::SHARE, own_address()))));
+        }
+        Err(why) => view.say(Tone::Bad, why),
+    }
+}
+
 fn suspend_or_say(view: &mut View) -> io::Result<()> {
     if let Some(why) = suspend::ask()? {
         view.say(Tone::Warn, why);
@@ -405,6 +423,7 @@ fn obey<R: Runtime>(session: &mut Session<R>, screen: &mut Screen, intent: Inten
     match intent {
         Intent::Command(command) => session.ask(command, Origin::You),
         Intent::Play(key) => session.take(Msg::Play(key)),
+        Intent::Stuck => session.classroom.toggle_stuck(),
         Intent::Quit(how) => return Ok(Some(Left::Quit(how))),
         other => aside(screen, other)?,
     }
@@ -424,6 +443,8 @@ fn aside(screen: &mut Screen, intent: Intent) -> io::Result<()> {
         | Intent::Past
         | Intent::Wind(_)
         | Intent::Suspend
+        | Intent::Share(_)
+        | Intent::Stuck
         | Intent::Eject(_) => Ok(()),
     }
 }

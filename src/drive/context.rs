@@ -165,6 +165,12 @@ impl<R: Nodes> Context<R> {
         self.settings.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// All passwords of this lab.
+    pub fn secrets(&self) -> [&Secret; 5] {
+        let Passwords { control, writer, replication, lesson } = &self.passwords;
+        [control, writer, replication, lesson, &self.key.secret]
+    }
+
     /// The passwords that may open a server of this lab, in the order to try them.
     pub(super) fn keys(&self) -> Vec<Secret> {
         vec![self.passwords.control.clone(), self.key.secret.clone()]

@@ -84,7 +84,7 @@ fn keyed(key: &[u8], text: &[u8]) -> [u8; 32] {
     keyed.chain_update(text).finalize().into_bytes().into()
 }
 
-fn random_bytes<const N: usize>() -> io::Result<[u8; N]> {
+pub(crate) fn random_bytes<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     Ok(bytes)

@@ -35,7 +35,7 @@ impl Form {
             Self::Json => report.json(),
             Self::Junit => junit::page(report, lab),
             Self::Markdown => markdown::page(report, lab),
-            Self::Html => html::page(report, lab),
+            Self::Html => html::page(report, lab, None),
         }
     }
 }

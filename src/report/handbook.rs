@@ -9,7 +9,7 @@ use crate::scenario::Scenario;
 /// The list of all pages.
 pub fn contents(lessons: &[Scenario]) -> String {
     let mut text = "# The course\n\nEvery lesson as it is read on the screen, for preparing a class or for reading on. `replab play NUMBER` plays one on real \
-                    servers. [A class of 90 minutes](../class.md) says what to play when.\n\nThe pages from 41 on tell the cause and a solution: \
+                    servers. [A class of 90 minutes](../class.md) says what to play when. [The pages for browsers](../pages.md) have the moving picture, too.\n\nThe pages from 41 on tell the cause and a solution: \
                     play these exercises first. There are no lessons 35 to 40.\n"
         .to_owned();
     for part in lessons.chunk_by(|a, b| a.level == b.level) {
@@ -23,8 +23,8 @@ pub fn contents(lessons: &[Scenario]) -> String {
     text
 }
 
-/// The page of a lesson; `picture` is the address of its picture (see [`pictured_at`]), if it has one.
-pub fn page(lesson: &Scenario, picture: Option<&str>) -> String {
+/// The page of a lesson.
+pub fn page(lesson: &Scenario) -> String {
     let script = &lesson.script;
     let minutes = lesson.minutes.map_or(String::new(), |n| format!(", {n} minutes"));
     let number = &script.name[..2];
@@ -34,9 +34,8 @@ pub fn page(lesson: &Scenario, picture: Option<&str>) -> String {
         script.summary,
         first_up(&lesson.level)
     );
-    let shown = pictured_at(script);
     let mut ways = 0;
-    for (n, step) in script.steps.iter().enumerate() {
+    for step in &script.steps {
         if let Some(chapter) = &step.chapter {
             let _ = writeln!(text, "\n## {chapter}");
         }
@@ -47,34 +46,22 @@ pub fn page(lesson: &Scenario, picture: Option<&str>) -> String {
         if ways == 1 {
             text += "\nOne way there:\n";
         }
-        let picture = picture.filter(|_| shown == Some(n));
-        text += &step_text(
-            script,
-            step,
-            &picture.map_or(String::new(), |at| format!("\n![The screen at this moment]({at})\n")),
-        );
+        text += &step_text(script, step);
     }
     text
 }
 
-/// The step that a lesson's picture shows: the first answer; without a question, the first `look`.
-pub fn pictured_at(script: &Script) -> Option<usize> {
-    let first = |is: fn(&StepKind) -> bool| script.steps.iter().position(|step| is(&step.kind));
-    first(|kind| matches!(kind, StepKind::Reveal(_))).or_else(|| first(|kind| matches!(kind, StepKind::Look(_))))
-}
-
-/// `picture` goes below the text; with an answer it is hidden, too.
-fn step_text(script: &Script, step: &Step, picture: &str) -> String {
+fn step_text(script: &Script, step: &Step) -> String {
     let codes = |step: &Step| step.commands().iter().map(|c| format!("`{c}`")).collect::<Vec<_>>().join(", ");
     match &step.kind {
-        StepKind::Say(text) | StepKind::Look(text) | StepKind::Task(text) => format!("\n{}\n{picture}", lowered(text)),
+        StepKind::Say(text) | StepKind::Look(text) | StepKind::Task(text) => format!("\n{}\n", lowered(text)),
         StepKind::Do(_) if step.solves && step.may_fail => format!("\n→ if needed: {}\n", codes(step)),
         StepKind::Do(_) if step.name.starts_with("if ") => format!("\n→ {}: {}\n", step.name, codes(step)),
         StepKind::Do(_) => format!("\n→ {}\n", codes(step)),
         StepKind::Together(_) => format!("\n→ at once: {}\n", codes(step)),
         StepKind::Sql(Query { sql, .. }) => format!("\n→ on {}:\n\n```sql\n{}\n```\n", sql.node, sql.text),
         StepKind::Ask(question) => asked(question),
-        StepKind::Reveal(of) => script.question(*of).map_or(String::new(), |question| answered(question, picture)),
+        StepKind::Reveal(of) => script.question(*of).map_or(String::new(), answered),
         StepKind::Goal { conditions, .. } => {
             let goal = conditions.iter().map(|c| format!("`{}`", c.text)).collect::<Vec<_>>().join(" and ");
             let hints: String = step.hints.iter().enumerate().map(|(n, hint)| format!("{}. {hint}\n", n + 1)).collect();
@@ -90,9 +77,9 @@ fn asked(question: &Question) -> String {
     format!("\n**Question.** {}\n\n{choices}", lowered(&question.text))
 }
 
-fn answered(question: &Question, picture: &str) -> String {
+fn answered(question: &Question) -> String {
     let right = question.choices.get(question.answer).map_or("", String::as_str);
-    hidden("Answer", &format!("**{right}**\n\n{}\n{picture}", lowered(&question.why)))
+    hidden("Answer", &format!("**{right}**\n\n{}\n", lowered(&question.why)))
 }
 
 fn hidden(title: &str, text: &str) -> String {

@@ -1,4 +1,4 @@
-//! The report as one HTML page, without scripts, fonts or pictures from elsewhere. It is well-formed XML too, so that a program can read it.
+//! The report as one HTML page, with nothing from elsewhere. It is well-formed XML too, so that a program can read it.
 
 use crate::model::basics::text::size;
 use crate::model::lab::journal::Tone;
@@ -15,6 +15,7 @@ const STYLE: &str = "
 @media (prefers-color-scheme: dark) { :root { --ground: #0f141b; --text: #d7dee8; --dim: #8f9cad; --line: #2b3644; --good: #52d1ac;
   --warn: #ffbf5f; --bad: #ff7866; --c0: #6cb6ff; --c1: #ffbf5f; --c2: #52d1ac; --c3: #c79bf2; --c4: #9aa7b6; --c5: #ff8fab; --fault: #ff786633 } }
 body { font: 15px/1.5 system-ui, sans-serif; background: var(--ground); color: var(--text); max-width: 1100px; margin: 2em auto; padding: 0 1em }
+h1 { font-size: 1.8em; white-space: normal } .folded { margin: 1.5em 0 } .folded h2 { display: inline; color: var(--text) }
 h2 { font-size: 1.15em; margin: 2em 0 .5em } .verdict { font-weight: bold; font-size: 1.2em }
 .scroll { overflow-x: auto } table { border-collapse: collapse; width: 100% }
 th, td { text-align: left; vertical-align: top; padding: .2em .6em .2em 0; border-bottom: 1px solid var(--line); overflow-wrap: break-word }
@@ -32,16 +33,15 @@ figure { margin: 1em 0 } figcaption { color: var(--dim); text-align: center } sv
 /// A cell with no more characters than this is not wrapped.
 const SHORT: usize = 16;
 
-pub(super) fn page(report: &Report, lab: &Lab) -> String {
+/// These tables are long, and few readers need them.
+const FOLDED: [&str; 2] = ["Steps and expectations", "What happened"];
+
+/// `film` is the player of the lab's recording, with its style sheet.
+pub(crate) fn page(report: &Report, lab: &Lab, film: Option<(Markup, &'static str)>) -> String {
     let sheet = sections::of(report, lab);
-    let mut page = Markup::beginning("<!DOCTYPE html>\n");
-    page.open("html", &[("lang", &"en"), ("xmlns", &"http://www.w3.org/1999/xhtml")]);
-    page.open("head", &[]).empty("meta", &[("charset", &"utf-8")]);
-    page.empty("meta", &[("name", &"viewport"), ("content", &"width=device-width, initial-scale=1")]);
-    page.leaf("title", &[], &format!("{}: {}", sheet.title, sheet.verdict.1));
-    page.open("style", &[]).raw(STYLE).close().close();
-    page.open("body", &[]);
-    head(&mut page, &sheet);
+    let (player, style) = film.unwrap_or_default();
+    let mut page = begin(&sheet, style);
+    page.append(player);
     for section in &sheet.sections {
         table(&mut page, section);
         if section.title == "The lab" {
@@ -53,7 +53,15 @@ pub(super) fn page(report: &Report, lab: &Lab) -> String {
     page.finish()
 }
 
-fn head(page: &mut Markup, sheet: &Sheet) {
+/// A page with title, verdict and findings.
+pub(super) fn begin(sheet: &Sheet, style: &'static str) -> Markup {
+    let mut page = Markup::beginning("<!DOCTYPE html>\n");
+    page.open("html", &[("lang", &"en"), ("xmlns", &"http://www.w3.org/1999/xhtml")]);
+    page.open("head", &[]).empty("meta", &[("charset", &"utf-8")]);
+    page.empty("meta", &[("name", &"viewport"), ("content", &"width=device-width, initial-scale=1")]);
+    page.leaf("title", &[], &format!("{}: {}", sheet.title, sheet.verdict.1));
+    page.open("style", &[]).raw(style).raw(STYLE).close().close();
+    page.open("body", &[]);
     let (tone, verdict) = &sheet.verdict;
     page.leaf("h1", &[], &sheet.title);
     page.leaf("p", &[("class", &format!("verdict {}", class(*tone)))], verdict);
@@ -62,6 +70,7 @@ fn head(page: &mut Markup, sheet: &Sheet) {
         page.leaf("li", &[], finding);
     }
     page.close();
+    page
 }
 
 fn class(tone: Tone) -> &'static str {
@@ -73,9 +82,13 @@ fn class(tone: Tone) -> &'static str {
     }
 }
 
-fn table(page: &mut Markup, section: &Section) {
+pub(super) fn table(page: &mut Markup, section: &Section) {
     let is_log = section.title.ends_with("logged last");
-    page.leaf("h2", &[], &section.title);
+    if is_log || FOLDED.contains(&section.title.as_str()) {
+        page.open("details", &[("class", &"folded")]).open("summary", &[]).leaf("h2", &[], &section.title).close();
+    } else {
+        page.open("section", &[]).leaf("h2", &[], &section.title);
+    }
     page.open("div", &[("class", &"scroll")]);
     page.open("table", &[("class", &if is_log { "log" } else { "plain" })]);
     if section.head.iter().any(|name| !name.is_empty()) {
@@ -89,7 +102,7 @@ fn table(page: &mut Markup, section: &Section) {
     for row in &section.rows {
         cells(page, row);
     }
-    page.close().close().close();
+    page.close().close().close().close();
 }
 
 fn cells(page: &mut Markup, row: &Row) {

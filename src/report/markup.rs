@@ -124,6 +124,12 @@ impl Markup {
         self
     }
 
+    /// Adds a part that was built by itself.
+    pub(crate) fn append(&mut self, part: Self) -> &mut Self {
+        self.text.push_str(&part.finish());
+        self
+    }
+
     /// Closes all open elements and returns the page.
     pub(crate) fn finish(mut self) -> String {
         while !self.open.is_empty() {

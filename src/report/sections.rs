@@ -58,7 +58,8 @@ pub(super) fn of(report: &Report, lab: &Lab) -> Sheet {
     let failed = report.steps.iter().filter(|s| !s.ok).map(|s| format!("failed: {} ({})", s.name, s.detail));
     let mut findings: Vec<String> = failed.chain(report.broke_off()).collect();
     findings.extend(Some(report.losses.clone()).filter(|l| !l.is_empty()));
-    let mut all = vec![about(report, lab), chapters(lab), questions(lab), steps(report), rounds(report.chaos.as_ref())];
+    let mut all = vec![to_remember(lab), questions(lab), about(report, lab), chapters(lab)];
+    all.extend([steps(report), rounds(report.chaos.as_ref())]);
     all.extend(report.each().iter().zip(lab.iter()).map(|(of_group, model)| writes(of_group, model)));
     all.extend(lab.iter().map(reads));
     all.extend(lab.measured.iter().map(compared));
@@ -134,6 +135,18 @@ fn about(report: &Report, lab: &Lab) -> Section {
     let row =
         |(name, value): (&str, String)| Row { prose: name == "Summary", ..Row::new(vec![name.to_owned(), value]) };
     section("The lab", ["", ""], rows.map(row).collect())
+}
+
+/// The rules at the lesson's end, if it got so far.
+fn to_remember(lab: &Lab) -> Section {
+    const TITLE: &str = "What to remember";
+    let reached = lab.lesson().into_iter().flat_map(|script| script.steps.iter().take(script.stands_at() + 1));
+    let texts = reached.filter(|step| step.headline() == TITLE).filter_map(|step| match &step.kind {
+        StepKind::Say(text) => Some(text.split_once('\n')?.1),
+        _ => None,
+    });
+    let rules = texts.flat_map(|text| text.split("\n- ")).map(str::trim).filter(|rule| !rule.is_empty());
+    section(TITLE, [""], rules.map(|rule| Row { prose: true, ..Row::new(vec![rule.to_owned()]) }).collect())
 }
 
 fn chapters(lab: &Lab) -> Section {

@@ -372,6 +372,22 @@ pub const TABLE: &[Row] = &[
         Open(|_, _| Ok(Box::new(CommandWindow::with(format!("{EJECT} mycluster"))))),
     ),
     row(
+        &[C('U')],
+        "share",
+        Group::Lab,
+        0,
+        "let browsers in the room see the lab; then its address, and the list of pairs",
+        Send(|_, _| Ok(Some(Intent::Share(String::new())))),
+    ),
+    row(
+        &[C('u')],
+        "stuck",
+        Group::Lab,
+        0,
+        "after --join: tell the teacher that you are stuck, or no longer are",
+        Send(|_, v| v.pair.as_ref().map(|_| Some(Intent::Stuck)).ok_or("this lab has joined no class (--join)".into())),
+    ),
+    row(
         &[C('?')],
         "help",
         Group::Lab,

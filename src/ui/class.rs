@@ -1,6 +1,11 @@
-//! A class: lessons in the order that its teacher chose, each with its part of the time.
+//! A class: lessons in the order that its teacher chose, each with its part of the time; and what the room says.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+
+use crate::model::basics::text::{one_or, plural, safe_text};
+use crate::model::lessons::script::{Script, StepKind};
 
 /// Where a lesson stands in a class.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,5 +54,100 @@ impl Schedule {
         };
         let Self { lesson, lessons, from_min, to_min, .. } = self;
         format!("lesson {lesson} of {lessons} · minute {minute}, planned {from_min} to {to_min}{late}")
+    }
+}
+
+/// What the presenter knows of the room while the lab is shared.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Room {
+    /// The address for browsers, with its word.
+    pub url: String,
+    /// How many browsers follow now.
+    pub viewers: usize,
+    /// For the step of each question: how many took each choice, which count from 0.
+    pub votes: BTreeMap<usize, BTreeMap<usize, usize>>,
+    /// For the number of a text: how many viewers are stuck there.
+    pub stuck: BTreeMap<usize, usize>,
+    /// The pairs, in the order in which they joined.
+    pub pairs: Vec<Pair>,
+}
+
+/// How far a pair is with its exercise.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Pair {
+    /// The name of its lesson; empty before it has opened one.
+    pub lesson: String,
+    /// The number of the text that it reads, from 1.
+    pub text: usize,
+    /// How many goals it has reached.
+    pub reached: usize,
+    /// How many goals the lesson has.
+    pub goals: usize,
+    /// Its last commands while it had a task.
+    pub way: Vec<String>,
+    /// Whether the lab showed its own solution.
+    pub was_shown: bool,
+    /// Whether it said that it is stuck.
+    pub is_stuck: bool,
+    /// Whether it has stopped reporting.
+    pub is_away: bool,
+}
+
+impl Room {
+    /// How the room voted on the question that is asked or answered now. `openly`: by choice also before the answer, which would sway the room.
+    pub fn vote(&self, script: &Script, openly: bool) -> Option<String> {
+        let at = script.text_at()?;
+        let step = if let StepKind::Reveal(of) = script.steps.get(at)?.kind { of } else { at };
+        let (question, votes) = (script.question(step)?, self.votes.get(&step)?);
+        let all = plural(votes.values().sum::<usize>() as u64, "vote");
+        let choice = |n: usize| {
+            let sign = if n == question.answer { " ✔" } else { "" };
+            format!("{} for choice {}{sign}", votes.get(&n).unwrap_or(&0), n + 1)
+        };
+        let choices: Vec<String> = (0..question.choices.len()).map(choice).collect();
+        Some(if step == at && !openly { format!("{all} so far") } else { format!("{all}: {}", choices.join(", ")) })
+    }
+
+    /// How many follow, and how many are stuck.
+    pub fn in_short(&self) -> String {
+        let viewers = plural(self.viewers as u64, "viewer");
+        match self.stuck.values().sum::<usize>() + self.stuck_pairs().count() {
+            0 => viewers,
+            stuck => format!("{viewers}, {stuck} stuck"),
+        }
+    }
+
+    fn stuck_pairs(&self) -> impl Iterator<Item = &Pair> {
+        self.pairs.iter().filter(|pair| pair.is_stuck && !pair.is_away)
+    }
+
+    /// The teacher's list: who is stuck, as numbers alone, then each pair.
+    pub fn list(&self) -> Vec<String> {
+        let stuck = |count: usize, who: &str, text: usize| {
+            let place = if text == 0 { String::new() } else { format!(" at text {text}") };
+            format!("{} {} stuck{place}", plural(count as u64, who), one_or(count as u64, "is", "are"))
+        };
+        let mut places: BTreeMap<(&str, usize), usize> = BTreeMap::new();
+        self.stuck_pairs().for_each(|pair| *places.entry((&pair.lesson, pair.text)).or_default() += 1);
+        let viewers = self.stuck.iter().map(|(text, count)| stuck(*count, "viewer", *text));
+        let pairs =
+            places.iter().map(|((lesson, text), count)| format!("{} of {lesson}", stuck(*count, "pair", *text)));
+        let each = self.pairs.iter().enumerate().map(|(n, pair)| format!("pair {}  {}", n + 1, pair.told()));
+        viewers.chain(pairs).chain(each).map(|line| safe_text(&line)).collect()
+    }
+}
+
+impl Pair {
+    fn told(&self) -> String {
+        let Self { lesson, text, reached, goals, .. } = self;
+        let way = if self.was_shown { "the lab's own way".to_owned() } else { self.way.join("; ") };
+        let away = if self.is_away { " (away)" } else { "" };
+        match reached {
+            _ if lesson.is_empty() => format!("has no lesson open{away}"),
+            0 => format!("{lesson}  at text {text}{away}"),
+            _ if reached == goals => format!("{lesson}  ✔ goal reached by: {way}"),
+            _ => format!("{lesson}  {reached} of {goals} goals{away}: {way}"),
+        }
     }
 }

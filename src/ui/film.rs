@@ -1,4 +1,4 @@
-//! A film for a page in a browser: pictures as differences, in JSON that `src/app/page/player.js` draws.
+//! A film for a page in a browser: pictures as differences, in JSON that `src/app/page/screen.js` draws.
 
 use ratatui::buffer::{Buffer, Cell};
 use ratatui::style::Modifier;
@@ -20,28 +20,22 @@ pub struct Film {
     /// Each look in both themes.
     looks: Vec<[Look; 2]>,
     before: Vec<(char, usize)>,
-    frames: Vec<Value>,
 }
 
 impl Film {
     /// An empty film for dark and for light pages. Its cells have no look yet, so that the first picture is sent whole.
     pub fn new((width, height): (u16, u16), themes: [Theme; 2]) -> Self {
         let cells = usize::from(width) * usize::from(height);
-        Self { themes, looks: Vec::new(), before: vec![(' ', usize::MAX); cells], frames: Vec::new() }
+        Self { themes, looks: Vec::new(), before: vec![(' ', usize::MAX); cells] }
     }
 
-    /// How many pictures it has.
-    pub fn len(&self) -> usize {
-        self.frames.len()
+    /// Forgets the last picture, so that the next one is sent whole.
+    pub fn forget(&mut self) {
+        self.before.fill((' ', usize::MAX));
     }
 
-    /// Whether it has none.
-    pub fn is_empty(&self) -> bool {
-        self.frames.is_empty()
-    }
-
-    /// Adds a picture in the first theme. `other` draws it in the second one, for looks that are new.
-    pub fn add(&mut self, picture: &Buffer, other: impl Fn() -> Buffer) {
+    /// Takes a picture in the first theme, and returns what has changed. `other` draws it in the second one, for looks that are new.
+    pub fn add(&mut self, picture: &Buffer, other: impl Fn() -> Buffer) -> Value {
         let mut second = None;
         let mut now: Vec<(char, usize)> = Vec::with_capacity(self.before.len());
         let mut covered = false;
@@ -57,19 +51,19 @@ impl Film {
             covered = !covered && cell.symbol().width() > 1;
         }
         let changes = changes(&self.before, &now);
-        self.frames.push(changes);
         self.before = now;
+        changes
     }
 
-    /// The looks and the pictures.
-    pub fn finish(self) -> (Value, Value) {
+    /// The colours and kinds of type that the pictures name by number.
+    pub fn looks(&self) -> Vec<Value> {
         let one = |pair: &[Look; 2]| {
             let [a, b] = pair;
             let kind = [Modifier::BOLD, Modifier::ITALIC, Modifier::UNDERLINED, Modifier::DIM];
             let kind: u8 = kind.iter().enumerate().map(|(n, one)| u8::from(a.kind.contains(*one)) << n).sum();
             json!([a.ink, a.ground, b.ink, b.ground, kind])
         };
-        (self.looks.iter().map(one).collect(), self.frames.into())
+        self.looks.iter().map(one).collect()
     }
 }
 

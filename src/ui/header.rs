@@ -10,6 +10,7 @@ use crate::model::lab::journal::{Tone, Who};
 use crate::model::lessons::script::{Script, without_outlook};
 use crate::model::network::links::{Harm, LinkFault};
 use crate::model::{Fault, Model, Node, Stage};
+use crate::ui::class::Room;
 use crate::ui::layout::Screen;
 use crate::ui::theme::Theme;
 use crate::ui::view::{Medium, Panel, View};
@@ -64,7 +65,9 @@ fn clock(model: &Model, view: &View) -> Vec<Span<'static>> {
     let theme = &view.theme;
     // A page leaves out the time in which a text was read, so it has a clock of its own.
     if view.medium == Medium::Page {
-        return vec![Span::styled(format!(" recorded {} ", figures::clock(model.now)), theme.badge_warn)];
+        // A viewer's page says itself whether it shows the present.
+        let (word, style) = if view.past.is_some() { ("recorded", theme.badge_warn) } else { ("at", theme.strong) };
+        return vec![Span::styled(format!(" {word} {} ", figures::clock(model.now)), style)];
     }
     if let Some(past) = &view.past {
         return super::past::clock(past, view);
@@ -75,7 +78,8 @@ fn clock(model: &Model, view: &View) -> Vec<Span<'static>> {
         Stage::Live if model.engine_down.is_some() => ("▲", "stale", theme.bad),
         Stage::Live => ("●", "live", theme.good),
     };
-    let mut spans = Vec::new();
+    let class = view.room.as_ref().map(Room::in_short).into_iter().chain(view.pair.clone());
+    let mut spans: Vec<_> = class.map(|text| Span::styled(text + "  ", theme.info)).collect();
     if model.read_only {
         spans.push(Span::styled("read-only  ", theme.warn));
     }

@@ -21,7 +21,7 @@ impl View {
         // A key that acts is refused before the model is asked: that it is the past is the first reason.
         let acts = key.and_then(row_of).is_some_and(|row| matches!(row.does, Does::Act(_)));
         let intent = if acts { None } else { self.input(lab, input) };
-        if acts || matches!(intent, Some(Intent::Command(_) | Intent::Play(_))) {
+        if acts || matches!(intent, Some(Intent::Command(_) | Intent::Play(_) | Intent::Share(_))) {
             return self.refuse(if live {
                 "this is the past: t returns to now"
             } else {

@@ -16,7 +16,7 @@ use crate::ui::widgets::{self, below};
 use crate::ui::{node_badge, prose};
 
 /// Columns and lines of a letter: two by two of its dots are one character.
-const LETTER: (u16, u16) = (4, 4);
+pub(super) const LETTER: (u16, u16) = (4, 4);
 /// At most so many lines of letters.
 const LINES: u16 = 3;
 /// Lines that the lesson's panel keeps below a question with its choices.
@@ -157,7 +157,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: &Model, view: &View) {
     }
 }
 
-fn letters(buf: &mut Buffer, area: Rect, text: &str, style: Style) {
+pub(super) fn letters(buf: &mut Buffer, area: Rect, text: &str, style: Style) {
     for (number, letter) in text.chars().enumerate() {
         let dots = BASIC_FONTS.get(letter).or_else(|| LATIN_FONTS.get(letter)).unwrap_or([0; 8]);
         let left = area.x + number as u16 * LETTER.0;

@@ -182,6 +182,8 @@ fn foot(
     let width = usize::from(width);
     let mut lines = figures_of(script, model, width, view);
     lines.extend(choices(script, width, theme));
+    let vote = view.room.as_ref().and_then(|room| room.vote(script, false));
+    lines.extend(vote.iter().flat_map(|vote| prose::wrap(vote, theme.info, width)));
     let above = lines.len();
     let finishes = script.over() && script.stopped_at().is_none() && script.reread.is_none();
     // A check that held is no news to a learner. A failed one gets more lines where the lesson stopped for it: the text above is over then.

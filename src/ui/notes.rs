@@ -48,6 +48,9 @@ pub struct Notes {
     /// What covers the cluster on the lab's screen and takes the keys there: a window, or the past.
     #[serde(default)]
     pub shows: Option<String>,
+    /// While the lab is shared: the viewers, their votes and the teacher's list, line by line.
+    #[serde(default)]
+    pub room: Vec<String>,
 }
 
 impl Notes {
@@ -74,6 +77,7 @@ impl Notes {
             began_us: script.began.map(|Stamp(us)| us),
             class: None,
             shows: None,
+            room: Vec::new(),
         })
     }
 
@@ -97,6 +101,7 @@ impl Notes {
         if let Some(shows) = &self.shows {
             part("shown", shows);
         }
+        part("room", &self.room.join("\n"));
         part("now", &format!("{} ({})", self.now, self.state));
         part("text", &self.text);
         part("note", self.note.as_deref().unwrap_or_default());
@@ -194,7 +199,7 @@ fn draw(buf: &mut Buffer, lab: &str, notes: Option<&Notes>, now: u64, view: &Vie
             buf,
             &[
                 "  Space next   Backspace back   1-9 answer   H hint   [ ] chapter   q quits",
-                "  at the projector: Z large  t past  J steps  i SQL  Tab panel  C contents  N next",
+                "  projector: Z large  t past  J steps  i SQL  Tab panel  U share  N next lesson",
             ],
             theme.dim,
         ),
@@ -210,6 +215,9 @@ fn body_of(notes: &Notes, now: u64, width: usize, view: &View) -> Vec<Line<'stat
     if let Some(class) = &notes.class {
         lines.push(Line::styled(prose::clip(&class.clock(now), width), theme.info));
     }
+    // The list may be long: it comes last.
+    let (room, list) = notes.room.split_at(notes.room.len().min(2));
+    lines.extend(room.iter().flat_map(|line| prose::wrap(line, theme.info, width)));
     lines.push(Line::default());
     lines.extend(prose::wrap(&notes.now, theme.title, width));
     lines.push(Line::styled(prose::clip(&notes.state, width), theme.info));
@@ -229,5 +237,6 @@ fn body_of(notes: &Notes, now: u64, width: usize, view: &View) -> Vec<Line<'stat
         let spans = [Span::styled(format!("note at text {step}  "), theme.dim), Span::styled(note.as_str(), theme.dim)];
         lines.extend(prose::wrap_spans(&spans, width, 6));
     }
+    lines.extend(list.iter().flat_map(|line| prose::wrap(line, theme.info, width)));
     lines
 }

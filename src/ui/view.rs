@@ -11,7 +11,7 @@ use crate::model::lab::journal::Tone;
 use crate::model::lessons::condition::{Condition, Figure};
 use crate::model::lessons::script::{Part, Script, Spot};
 use crate::model::{Lab, Model, Node, NodeName, Stamp};
-use crate::ui::class::Schedule;
+use crate::ui::class::{Room, Schedule};
 use crate::ui::theme::{ColourMode, Glyphs, Shade, Theme};
 use crate::ui::windows::input_line::InputLine;
 
@@ -205,6 +205,10 @@ pub struct View {
     pub keep: bool,
     /// Where the lesson stands in its class, if it is one.
     pub class: Option<Schedule>,
+    /// The room, while the lab is shared.
+    pub room: Option<Room>,
+    /// How this pair stands in a teacher's list, if it has joined one.
+    pub pair: Option<String>,
     /// The number of the group shown.
     pub group: usize,
     /// What the lesson's figures say in a lab of several groups, by their spelling: a model knows only its own group.
@@ -246,6 +250,8 @@ impl View {
             mouse: true,
             keep: false,
             class: None,
+            room: None,
+            pair: None,
             group: 0,
             elsewhere: BTreeMap::new(),
             focus: Panel::Cluster,
@@ -291,6 +297,13 @@ impl View {
             Some(class) => class.next.clone(),
             None => crate::scenario::after(&script.name).map(str::to_owned),
         }
+    }
+
+    /// Looks at the same group, node and panel as another view. A page has no panel for the lesson.
+    pub fn look_as(&mut self, other: &Self) {
+        (self.group, self.node, self.recent) = (other.group, other.node.clone(), other.recent.clone());
+        (self.focus, self.zoom) =
+            if other.focus == Panel::Lesson { (Panel::Cluster, false) } else { (other.focus, other.zoom) };
     }
 
     /// Focuses a panel.

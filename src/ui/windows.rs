@@ -13,6 +13,7 @@ pub mod input_line;
 pub mod link;
 pub mod logs;
 pub mod rule;
+pub mod share;
 pub mod shared_rows;
 pub mod sql;
 pub mod steps;

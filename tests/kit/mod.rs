@@ -2,6 +2,7 @@
 
 pub mod bare;
 pub mod beside;
+pub mod browser;
 pub mod empty_engine;
 pub mod engines;
 pub mod firewall;

@@ -1,5 +1,6 @@
 //! The whole program, as a person or a script starts it: its words, its exit codes, its screen in a pseudo-terminal, what it leaves behind.
 
+mod browser;
 mod cases;
 mod chaos;
 mod cli;
@@ -17,4 +18,5 @@ mod readme;
 mod replay;
 mod reports;
 mod scenarios;
+mod share;
 mod shipped;

@@ -11,12 +11,8 @@ fn the_handbook_is_as_the_lessons_are() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/course");
     let bless = std::env::var_os("REPLAB_BLESS").is_some();
     let lessons: Vec<_> = SHIPPED.iter().map(|(name, text)| parse(name, text).unwrap()).collect();
-    let picture = |name: &str| Some(format!("../pictures/{name}.svg")).filter(|path| folder.join(path).exists());
     let mut pages = vec![("README.md".to_owned(), contents(&lessons))];
-    pages.extend(lessons.iter().map(|lesson| {
-        let name = &lesson.script.name;
-        (format!("{name}.md"), page(lesson, picture(name).as_deref()))
-    }));
+    pages.extend(lessons.iter().map(|lesson| (format!("{}.md", lesson.script.name), page(lesson))));
     let mut there: Vec<String> = Vec::new();
     for entry in fs::read_dir(&folder).unwrap() {
         there.push(entry.unwrap().file_name().into_string().unwrap());

@@ -1,21 +1,17 @@
-//! A recording as a page for a browser: what is in it, how large it is, and that it plays.
+//! A recording as a page for a browser: what is in it, and how large it is. tests/program/browser.rs plays it.
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Mutex;
 
-use replab::app::page::page;
+use replab::app::page::{SHADES, SIZE, page};
 use replab::model::Lab;
-use replab::model::lessons::script::{Script, Step, StepKind};
+use replab::model::lessons::script::{Script, StepKind};
 use replab::recording::{Chain, Part, Reel, head, messages, read_head, shipped};
 use replab::scenario::SHIPPED;
-use replab::ui::Shade;
 
-const SIZE: (u16, u16) = (80, 30);
 /// What a lesson may take on average, in bytes.
 const BYTES: usize = 60_000;
-const SHADES: [Shade; 2] = [Shade::Dark, Shade::Light];
 
 fn exported(film: &[u8]) -> (Lab, String) {
     let (reel, end) = Reel::load(film).unwrap();
@@ -123,47 +119,4 @@ fn names_that_people_chose_stay_text() {
     assert!(!page.contains("<script>alert") && !page.contains("<img"));
     assert_eq!(page.matches("<script").count(), 2, "the film and the player");
     assert_eq!(page.matches("</script>").count(), 2);
-}
-
-/// Clicks as a learner who always takes the first choice, and notes what there was to read.
-const LEARNER: &str = r#"<script>
-(() => {
-  const log = [];
-  const $ = (id) => document.getElementById(id);
-  const press = (key) => document.body.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: true }));
-  let fast = false;
-  const step = () => {
-    if (document.body.classList.contains("plays")) {
-      for (let n = 0; !fast && n < 6; n += 1) press(">");
-      fast = true;
-      const text = document.querySelector("article:not([hidden])");
-      if (!$("end").hidden) log.push("over");
-      else if (!$("on").hidden) { log.push(text.dataset.kind); press(" "); }
-      else if (document.body.classList.contains("asks")) { log.push(text.dataset.kind); press("1"); }
-      document.body.dataset.log = log.join(" ");
-      if (log.at(-1) === "over") return;
-    }
-    setTimeout(step, 20);
-  };
-  step();
-})();
-</script>"#;
-
-#[test]
-#[ignore = "long: needs a browser"]
-fn a_lesson_plays_in_a_browser() {
-    let (_, recorded) = shipped::named("07").unwrap();
-    let (end, page) = exported(recorded);
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("lesson.html");
-    fs::write(&file, page + LEARNER).unwrap();
-    let words = ["--headless", "--no-sandbox", "--virtual-time-budget=120000", "--dump-dom"];
-    let browser = Command::new("chromium").args(words).arg(&file).env("HOME", folder.path()).output();
-    let shown = browser.expect("a browser is needed: apt-get install chromium");
-    let shown = String::from_utf8_lossy(&shown.stdout);
-    let log = shown.split_once("data-log=\"").and_then(|(_, rest)| rest.split('"').next()).unwrap_or_default();
-    let steps = &end.script.as_ref().unwrap().steps;
-    let wanted: Vec<&str> = steps.iter().filter(|step| step.is_text()).map(Step::word).chain(["over"]).collect();
-    assert_eq!(log.split(' ').collect::<Vec<_>>(), wanted);
-    assert!(shown.contains("of 2 questions right") && shown.contains("FIRST 1 (s1)"));
 }

@@ -3,34 +3,61 @@
 use crate::app::page::Stop;
 use crate::model::lessons::script::Question;
 use crate::report::markup::Markup;
-use crate::ui::lesson::words::Ran;
+use crate::ui::lesson::words::{Ran, Words};
 
-const STYLE: &str = include_str!("style.css");
+/// How a page looks.
+pub(in crate::app) const STYLE: &str = include_str!("style.css");
+const SCREEN: &str = include_str!("screen.js");
 const PLAYER: &str = include_str!("player.js");
+const RECORDED: &str = include_str!("recorded.js");
+const LIVE: &str = include_str!("live.js");
 
-/// The whole page. `film` is packed.
-pub(super) fn page(title: &str, summary: &str, stops: &[Stop], film: &str) -> String {
+/// A whole page with this below its heading.
+pub(in crate::app) fn page(title: &str, summary: &str, body: Markup) -> String {
     let mut page = Markup::beginning("<!DOCTYPE html>\n");
     page.open("html", &[("lang", &"en")]).open("head", &[]).empty("meta", &[("charset", &"utf-8")]);
     page.empty("meta", &[("name", &"viewport"), ("content", &"width=device-width, initial-scale=1")]);
     page.leaf("title", &[], title).open("style", &[]).raw(STYLE).close().close();
-    page.open("body", &[("class", &if stops.is_empty() { "bare" } else { "lesson" })]);
-    page.open("header", &[]).leaf("h1", &[], title).leaf("p", &[], summary).close();
-    page.open("main", &[]);
-    player(&mut page);
-    if !stops.is_empty() {
-        page.open("section", &[("id", &"words"), ("aria-label", &"Lesson")]);
-        page.open("div", &[("id", &"texts"), ("aria-live", &"polite")]);
-        for stop in stops {
-            text(&mut page, stop);
-        }
-        page.leaf("p", &[("id", &"end"), ("hidden", &"")], "").close();
-        page.leaf("button", &[("id", &"on"), ("hidden", &"")], "Go on").close();
-    }
-    page.close();
-    page.leaf("script", &[("type", &"text/plain"), ("id", &"film")], film);
-    page.open("script", &[]).raw(PLAYER).close();
+    page.open("body", &[]).open("header", &[]).leaf("h1", &[], title).open("p", &[]).prose(summary).close().close();
+    page.append(body);
     page.finish()
+}
+
+/// The player of a recording. `film` is packed.
+pub(super) fn recorded(stops: &[Stop], film: &str) -> Markup {
+    let mut page = Markup::default();
+    film_and_words(&mut page, stops);
+    page.leaf("script", &[("type", &"text/plain"), ("id", &"film")], film);
+    script(&mut page, RECORDED);
+    page
+}
+
+/// The page of a viewer: it gets pictures and texts from the lab that runs.
+pub(in crate::app) fn live() -> String {
+    let mut body = Markup::default();
+    body.open("nav", &[]).leaf("span", &[("id", &"state"), ("role", &"status")], "Connecting");
+    body.leaf("button", &[("id", &"now"), ("hidden", &"")], "Back to now (t)");
+    body.leaf("button", &[("id", &"stuck"), ("aria-pressed", &false)], "I'm stuck").close();
+    film_and_words(&mut body, &[]);
+    script(&mut body, LIVE);
+    page("replab", "", body)
+}
+
+/// In a section of character data, so that a report with a film is still XML.
+fn script(page: &mut Markup, start: &'static str) {
+    page.open("script", &[]).raw("//<![CDATA[\n").raw(SCREEN).raw(PLAYER).raw(start).raw("//]]>").close();
+}
+
+fn film_and_words(page: &mut Markup, stops: &[Stop]) {
+    page.open("main", &[]);
+    player(page);
+    page.open("section", &[("id", &"words"), ("aria-label", &"Lesson")]);
+    page.open("div", &[("id", &"texts"), ("aria-live", &"polite")]);
+    for stop in stops {
+        page.append(text(stop.step, &stop.words));
+    }
+    page.leaf("p", &[("id", &"end"), ("hidden", &"")], "").close();
+    page.leaf("button", &[("id", &"on"), ("hidden", &"")], "Go on").close().close();
 }
 
 fn player(page: &mut Markup) {
@@ -53,36 +80,32 @@ fn player(page: &mut Markup) {
     page.close();
 }
 
-fn text(page: &mut Markup, Stop { step, words, .. }: &Stop) {
-    let id = format!("text-{step}");
-    let of = words.answers.map_or(String::new(), |question| format!("text-{question}"));
-    page.open("article", &[("data-id", &id), ("data-kind", &words.kind), ("data-of", &of)]);
-    if words.answers.is_some() {
-        page.leaf("p", &[("class", &"verdict")], "");
+/// The text of this step. Only an answer says which choice is right: viewers get the question earlier.
+pub(in crate::app) fn text(step: usize, words: &Words) -> Markup {
+    let mut page = Markup::default();
+    page.open("article", &[("data-step", &step), ("data-kind", &words.kind)]);
+    if let Some((question, right)) = words.answers {
+        page.leaf("p", &[("class", &"verdict"), ("data-of", &question), ("data-right", &right)], "");
     }
     page.article(&words.text);
     if let Some(question) = &words.question {
-        choices(page, question);
+        choices(&mut page, question);
     }
-    if !words.figures.is_empty() {
-        page.open("ul", &[("class", &"figures")]);
-        for figure in &words.figures {
-            page.leaf("li", &[], figure);
-        }
-        page.close();
-    }
-    for one in &words.sql {
-        sql(page, one);
+    page.open("ul", &[("class", &"figures"), ("aria-live", &"off")]);
+    for figure in &words.figures {
+        page.leaf("li", &[], figure);
     }
     page.close();
+    for one in &words.sql {
+        sql(&mut page, one);
+    }
+    page
 }
 
 fn choices(page: &mut Markup, question: &Question) {
     page.open("ol", &[("class", &"choices")]);
-    for (n, choice) in question.choices.iter().enumerate() {
-        page.open("li", &[]);
-        page.open("button", &[("data-right", &(n == question.answer))]).prose(choice).close();
-        page.close();
+    for choice in &question.choices {
+        page.open("li", &[]).open("button", &[]).prose(choice).close().close();
     }
     page.close();
 }

@@ -12,6 +12,7 @@ use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::Effect;
 use crate::model::lessons::condition::{Condition, Figure, Value};
 use crate::model::lessons::script::{Progress, Script, Step};
+use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::GroupName;
 use crate::model::{Model, NodeName, Shared, Stamp};
 
@@ -139,6 +140,23 @@ impl Lab {
             script.results.truncate(step);
             script.progress = if asks { Progress::Asking(now) } else { Progress::Reading(now) };
             lab.ops.retain(|_, op| !was_passed || op.since < now);
+        });
+        lab
+    }
+
+    /// A copy for other people's eyes, without the journal entries, running commands and results of SQL whose text `is_secret`.
+    #[must_use]
+    pub fn without(&self, is_secret: impl Fn(&str) -> bool) -> Self {
+        let mut lab = self.clone();
+        lab.change(|lab| {
+            let shows = |result: &SqlResult| {
+                let error = result.error.iter().map(|(_, text)| text);
+                result.rows.iter().flatten().flatten().chain(error).any(|text| is_secret(text))
+            };
+            lab.journal.leave_out(&is_secret);
+            lab.ops.retain(|_, op| op.command.as_ref().is_none_or(|command| !is_secret(&command.to_string())));
+            lab.answers.retain(|_, result| !shows(result));
+            lab.sql.take_if(|(_, result)| shows(result));
         });
         lab
     }

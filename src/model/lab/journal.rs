@@ -83,6 +83,13 @@ impl Journal {
         self.entries.push_back(entry);
     }
 
+    /// Takes the text from each entry that `is_secret`. The entries keep their numbers.
+    pub fn leave_out(&mut self, is_secret: impl Fn(&str) -> bool) {
+        for entry in self.entries.iter_mut().filter(|entry| is_secret(&entry.text)) {
+            "(left out: this line may have a password)".clone_into(&mut entry.text);
+        }
+    }
+
     /// All entries kept, oldest first.
     pub fn entries(&self) -> impl DoubleEndedIterator<Item = &Entry> + ExactSizeIterator {
         self.entries.iter()

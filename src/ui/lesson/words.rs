@@ -15,8 +15,8 @@ pub struct Words {
     pub text: String,
     /// The question, if it is one.
     pub question: Option<Question>,
-    /// The step of the question that this answers.
-    pub answers: Option<usize>,
+    /// The step of the question that this answers, and its right choice from 0.
+    pub answers: Option<(usize, usize)>,
     /// The figures that the text speaks of.
     pub figures: Vec<String>,
     /// The SQL that ran for it.
@@ -35,7 +35,11 @@ pub fn words(lab: &Lab) -> Option<Words> {
         kind,
         text: text::narration(&script),
         question: script.text_at().and_then(|at| script.question(at)).cloned(),
-        answers: if let StepKind::Reveal(of) = step.kind { Some(of) } else { None },
+        answers: if let StepKind::Reveal(of) = step.kind {
+            script.question(of).map(|asked| (of, asked.answer))
+        } else {
+            None
+        },
         figures: figures.cloned().collect(),
         sql: sql_answers::ran(&script, lab.first()),
     })

@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use crate::keys::{Intent, Key, ejected};
+use crate::keys::{Intent, Key, ejected, shared};
 use crate::model::Model;
 use crate::model::commands::admit::admit;
 use crate::model::commands::{BadCommand, Command};
@@ -35,6 +35,9 @@ impl CommandWindow {
     fn enter(&self, model: &Model, view: &mut View) -> Outcome {
         if let Some(folder) = ejected(&self.input.text) {
             return Outcome::Close(Some(Intent::Eject(folder.to_owned())));
+        }
+        if let Some(address) = shared(&self.input.text) {
+            return Outcome::Close(Some(Intent::Share(address.to_owned())));
         }
         match self.input.text.parse::<Command>() {
             // `admit` knows only the group shown: the model judges a command for another one, and the journal says why it can't run.

@@ -1,9 +1,19 @@
 //! Completions at the command prompt: verbs, then node names, words and settings, from the commands' own table.
 
-use crate::keys::EJECT;
+use crate::keys::{EJECT, SHARE};
 use crate::model::Model;
 use crate::model::basics::terms::CommitLevel;
 use crate::model::commands::{Command, Spelling, spellings};
+
+/// Words of the prompt that are no commands: the word, its help, and what Enter does.
+const OTHERS: [(&str, &str, &str); 2] = [
+    (
+        EJECT,
+        "FOLDER: write this cluster as plain files for Docker Compose",
+        "Enter writes this cluster as files for Docker Compose into that new folder",
+    ),
+    (SHARE, "ADDRESS | off: let browsers in the room see the lab", "Enter lets browsers see the lab at this address"),
+];
 
 const SETTINGS: &[(&str, &str)] = &[
     ("wal_sender_timeout", "how long a primary waits for a silent standby (default 60 s)"),
@@ -37,11 +47,8 @@ pub(super) fn completions(model: &Model, typed: &str) -> Vec<Completion> {
 
 fn usual(model: &Model, typed: &str) -> Vec<Completion> {
     let Some((verb, args)) = typed.split_once(' ') else { return verbs(typed) };
-    if verb == EJECT {
-        return vec![Completion {
-            text: typed.to_owned(),
-            help: "Enter writes this cluster as files for Docker Compose into that new folder".to_owned(),
-        }];
+    if let Some((.., help)) = OTHERS.iter().find(|(word, ..)| *word == verb) {
+        return vec![Completion { text: typed.to_owned(), help: (*help).to_owned() }];
     }
     let Some(spelling) = spellings().find(|s| s.verb == verb) else { return Vec::new() };
     let (before, word) = args.rsplit_once(' ').map_or(("", args), |(b, w)| (b, w));
@@ -65,10 +72,8 @@ fn verbs(typed: &str) -> Vec<Completion> {
         help: if s.usage.is_empty() { s.help.to_owned() } else { format!("{}: {}", s.usage, s.help) },
     };
     let mut found: Vec<Completion> = spellings().filter(|s| s.verb.starts_with(typed)).map(offer).collect();
-    if EJECT.starts_with(typed) {
-        let help = "FOLDER: write this cluster as plain files for Docker Compose".to_owned();
-        found.push(Completion { text: format!("{EJECT} "), help });
-    }
+    let others = OTHERS.iter().filter(|(word, ..)| word.starts_with(typed));
+    found.extend(others.map(|(word, help, _)| Completion { text: format!("{word} "), help: (*help).to_owned() }));
     if !typed.is_empty() {
         let inside = |s: &&Spelling| !s.verb.starts_with(typed) && (s.verb.contains(typed) || s.help.contains(typed));
         found.extend(spellings().filter(inside).map(offer));

@@ -1,0 +1,99 @@
+//! `replab course`: each lesson as a page for a browser, made from a run on real servers, and an index of them.
+
+use std::fs;
+use std::path::Path;
+
+use color_eyre::eyre::{Result, WrapErr};
+
+use crate::app::export::put;
+use crate::app::page::{self, html};
+use crate::app::plain::Manner;
+use crate::app::replay::{self, Shown};
+use crate::app::{Wanted, open_one, print, recorder};
+use crate::cli::{Common, exit};
+use crate::model::basics::text::first_up;
+use crate::model::lessons::script::Script;
+use crate::report::markup::Markup;
+use crate::scenario::{self, SHIPPED, Scenario};
+
+/// Writes the pages. A lesson that fails has none and isn't in the index; the exit code says so.
+pub async fn run(common: &Common, folder: &Path, lessons: &[String], from: Option<&Path>) -> Result<u8> {
+    let all = || SHIPPED.iter().map(|(name, _)| *name).collect();
+    let names: Vec<&str> = if lessons.is_empty() { all() } else { lessons.iter().map(String::as_str).collect() };
+    let lessons = names.iter().map(|name| scenario::load(name)).collect::<Result<Vec<_>, _>>()?;
+    fs::create_dir_all(folder).wrap_err_with(|| format!("can't make {}", folder.display()))?;
+    let (mut written, mut worst) = (Vec::new(), exit::OK);
+    for (name, lesson) in names.into_iter().zip(lessons) {
+        let recording = from.unwrap_or(folder).join(recording_of(&lesson.script));
+        let code = if from.is_some() { exit::OK } else { record(common, name, &recording).await? };
+        if code >= exit::HUNG_UP {
+            return Ok(code);
+        }
+        if code == exit::OK {
+            write_lesson(common, folder, &lesson.script, &replay::from_file(&recording, true)?)?;
+            written.push(lesson);
+        } else {
+            print::complain(&format!("{name} has no page. The same command plays only the lessons that are missing"))?;
+            worst = worst.max(code);
+        }
+    }
+    put(common, &folder.join("index.html"), &index(&written))?;
+    Ok(worst)
+}
+
+/// Plays a lesson, unless the file has a good run of today's steps.
+async fn record(common: &Common, name: &str, file: &Path) -> Result<u8> {
+    let wanted = Wanted::lesson(common, name)?;
+    let is_good = |played: &Script| {
+        let mut editions = wanted.script.iter().chain(wanted.by_version.values());
+        played.over() && played.tally().1 == 0 && editions.any(|today| today.steps == played.steps)
+    };
+    if replay::from_file(file, true).is_ok_and(|shown| shown.end.lesson().is_some_and(is_good)) {
+        return Ok(exit::OK);
+    }
+    let common = Common { record: Some(file.to_owned()), quiet: true, ..common.clone() };
+    match open_one(&common, wanted, &Manner { quiet: true, headless: true, ..Manner::default() }).await {
+        Ok((code, _)) => Ok(code),
+        // This lesson may need more than the others do.
+        Err(why) => Ok(print::complain(&format!("{why:#}")).map(|()| exit::ENGINE)?),
+    }
+}
+
+fn recording_of(script: &Script) -> String {
+    format!("{}.{}", script.name, recorder::ENDING)
+}
+
+fn write_lesson(common: &Common, folder: &Path, script: &Script, shown: &Shown) -> Result<()> {
+    // Written anew: a lab's own recording is for its user alone, and this one is for all who may read the page.
+    let recording = folder.join(recording_of(script));
+    let fresh = recording.with_extension("new");
+    let copied = fs::write(&fresh, &shown.film).and_then(|()| fs::rename(&fresh, &recording));
+    copied.wrap_err_with(|| format!("can't write {}", recording.display()))?;
+    let mut body = Markup::default();
+    body.open("nav", &[]).leaf("a", &[("href", &"index.html")], "All lessons");
+    body.open("span", &[]).prose(&how_to_play(script)).close();
+    body.leaf("a", &[("href", &format!("./{}", recording_of(script)))], "Recording").close();
+    body.append(page::player(&shown.reel, &shown.film, page::SIZE, page::SHADES)?.0);
+    put(common, &folder.join(format!("{}.html", script.name)), &html::page(&script.title, &script.summary, body))
+}
+
+fn how_to_play(script: &Script) -> String {
+    let is_shipped = SHIPPED.iter().any(|(name, _)| *name == script.name);
+    let name = if is_shipped { script.name[..2].to_owned() } else { format!("{}.toml", script.name) };
+    format!("Play it on real servers: `replab play {name}`")
+}
+
+fn index(lessons: &[Scenario]) -> String {
+    let mut body = Markup::default();
+    body.open("main", &[("class", &"course")]);
+    for part in lessons.chunk_by(|a, b| a.level == b.level) {
+        body.leaf("h2", &[], &first_up(&part[0].level)).open("ul", &[]);
+        for Scenario { script, minutes, .. } in part {
+            let minutes = minutes.map_or(String::new(), |minutes| format!("{minutes} minutes. "));
+            body.open("li", &[]).leaf("a", &[("href", &format!("./{}.html", script.name))], &script.title);
+            body.prose(&script.summary).open("small", &[]).text(&minutes).prose(&how_to_play(script)).close().close();
+        }
+        body.close();
+    }
+    html::page("replab: the course", "Replication in PostgreSQL. Each lesson was recorded on real servers.", body)
+}

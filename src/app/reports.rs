@@ -1,0 +1,38 @@
+//! Writes the reports of a lab that has ended. One in HTML has the lab's recording as a film.
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use color_eyre::eyre::{Result, WrapErr};
+
+use crate::app::page;
+use crate::model::Lab;
+use crate::recording::Reel;
+use crate::report::{Form, Report, html};
+use crate::scenario::regular_file;
+
+/// Writes each report in the form of its extension. `recording` gives the lab's recording, if there is one.
+pub fn write(paths: &[PathBuf], report: &Report, lab: &Lab, recording: impl Fn() -> Option<Vec<u8>>) -> Result<()> {
+    let film = || {
+        let bytes = recording()?;
+        let (reel, _) = Reel::load(&bytes).ok()?;
+        let (player, _) = page::player(&reel, &bytes, page::SIZE, page::SHADES).ok()?;
+        Some((player, page::html::STYLE))
+    };
+    write_each(paths, |form| if form == Form::Html { html::page(report, lab, film()) } else { form.text(report, lab) })
+}
+
+/// Writes the text of its form into each file. If one can't be written, the others still are.
+pub fn write_each(paths: &[PathBuf], text: impl Fn(Form) -> String) -> Result<()> {
+    let write = |path: &PathBuf| {
+        Some(std::fs::write(path, text(Form::of(path)?)).wrap_err_with(|| format!("can't write {}", path.display())))
+    };
+    let written: Vec<Result<()>> = paths.iter().filter_map(write).collect();
+    written.into_iter().collect()
+}
+
+/// The bytes of a recording; None if it went elsewhere than into a file.
+pub fn recorded(path: &Path) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    regular_file::open(path).and_then(|mut file| file.read_to_end(&mut bytes)).ok().map(|_| bytes)
+}

@@ -1,0 +1,125 @@
+//! A class in browsers: viewers follow the lab that runs and vote, and pairs report to the teacher's list. Nothing from there reaches the lab.
+
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::cli::Common;
+use crate::model::Lab;
+use crate::model::commands::Command;
+use crate::pg::secret::Secret;
+use crate::recording::keyframes::Mark;
+use crate::ui::View;
+use crate::ui::class::Room;
+use broadcast::Broadcast;
+use pair::Reporter;
+use server::Server;
+
+mod audience;
+mod broadcast;
+mod events;
+mod pair;
+mod server;
+
+/// What a program shares with a class. Clones are the same classroom, so address and word stay from one lab to the next.
+#[derive(Clone, Debug, Default)]
+pub struct Classroom(Arc<Mutex<Roles>>);
+
+#[derive(Debug, Default)]
+struct Roles {
+    /// Whether the flags of the command line were followed.
+    begun: bool,
+    presenter: Option<(Server, Broadcast)>,
+    /// Whether the address was asked for, and the screen hasn't shown it yet.
+    invites: bool,
+    pair: Option<Reporter>,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Classroom {
+    /// Follows `--share` and `--join`, once. Returns what to tell; the error says why an address doesn't work.
+    pub async fn begin(&self, common: &Common) -> Result<Option<String>, String> {
+        if locked(&self.0).begun {
+            return Ok(None);
+        }
+        if let Some(address) = &common.join {
+            let pair = Reporter::join(address).await?;
+            locked(&self.0).pair = Some(pair);
+        }
+        let told = common.share.as_ref().map(|address| self.share(address)).transpose()?;
+        locked(&self.0).begun = true;
+        Ok(told)
+    }
+
+    /// Shares at this address, ends that for `off`, or only tells where for an empty one. Returns a sentence, or why not.
+    pub fn share(&self, address: &str) -> Result<String, String> {
+        let mut roles = locked(&self.0);
+        match (address, &roles.presenter) {
+            ("off", _) => {
+                roles.presenter = None;
+                return Ok("the lab is not shared now".to_owned());
+            }
+            ("", _) => {}
+            (_, Some((server, _))) => return Err(format!("the lab is shared at {}: `share off` first", server.url())),
+            (_, None) => roles.presenter = Some((Server::start(address)?, Broadcast::new())),
+        }
+        let unshared = || format!("the lab is not shared. Name an address of this machine: share {}", own_address());
+        let told = roles.presenter.as_ref().ok_or_else(unshared)?.0.told();
+        roles.invites = true;
+        Ok(told)
+    }
+
+    /// Sends what is due to viewers and to the teacher's list. `secrets` must not go out.
+    pub fn follow(&self, lab: &Lab, marks: &[Mark], secrets: &[&Secret]) {
+        let mut roles = locked(&self.0);
+        if let Some((server, broadcast)) = &mut roles.presenter {
+            locked(&server.site.audience).follow(lab);
+            broadcast.send(lab, marks, secrets, &server.site.events);
+        }
+        if let Some(pair) = &mut roles.pair {
+            pair.follow(lab);
+        }
+    }
+
+    /// Lets viewers look where this screen does, and puts the room on it. Returns whether it is to show the address now.
+    pub fn on_screen(&self, view: &mut View) -> bool {
+        view.room = self.room();
+        let mut roles = locked(&self.0);
+        view.pair = roles.pair.as_ref().map(Reporter::told);
+        if let Some((_, broadcast)) = &mut roles.presenter {
+            broadcast.look_as(view);
+        }
+        std::mem::take(&mut roles.invites)
+    }
+
+    /// What the presenter knows of the room; None while nothing is shared.
+    pub fn room(&self) -> Option<Room> {
+        locked(&self.0).presenter.as_ref().map(|(server, _)| server.room())
+    }
+
+    /// Notes a learner's command as a part of their way to the goal.
+    pub fn heard(&self, command: &Command) {
+        if let Some(pair) = &mut locked(&self.0).pair {
+            pair.heard(command);
+        }
+    }
+
+    /// Tells the teacher that this pair is stuck, or no longer is.
+    pub fn toggle_stuck(&self) {
+        if let Some(pair) = &locked(&self.0).pair {
+            pair.toggle_stuck();
+        }
+    }
+}
+
+/// This machine's address on its default route, to suggest. Connecting a UDP socket only asks the routing table, and sends nothing.
+pub fn own_address() -> IpAddr {
+    let routed = || {
+        let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+        socket.connect((Ipv4Addr::new(203, 0, 113, 1), 9))?;
+        socket.local_addr()
+    };
+    routed().map_or(Ipv4Addr::LOCALHOST.into(), |at| at.ip())
+}

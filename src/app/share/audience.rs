@@ -1,0 +1,102 @@
+//! What the room says: votes, who is stuck, how far the pairs are. People are known by a number that they drew, and by nothing else.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::Lab;
+use crate::ui::class::{Pair, Room};
+
+/// So many votes for a question, stuck viewers or pairs are kept.
+const PEOPLE: usize = 1_000;
+/// A pair that hasn't reported for so long is told as away.
+const AWAY: Duration = Duration::from_secs(20);
+
+/// The body of a request to `/WORD/say`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Message {
+    pub who: u32,
+    pub says: Says,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Says {
+    /// Both count from 0.
+    Vote {
+        step: usize,
+        choice: usize,
+    },
+    /// At this step; None: no longer.
+    Stuck(Option<usize>),
+    Pair(Pair),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Audience {
+    lab: String,
+    /// The number of the text of each step.
+    texts: Vec<usize>,
+    /// The step of the question that is asked now, and how many choices it has.
+    asked: Option<(usize, usize)>,
+    votes: BTreeMap<usize, BTreeMap<u32, usize>>,
+    /// The text that each is stuck at.
+    stuck: BTreeMap<u32, usize>,
+    pairs: Vec<(u32, Instant, Pair)>,
+}
+
+impl Audience {
+    pub(super) fn follow(&mut self, lab: &Lab) {
+        if self.lab != lab.lab {
+            let texts =
+                lab.lesson().into_iter().flat_map(|script| (0..script.steps.len()).map(|at| script.page_of(at)));
+            let pairs = std::mem::take(&mut self.pairs);
+            *self = Self { lab: lab.lab.clone(), texts: texts.collect(), pairs, ..Self::default() };
+        }
+        let asking = lab.script.as_ref().filter(|script| script.asks());
+        self.asked = asking.and_then(|script| Some((script.at, script.question(script.at)?.choices.len())));
+    }
+
+    /// Returns the answer: for a pair its number in the list. None if the message doesn't count.
+    pub(super) fn hear(&mut self, Message { who, says }: Message) -> Option<String> {
+        let keep = |all: &mut BTreeMap<u32, usize>, value| (all.len() < PEOPLE).then(|| all.insert(who, value));
+        match says {
+            Says::Vote { step, choice } => {
+                self.asked.filter(|(asked, choices)| *asked == step && choice < *choices)?;
+                keep(self.votes.entry(step).or_default(), choice)?
+            }
+            Says::Stuck(Some(step)) => keep(&mut self.stuck, self.texts.get(step).copied().unwrap_or(0))?,
+            Says::Stuck(None) => self.stuck.remove(&who),
+            Says::Pair(pair) => {
+                let known = self.pairs.iter().position(|(other, ..)| *other == who);
+                match known {
+                    Some(at) => self.pairs[at] = (who, Instant::now(), pair),
+                    None if self.pairs.len() < PEOPLE => self.pairs.push((who, Instant::now(), pair)),
+                    None => return None,
+                }
+                return Some(known.map_or(self.pairs.len(), |at| at + 1).to_string());
+            }
+        };
+        Some(String::new())
+    }
+
+    /// The room without its address and its viewers.
+    pub(super) fn room(&self) -> Room {
+        let counted = |all: &BTreeMap<u32, usize>| {
+            let mut counts = BTreeMap::new();
+            all.values().for_each(|value| *counts.entry(*value).or_default() += 1);
+            counts
+        };
+        Room {
+            votes: self.votes.iter().map(|(step, votes)| (*step, counted(votes))).collect(),
+            stuck: counted(&self.stuck),
+            pairs: self
+                .pairs
+                .iter()
+                .map(|(_, at, pair)| Pair { is_away: at.elapsed() > AWAY, ..pair.clone() })
+                .collect(),
+            ..Room::default()
+        }
+    }
+}

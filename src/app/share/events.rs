@@ -1,0 +1,85 @@
+//! The event stream of a shared lab. It is kept once for all viewers, and each has only the number of its next event.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+/// Bytes of events that are kept for viewers who come late or come back.
+const KEPT: usize = 16 << 20;
+/// After so long without an event a viewer gets an empty one: the connection lives, and no lab runs.
+const IDLE: Duration = Duration::from_secs(3);
+
+/// The events since the last whole picture.
+#[derive(Debug, Default)]
+pub(super) struct Events(watch::Sender<Log>);
+
+#[derive(Debug, Default)]
+struct Log {
+    /// The number of the first event that is kept.
+    first: usize,
+    events: Vec<Bytes>,
+    bytes: usize,
+}
+
+impl Events {
+    /// Adds an event of one line. One that is whole needs none before it, so these go.
+    pub(super) fn add(&self, data: &str, is_whole: bool) {
+        self.0.send_modify(|log| {
+            let number = log.first + log.events.len();
+            if is_whole {
+                *log = Log { first: number, ..Log::default() };
+            }
+            log.bytes += data.len();
+            log.events.push(Bytes::copy_from_slice(format!("id: {number}\ndata: {data}\n\n").as_bytes()));
+        });
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.0.borrow().bytes > KEPT
+    }
+
+    pub(super) fn viewers(&self) -> usize {
+        self.0.receiver_count()
+    }
+
+    /// A viewer who begins at this event, or at the first one that is kept.
+    pub(super) fn viewer(&self, next: usize) -> Viewer {
+        Viewer { log: self.0.subscribe(), next }
+    }
+}
+
+pub(super) struct Viewer {
+    log: watch::Receiver<Log>,
+    next: usize,
+}
+
+impl Viewer {
+    pub(super) async fn next(&mut self) -> Option<Bytes> {
+        let next = self.next;
+        let Ok(log) = timeout(IDLE, self.log.wait_for(|log| log.first + log.events.len() > next)).await else {
+            return Some(Bytes::from_static(b"data: {}\n\n"));
+        };
+        let log = log.ok()?;
+        let at = next.saturating_sub(log.first);
+        self.next = log.first + at + 1;
+        Some(log.events[at].clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_viewer_goes_on_where_it_was_or_at_the_last_whole_picture() {
+        let events = Events::default();
+        for (data, is_whole) in [("a", true), ("b", false), ("c", true), ("d", false)] {
+            events.add(data, is_whole);
+        }
+        for (next, gets) in [(1, "id: 2\ndata: c\n\n"), (3, "id: 3\ndata: d\n\n"), (4, "data: {}\n\n")] {
+            assert_eq!(events.viewer(next).next().await.unwrap(), gets);
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! `--join`: a pair tells the teacher's list how far its exercise is, and by which commands. No name goes out, and no text of SQL.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use color_eyre::eyre::{Result, eyre};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::{Request, header};
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::audience::{Message, Says};
+use crate::model::commands::Command;
+use crate::model::lessons::script::{Step, StepKind};
+use crate::model::{Lab, safe_text};
+use crate::ui::class::Pair;
+
+/// A pair reports at each change, and at least so often. An answer may take as long.
+const EVERY: Duration = Duration::from_secs(5);
+/// The last so many commands are the way.
+const WAY: usize = 12;
+
+#[derive(Debug)]
+pub(super) struct Reporter {
+    pair: watch::Sender<Pair>,
+    /// Its number in the list; None while the teacher's lab doesn't answer.
+    number: watch::Receiver<Option<usize>>,
+    /// The lab that it plays in.
+    lab: String,
+    has_task: bool,
+    _sending: AbortOnDropHandle<()>,
+}
+
+impl Reporter {
+    /// Joins the list at `HOST:PORT/WORD`. The error says why not.
+    pub(super) async fn join(address: &str) -> Result<Self, String> {
+        let (address, who) =
+            (address.trim_start_matches("http://").trim_end_matches('/').to_owned(), fastrand::u32(..));
+        let first = report(&address, who, Pair::default()).await;
+        let first = first.map_err(|why| safe_text(&format!("can't join {address}: {why}")))?;
+        let ((pair, mut changes), (answered, number)) = (watch::channel(Pair::default()), watch::channel(Some(first)));
+        let sending = tokio::spawn(async move {
+            while !matches!(timeout(EVERY, changes.changed()).await, Ok(Err(_))) {
+                let pair = changes.borrow_and_update().clone();
+                answered.send_replace(report(&address, who, pair).await.ok());
+            }
+        });
+        Ok(Self { pair, number, lab: String::new(), has_task: false, _sending: AbortOnDropHandle::new(sending) })
+    }
+
+    pub(super) fn follow(&mut self, lab: &Lab) {
+        let Some(script) = lab.lesson() else { return };
+        let mut now = self.pair.borrow().clone();
+        if self.lab != lab.lab || script.jump.is_some() {
+            self.lab.clone_from(&lab.lab);
+            now = Pair { lesson: script.name.clone(), ..Pair::default() };
+        }
+        let goals = |steps: &[Step]| steps.iter().filter(|step| matches!(step.kind, StepKind::Goal { .. })).count();
+        let reached = goals(&script.steps[..script.stands_at().min(script.steps.len())]);
+        self.has_task = !script.goal().is_empty();
+        now.is_stuck &= reached == now.reached;
+        // A jump lets the lab reach the goals on its way.
+        now.was_shown |= script.shows_way || (reached > 0 && script.skipped && now.way.is_empty());
+        (now.text, now.reached, now.goals) = (script.page().0, reached, goals(&script.steps));
+        if *self.pair.borrow() != now {
+            self.pair.send_replace(now);
+        }
+    }
+
+    pub(super) fn heard(&mut self, command: &Command) {
+        if !self.has_task {
+            return;
+        }
+        let text = command.to_string();
+        // These have free text.
+        let words = match text.split(' ').next() {
+            Some("ddl") => 1,
+            Some("sql" | "file" | "set") => 2,
+            _ => usize::MAX,
+        };
+        self.pair.send_modify(|pair| {
+            pair.way.push(text.split(' ').take(words).collect::<Vec<_>>().join(" "));
+            pair.way.drain(..pair.way.len().saturating_sub(WAY));
+        });
+    }
+
+    pub(super) fn toggle_stuck(&self) {
+        self.pair.send_modify(|pair| pair.is_stuck = !pair.is_stuck);
+    }
+
+    /// A few words for the pair's own screen.
+    pub(super) fn told(&self) -> String {
+        match (*self.number.borrow(), self.pair.borrow().is_stuck) {
+            (None, _) => "no teacher".to_owned(),
+            (Some(number), true) => format!("pair {number} is stuck"),
+            (Some(number), false) => format!("pair {number} (u: stuck)"),
+        }
+    }
+}
+
+/// Returns the pair's number in the list.
+async fn report(address: &str, who: u32, pair: Pair) -> Result<usize> {
+    let (host, word) =
+        address.split_once('/').ok_or_else(|| eyre!("write it as the projector shows it, HOST:PORT/WORD"))?;
+    let body = Full::<Bytes>::from(serde_json::to_vec(&Message { who, says: Says::Pair(pair) })?);
+    let request = Request::post(format!("/{word}/say")).header(header::HOST, host).body(body)?;
+    let exchange = async {
+        let stream = TokioIo::new(TcpStream::connect(host).await?);
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
+        let _driving = AbortOnDropHandle::new(tokio::spawn(connection));
+        let answer = Limited::new(sender.send_request(request).await?.into_body(), 200).collect().await;
+        let answer = answer.map_err(|_| eyre!("another program than replab answers there"))?.to_bytes();
+        let answer = String::from_utf8_lossy(&answer);
+        answer.parse().map_err(|_| eyre!("{answer}"))
+    };
+    timeout(EVERY, exchange).await.map_err(|_| eyre!("nothing answers. Are both machines in one network?"))?
+}

@@ -1,0 +1,264 @@
+//! The HTTP server of a shared lab: `/WORD` is the page, `/WORD/events/N` the event stream from N on, and `/WORD/say` takes votes.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full, Limited, StreamBody};
+use hyper::body::{Frame, Incoming};
+use hyper::header::{self, HeaderValue};
+use hyper::http::uri::Authority;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::audience::Audience;
+use super::events::Events;
+use super::{locked, own_address};
+use crate::app::page::html;
+use crate::pg::secret::random_bytes;
+use crate::ui::class::Room;
+
+/// The port, unless one is named or this one is taken.
+const PORT: u16 = 7432;
+/// Connections at once. The lab's relays need the rest of the usual 1,024 file descriptors.
+const CONNECTIONS: usize = 500;
+/// A connection that takes no event for so long is dropped.
+const STALLED: Duration = Duration::from_secs(10);
+/// Bytes that may wait for one viewer, in this program and in the kernel each; also the size limit of a request.
+const BUFFER: usize = 16 << 10;
+const SYLLABLES: usize = 4;
+/// After so many wrong words within this time, a machine gets no answer for the rest of it.
+const GUESSES: (u32, Duration) = (30, Duration::from_mins(1));
+const POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; frame-ancestors 'none'";
+
+type Body = UnsyncBoxBody<Bytes, Infallible>;
+
+/// A running server. Dropping it closes all connections.
+#[derive(Debug)]
+pub(super) struct Server {
+    pub site: Arc<Site>,
+    at: SocketAddr,
+    _accepting: AbortOnDropHandle<()>,
+}
+
+#[derive(Debug)]
+pub(super) struct Site {
+    pub events: Events,
+    pub audience: Mutex<Audience>,
+    /// The only host name that is answered: a foreign page could let a name of its own lead here.
+    host: String,
+    word: String,
+    page: Bytes,
+    guesses: Mutex<HashMap<IpAddr, (u32, Instant)>>,
+}
+
+impl Server {
+    /// Listens at `HOST` or `HOST:PORT`. The error says why not, and what would work.
+    pub(super) fn start(address: &str) -> Result<Self, String> {
+        let refused =
+            |why: &str| format!("can't share at {address}: {why}. This machine's address is {}", own_address());
+        let (host, port) = host_and_port(address).ok_or_else(|| refused("that is no HOST or HOST:PORT"))?;
+        let found = format!("{host}:{}", port.unwrap_or(PORT)).to_socket_addrs().into_iter().flatten();
+        let at = found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| refused("no address has that name"))?;
+        if at.ip().is_unspecified() {
+            return Err(refused("that means every network, so choose one"));
+        }
+        let listener = match listen(at) {
+            Err(why) if why.kind() == ErrorKind::AddrInUse && port.is_none() => listen(SocketAddr::new(at.ip(), 0)),
+            listener => listener,
+        };
+        let failed = |why: io::Error| match why.kind() {
+            ErrorKind::AddrNotAvailable => refused("that is no address of this machine"),
+            ErrorKind::AddrInUse => format!("can't share at {address}: the port is taken. Name another one, or none"),
+            _ => refused(&why.to_string()),
+        };
+        let listener = listener.map_err(failed)?;
+        let (at, word) = (listener.local_addr().map_err(failed)?, word().map_err(failed)?);
+        let (events, audience, guesses) = Default::default();
+        let site = Arc::new(Site { events, audience, host, word, page: html::live().into(), guesses });
+        let accepting = AbortOnDropHandle::new(tokio::spawn(accept(listener, Arc::clone(&site))));
+        Ok(Self { site, at, _accepting: accepting })
+    }
+
+    pub(super) fn url(&self) -> String {
+        format!("http://{}:{}/{}", self.site.host, self.at.port(), self.site.word)
+    }
+
+    pub(super) fn told(&self) -> String {
+        let who = if self.at.ip().is_loopback() { "browsers of this machine alone" } else { "browsers" };
+        format!("listening on {}: {who} see the lab at {}", self.at, self.url())
+    }
+
+    pub(super) fn room(&self) -> Room {
+        Room { url: self.url(), viewers: self.site.events.viewers(), ..locked(&self.site.audience).room() }
+    }
+}
+
+fn host_and_port(address: &str) -> Option<(String, Option<u16>)> {
+    if let Ok(IpAddr::V6(ip)) = address.parse() {
+        return Some((format!("[{ip}]"), None));
+    }
+    let parsed: Authority = address.parse().ok()?;
+    (parsed.port().is_some() || parsed.host() == address).then(|| (parsed.host().to_lowercase(), parsed.port_u16()))
+}
+
+/// One of 16 million words that can be said aloud.
+fn word() -> io::Result<String> {
+    let syllable = |byte: u8| [b"bdfghjklmnprstvz"[usize::from(byte % 16)], b"aeio"[usize::from(byte / 64)]];
+    Ok(random_bytes::<SYLLABLES>()?.into_iter().flat_map(syllable).map(char::from).collect())
+}
+
+fn listen(at: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if at.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    socket.set_reuseaddr(true)?;
+    socket.set_send_buffer_size(BUFFER as u32)?;
+    socket.bind(at)?;
+    socket.listen(CONNECTIONS as u32)
+}
+
+async fn accept(listener: TcpListener, site: Arc<Site>) {
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            accepted = listener.accept(), if connections.len() < CONNECTIONS => match accepted {
+                Ok((stream, from)) => drop(connections.spawn(serve(stream, from.ip(), Arc::clone(&site)))),
+                // Out of file descriptors, most likely.
+                Err(_) => sleep(Duration::from_millis(50)).await,
+            },
+            Some(_) = connections.join_next() => {}
+        }
+    }
+}
+
+async fn serve(stream: TcpStream, from: IpAddr, site: Arc<Site>) {
+    // hyper asks for the next event only when it has room for it.
+    let took = Arc::new(Notify::new());
+    let service = service_fn(|request| async { Ok::<_, Infallible>(site.answer(request, from, &took).await) });
+    let mut http = http1::Builder::new();
+    tokio::select! {
+        _ = http.keep_alive(false).max_buf_size(BUFFER).serve_connection(TokioIo::new(stream), service) => {}
+        () = async { while timeout(STALLED, took.notified()).await.is_ok() {} } => {}
+    }
+}
+
+impl Site {
+    async fn answer(&self, request: Request<Incoming>, from: IpAddr, took: &Arc<Notify>) -> Response<Body> {
+        let (head, body) = request.into_parts();
+        let host = head.headers.get(header::HOST).and_then(|host| host_and_port(host.to_str().ok()?));
+        if host.is_none_or(|(host, _)| host != self.host) {
+            return plain(StatusCode::MISDIRECTED_REQUEST, "Use the address that the presenter shows.");
+        }
+        let path: Vec<&str> = head.uri.path().trim_matches('/').split('/').collect();
+        if let Some(refusal) = self.refusal(path[0], from) {
+            return refusal;
+        }
+        match (head.method, &path[1..]) {
+            (Method::GET, []) => response("text/html; charset=utf-8", Full::new(self.page.clone()).boxed_unsync()),
+            (Method::GET, ["events", next]) => {
+                let viewer = (self.events.viewer(next.parse().unwrap_or(0)), Arc::clone(took));
+                let events = futures_util::stream::unfold(viewer, |(mut viewer, took)| async {
+                    took.notify_one();
+                    Some((Ok(Frame::data(viewer.next().await?)), (viewer, took)))
+                });
+                response("text/event-stream", StreamBody::new(events).boxed_unsync())
+            }
+            (Method::POST, ["say"]) => {
+                let body = Limited::new(body, BUFFER).collect().await.ok();
+                let message = body.and_then(|body| serde_json::from_slice(&body.to_bytes()).ok());
+                match message.and_then(|message| locked(&self.audience).hear(message)) {
+                    Some(answer) => plain(StatusCode::OK, &answer),
+                    None => plain(StatusCode::BAD_REQUEST, "That doesn't count now."),
+                }
+            }
+            _ => plain(StatusCode::NOT_FOUND, "There is no such page."),
+        }
+    }
+
+    fn refusal(&self, word: &str, from: IpAddr) -> Option<Response<Body>> {
+        let mut guesses = locked(&self.guesses);
+        guesses.retain(|_, (_, since)| since.elapsed() < GUESSES.1);
+        if guesses.get(&from).is_some_and(|(wrong, _)| *wrong >= GUESSES.0) {
+            return Some(plain(StatusCode::TOO_MANY_REQUESTS, "Too many wrong words. Try again in a minute."));
+        }
+        if word.eq_ignore_ascii_case(&self.word) {
+            return None;
+        }
+        // Browsers ask for icons by themselves.
+        if word.len() == self.word.len() {
+            guesses.entry(from).or_insert_with(|| (0, Instant::now())).0 += 1;
+        }
+        Some(plain(StatusCode::NOT_FOUND, "The address must end with the word that the presenter shows."))
+    }
+}
+
+fn plain(status: StatusCode, text: &str) -> Response<Body> {
+    let mut response = response("text/plain; charset=utf-8", Full::from(text.to_owned()).boxed_unsync());
+    *response.status_mut() = status;
+    response
+}
+
+fn response(kind: &'static str, body: Body) -> Response<Body> {
+    let headers =
+        [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, "no-store"), (header::CONTENT_SECURITY_POLICY, POLICY)];
+    let mut response = Response::new(body);
+    response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_viewer_that_does_not_read_is_dropped() {
+        let server = Server::start("127.0.0.1:0").unwrap();
+        (0..200).for_each(|_| server.site.events.add(&"x".repeat(50_000), false));
+        let mut viewer = TcpStream::connect(server.at).await.unwrap();
+        let request = format!("GET /{}/events/0 HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n", server.site.word);
+        viewer.write_all(request.as_bytes()).await.unwrap();
+        viewer.peek(&mut [0]).await.unwrap();
+        assert_eq!(server.room().viewers, 1);
+        tokio::time::pause();
+        sleep(STALLED * 10).await;
+        assert_eq!(server.room().viewers, 0);
+    }
+
+    #[tokio::test]
+    async fn guessing_the_word_is_slow() {
+        let server = Server::start("127.0.0.1:0").unwrap();
+        let status =
+            |word: &str, from: u8| server.site.refusal(word, [127, 0, 0, from].into()).map(|r| r.status().as_u16());
+        (0..GUESSES.0).for_each(|_| assert_eq!(status("aaaaaaaa", 1), Some(404)));
+        assert_eq!((status(&server.site.word, 1), status(&server.site.word, 2)), (Some(429), None));
+    }
+
+    #[tokio::test]
+    async fn an_address_that_does_not_work_is_refused_with_the_cause() {
+        let server = Server::start("127.0.0.1:0").unwrap();
+        let taken = server.at.to_string();
+        for (address, cause) in [
+            ("0.0.0.0", "every network"),
+            ("::", "every network"),
+            ("127.0.0.1:99999", "no HOST"),
+            ("http://127.0.0.1/", "no HOST"),
+            (&taken, "is taken"),
+        ] {
+            let why = Server::start(address).unwrap_err();
+            assert!(why.contains(cause), "{why}");
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! A shared lab: its address for the last row and as a QR code, and the teacher's list.
+
+use qrcode::render::unicode::Dense1x2;
+use qrcode::{EcLevel, QrCode};
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::style::{Color, Style};
+use ratatui::text::Line;
+
+use crate::keys::{Intent, Key};
+use crate::model::Model;
+use crate::ui::class::Room;
+use crate::ui::large_text::{LETTER, letters};
+use crate::ui::prose;
+use crate::ui::theme::Glyphs;
+use crate::ui::view::{Outcome, View, Window};
+use crate::ui::widgets::{self, below, window};
+use crate::ui::windows::cursor::scroll;
+
+/// Cameras want black on white, whatever the theme is.
+const PAPER: Style = Style::new().fg(Color::Indexed(16)).bg(Color::Indexed(231));
+
+/// The window.
+#[derive(Debug, Default)]
+pub struct ShareWindow {
+    /// Whether it shows the teacher's list, and not the address.
+    pub lists: bool,
+    /// First line of the list shown.
+    pub scroll: usize,
+}
+
+impl Window for ShareWindow {
+    fn name(&self) -> &'static str {
+        if self.lists { "the list of pairs" } else { "the address to join" }
+    }
+
+    fn draw(&self, buf: &mut Buffer, _: &Model, view: &View) {
+        let foot = format!("Tab {}   o stops sharing   Esc closes", if self.lists { "address" } else { "pairs" });
+        let title =
+            view.room.as_ref().map_or("Not shared".to_owned(), |room| format!("{} · {}", room.url, room.in_short()));
+        let inner = window(buf, (100, 26), &title, &foot, &view.theme);
+        match &view.room {
+            Some(room) if self.lists => self.list(buf, inner, room),
+            Some(room) => address(buf, inner, &room.url, view),
+            None => {}
+        }
+    }
+
+    fn key(&mut self, key: Key, _: &Model, _: &mut View) -> Outcome {
+        match key {
+            Key::Tab => self.lists = !self.lists,
+            Key::Char('o') => return Outcome::Close(Some(Intent::Share("off".to_owned()))),
+            Key::Enter | Key::Char(' ' | 'U') => return Outcome::Close(None),
+            _ => scroll(&mut self.scroll, key),
+        }
+        Outcome::Stay(None)
+    }
+}
+
+impl ShareWindow {
+    fn list(&self, buf: &mut Buffer, area: Rect, room: &Room) {
+        let how = format!("Pairs join with: replab --join {}", room.url.trim_start_matches("http://"));
+        let texts = std::iter::once(how).chain(room.list());
+        let lines: Vec<_> = texts.flat_map(|text| prose::wrap(&text, Style::new(), area.width.into())).collect();
+        let first = self.scroll.min(lines.len().saturating_sub(area.height.into()));
+        widgets::lines(buf, area, lines.into_iter().skip(first));
+    }
+}
+
+/// The host has the whole width. Port and word stand below it, beside the code. No part is drawn that would be cut.
+fn address(buf: &mut Buffer, area: Rect, url: &str, view: &View) {
+    let short = url.trim_start_matches("http://");
+    let (host, rest) = short.split_at(short.rfind(':').unwrap_or(0));
+    let (port, word) = rest.split_at(rest.find('/').map_or(0, |slash| slash + 1));
+    let wide = |text: &str| text.len() as u16 * LETTER.0;
+    if view.glyphs != Glyphs::All || wide(host) > area.width || area.height < 3 * (LETTER.1 + 1) {
+        widgets::lines(buf, below(area, 1), prose::wrap(short, view.theme.strong, area.width.into()));
+    } else {
+        for (line, (text, style)) in
+            (0..).zip([(host, view.theme.strong), (port, view.theme.strong), (word, view.theme.key)])
+        {
+            letters(buf, below(area, line * (LETTER.1 + 1)), text, style);
+        }
+    }
+    let Ok(code) = QrCode::with_error_correction_level(url, EcLevel::L) else { return };
+    let drawn = code.render::<Dense1x2>().quiet_zone(false).build();
+    let (width, height) = (code.width() as u16 + 4, drawn.lines().count() as u16 + 2);
+    if view.glyphs == Glyphs::All && wide(word) + width <= area.width && LETTER.1 + height <= area.height {
+        let place = Rect { x: area.right() - width, y: area.bottom() - height, width, height };
+        buf.set_style(place, PAPER);
+        widgets::lines(
+            buf,
+            widgets::inset(below(place, 1), 2),
+            drawn.lines().map(|row| Line::styled(row.to_owned(), PAPER)),
+        );
+    }
+}
