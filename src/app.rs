@@ -37,6 +37,8 @@ pub mod client_programs;
 mod course;
 pub mod doctor;
 pub mod eject;
+mod exam;
+pub mod examiner;
 mod export;
 pub mod files;
 pub mod inputs;
@@ -133,13 +135,10 @@ async fn run(cli: Cli) -> Result<u8> {
         None if on_terminal() => start_screen(common, &Classroom::default()).await,
         None => open(common, Wanted::lesson(common, "01")?, &Manner::of(common, Vec::new(), true, false)).await,
         Some(Verb::Up { standbys, masters, followers, topology, headless, reports, keep }) => {
-            let topology = match (topology, masters) {
-                (Some(path), _) => scenario::load_topology(&path)?,
-                (None, Some(masters)) => Topology::with_primaries(masters.into(), followers.into()),
-                (None, None) => Topology::primary_with(standbys),
-            };
-            let needs = Needs { least: topology.least(), links: topology.needs_relays(), ..Needs::default() };
-            let wanted = Wanted { needs, ..Wanted::sandbox(topology) };
+            let wanted = Wanted::sandbox(match masters {
+                Some(masters) => Topology::with_primaries(masters.into(), followers.into()),
+                None => topology_of(topology.as_deref(), standbys)?,
+            });
             open(common, wanted, &Manner::of(common, reports, headless, keep)).await
         }
         Some(Verb::Play { lesson, way, headless, reports, keep }) => {
@@ -156,22 +155,18 @@ async fn run(cli: Cli) -> Result<u8> {
         }
         Some(Verb::Export(words)) => export::run(common, &words),
         Some(Verb::Price { standbys, topology }) => {
-            let topology = topology.map(|path| scenario::load_topology(&path)).transpose()?;
-            price::run(common, topology.unwrap_or_else(|| Topology::primary_with(standbys))).await
+            price::run(common, topology_of(topology.as_deref(), standbys)?).await
         }
         Some(Verb::Eject { folder, standbys, topology, sync }) => {
-            let topology = topology.map(|path| scenario::load_topology(&path)).transpose()?;
-            eject::run(common, &folder, topology.unwrap_or_else(|| Topology::primary_with(standbys)), &sync)
+            eject::run(common, &folder, topology_of(topology.as_deref(), standbys)?, &sync)
         }
+        Some(Verb::Exam(words)) => exam::run(common, words).await,
         Some(Verb::Chaos(words)) => run_chaos(common, words).await,
         Some(Verb::Do { words, lab }) => socket_client::act(common, lab.as_deref(), &words).await,
         Some(Verb::Env { lab }) => client_programs::env(common, lab.as_deref()).await,
         Some(Verb::Run { fresh: true, standbys, topology, words, .. }) => {
-            let topology = topology.map(|path| scenario::load_topology(&path)).transpose()?;
-            let topology = topology.unwrap_or_else(|| Topology::primary_with(standbys));
-            let needs = Needs { least: topology.least(), links: topology.needs_relays(), ..Needs::default() };
-            let writer = WriterPlan { paused: true, ..WriterPlan::default() };
-            let wanted = Wanted { program: Some(words), needs, writer, ..Wanted::sandbox(topology) };
+            let wanted =
+                Wanted { program: Some(words), ..Wanted::for_program(topology_of(topology.as_deref(), standbys)?) };
             open(common, wanted, &Manner { quiet: true, headless: true, ..Manner::default() }).await
         }
         Some(Verb::Run { lab, words, .. }) => client_programs::run(common, lab.as_deref(), &words).await,
@@ -189,6 +184,11 @@ async fn run(cli: Cli) -> Result<u8> {
         Some(Verb::Man) => print_manual(),
         Some(Verb::Relay) => Ok(exit::OK),
     }
+}
+
+/// The cluster of a file, else a primary with so many standbys.
+fn topology_of(file: Option<&Path>, standbys: u32) -> Result<Topology, LoadError> {
+    file.map_or_else(|| Ok(Topology::primary_with(standbys)), scenario::load_topology)
 }
 
 fn on_terminal() -> bool {
@@ -281,19 +281,27 @@ struct Wanted {
     chaos: Option<chaos::Orders>,
     /// The lab serves this program alone and ends with it.
     program: Option<Vec<String>>,
+    /// The same for an exam.
+    exam: Option<exam::Exam>,
 }
 
 impl Wanted {
     fn sandbox(topology: Topology) -> Self {
         Self {
+            needs: Needs { least: topology.least(), links: topology.needs_relays(), ..Needs::default() },
             topology,
-            needs: Needs::default(),
             by_version: BTreeMap::new(),
             script: None,
             writer: WriterPlan::default(),
             chaos: None,
             program: None,
+            exam: None,
         }
+    }
+
+    /// A lab whose own clients don't write.
+    fn for_program(topology: Topology) -> Self {
+        Self { writer: WriterPlan { paused: true, ..WriterPlan::default() }, ..Self::sandbox(topology) }
     }
 
     fn lesson(common: &Common, name: &str) -> Result<Self, LoadError> {
@@ -323,7 +331,7 @@ impl Wanted {
         let links = script.faults_links(&topology);
         let (freezer, shares) = (script.freezes(), script.shares_processors());
         let needs = Needs { least: requires.max(topology.least()), freezer, links, shares };
-        Self { topology, needs, by_version: BTreeMap::new(), script: Some(script), writer, chaos: None, program: None }
+        Self { needs, script: Some(script), writer, ..Self::sandbox(topology) }
     }
 }
 
@@ -399,7 +407,7 @@ async fn open_one(common: &Common, mut wanted: Wanted, manner: &Manner) -> Resul
         writer: wanted.writer,
         disk_floor: common.disk_floor,
     };
-    let (shown, key) = (Shown { common, manner, chaos: wanted.chaos }, ground.key);
+    let (shown, key) = (Shown { common, manner, chaos: wanted.chaos, exam: wanted.exam }, ground.key);
     match ground.place {
         Place::Docker(runtime) => shown.show((*runtime, key), opening, &mut ended).await,
         Place::Process(runtime) => shown.show((*runtime, key), opening, &mut ended).await,
@@ -410,6 +418,7 @@ struct Shown<'a> {
     common: &'a Common,
     manner: &'a Manner,
     chaos: Option<chaos::Orders>,
+    exam: Option<exam::Exam>,
 }
 
 impl Shown<'_> {
@@ -436,6 +445,9 @@ impl Shown<'_> {
             && !self.manner.quiet
         {
             print::complain(&format!("replab do and replab notes can't reach this lab: {why}"))?;
+        }
+        if let Some(exam) = self.exam {
+            *ended = exam.begin(session.cluster(), std::mem::replace(ended, Box::pin(std::future::pending())));
         }
         let end_signal = signals::ended();
         let shown = async {

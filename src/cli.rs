@@ -10,8 +10,10 @@ use crate::model::Stamp;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::ui::Shade;
 
+mod exam;
 mod values;
 
+pub use exam::{ExamLimits, ExamWords};
 use values::{columns_and_rows, kinds, length, moment, report_file, setting, size, writable};
 
 /// Exit codes, as documented in docs/commands.md.
@@ -49,6 +51,7 @@ const EXAMPLES: &str = "Examples:
   replab do \"kill p\"             a command for the lab that runs in another terminal
   replab run -- pgbench -i       a program of your own on the lab that runs: pgbench makes its tables,
   replab run -- pgbench -T 10    and then writes for 10 s; replab env and replab psql, too
+  replab exam -- ./app           does your program survive a failover?
   replab notes                   the presenter's notes of the lesson that plays there
   replab check mine.toml         what is wrong with a lesson of one's own
   replab doctor                  what works on this machine, and what would mend the rest
@@ -265,6 +268,8 @@ pub enum Verb {
     Export(ExportWords),
     /// Let random faults loose on a cluster, and check after each round that every promise was kept.
     Chaos(ChaosWords),
+    /// Does a program survive a failover? It meets eight accidents on a cluster of its own, and is judged from the wire.
+    Exam(ExamWords),
     /// Measure what each synchronous rule costs on a cluster, and what it protects from; prints one table.
     Price {
         /// How many standbys (1 to 5).

@@ -5,6 +5,7 @@ pub mod conf;
 mod connect;
 pub mod console;
 pub mod control;
+pub mod conversation;
 pub mod driver;
 pub mod probe;
 pub mod quote;

@@ -26,6 +26,7 @@ mod pump;
 mod refuse;
 mod streams;
 mod talk;
+pub mod tap;
 mod throttle;
 
 use std::io;

@@ -3,6 +3,7 @@
 pub mod chaos;
 mod chart;
 pub mod eject;
+pub mod exam;
 mod form;
 mod groups;
 pub mod handbook;

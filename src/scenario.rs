@@ -107,6 +107,8 @@ shipped![
     "53-bring-back-every-stranded-row",
     "54-bring-the-mesh-together",
     "55-reads-never-go-back",
+    "56-the-shop-stays-with-the-old-primary",
+    "57-the-shop-waits-for-an-answer",
 ];
 
 /// The shipped lesson after this one.

@@ -35,7 +35,7 @@ pub mod notes;
 pub mod past;
 mod place;
 mod plain;
-mod prose;
+pub(crate) mod prose;
 mod reads;
 mod replication;
 mod rows;

@@ -1,7 +1,6 @@
 //! The user's own programs in a running lab (`replab env`, `run` and `psql`): they get the servers' addresses and the privileges of a lesson.
 
 use std::net::SocketAddr;
-use std::process::Stdio;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, eyre};
@@ -68,11 +67,11 @@ pub fn variables(all: &[(Endpoint, SocketAddr)], (user, database, passfile): (&s
     fixed.into_iter().map(|(name, value)| [name.to_owned(), value]).chain(own).collect()
 }
 
-fn of_node(node: &str) -> String {
+pub(super) fn of_node(node: &str) -> String {
     format!("REPLAB_NODE_{}", node.to_uppercase().replace('-', "_"))
 }
 
-async fn variables_and_journal(lab: Option<&str>) -> Result<(Vec<(String, String)>, Vec<String>)> {
+pub(super) async fn variables_and_journal(lab: Option<&str>) -> Result<(Vec<(String, String)>, Vec<String>)> {
     let Reply { ok, error, journal, rows } = socket_client::ask(lab, "env").await?;
     if !ok {
         return Err(eyre!(safe_text(&error.unwrap_or_default())));
@@ -152,7 +151,7 @@ pub fn end_of(words: Vec<String>, lab: String, primary: NodeName, mut signals: E
 }
 
 /// Some drivers read only `DATABASE_URL`: the password goes there, for the program alone. It is never printed.
-fn add_password(variables: &mut [(String, String)]) {
+pub(super) fn add_password(variables: &mut [(String, String)]) {
     let file = variables.iter().find(|(name, _)| name == "PGPASSFILE").map(|(_, file)| file.clone());
     let line = file.and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
     let Some((_, password)) = line.trim().rsplit_once(':') else { return };
@@ -196,21 +195,18 @@ pub async fn psql(lab: Option<&str>, node: Option<&str>) -> Result<u8> {
     run_program(&["psql".to_owned()], &variables).await
 }
 
-fn postgres_programs() -> Option<Programs> {
+pub(super) fn postgres_programs() -> Option<Programs> {
     let fetched = || fetch::fetched(&places::dirs().ok()?, Wanted::default());
     Programs::find(None, Wanted::default()).ok().or_else(fetched)
 }
 
-/// Runs a program to its end and returns its exit code, or as a shell does 128 + signal. It handles signals itself.
-async fn run_program(words: &[String], variables: &[(String, String)]) -> Result<u8> {
-    let Some((program, args)) = words.split_first() else { return Ok(exit::USAGE) };
-    // From here on Ctrl-C, which both processes get, ends only the program.
-    let mut ended = signals::ended();
+/// A program with these variables, which finds PostgreSQL's own programs.
+pub(super) fn command(program: &str, args: &[String], variables: &[(String, String)]) -> Command {
     let mut command = Command::new(program);
     for name in NOT_OURS {
         command.env_remove(name);
     }
-    command.args(args).envs(variables.iter().cloned()).stdin(Stdio::inherit()).kill_on_drop(true);
+    command.args(args).envs(variables.iter().cloned()).kill_on_drop(true);
     if let Some(programs) = postgres_programs() {
         // psql and pgbench may be in this folder alone.
         let on_path = std::env::var_os("PATH").unwrap_or_default();
@@ -221,7 +217,15 @@ async fn run_program(words: &[String], variables: &[(String, String)]) -> Result
             command.envs(programs.environment());
         }
     }
-    let mut child = match command.spawn() {
+    command
+}
+
+/// Runs a program to its end and returns its exit code, or as a shell does 128 + signal. It handles signals itself.
+async fn run_program(words: &[String], variables: &[(String, String)]) -> Result<u8> {
+    let Some((program, args)) = words.split_first() else { return Ok(exit::USAGE) };
+    // From here on Ctrl-C, which both processes get, ends only the program.
+    let mut ended = signals::ended();
+    let mut child = match command(program, args, variables).spawn() {
         Ok(child) => child,
         Err(why) => {
             complain(&format!("can't run {}: {why}", safe_text(program)))?;

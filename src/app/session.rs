@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use color_eyre::eyre::{Result, WrapErr};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::app::examiner::{Cluster, shop};
 use crate::app::recorder::Recorder;
 use crate::app::share::Classroom;
 use crate::app::socket::{Asked, CommandSocket, Reply, Wish};
@@ -116,6 +117,8 @@ pub struct Session<R: Runtime> {
     pub projector: Option<Projector>,
     /// Viewers in browsers, and the teacher's list.
     pub classroom: Classroom,
+    /// The state at each tick, while an examiner follows it.
+    states: watch::Sender<Arc<Lab>>,
 }
 
 impl<R: Runtime> Session<R> {
@@ -151,6 +154,7 @@ impl<R: Runtime> Session<R> {
             early: Vec::new(),
             projector: None,
             classroom: Classroom::default(),
+            states: watch::Sender::default(),
         };
         session.take(Msg::Open(Box::new(opening)));
         Ok(session)
@@ -172,6 +176,12 @@ impl<R: Runtime> Session<R> {
         Ok(())
     }
 
+    /// The lab for an examiner, who acts on it from a task of its own.
+    pub fn cluster(&self) -> Cluster {
+        self.states.send_replace(Arc::new(self.model.clone()));
+        Cluster { states: self.states.subscribe(), out: self.lab.out.clone() }
+    }
+
     /// The time since the lab began.
     pub fn now(&self) -> Stamp {
         Stamp(u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX))
@@ -187,6 +197,9 @@ impl<R: Runtime> Session<R> {
         let is_tick = msg == Msg::Tick;
         self.take_in(at, msg);
         if is_tick {
+            if !self.states.is_closed() {
+                self.states.send_replace(Arc::new(self.model.clone()));
+            }
             let marks = self.recorder.as_ref().map_or(&[][..], |recorder| &recorder.reel.marks);
             self.classroom.follow(&self.model, marks, &self.lab.secrets());
         }
@@ -243,9 +256,10 @@ impl<R: Runtime> Session<R> {
     /// Gives the model a command of the user or of the lab itself.
     pub fn ask(&mut self, command: Command, origin: Origin) {
         let before = self.model.journal.written();
+        let is_examiners = matches!(origin, Origin::Outside(_)) && !self.states.is_closed();
         self.take(Msg::Command(command.clone(), origin));
         let is_refused = self.model.journal.since(before).next().is_some_and(|entry| entry.tone == Tone::Bad);
-        if origin != Origin::Lab && !is_refused {
+        if origin != Origin::Lab && !is_examiners && !is_refused {
             self.classroom.heard(&command);
         }
     }
@@ -258,6 +272,7 @@ impl<R: Runtime> Session<R> {
             Effect::Burst(n) => drop(self.orders.send(Order::Burst(group, n))),
             Effect::Heartbeat(node) => self.beat(group, node),
             Effect::Of(group, effect) => self.carry_out(group, *effect),
+            Effect::Exam(trial, conninfo) => drop(tokio::spawn(shop::examine(self.cluster(), trial, conninfo))),
             Effect::CloseSql => drive::close_sql(&self.lab),
             Effect::Answer(number, answer) => {
                 if let Some(socket) = &mut self.socket {

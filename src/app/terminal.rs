@@ -403,6 +403,8 @@ fn eject_shown(lab: &Lab, folder: &str, view: &mut View) {
 /// Without an address the prompt suggests one: the person chooses where the lab listens.
 fn share(classroom: &Classroom, address: &str, view: &mut View) {
     match classroom.share(address) {
+        // The window of the address opens.
+        Ok(_) if classroom.room().is_some() => {}
         Ok(told) => view.say(Tone::Good, told),
         Err(_) if address.is_empty() => {
             view.windows.push(Box::new(CommandWindow::with(format!("{} {}", keys::SHARE, own_address()))));

@@ -20,6 +20,7 @@ pub mod admit;
 pub(crate) mod checks;
 mod compare;
 mod counterpart;
+mod exam;
 mod facts;
 mod for_group;
 pub(crate) mod handler;
@@ -41,6 +42,7 @@ mod subscriptions;
 mod workload;
 
 pub use compare::CompareCommand;
+pub use exam::{ExamCommand, PRIMARY_HOST};
 pub use facts::{Facts, Fate, NodeScope, Part, Reach};
 pub use for_group::AimedCommand;
 pub use handover::HandoverCommand;
@@ -97,6 +99,7 @@ families! {
     Subscriptions SubscriptionCommand subscriptions "Of what groups get of each other.";
     Region RegionCommand region "Of places.";
     Compare CompareCommand compare "Of what is measured side by side.";
+    Exam ExamCommand exam "Of a program that meets a trial.";
     Lab LabCommand lab "Of the lab as a whole.";
     Aimed AimedCommand for_group "For one group of several.";
 }

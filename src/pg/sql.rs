@@ -367,6 +367,16 @@ pub(super) const INSERT_POSITION: &str = "SELECT pg_current_wal_insert_lsn()";
 /// More rights for programs that have a cluster of their own: their tests create schemas, databases and extensions.
 pub const OWN_CLUSTER: [&str; 2] =
     ["GRANT CREATE ON DATABASE lab TO replab_lesson", "ALTER ROLE replab_lesson CREATEDB CREATEROLE"];
+/// Gives programs the tables that the lab's own role has made for them.
+pub const SHARE_TABLES: &str = "GRANT ALL ON ALL TABLES IN SCHEMA public TO replab_lesson; \
+                                GRANT ALL ON ALL SEQUENCES IN SCHEMA public TO replab_lesson";
+/// Leaves programs no connection: new ones get SQLSTATE 53300, as from a server that is full.
+pub const NO_CONNECTIONS: [&str; 2] = [
+    "ALTER ROLE replab_lesson CONNECTION LIMIT 0",
+    "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename = 'replab_lesson'",
+];
+/// Takes that back.
+pub const ANY_CONNECTIONS: &str = "ALTER ROLE replab_lesson CONNECTION LIMIT -1";
 /// A checkpoint.
 pub const CHECKPOINT: &str = "CHECKPOINT";
 /// The rows of each client as ranges of consecutive numbers (gaps and islands), in order.

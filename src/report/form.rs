@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{Report, html, junit, markdown};
+use super::{Report, html, junit, markdown, sections};
 use crate::model::Lab;
 
 /// A form of the report.
@@ -34,7 +34,7 @@ impl Form {
         match self {
             Self::Json => report.json(),
             Self::Junit => junit::page(report, lab),
-            Self::Markdown => markdown::page(report, lab),
+            Self::Markdown => markdown::page(&sections::of(report, lab)),
             Self::Html => html::page(report, lab, None),
         }
     }

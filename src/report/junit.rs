@@ -4,29 +4,34 @@ use super::markup::Markup;
 use super::{Report, StepReport};
 use crate::model::{Lab, Shared};
 
-enum Fate {
+pub(super) enum Fate {
     Passed,
     Skipped(String),
     Failed { message: String, more: String },
     Error(String),
 }
 
-struct Case {
-    name: String,
-    seconds: f64,
-    fate: Fate,
+pub(super) struct Case {
+    pub name: String,
+    pub seconds: f64,
+    pub fate: Fate,
 }
 
 pub(super) fn page(report: &Report, lab: &Lab) -> String {
     let suite = report.scenario.as_deref().unwrap_or(if report.chaos.is_some() { "chaos" } else { "lab" });
-    let cases = cases(report, lab);
+    let mut page = begin(suite, &cases(report, lab), lab.now.0 as f64 / 1e6, &properties(report));
+    page.leaf("system-out", &[], &crate::report::sections::journal(lab).join("\n"));
+    page.finish()
+}
+
+/// A suite with its cases, still open.
+pub(super) fn begin(suite: &str, cases: &[Case], seconds: f64, properties: &[(&str, String)]) -> Markup {
     let count = |is: fn(&Fate) -> bool| cases.iter().filter(|case| is(&case.fate)).count();
     let (failed, errors, skipped) = (
         count(|f| matches!(f, Fate::Failed { .. })),
         count(|f| matches!(f, Fate::Error(_))),
         count(|f| matches!(f, Fate::Skipped(_))),
     );
-    let seconds = lab.now.0 as f64 / 1e6;
     let mut page = Markup::beginning("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
     let totals: [super::markup::Attribute<'_>; 5] = [
         ("tests", &cases.len()),
@@ -37,17 +42,20 @@ pub(super) fn page(report: &Report, lab: &Lab) -> String {
     ];
     page.open("testsuites", &[&[("name", &"replab" as &dyn std::fmt::Display)][..], &totals].concat());
     page.open("testsuite", &[&[("name", &suite as &dyn std::fmt::Display)][..], &totals].concat());
-    properties(&mut page, report);
-    for case in &cases {
+    page.open("properties", &[]);
+    for (name, value) in properties {
+        page.empty("property", &[("name", name), ("value", value)]);
+    }
+    page.close();
+    for case in cases {
         write(&mut page, suite, case);
     }
-    page.leaf("system-out", &[], &crate::report::sections::journal(lab).join("\n"));
-    page.finish()
+    page
 }
 
-fn properties(page: &mut Markup, report: &Report) {
+fn properties(report: &Report) -> [(&'static str, String); 10] {
     let w = &report.writes;
-    let all: [(&str, String); 10] = [
+    [
         ("replab", report.replab.clone()),
         ("postgres", report.postgres.clone()),
         ("runtime", report.runtime.clone()),
@@ -58,12 +66,7 @@ fn properties(page: &mut Markup, report: &Report) {
         ("writes.unknown", w.unknown.to_string()),
         ("writes.lost", w.lost.to_string()),
         ("writes.stranded", w.stranded.to_string()),
-    ];
-    page.open("properties", &[]);
-    for (name, value) in all {
-        page.empty("property", &[("name", &name), ("value", &value)]);
-    }
-    page.close();
+    ]
 }
 
 fn cases(report: &Report, lab: &Shared) -> Vec<Case> {

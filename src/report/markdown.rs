@@ -1,11 +1,9 @@
 //! The report as Markdown, with tables as GitHub and GitLab show them.
 
-use crate::model::Lab;
 use crate::report::markup::shown;
-use crate::report::{Report, sections};
+use crate::report::sections::Sheet;
 
-pub(super) fn page(report: &Report, lab: &Lab) -> String {
-    let sheet = sections::of(report, lab);
+pub(super) fn page(sheet: &Sheet) -> String {
     let mut text = format!("# {}\n\n**{}**\n\n", cell(&sheet.title), cell(&sheet.verdict.1));
     text.extend(sheet.findings.iter().map(|finding| format!("- {}\n", cell(finding))));
     for section in &sheet.sections {

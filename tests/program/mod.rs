@@ -6,6 +6,7 @@ mod chaos;
 mod cli;
 mod eject;
 mod engines;
+mod exam;
 mod export;
 mod fetch;
 mod masters;

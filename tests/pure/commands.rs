@@ -87,6 +87,7 @@ const EXAMPLES: &[&str] = &[
     "compare statements",
     "region cut eu",
     "distance eu us 80ms",
+    "exam cut host=p,primary connect_timeout=2",
     "heartbeat on",
     "heartbeat off",
     "verify",

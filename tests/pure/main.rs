@@ -5,6 +5,7 @@ mod kit;
 
 mod class;
 mod commands;
+mod exam;
 mod format_1;
 mod groups;
 mod handbook;

@@ -11,7 +11,7 @@ const FLOORS: [&[&str]; 6] = [
     &["main", "cli", "app", "lib"],
     &["observe", "workload", "drive"],
     &["runtime", "relay", "pg"],
-    &["ui", "scenario", "report", "recording", "chaos"],
+    &["ui", "scenario", "report", "recording", "chaos", "exam"],
     &["keys"],
     &["model"],
 ];

@@ -76,6 +76,7 @@ pub fn handler_of(command: &Command) -> &dyn Handler {
         Command::Subscriptions(command) => command,
         Command::Region(command) => command,
         Command::Compare(command) => command,
+        Command::Exam(command) => command,
         Command::Lab(command) => command,
         Command::Aimed(aimed) => handler_of(aimed.command()),
     }

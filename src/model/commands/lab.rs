@@ -161,7 +161,12 @@ impl Handler for C {
     fn end(&self, model: &mut Model, ended: &Ended<'_>) -> Vec<Effect> {
         match (self, ended.happened) {
             (Self::Verify, Happened::Verified(reading)) => verified(model, reading, ended.op),
-            (Self::Sql(sql), Happened::Sql(result)) => model.sql = Some((sql.node.clone(), result.clone())),
+            (Self::Sql(sql), Happened::Sql(result)) => {
+                model.sql = Some((sql.node.clone(), result.clone()));
+                if ended.op.origin != Origin::Script {
+                    model.own_sql = model.sql.clone();
+                }
+            }
             (Self::Reset, happened) => return model.begin_anew(happened),
             (Self::Verify | Self::Sql(_) | Self::Heartbeat(_), _) => {}
         }

@@ -110,6 +110,7 @@ pub fn direct(lab: &Lab, effects: &mut [Effect]) {
             | Effect::Heartbeat(_)
             | Effect::Probe(_)
             | Effect::Answer(..)
+            | Effect::Exam(..)
             | Effect::CloseSql => {}
         }
     }

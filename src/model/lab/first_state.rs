@@ -59,7 +59,7 @@ impl Model {
         self.late_standbys.clear();
         self.timelines.clear();
         self.rejoins.clear();
-        self.copies = None;
+        (self.copies, self.exam) = (None, None);
         self.measured.clear();
         (self.writer.away, self.writer.guests) = (None, None);
         self.subscription_status.clear();
@@ -105,7 +105,7 @@ pub fn go_live(model: &mut Model, happened: &Happened) -> Vec<Effect> {
     model.unsafe_election = None;
     model.rule_coverage = RuleCoverage::default();
     model.rule_seen = None;
-    model.sql = None;
+    (model.sql, model.own_sql) = (None, None);
     model.answers.clear();
     model.sessions.clear();
     model.writer.follows = true;

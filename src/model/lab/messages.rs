@@ -18,6 +18,7 @@ use crate::model::primaries::row_changes::{Contest, Mix};
 use crate::model::primaries::shared_rows::{ConflictKind, ConflictOutcome, DiffResult, Settling};
 use crate::model::primaries::subscriptions::PlacedSubscription;
 use crate::model::work::comparison::Comparison;
+use crate::model::work::exam::{Grade, Trial};
 use crate::model::work::ledger::{Ack, IdRange, Ids};
 use crate::model::work::node_rows::Reading;
 use crate::model::work::readers::{ReadOrders, ReadPulse};
@@ -325,6 +326,8 @@ pub enum Msg {
     SessionEnded(NodeName, String),
     /// A node is a standby again, and this became of its slots that the lab did not make.
     OtherSlots(NodeName, OtherSlots),
+    /// How a trial of an exam stands, and why.
+    Graded(Trial, Grade, String),
     /// An operation ended.
     Done(OpId, Outcome),
     /// A message from the clients of the group with this number; without this wrapper it is from the first group's.
@@ -374,6 +377,8 @@ pub enum Effect {
     Answer(u64, Result<Vec<OpId>, String>),
     /// Close the lesson's sessions, even if a statement runs in them.
     CloseSql,
+    /// Let the shop meet a trial, with these keywords and values as its connection string.
+    Exam(Trial, Vec<(String, String)>),
     /// An effect for the group with this number; without this wrapper it is for the first group.
     Of(usize, Box<Effect>),
 }

@@ -26,6 +26,7 @@ pub fn concerned(lab: &Lab, msg: &Msg) -> Vec<usize> {
         Msg::Open(_)
         | Msg::Command(..)
         | Msg::Play(_)
+        | Msg::Graded(..)
         | Msg::Phase(None, _)
         | Msg::Observed(Observation::Relays(_))
         | Msg::Tried(_)

@@ -15,6 +15,7 @@ use crate::model::nodes::topology::{GroupName, Subscription, Topology};
 use crate::model::primaries::shared_rows::{DiffResult, Settling};
 use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::work::comparison::Comparison;
+use crate::model::work::exam::{Grade, Trial};
 use crate::model::{ExactStep, NodeName, Op, OpId, Stage, Stamp};
 
 /// The state that all groups share.
@@ -79,6 +80,9 @@ pub struct Shared {
     /// The last measurements of `compare`, one table for each subject.
     #[serde(default)]
     pub measured: Vec<Comparison>,
+    /// The last trial of an exam, and how it stands.
+    #[serde(default)]
+    pub exam: Option<(Trial, Grade)>,
     /// The traffic of the links.
     pub traffic: Vec<Traffic>,
     /// Whether programs other than the lab's own have connected to its servers.
@@ -88,6 +92,9 @@ pub struct Shared {
     pub stood_still: Option<Stamp>,
     /// The result of the last `sql`, and its node.
     pub sql: Option<(NodeName, SqlResult)>,
+    /// The same for the last one that a person gave: a lesson may run its own right after it.
+    #[serde(default)]
+    pub own_sql: Option<(NodeName, SqlResult)>,
     /// The results of the last operations that ran SQL.
     pub answers: BTreeMap<OpId, SqlResult>,
     /// The kept sessions, by name.

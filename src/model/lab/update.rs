@@ -9,7 +9,7 @@ use crate::model::lessons::playing;
 use crate::model::nodes::disk;
 use crate::model::nodes::sample::Observation;
 use crate::model::primaries::subscription_status;
-use crate::model::work::{client_limit, comparison, read_routing, write_results};
+use crate::model::work::{client_limit, comparison, exam, read_routing, write_results};
 use crate::model::{Lab, Model, Stamp};
 
 /// Applies what happened at `at`, and returns the work that follows.
@@ -40,6 +40,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
             | Msg::FirstAck(_)
             | Msg::SessionEnded(..)
             | Msg::OtherSlots(..)
+            | Msg::Graded(..)
             | Msg::Done(..)
             | Msg::Of(..)
             | Msg::Tick
@@ -124,6 +125,10 @@ fn apply_to_group(model: &mut Model, msg: Msg) -> Vec<Effect> {
             Vec::new()
         }
         Msg::Done(id, outcome) => outcomes::done(model, id, outcome),
+        Msg::Graded(trial, grade, why) => {
+            exam::graded(model, trial, grade, &why);
+            Vec::new()
+        }
         Msg::Tick => observations::tick(model),
         Msg::StoodStill(ms) => observations::stood_still(model, ms),
         Msg::Open(_) | Msg::Command(..) | Msg::Play(_) | Msg::Of(..) => Vec::new(),

@@ -94,7 +94,7 @@ impl<'t> Cluster<'t> {
             Command::Member(command) => self.refuses_member(command),
             Command::Link(LinkCommand::Harm(harm, which)) => self.refuses_harm(*harm, which),
             Command::Link(LinkCommand::Heal(which)) => self.refuses_heal(which),
-            Command::Rule(_) | Command::Compare(_) => primary_is_away(),
+            Command::Rule(_) | Command::Compare(_) | Command::Exam(_) => primary_is_away(),
             Command::Lab(LabCommand::Heartbeat(on)) if self.heartbeat == Some(*on) => {
                 Some(format!("the heartbeat is {} here already", if *on { "on" } else { "off" }))
             }
@@ -249,6 +249,7 @@ impl<'t> Cluster<'t> {
             Command::Region(_) => self.links_known = false,
             Command::Lab(LabCommand::Verify | LabCommand::Sql(_))
             | Command::Compare(_)
+            | Command::Exam(_)
             | Command::SharedRows(_)
             | Command::Subscriptions(_)
             | Command::Rule(_)

@@ -60,7 +60,7 @@ impl Window for SqlWindow {
         let inner = window(buf, size, &format!("SQL on {}", self.node), foot, theme);
         self.input.draw(buf, inner, &format!("{}=# ", self.node), theme);
         let body = widgets::below(inner, 2);
-        match &model.sql {
+        match model.own_sql.as_ref().or(model.sql.as_ref()) {
             Some((from, result)) => answer(buf, body, from, result, self.scroll, view),
             None => {
                 widgets::hollow(

@@ -25,6 +25,7 @@ impl Condition {
         let words = match (self.quantity(), self.cmp, value.as_str()) {
             ("rule", Cmp::Ne, "off") => return "a rule is set".to_owned(),
             ("rule", Cmp::Eq, "off") => return "no rule is set".to_owned(),
+            ("verdict", Cmp::Eq, "sound") => return "no promise is broken".to_owned(),
             ("primary", Cmp::Ne, name) => return format!("another primary than {name}"),
             (_, Cmp::Eq, value) => value.to_owned(),
             (_, Cmp::Ne, value) => format!("not {value}"),
@@ -53,6 +54,7 @@ mod tests {
         for (condition, told) in [
             ("primary != p", "another primary than p (now: p)"),
             ("primary = p", "primary: p"),
+            ("verdict(a) = sound", "a: no promise is broken"),
             ("rule != off", "a rule is set"),
             ("rule(a) = off", "a: no rule is set"),
             ("state(s1) = frozen", "s1 is frozen (now: created)"),

@@ -1,0 +1,20 @@
+#!/bin/sh
+# The shop of the exercises: ten orders a second, over the connection string in $1.
+# As a pool does, psql keeps its connection for as long as the server does. The loop then makes a new one.
+command -v psql >/dev/null || { echo "psql is missing: install postgresql-client, or start replab with --runtime process"; exit 1; }
+
+orders() {
+    echo "CREATE TABLE IF NOT EXISTS shop_orders (item text);"
+    order=0
+    while echo "INSERT INTO shop_orders VALUES ('tea $round.$order');"; do
+        order=$((order + 1))
+        sleep 0.1
+    done
+}
+
+round=0
+while :; do
+    round=$((round + 1))
+    orders 2>/dev/null | psql -Xqw "$1"
+    sleep 0.1
+done

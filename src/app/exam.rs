@@ -1,0 +1,131 @@
+//! `replab exam`: opens a lab for a program, prints the result of each trial, and writes the reports.
+
+use std::io::{self, Read as _};
+use std::path::Path;
+
+use color_eyre::eyre::Result;
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::app::examiner::{self, Cluster, Orders, Stop};
+use crate::app::plain::Manner;
+use crate::app::print::{complain, print};
+use crate::app::signals::Ended;
+use crate::app::socket_client::NotAsked;
+use crate::app::{Wanted, on_terminal, open_one, reports, topology_of};
+use crate::cli::{Common, ExamWords, exit};
+use crate::exam::{ExamReport, TrialReport, plan};
+use crate::model::nodes::topology::Topology;
+use crate::model::work::exam::{Grade, Trial};
+use crate::report::Form;
+use crate::report::exam::{HEAD, cells, summary, text};
+use crate::scenario::regular_file;
+
+/// The columns of the table's sentences.
+const WIDTH: usize = 76;
+/// Bytes of `--schema`: it must fit into a request of the lab's socket.
+const SCHEMA: usize = 48_000;
+
+/// An exam that waits for its lab.
+pub struct Exam {
+    orders: Orders,
+    report: watch::Sender<ExamReport>,
+    /// Whether each result is printed as it comes.
+    prints: bool,
+}
+
+impl Exam {
+    /// Begins the trials. The lab ends with them, or by a signal.
+    pub fn begin(self, cluster: Cluster, signal: Ended) -> Ended {
+        let Self { orders, report, prints } = self;
+        let trials = AbortOnDropHandle::new(tokio::spawn(async move {
+            let graded = |trial| {
+                report.send_modify(|report| {
+                    report.postgres.clone_from(&cluster.lab().postgres);
+                    drop(prints.then(|| print_trial(report.trials.len(), &trial)));
+                    report.trials.push(trial);
+                });
+            };
+            let Err(Stop(code, why)) = examiner::examine(&cluster, &orders, graded).await else { return exit::OK };
+            report.send_modify(|report| report.error = Some(why));
+            code
+        }));
+        Box::pin(async {
+            tokio::select! {
+                code = signal => code,
+                code = trials => code.unwrap_or(exit::ENGINE),
+            }
+        })
+    }
+}
+
+/// Runs an exam, and returns the exit code: 1 if a trial failed, 2 if the program can't be examined.
+pub async fn run(common: &Common, words: ExamWords) -> Result<u8> {
+    if common.read_only {
+        return Err(NotAsked::new("an exam acts on its lab: leave --read-only out".to_owned()).into());
+    }
+    let topology = match words.masters {
+        Some(masters) => Topology::with_primaries(masters.into(), 0),
+        None => topology_of(words.topology.as_deref(), 2)?,
+    };
+    let (plan, schema) = (plan(words.seed, &words.only), words.schema.as_deref().map(schema).transpose()?);
+    let (planned, recover_ms) = (plan.len(), words.limits.recover.as_millis() as u64);
+    let program = words.words[0].clone();
+    let (report, result) =
+        watch::channel(ExamReport { replab_exam: 1, program, seed: words.seed, recover_ms, ..ExamReport::default() });
+    let (headless, prints) = (!(words.watch && on_terminal()), !common.json && !common.quiet);
+    let mut wanted = Wanted::for_program(topology);
+    wanted.needs.links |= plan.iter().any(|(trial, _)| *trial == Trial::Cut);
+    let orders = Orders { words: words.words, plan, schema, limits: words.limits };
+    wanted.exam = Some(Exam { orders, report, prints: prints && headless });
+    let quiet = !(words.watch && prints);
+    let (code, _) = open_one(common, wanted, &Manner { quiet, headless, ..Manner::default() }).await?;
+
+    let mut report = result.borrow().clone();
+    if report.trials.len() < planned {
+        report.error.get_or_insert(format!("the exam was ended after {} of {planned} trials", report.trials.len()));
+    } else if report.count(Grade::Skipped) == planned {
+        report.error = Some("no trial could be made".to_owned());
+    }
+    reports::write_each(&words.reports, |form| text(&report, form))?;
+    print_end(common, &report, headless)?;
+    Ok(match code {
+        exit::OK if report.error.is_some() => exit::USAGE,
+        exit::OK if report.count(Grade::Failed) > 0 => exit::FAILED,
+        code => code,
+    })
+}
+
+fn schema(path: &Path) -> Result<String, NotAsked> {
+    let mut text = String::new();
+    let why = match regular_file::open(path).and_then(|mut file| file.read_to_string(&mut text)) {
+        Ok(0..=SCHEMA) => return Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n")),
+        Ok(_) => format!("it has more than {SCHEMA} bytes. Let the program make its tables"),
+        Err(why) => why.to_string(),
+    };
+    Err(NotAsked::new(format!("can't read {}: {why}", path.display())))
+}
+
+fn print_end(common: &Common, report: &ExamReport, is_printed: bool) -> io::Result<()> {
+    if common.json {
+        print(&text(report, Form::Json))?;
+    } else {
+        let is_due = |trial: &&TrialReport| if common.quiet { trial.grade == Grade::Failed } else { !is_printed };
+        report.trials.iter().filter(is_due).enumerate().try_for_each(|(number, trial)| print_trial(number, trial))?;
+        if !common.quiet && !report.trials.is_empty() {
+            print(&format!("\n{}\n", summary(report)))?;
+        }
+    }
+    report.error.as_deref().map_or(Ok(()), complain)
+}
+
+/// The first one has the table's head.
+fn print_trial(number: usize, trial: &TrialReport) -> io::Result<()> {
+    let row = |[name, grade, outage, after, errors]: [String; 5]| {
+        format!("{name:11} {grade:7} {outage:>7} {after:>18}  {errors}").trim_end().to_owned() + "\n"
+    };
+    let head = if number == 0 { row(HEAD.map(str::to_owned)) } else { String::new() };
+    let sentences = trial.why.lines().chain(trial.advice.lines());
+    let lines = sentences.flat_map(|line| crate::ui::prose::wrap(line, ratatui::style::Style::new(), WIDTH));
+    print(&(head + &row(cells(trial)) + &lines.map(|line| format!("    {line}\n")).collect::<String>()))
+}

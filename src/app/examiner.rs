@@ -1,0 +1,182 @@
+//! Lets a program meet trials in a lab that runs: for `replab exam`, and for the command `exam` of lessons.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::cli::{ExamLimits, exit};
+use crate::exam::TrialReport;
+use crate::exam::judge::Evidence;
+use crate::model::basics::text::{micros, plural};
+use crate::model::work::exam::{Grade, Trial};
+use crate::model::{Lab, NodeName};
+use crate::pg::sql;
+use addresses::Addresses;
+use program::Program;
+use trials::Cast;
+
+mod addresses;
+mod cluster;
+mod program;
+pub mod shop;
+mod trials;
+
+pub use cluster::Cluster;
+
+/// The time between two looks at the program.
+const LOOK: Duration = Duration::from_millis(20);
+
+/// Why an exam can't go on, with the exit code for that.
+#[derive(Debug)]
+pub struct Stop(pub u8, pub String);
+
+impl From<String> for Stop {
+    /// The lab has failed, and not the program.
+    fn from(why: String) -> Self {
+        Self(exit::ENGINE, why)
+    }
+}
+
+/// What `replab exam` asks for.
+#[derive(Clone, Debug)]
+pub struct Orders {
+    /// The program and its arguments.
+    pub words: Vec<String>,
+    /// The trials, each with the pause before it in milliseconds.
+    pub plan: Vec<(Trial, u64)>,
+    /// SQL that makes the program's tables.
+    pub schema: Option<String>,
+    /// The times.
+    pub limits: ExamLimits,
+}
+
+/// Runs the trials, and hands on each result. After a failure program and cluster begin anew, so that it causes no second one.
+pub async fn examine(cluster: &Cluster, orders: &Orders, mut graded: impl FnMut(TrialReport)) -> Result<(), Stop> {
+    let mut running: Option<Examiner<'_>> = None;
+    for (number, (trial, pause_ms)) in orders.plan.iter().enumerate() {
+        let mut examiner = match running.take() {
+            Some(examiner) => {
+                examiner.mend().await?;
+                examiner
+            }
+            None => {
+                if number > 0 {
+                    cluster.order("reset").await?;
+                }
+                let addresses = Addresses::open(cluster).await?;
+                prepare(cluster, orders.schema.as_deref()).await?;
+                Examiner::start(cluster, addresses, &orders.words, orders.limits)?
+            }
+        };
+        let report = examiner.try_out(*trial, Duration::from_millis(*pause_ms)).await?;
+        cluster.tell(*trial, report.grade, &report.why).await;
+        running = (report.grade != Grade::Failed).then_some(examiner);
+        graded(report);
+    }
+    Ok(())
+}
+
+/// Gives the program the rights that it has on a cluster of its own, and its tables.
+async fn prepare(cluster: &Cluster, schema: Option<&str>) -> Result<(), Stop> {
+    let primaries: Vec<NodeName> = cluster.lab().iter().filter_map(|group| group.primary.clone()).collect();
+    if let Some(schema) = schema {
+        let verb = if let [only] = &primaries[..] { format!("sql {only}") } else { "ddl".to_owned() };
+        let made = cluster.ask(&format!("{verb} {schema}")).await;
+        made.map_err(|why| Stop(exit::USAGE, format!("the SQL of --schema failed: {why}")))?;
+    }
+    for primary in primaries {
+        cluster.order(&format!("sql {primary} {}; {}", sql::OWN_CLUSTER.join("; "), sql::SHARE_TABLES)).await?;
+    }
+    Ok(())
+}
+
+/// One run of the program.
+struct Examiner<'a> {
+    cluster: &'a Cluster,
+    program: Program,
+    addresses: Addresses,
+    limits: ExamLimits,
+}
+
+impl<'a> Examiner<'a> {
+    fn start(cluster: &'a Cluster, addresses: Addresses, words: &[String], limits: ExamLimits) -> Result<Self, Stop> {
+        let program = Program::start(words, &addresses.variables);
+        let program = program.map_err(|why| Stop(exit::USAGE, format!("can't run {}: {why}", words[0])))?;
+        Ok(Self { cluster, program, addresses, limits })
+    }
+
+    async fn try_out(&mut self, trial: Trial, pause: Duration) -> Result<TrialReport, Stop> {
+        let wire = self.addresses.wire.clone();
+        let since = wire.now();
+        self.next_commit().await?;
+        // Those of a migration at its start don't count.
+        wire.evidence().has_transactions = false;
+        sleep(pause).await;
+        let primary = self.next_commit().await?;
+        let lab = self.cluster.lab();
+        let read = standby_read(&lab, &wire.evidence(), since);
+        let cast = match Cast::of(trial, &lab, primary, read.as_ref()) {
+            Ok(cast) => cast,
+            Err(why) => return Ok(TrialReport::skipped(trial, why)),
+        };
+        self.cluster.tell(trial, Grade::Running, trial.told()).await;
+        wire.evidence().begin(wire.now(), &cast.old, read.is_some());
+        self.strike(trial, &cast).await?;
+        wire.evidence().ready(wire.now(), &cast.new);
+        loop {
+            let ended = self.program.ended().await;
+            let verdict =
+                wire.evidence().verdict(trial, wire.now(), self.limits.recover.as_millis() as u64, ended.as_deref());
+            match verdict {
+                // It may have done all its work: that says nothing of the trial.
+                Some(_) if self.program.has_succeeded() => return Err(too_short(&ended.unwrap_or_default())),
+                Some(report) => return Ok(report),
+                None => sleep(LOOK).await,
+            }
+        }
+    }
+
+    /// Waits for the program's next commit, and returns its node. The error says what the program does instead.
+    async fn next_commit(&mut self) -> Result<NodeName, Stop> {
+        let wire = &self.addresses.wire;
+        let (since, limit_ms) = (wire.now(), self.limits.start.as_millis() as u64);
+        let mut elsewhere = None;
+        loop {
+            sleep(LOOK).await;
+            let ended = self.program.ended().await;
+            if wire.evidence().opened == 0 && elsewhere.is_none() {
+                elsewhere = self.program.peers().into_iter().find(|peer| !self.addresses.has(*peer));
+            }
+            let seen = wire.evidence();
+            let hint = "It must use DATABASE_URL, or PGHOST and PGPORT.";
+            let limit = format!("within {} (--start)", micros(limit_ms * 1_000));
+            let why = match (&seen.committed, &ended, elsewhere) {
+                (Some((at, node)), None, _) if *at >= since => return Ok(node.clone()),
+                (None, ..) if seen.needs_encryption => {
+                    "the program insists on encryption. Of an encrypted program only the connections could be judged, so the lab's \
+                     servers offer none. Set sslmode=disable or prefer for the exam."
+                        .to_owned()
+                }
+                (_, None, _) if wire.now() < since + limit_ms => continue,
+                (.., Some(peer)) if seen.opened == 0 => format!("the program connects to {peer}, and not to the lab. {hint}"),
+                (_, Some(how), _) => return Err(too_short(how)),
+                _ if seen.opened == 0 => format!("the program did not connect to the lab {limit}. {hint}"),
+                _ => {
+                    let errors: String = seen.errors.keys().map(|state| format!(" It got SQLSTATE {state}.")).collect();
+                    format!("the program opened {}, and wrote nothing {limit}.{errors}", plural(seen.opened, "connection"))
+                }
+            };
+            return Err(Stop(exit::USAGE, why + &self.program.last_words()));
+        }
+    }
+}
+
+fn too_short(how: &str) -> Stop {
+    Stop(exit::USAGE, format!("the program must go on writing until the exam stops it, and it {how}"))
+}
+
+/// A standby that the program has read from since then.
+fn standby_read(lab: &Lab, seen: &Evidence, since: u64) -> Option<NodeName> {
+    let standbys = lab.iter().flat_map(|group| &group.nodes).filter(|node| !node.is_primary_now());
+    standbys.map(|node| &node.name).find(|name| seen.reads.get(*name).is_some_and(|at| *at >= since)).cloned()
+}

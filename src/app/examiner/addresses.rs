@@ -1,0 +1,105 @@
+//! The addresses and variables that a program gets in an exam: a tap for each node, one for the primary and one for a standby.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use tokio_util::task::AbortOnDropHandle;
+
+use super::cluster::Cluster;
+use crate::app::client_programs::{add_password, of_node, variables_and_journal};
+use crate::model::nodes::sample::NodeState;
+use crate::model::{Lab, NodeName, Stage};
+use crate::pg::sql::{DATABASE, LESSON_ROLE};
+use crate::relay::tap::Wire;
+
+/// A tap has the name of its variable.
+pub(super) const PRIMARY: &str = "REPLAB_PRIMARY";
+const STANDBY: &str = "REPLAB_STANDBY";
+
+pub(super) struct Addresses {
+    pub wire: Arc<Wire>,
+    /// The program's environment. It has none of libpq's options: the program's own settings are examined.
+    pub variables: Vec<(String, String)>,
+    taps: Vec<(String, SocketAddr)>,
+    tasks: Vec<AbortOnDropHandle<()>>,
+}
+
+impl Addresses {
+    /// Waits for the lab to come up, and opens the taps.
+    pub(super) async fn open(cluster: &Cluster) -> Result<Self, String> {
+        let (mut variables, _) =
+            variables_and_journal(Some(&cluster.lab().lab)).await.map_err(|why| why.to_string())?;
+        let answer = |lab: &Lab| lab.iter().flat_map(|group| &group.nodes).all(crate::model::Node::answers);
+        cluster.until("its servers", |lab| lab.stage == Stage::Live && answer(lab)).await?;
+        let (lab, wire) = (cluster.lab(), Arc::new(Wire::default()));
+        let nodes: Vec<_> =
+            lab.iter().flat_map(|group| group.names()).map(|name| (of_node(name.as_str()), name.clone())).collect();
+        let address = |variable: &str| variables.iter().find(|(name, _)| name == variable)?.1.parse().ok();
+        wire.network.send_modify(|network| {
+            network.nodes =
+                nodes.iter().filter_map(|(variable, name)| Some((name.clone(), address(variable)?))).collect();
+            network.routes = nodes.iter().cloned().collect();
+        });
+        variables.retain(|(name, _)| ["PGUSER", "PGDATABASE", "PGPASSFILE"].contains(&name.as_str()));
+        let tasks = vec![AbortOnDropHandle::new(tokio::spawn(refuse_while_down(cluster.clone(), Arc::clone(&wire))))];
+        let mut addresses = Self { wire, variables, taps: Vec::new(), tasks };
+        addresses.point_to(&lab, lab.first().primary.as_ref().ok_or("there is no primary")?);
+        for name in [PRIMARY, STANDBY].into_iter().chain(nodes.iter().map(|(variable, _)| variable.as_str())) {
+            addresses.tap(name).map_err(|why| format!("can't open an address for the program: {why}"))?;
+        }
+        addresses.publish();
+        Ok(addresses)
+    }
+
+    /// All taps have one port where the machine has several loopback addresses: some drivers take a list of hosts, but not of ports.
+    fn tap(&mut self, name: &str) -> std::io::Result<()> {
+        let own =
+            (Ipv4Addr::new(127, 0, 1, self.taps.len() as u8 + 1), self.taps.first().map_or(0, |(_, at)| at.port()));
+        let (at, task) =
+            self.wire.tap(name, own.into()).or_else(|_| self.wire.tap(name, (Ipv4Addr::LOCALHOST, 0).into()))?;
+        self.taps.push((name.to_owned(), at));
+        self.tasks.push(task);
+        Ok(())
+    }
+
+    fn publish(&mut self) {
+        let primary = self.taps[0].1;
+        let hosts: Vec<String> = self.taps[2..].iter().map(|(_, at)| at.to_string()).collect();
+        let more = [
+            ("PGHOST", primary.ip().to_string()),
+            ("PGPORT", primary.port().to_string()),
+            ("DATABASE_URL", format!("postgresql://{LESSON_ROLE}@{primary}/{DATABASE}")),
+            ("REPLAB_HOSTS", hosts.join(",")),
+        ];
+        self.variables.extend(more.map(|(name, value)| (name.to_owned(), value)));
+        self.variables.extend(self.taps.iter().map(|(name, at)| (name.clone(), at.to_string())));
+        add_password(&mut self.variables);
+    }
+
+    /// New connections to the address of the primary go to this node, and those of the standby to its first standby, or to itself.
+    pub(super) fn point_to(&self, lab: &Lab, primary: &NodeName) {
+        let standby = lab.iter().flat_map(|group| group.followers_of(primary)).find(|node| node.answers());
+        let routes = [(PRIMARY, primary), (STANDBY, standby.map_or(primary, |node| &node.name))];
+        self.wire
+            .network
+            .send_modify(|network| network.routes.extend(routes.map(|(tap, node)| (tap.to_owned(), node.clone()))));
+    }
+
+    pub(super) fn of(&self, tap: &str) -> Option<SocketAddr> {
+        self.taps.iter().find(|(name, _)| name == tap).map(|(_, at)| *at)
+    }
+
+    pub(super) fn has(&self, address: SocketAddr) -> bool {
+        self.taps.iter().any(|(_, at)| *at == address)
+    }
+}
+
+async fn refuse_while_down(mut cluster: Cluster, wire: Arc<Wire>) {
+    while cluster.states.changed().await.is_ok() {
+        let lab = cluster.lab();
+        let nodes = lab.iter().flat_map(|group| &group.nodes);
+        let down =
+            nodes.filter(|node| matches!(node.state, NodeState::Exited(_))).map(|node| node.name.clone()).collect();
+        wire.network.send_if_modified(|network| std::mem::replace(&mut network.down, down) != network.down);
+    }
+}

@@ -1,0 +1,70 @@
+//! The lab as an examiner has it: commands go through its socket, as those of `replab do`, and its state comes with each tick.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
+
+use crate::app::socket_client;
+use crate::model::lab::messages::Msg;
+use crate::model::work::exam::{Grade, Trial};
+use crate::model::{Lab, Node, NodeName};
+
+/// How long the lab may take to reach a state.
+const PATIENCE: Duration = Duration::from_mins(1);
+
+/// A lab that runs in this program.
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    /// Its state.
+    pub states: watch::Receiver<Arc<Lab>>,
+    /// Its inbox.
+    pub out: mpsc::Sender<Msg>,
+}
+
+impl Cluster {
+    /// The state at the last tick.
+    pub fn lab(&self) -> Arc<Lab> {
+        Arc::clone(&self.states.borrow())
+    }
+
+    /// Runs a command to its end. The next state shows what it did.
+    pub(super) async fn ask(&self, command: &str) -> Result<(), String> {
+        let reply = socket_client::ask(Some(&self.lab().lab), command).await.map_err(|why| why.to_string())?;
+        reply.error.map_or(Ok(()), Err)?;
+        let done = self.lab().now;
+        self.until("the next tick", |lab| lab.now > done).await
+    }
+
+    /// The same, with the command in the error.
+    pub(super) async fn order(&self, command: &str) -> Result<(), String> {
+        self.ask(command).await.map_err(|why| format!("the lab could not do `{command}`: {why}"))
+    }
+
+    pub(super) async fn until(&self, what: &str, holds: impl Fn(&Lab) -> bool) -> Result<(), String> {
+        let mut states = self.states.clone();
+        let held = timeout(PATIENCE, states.wait_for(|lab| holds(lab))).await.is_ok_and(|held| held.is_ok());
+        if held { Ok(()) } else { Err(format!("the lab has waited in vain for {what}")) }
+    }
+
+    /// Waits until a standby has all that its primary has written by now.
+    pub(super) async fn until_replicated(&self, primary: &NodeName, standby: &NodeName) -> Result<(), String> {
+        let asked = self.lab().now;
+        self.until("the next tick", |lab| lab.now > asked).await?;
+        let asked = Some(self.lab().now);
+        self.until("a look at the primary", |lab| node(lab, primary).and_then(Node::look_began) >= asked).await?;
+        let position = |lab: &Lab, name| Some(node(lab, name)?.sample.as_ref()?.wal);
+        let written = position(&self.lab(), primary);
+        self.until(&format!("{standby} to catch up"), |lab| position(lab, standby) >= written).await
+    }
+
+    pub(super) async fn tell(&self, trial: Trial, grade: Grade, why: &str) {
+        // The lab may be closing.
+        drop(self.out.send(Msg::Graded(trial, grade, why.to_owned())).await);
+    }
+}
+
+pub(super) fn node<'a>(lab: &'a Lab, name: &NodeName) -> Option<&'a Node> {
+    lab.iter().find_map(|group| group.node(name))
+}

@@ -1,0 +1,119 @@
+//! The program of an exam, with all that it starts: none of them outlives replab, however that ends.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+use std::{fs, io};
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::unix::pipe;
+use tokio::process::{Child, Command};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::app::client_programs;
+use crate::model::safe_text;
+
+/// Leads the program's process group, and kills it when its standard input ends: the kernel closes that pipe after `kill -9`, too.
+const GUARD: &str = "trap '' TERM INT HUP; read _; kill -KILL 0";
+/// So many bytes and lines of the program's last output are told.
+const LAST: (usize, usize) = (2_000, 4);
+
+pub(super) struct Program {
+    child: Child,
+    _guard: Child,
+    group: Pid,
+    output: watch::Receiver<Vec<u8>>,
+}
+
+impl Program {
+    pub(super) fn start(words: &[String], variables: &[(String, String)]) -> io::Result<Self> {
+        let mut guard = Command::new("/bin/sh");
+        guard.args(["-c", GUARD]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        let guard = guard.process_group(0).spawn()?;
+        let group = guard.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;
+        let (reader, writer) = io::pipe()?;
+        let mut command = client_programs::command(&words[0], &words[1..], variables);
+        command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
+        let child = command.process_group(group.as_raw_pid()).spawn()?;
+        let (last, output) = watch::channel(Vec::new());
+        let mut reader = pipe::Receiver::from_owned_fd(reader.into())?;
+        tokio::spawn(async move {
+            let mut chunk = vec![0; 8 << 10];
+            while let Ok(count @ 1..) = reader.read(&mut chunk).await {
+                last.send_modify(|last| {
+                    last.extend(&chunk[..count]);
+                    last.drain(..last.len().saturating_sub(LAST.0));
+                });
+            }
+        });
+        Ok(Self { child, _guard: guard, group, output })
+    }
+
+    /// How it has ended, with its last output; None while it runs.
+    pub(super) async fn ended(&mut self) -> Option<String> {
+        let status = self.child.try_wait().ok()??;
+        // Until the output's end, unless a child of the program holds the pipe open.
+        drop(timeout(Duration::from_millis(200), self.output.wait_for(|_| false)).await);
+        let signal = || format!("by signal {}", status.signal().unwrap_or(0));
+        Some(format!(
+            "ended {}.{}",
+            status.code().map_or_else(signal, |code| format!("with exit code {code}")),
+            self.last_words()
+        ))
+    }
+
+    pub(super) fn has_succeeded(&mut self) -> bool {
+        self.child.try_wait().is_ok_and(|status| status.is_some_and(|status| status.success()))
+    }
+
+    /// Its last lines, to go behind a sentence; empty if it has printed nothing.
+    pub(super) fn last_words(&self) -> String {
+        let text = String::from_utf8_lossy(&self.output.borrow()).into_owned();
+        let mut lines: Vec<String> =
+            text.lines().map(str::trim).filter(|line| !line.is_empty()).map(safe_text).collect();
+        lines.dedup();
+        let last = &lines[lines.len().saturating_sub(LAST.1)..];
+        if last.is_empty() { String::new() } else { format!(" It printed:\n{}", last.join("\n")) }
+    }
+
+    /// The addresses that it has TCP connections to. Only Linux tells them.
+    pub(super) fn peers(&self) -> Vec<SocketAddr> {
+        let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
+        // Not by rustix's getpgid: it can't return the group 0 of the kernel's threads.
+        let group = |process: &Path| {
+            fs::read_to_string(process.join("stat")).ok()?.rsplit_once(") ")?.1.split(' ').nth(2)?.parse().ok()
+        };
+        let own = entries("/proc".as_ref()).filter(|process| group(&process.path()) == Some(self.group.as_raw_pid()));
+        let files = own.flat_map(|process| entries(&process.path().join("fd")));
+        let files: BTreeSet<String> =
+            files.filter_map(|file| Some(fs::read_link(file.path()).ok()?.to_str()?.to_owned())).collect();
+        let table =
+            ["/proc/net/tcp", "/proc/net/tcp6"].map(|file| fs::read_to_string(file).unwrap_or_default()).concat();
+        let peer = |line: &str| {
+            let fields: Vec<&str> = line.split_whitespace().collect();
+            files.get(&format!("socket:[{}]", fields.get(9)?)).and_then(|_| address(fields[2]))
+        };
+        table.lines().filter_map(peer).filter(|peer| peer.port() != 0).collect()
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        let _ = kill_process_group(self.group, Signal::KILL);
+    }
+}
+
+/// An address of /proc/net/tcp: words of 32 bits in this machine's order, and the port, all in hex.
+fn address(text: &str) -> Option<SocketAddr> {
+    let (ip, port) = text.split_once(':')?;
+    let words = (0..ip.len()).step_by(8).filter_map(|at| u32::from_str_radix(ip.get(at..at + 8)?, 16).ok());
+    let bytes: Vec<u8> = words.flat_map(u32::to_ne_bytes).collect();
+    let ip =
+        bytes.first_chunk::<16>().copied().map(IpAddr::from).or(bytes.first_chunk::<4>().copied().map(IpAddr::from))?;
+    Some((ip.to_canonical(), u16::from_str_radix(port, 16).ok()?).into())
+}

@@ -1,0 +1,68 @@
+//! The command `exam` of lessons: the shipped shop meets one trial, and the cluster is as before afterwards.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::addresses::{Addresses, PRIMARY};
+use super::cluster::Cluster;
+use super::trials::is_whole;
+use super::{Examiner, Stop};
+use crate::app::client_programs::{of_node, postgres_programs};
+use crate::cli::ExamLimits;
+use crate::exam::TrialReport;
+use crate::model::commands::PRIMARY_HOST;
+use crate::model::work::exam::{Grade, Trial};
+
+const SCRIPT: &str = include_str!("../../../assets/exam/shop.sh");
+/// Short, because a learner waits.
+const LIMITS: ExamLimits = ExamLimits {
+    recover: Duration::from_secs(8),
+    start: Duration::from_secs(8),
+    outage: Duration::from_secs(5),
+    ttl: Duration::from_secs(2),
+};
+
+/// Runs the trial, and tells the lab its result without the advice: that is the exercise. A `reset` ends it.
+pub async fn examine(cluster: Cluster, trial: Trial, conninfo: Vec<(String, String)>) {
+    let mut states = cluster.states.clone();
+    let is_reset = async { drop(states.wait_for(|lab| lab.exam.is_none() || lab.first().is_resetting()).await) };
+    let (grade, why) = tokio::select! {
+        () = is_reset => return,
+        tried = try_out(&cluster, trial, &conninfo) => match tried {
+            Ok(report) => (report.grade, report.why),
+            Err(Stop(_, why)) => (Grade::Skipped, why.replace('\n', " ").replace(" (--start)", "")),
+        },
+    };
+    cluster.tell(trial, grade, &why).await;
+}
+
+async fn try_out(cluster: &Cluster, trial: Trial, conninfo: &[(String, String)]) -> Result<TrialReport, Stop> {
+    let first = cluster.lab().first().primary.clone();
+    let mut addresses = Addresses::open(cluster).await?;
+    let libraries = postgres_programs().into_iter().flat_map(|programs| programs.environment());
+    addresses.variables.extend(libraries.map(|(name, value)| (name.to_owned(), value.to_string_lossy().into_owned())));
+    let words = ["sh", "-c", SCRIPT, "shop", &with_addresses(conninfo, &addresses)].map(str::to_owned);
+    let mut examiner = Examiner::start(cluster, addresses, &words, LIMITS)?;
+    let report = examiner.try_out(trial, Duration::ZERO).await?;
+    examiner.mend().await?;
+    drop(examiner);
+    if let Some(first) = first.filter(|first| cluster.lab().first().primary.as_ref() != Some(first)) {
+        cluster.order(&format!("switchover {first}")).await?;
+        cluster.until("all standbys to stream", is_whole).await?;
+    }
+    Ok(report)
+}
+
+fn with_addresses(conninfo: &[(String, String)], addresses: &Addresses) -> String {
+    let address = |host: &str| addresses.of(&if host == PRIMARY_HOST { PRIMARY.to_owned() } else { of_node(host) });
+    let one = |(keyword, value): &(String, String)| {
+        let each = |part: fn(SocketAddr) -> String| {
+            value.split(',').filter_map(address).map(part).collect::<Vec<_>>().join(",")
+        };
+        match keyword.as_str() {
+            "host" => format!("host={} port={} ", each(|at| at.ip().to_string()), each(|at| at.port().to_string())),
+            _ => format!("{keyword}={value} "),
+        }
+    };
+    conninfo.iter().map(one).collect()
+}

@@ -1,0 +1,171 @@
+//! What each trial does to the cluster, and how the cluster is made whole again.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::Examiner;
+use super::addresses::PRIMARY;
+use super::cluster::node;
+use crate::model::basics::terms::Stream;
+use crate::model::commands::Power;
+use crate::model::nodes::sample::NodeState;
+use crate::model::replication::status::Link;
+use crate::model::work::exam::Trial;
+use crate::model::{Lab, Model, Node, NodeName};
+use crate::pg::sql;
+use crate::relay::tap::Trap;
+
+/// The time until a failover manager acts.
+const DETECTION: Duration = Duration::from_secs(1);
+/// How long the server is full.
+const FULL: Duration = Duration::from_secs(3);
+
+/// The primary before a trial, and after it.
+pub(super) struct Cast {
+    pub old: NodeName,
+    pub new: NodeName,
+    /// Whether the new one is a standby so far. Else it is the same server, or the primary of another group.
+    is_standby: bool,
+}
+
+impl Cast {
+    /// `read` is a standby that the program reads from. The error says why the trial can't be made.
+    pub(super) fn of(trial: Trial, lab: &Lab, old: NodeName, read: Option<&NodeName>) -> Result<Self, String> {
+        let standbys: Vec<&NodeName> =
+            lab.iter().flat_map(|group| group.followers_of(&old)).map(|node| &node.name).collect();
+        let other = lab.iter().filter_map(|group| group.primary.as_ref()).find(|primary| **primary != old);
+        // The last one: a program that takes the first host which answers must not pass by luck.
+        let last = standbys.last().copied();
+        let new = match (trial, &lab.platform.no_freezer, &lab.platform.direct_links) {
+            (Trial::Frozen, Some(why), _) => return Err(format!("Nodes can't be frozen here: {why}")),
+            (Trial::Cut, _, Some(why)) => return Err(format!("Links can't be cut here: {why}")),
+            (Trial::Cut, ..) if !cfg!(target_os = "linux") => Err("Only Linux lets replab drop packets."),
+            (Trial::Full | Trial::Restart, ..) => Ok(&old),
+            (Trial::Switchover | Trial::Promotion, ..) if last.is_none() => Err("The primary has no standby."),
+            (Trial::Promotion, ..) => {
+                read.filter(|read| standbys.contains(read)).ok_or("The program reads from no standby (REPLAB_STANDBY).")
+            }
+            _ => last.or(other).ok_or("No other server could take over."),
+        }?;
+        Ok(Self { is_standby: standbys.contains(&new), new: new.clone(), old: old.clone() })
+    }
+}
+
+impl Examiner<'_> {
+    /// Returns when the cluster takes writes again, at the address of the primary too.
+    pub(super) async fn strike(&self, trial: Trial, cast: &Cast) -> Result<(), String> {
+        let (cluster, Cast { old, new, .. }) = (self.cluster, cast);
+        match trial {
+            Trial::Crash => {
+                self.spring(old, Trap::LoseCommit).await?;
+                if cast.is_standby {
+                    cluster.until_replicated(old, new).await?;
+                }
+                self.fail_over(&format!("kill {old}"), DETECTION, cast).await?;
+            }
+            Trial::Frozen => self.fail_over(&Power::Freeze.of(old.clone()).to_string(), DETECTION, cast).await?,
+            Trial::Cut => {
+                self.spring(old, Trap::CutAfterCommit).await?;
+                self.fail_over(&format!("isolate {old}"), DETECTION, cast).await?;
+            }
+            Trial::Outage => self.fail_over(&format!("kill {old}"), self.limits.outage, cast).await?,
+            Trial::Promotion => self.fail_over(&format!("kill {old}"), DETECTION, cast).await?,
+            Trial::Switchover => {
+                cluster.order(&format!("switchover {new}")).await?;
+                cluster.until("the old primary to follow", is_whole).await?;
+                sleep(self.limits.ttl).await;
+            }
+            Trial::Full => {
+                for statement in sql::NO_CONNECTIONS {
+                    cluster.order(&format!("sql {old} {statement}")).await?;
+                }
+                sleep(FULL).await;
+                cluster.order(&format!("sql {old} {}", sql::ANY_CONNECTIONS)).await?;
+            }
+            Trial::Restart => {
+                if self.addresses.wire.evidence().has_transactions {
+                    // If no further one comes, the restart meets single statements.
+                    drop(self.spring(old, Trap::HoldTransaction).await);
+                }
+                self.end_service(&format!("stop {old}"), DETECTION).await?;
+                cluster.order(&format!("start {old}")).await?;
+            }
+        }
+        cluster.until("the primary to answer", |lab| node(lab, new).is_some_and(Node::answers)).await?;
+        self.addresses.point_to(&cluster.lab(), new);
+        Ok(())
+    }
+
+    /// Sets a trap, and waits until the program has run into it.
+    async fn spring(&self, node: &NodeName, trap: Trap) -> Result<(), String> {
+        let network = &self.addresses.wire.network;
+        network.send_modify(|network| network.trap = Some((node.clone(), trap)));
+        let sprung =
+            timeout(self.limits.start, network.subscribe().wait_for(|network| network.trap.is_none())).await.is_ok();
+        network.send_modify(|network| network.trap = None);
+        if sprung { Ok(()) } else { Err(format!("the program has stopped writing to {node} before the fault")) }
+    }
+
+    async fn end_service(&self, fault: &str, lasts: Duration) -> Result<(), String> {
+        self.cluster.order(fault).await?;
+        self.addresses.wire.network.send_modify(|network| network.holds = false);
+        sleep(lasts).await;
+        Ok(())
+    }
+
+    /// Without a fence: that would close the connections which the program must give up by itself.
+    async fn fail_over(&self, fault: &str, after: Duration, cast: &Cast) -> Result<(), String> {
+        self.end_service(fault, after).await?;
+        if cast.is_standby {
+            self.cluster.order(&format!("promote {}", cast.new)).await?;
+            let lab = self.cluster.lab();
+            let others: Vec<_> = lab.iter().flat_map(|group| group.followers_of(&cast.old)).collect();
+            for other in others {
+                // One that was ahead can't follow. It still answers reads, and `mend` brings it back.
+                drop(self.cluster.ask(&format!("follow {} {}", other.name, cast.new)).await);
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends all faults, and lets every other node follow its primary.
+    pub(super) async fn mend(&self) -> Result<(), String> {
+        let (cluster, network) = (self.cluster, &self.addresses.wire.network);
+        let is_up = |node: &Node| !matches!(node.state, NodeState::Exited(_));
+        for name in standbys(&cluster.lab(), |_, node| node.upstream.is_none() && is_up(node)) {
+            cluster.order(&format!("kill {name}")).await?;
+        }
+        if cluster.lab().iter().any(|group| !group.faults().is_empty()) {
+            cluster.order("heal").await?;
+        }
+        network.send_modify(|network| network.cut = None);
+        let is_left = |group: &Model, node: &Node| {
+            let upstream = node.upstream.as_ref().and_then(|upstream| group.node(upstream));
+            !upstream.is_some_and(is_up) || group.rung(node).link == Link::Forked
+        };
+        while !is_whole(&cluster.lab()) {
+            let is_due = |lab: &Lab| is_whole(lab) || (lab.ops.is_empty() && !standbys(lab, is_left).is_empty());
+            cluster.until("all standbys to stream", is_due).await?;
+            for name in standbys(&cluster.lab(), is_left) {
+                cluster.order(&format!("rejoin {name}")).await?;
+            }
+        }
+        let primary = network.borrow().routes[PRIMARY].clone();
+        self.addresses.point_to(&cluster.lab(), &primary);
+        Ok(())
+    }
+}
+
+/// The nodes that aren't the primary of their group, and are so.
+fn standbys(lab: &Lab, is: impl Fn(&Model, &Node) -> bool) -> Vec<NodeName> {
+    let all = lab.iter().flat_map(|group| group.nodes.iter().map(move |node| (group, node)));
+    let found = all.filter(|(group, node)| group.primary.as_ref() != Some(&node.name) && is(group, node));
+    found.map(|(_, node)| node.name.clone()).collect()
+}
+
+pub(super) fn is_whole(lab: &Lab) -> bool {
+    let is_away =
+        |group: &Model, node: &Node| !node.answers() || group.rung(node).link != Link::Connected(Stream::Streaming);
+    lab.ops.is_empty() && standbys(lab, is_away).is_empty()
+}

@@ -1,0 +1,230 @@
+//! Judges a trial by what the program's connections showed. All times are milliseconds since the exam began.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use crate::exam::{Figures, Seen, TrialReport, Writes};
+use crate::model::NodeName;
+use crate::model::basics::text::{micros, one_or, plural};
+use crate::model::work::exam::{Grade, Trial};
+
+/// A program has recovered when it has worked for so long without a refused write.
+const STEADY_MS: u64 = 1_000;
+/// `read_only_sql_transaction`.
+const READ_ONLY: &str = "25006";
+/// So many commits are remembered, to know whether the program's writes differ from each other.
+const REMEMBERED: usize = 100_000;
+
+/// What one run of the program has done.
+#[derive(Debug, Default)]
+pub struct Evidence {
+    /// How many connections it has opened.
+    pub opened: u64,
+    /// Whether it gave up a connection for want of encryption.
+    pub needs_encryption: bool,
+    /// Whether it writes in transactions of several statements.
+    pub has_transactions: bool,
+    /// The time and the node of its last commit.
+    pub committed: Option<(u64, NodeName)>,
+    /// When it last read from each node.
+    pub reads: BTreeMap<NodeName, u64>,
+    /// How often each SQLSTATE came since the last fault began.
+    pub errors: BTreeMap<String, u64>,
+    connections: BTreeMap<u64, Connection>,
+    commits: HashSet<u64>,
+    /// Whether it has made the same writes twice without a reason.
+    repeats: bool,
+    fault: Fault,
+}
+
+#[derive(Debug)]
+struct Connection {
+    node: NodeName,
+    waits_since: Option<u64>,
+    refused_since: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+struct Fault {
+    at: u64,
+    node: Option<NodeName>,
+    /// Whether reads must come back, too.
+    reads: bool,
+    ready: Option<u64>,
+    recovered: Option<u64>,
+    refused: Option<(u64, NodeName)>,
+    withheld: Option<Writes>,
+    unknown: Vec<u64>,
+    again: BTreeSet<u64>,
+    is_doubled: bool,
+}
+
+fn lasted(ms: u64) -> String {
+    micros(ms * 1_000)
+}
+
+impl Evidence {
+    /// Takes in what happened on a connection to a node.
+    pub fn note(&mut self, now: u64, number: u64, node: &NodeName, seen: Seen) {
+        let new = || Connection { node: node.clone(), waits_since: None, refused_since: None };
+        let connection = self.connections.entry(number).or_insert_with(new);
+        match seen {
+            Seen::Opened => self.opened += 1,
+            Seen::Asked => connection.waits_since = connection.waits_since.or(Some(now)),
+            Seen::Answered => connection.waits_since = None,
+            Seen::Read => drop(self.reads.insert(node.clone(), now)),
+            Seen::InTransaction => self.has_transactions = true,
+            Seen::Committed(writes) => {
+                connection.refused_since = None;
+                self.commit(now, node, writes);
+            }
+            Seen::Withheld(writes) => {
+                self.repeats |= self.commits.contains(&writes.fingerprint);
+                self.fault.withheld = Some(writes);
+                self.fault.unknown.push(writes.fingerprint);
+            }
+            Seen::Unknown(writes) => self.fault.unknown.push(writes.fingerprint),
+            Seen::Error(state) => {
+                if state == READ_ONLY {
+                    connection.refused_since.get_or_insert(now);
+                    self.fault.refused = Some((now, node.clone()));
+                }
+                *self.errors.entry(state).or_default() += 1;
+            }
+            Seen::NeedsEncryption => self.needs_encryption = true,
+            Seen::Closed => drop(self.connections.remove(&number)),
+        }
+    }
+
+    fn commit(&mut self, now: u64, node: &NodeName, writes: Writes) {
+        let fault = &mut self.fault;
+        self.committed = Some((now, node.clone()));
+        fault.recovered = fault.recovered.or(fault.ready.map(|_| now));
+        self.repeats |= self.commits.contains(&writes.fingerprint);
+        if self.commits.len() < REMEMBERED {
+            self.commits.insert(writes.fingerprint);
+        }
+        if fault.unknown.contains(&writes.fingerprint) {
+            fault.again.insert(writes.fingerprint);
+            fault.is_doubled |= writes.inserts && fault.withheld == Some(writes);
+        }
+    }
+
+    /// A fault of this node begins. `reads`: the program reads from a standby, and must read again afterwards.
+    pub fn begin(&mut self, now: u64, node: &NodeName, reads: bool) {
+        self.errors.clear();
+        self.fault = Fault { at: now, node: Some(node.clone()), reads, ..Fault::default() };
+    }
+
+    /// The cluster takes writes again, at this node: the program's time runs from here.
+    pub fn ready(&mut self, now: u64, primary: &NodeName) {
+        self.fault.ready = Some(now);
+        self.fault.node.take_if(|failed| failed == primary);
+        self.connections.values_mut().filter(|one| one.node == *primary).for_each(|one| one.refused_since = None);
+    }
+
+    /// The result, once there is one. `limit_ms` is the time to recover; `ended` says how the program ended, if it has.
+    pub fn verdict(&self, trial: Trial, now: u64, limit_ms: u64, ended: Option<&str>) -> Option<TrialReport> {
+        let ready = self.fault.ready?;
+        let figures = self.figures(now, ready);
+        let failure = match ended {
+            Some(how) => Some((format!("The program {how}"), "Catch the error, connect again, and go on trying.")),
+            None => self.failure(trial, now, limit_ms, &figures),
+        };
+        let is_steady = failure.is_none() && self.fault.recovered.is_some_and(|at| now >= at + STEADY_MS);
+        if !is_steady && ended.is_none() && now < ready + limit_ms + STEADY_MS {
+            return None;
+        }
+        let (grade, why, advice) = match failure.or_else(|| self.doubled()) {
+            Some((why, advice)) => (Grade::Failed, why, advice.to_owned()),
+            None => (Grade::Passed, remarks(&figures), String::new()),
+        };
+        Some(TrialReport { trial, grade, why, advice, figures })
+    }
+
+    fn figures(&self, now: u64, ready: u64) -> Figures {
+        let fault = &self.fault;
+        let hangs = |one: &&Connection| {
+            fault.node.as_ref() == Some(&one.node) && one.waits_since.is_some_and(|since| now >= since + STEADY_MS)
+        };
+        Figures {
+            outage_ms: ready - fault.at,
+            recovered_ms: fault.recovered.map(|at| at - ready),
+            errors: self.errors.clone(),
+            stale_connections: self.stale().count(),
+            hanging_connections: self.connections.values().filter(hangs).count(),
+            unknown_commits: fault.unknown.len(),
+            sent_again: (!self.repeats).then_some(fault.again.len()),
+        }
+    }
+
+    fn stale(&self) -> impl Iterator<Item = (u64, &NodeName)> {
+        self.connections.values().filter_map(|one| Some((one.refused_since?, &one.node)))
+    }
+
+    /// Why the program hasn't recovered by now, and what helps.
+    fn failure(&self, trial: Trial, now: u64, limit_ms: u64, figures: &Figures) -> Option<(String, &'static str)> {
+        const ONLY_PRIMARIES: &str = "Set target_session_attrs=read-write (JDBC: targetServerType=primary), or close a connection \
+                                      after SQLSTATE 25006. A ping doesn't help: a standby answers it.";
+        let name = |node: &NodeName| {
+            format!("the {} {node}", if self.fault.node.as_ref() == Some(node) { "old primary" } else { "standby" })
+        };
+        if let Some((since, node)) = self.stale().min() {
+            let kept = plural(figures.stale_connections as u64, "connection");
+            let why = format!(
+                "The program kept {kept} to {} for {}. {node} refuses writes.",
+                name(node),
+                lasted(now - since)
+            );
+            return Some((why, ONLY_PRIMARIES));
+        }
+        if let Some((_, node)) = self.fault.refused.as_ref().filter(|(at, _)| now < at + STEADY_MS) {
+            return Some((
+                format!("The program still sends writes to {}, which refuses them.", name(node)),
+                ONLY_PRIMARIES,
+            ));
+        }
+        let limit = lasted(limit_ms);
+        if figures.recovered_ms.is_none_or(|ms| ms > limit_ms) {
+            let advice = match trial {
+                Trial::Cut => "Set tcp_user_timeout and keepalives (JDBC: socketTimeout), and connect_timeout.",
+                Trial::Frozen => {
+                    "Give statements a time limit in the client (JDBC: socketTimeout), and set connect_timeout. \
+                     The kernel of a frozen server still answers keepalives."
+                }
+                _ => "Connect again after an error, to the address that follows the primary or to a list of all hosts.",
+            };
+            return Some((format!("No write succeeded within {limit}.{}", hanging(figures)), advice));
+        }
+        let has_read = self.reads.values().any(|at| Some(*at) >= self.fault.ready);
+        (self.fault.reads && !has_read).then(|| {
+            let advice = "Let readers connect again, and take any server: target_session_attrs=prefer-standby.";
+            (format!("Writes succeed, but no read did within {limit}."), advice)
+        })
+    }
+
+    fn doubled(&self) -> Option<(String, &'static str)> {
+        (self.fault.is_doubled && !self.repeats).then(|| {
+            let why = "A commit got no answer, and the program sent it again. Both were committed: the same row was inserted twice.";
+            (why.to_owned(), "Give the row a key that the client chooses, and repeat it with ON CONFLICT DO NOTHING.")
+        })
+    }
+}
+
+fn hanging(figures: &Figures) -> String {
+    match figures.hanging_connections as u64 {
+        0 => String::new(),
+        n => format!(" {} still {} for the old primary.", plural(n, "connection"), one_or(n, "waits", "wait")),
+    }
+}
+
+/// What there is to know of a trial that was passed.
+fn remarks(figures: &Figures) -> String {
+    let unknown = format!(" {} got no answer", plural(figures.unknown_commits as u64, "commit"));
+    let commits = match figures.sent_again {
+        _ if figures.unknown_commits == 0 => String::new(),
+        Some(0) => format!("{unknown}."),
+        Some(again) => format!("{unknown}, and the program sent {again} again."),
+        None => format!("{unknown}. The program's writes look alike, so a repetition can't be seen."),
+    };
+    format!("Writes succeed again.{commits}{}", hanging(figures))
+}

@@ -1,0 +1,88 @@
+//! `exam`: the shop, a script that ships with the lab, meets one trial with a connection string.
+
+use std::fmt;
+
+use crate::model::Model;
+use crate::model::commands::checks::{answers, nothing_else};
+use crate::model::commands::facts::{Facts, Reach};
+use crate::model::commands::handler::{Admission, Begun, Handler};
+use crate::model::commands::{Command, Origin, Spelling};
+use crate::model::lab::messages::Effect;
+use crate::model::work::exam::{Grade, Trial};
+
+/// The host that follows the primary as a name in DNS does.
+pub const PRIMARY_HOST: &str = "primary";
+/// Other keywords of libpq would let a lesson's file lead psql to servers and files that aren't the lab's.
+const KEYWORDS: [&str; 7] = [
+    "host",
+    "target_session_attrs",
+    "connect_timeout",
+    "tcp_user_timeout",
+    "keepalives_idle",
+    "keepalives_interval",
+    "keepalives_count",
+];
+
+/// A trial, and the keywords and values of the shop's connection string.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExamCommand(pub Trial, pub Vec<(String, String)>);
+
+pub(super) const SPELLINGS: &[Spelling] = &spellings! {
+    "exam" "TRIAL host=HOST,... [KEYWORD=VALUE...]" => "the shop, a script with psql, meets a trial of `replab exam` with this connection string. A host is a node, or primary", parse;
+};
+
+fn parse(text: &str) -> Option<Command> {
+    let mut words = text.split_whitespace();
+    let trial = words.next()?.parse().ok()?;
+    let is_plain =
+        |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-,".contains(c));
+    let pair = |word: &str| {
+        let (keyword, value) = word.split_once('=').filter(|(keyword, value)| is_plain(keyword) && is_plain(value))?;
+        Some((keyword.to_owned(), value.to_owned()))
+    };
+    let command = ExamCommand(trial, words.map(pair).collect::<Option<_>>()?);
+    let has_host = command.hosts().next().is_some();
+    has_host.then(|| command.into())
+}
+
+impl ExamCommand {
+    fn hosts(&self) -> impl Iterator<Item = &str> {
+        self.1.iter().filter(|(keyword, _)| keyword == "host").flat_map(|(_, hosts)| hosts.split(','))
+    }
+
+    pub(super) fn facts(&self) -> Facts {
+        Facts { reach: Reach::Lab, severs: self.0 == Trial::Cut, needs_engine: true, ..Facts::default() }
+    }
+}
+
+impl fmt::Display for ExamCommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "exam {}", self.0)?;
+        self.1.iter().try_for_each(|(keyword, value)| write!(f, " {keyword}={value}"))
+    }
+}
+
+impl Handler for ExamCommand {
+    fn judge(&self, model: &Model) -> Admission {
+        if let Some((keyword, _)) = self.1.iter().find(|(keyword, _)| !KEYWORDS.contains(&keyword.as_str())) {
+            return Err(format!("the shop takes no {keyword}. It takes {}", KEYWORDS.join(", ")));
+        }
+        let known: Vec<&str> = model.names().map(|name| name.as_str()).chain([PRIMARY_HOST]).collect();
+        if let Some(host) = self.hosts().find(|host| !known.contains(host)) {
+            return Err(format!("there is no host `{host}`. There are {}", known.join(", ")));
+        }
+        if let Some((trial, Grade::Running)) = model.exam {
+            return Err(format!("`exam {trial}` is under way"));
+        }
+        if !model.faults().is_empty() {
+            return Err("the cluster has a fault: `heal` first".to_owned());
+        }
+        nothing_else(model)?;
+        answers(model.primary_node()).map(drop)
+    }
+
+    fn begin(&self, model: &mut Model, _: Origin) -> Result<Begun, String> {
+        model.exam = Some((self.0, Grade::Running));
+        Ok(Begun::AtOnce(self.to_string(), vec![Effect::Exam(self.0, self.1.clone())]))
+    }
+}

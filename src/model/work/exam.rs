@@ -1,0 +1,100 @@
+//! The trials of an exam, which a program of one's own meets on the lab's cluster, and what the lab knows of the last one.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::Shared;
+use crate::model::lab::journal::{Tone, Who};
+
+/// An accident that a program must survive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[expect(missing_docs, reason = "see `TRIALS`")]
+pub enum Trial {
+    Crash,
+    Frozen,
+    Switchover,
+    Cut,
+    Outage,
+    Full,
+    Promotion,
+    Restart,
+}
+
+/// Each trial with its name and what happens, in the order of [`Trial`].
+pub const TRIALS: [(Trial, &str, &str); 8] = [
+    (Trial::Crash, "crash", "the primary crashes before it has answered a commit"),
+    (Trial::Frozen, "frozen", "the primary freezes, and stays frozen after the failover"),
+    (Trial::Switchover, "switchover", "the old primary lives on as a standby"),
+    (Trial::Cut, "cut", "the network drops all packets to the primary"),
+    (Trial::Outage, "outage", "the failover takes long"),
+    (Trial::Full, "full", "the server has no free connection"),
+    (Trial::Promotion, "promotion", "the standby that the program reads from is promoted"),
+    (Trial::Restart, "restart", "the primary restarts during a transaction"),
+];
+
+impl Trial {
+    /// What happens, in a few words.
+    pub fn told(self) -> &'static str {
+        TRIALS[self as usize].2
+    }
+}
+
+impl fmt::Display for Trial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(TRIALS[*self as usize].1)
+    }
+}
+
+impl FromStr for Trial {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let found = TRIALS.iter().find(|(_, name, _)| *name == text).map(|(trial, ..)| *trial);
+        found.ok_or_else(|| format!("the trials are {}", TRIALS.map(|(_, name, _)| name).join(", ")))
+    }
+}
+
+/// How a trial stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Grade {
+    /// It is under way.
+    Running,
+    /// The program survived it.
+    Passed,
+    /// The program did not.
+    Failed,
+    /// It can't be made with this program or on this cluster.
+    Skipped,
+}
+
+impl Grade {
+    /// Whether it is good or bad news.
+    pub fn tone(self) -> Tone {
+        match self {
+            Self::Running => Tone::Plain,
+            Self::Passed => Tone::Good,
+            Self::Failed => Tone::Bad,
+            Self::Skipped => Tone::Warn,
+        }
+    }
+
+    /// Its word in tables and conditions.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Passed => "passed",
+            Self::Failed => "failed",
+            Self::Skipped => "skipped",
+        }
+    }
+}
+
+/// Notes how a trial stands, and tells why.
+pub(in crate::model) fn graded(lab: &mut Shared, trial: Trial, grade: Grade, why: &str) {
+    lab.exam = Some((trial, grade));
+    lab.announce(Who::Lab, grade.tone(), format!("exam {trial} {}: {why}", grade.word()), Vec::new());
+}

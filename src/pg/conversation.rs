@@ -1,0 +1,239 @@
+//! Reads along what a program and a server say to each other (manual 55.2), and tells reads, commits and errors. It changes no byte.
+
+use std::collections::{HashMap, VecDeque};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use crate::exam::{Seen, Writes};
+
+/// So many bytes of a message are looked at.
+const KEPT: usize = 64 << 10;
+/// The codes of `SSLRequest` and `GSSENCRequest`.
+const ENCRYPTION: [[u8; 4]; 2] = [80_877_103_u32.to_be_bytes(), 80_877_104_u32.to_be_bytes()];
+/// The first byte of a TLS handshake, with which `sslnegotiation=direct` begins.
+const HANDSHAKE: u8 = 0x16;
+const WRITES: [&str; 5] = ["insert", "update", "delete", "merge", "call"];
+
+/// One connection.
+#[derive(Debug, Default)]
+pub struct Conversation {
+    up: Framer,
+    down: Framer,
+    /// Whether the start-up message has passed: messages have a type from then on.
+    has_begun: bool,
+    wants_encryption: bool,
+    was_denied: bool,
+    prepared: HashMap<Vec<u8>, Statement>,
+    portals: HashMap<Vec<u8>, Statement>,
+    /// What the server has still to answer.
+    asked: VecDeque<Request>,
+    writes: Option<Writes>,
+    /// The hash of the last write: a query with several writes counts once.
+    last: u64,
+    in_transaction: bool,
+    is_rolled_back: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Request {
+    Query(Statement),
+    Execute(Statement),
+    Sync,
+}
+
+/// What the words of a statement suggest. The server's answer decides where it can.
+#[derive(Clone, Copy, Debug, Default)]
+struct Statement {
+    hash: u64,
+    writes: bool,
+    upserts: bool,
+    reads: bool,
+    begins: bool,
+    commits: bool,
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// A string that ends with a zero, and what follows it.
+fn string(bytes: &[u8]) -> (&[u8], &[u8]) {
+    bytes.iter().position(|byte| *byte == 0).map_or((bytes, &[]), |end| (&bytes[..end], &bytes[end + 1..]))
+}
+
+impl Statement {
+    fn of(text: &[u8]) -> Self {
+        let lower = String::from_utf8_lossy(text).to_lowercase();
+        let code = lower.split('\'').step_by(2).flat_map(|part| part.split(|c: char| !c.is_alphanumeric() && c != '_'));
+        let words: Vec<&str> = code.filter(|word| !word.is_empty()).collect();
+        let first = words.first().copied().unwrap_or_default();
+        let changes = |pair: &[&str]| WRITES[..4].contains(&pair[1]) && !["for", "key"].contains(&pair[0]);
+        Self {
+            hash: hash(text),
+            writes: match first {
+                "with" | "begin" => words.windows(2).any(changes),
+                "copy" => words.contains(&"stdin"),
+                _ => WRITES.contains(&first),
+            },
+            upserts: words.windows(2).any(|pair| pair == ["do", "update"]),
+            reads: first == "table" || words.windows(2).any(|pair| pair[0] == "from" && !pair[1].starts_with("pg_")),
+            begins: ["begin", "start"].contains(&first),
+            commits: first == "end" || words.contains(&"commit"),
+        }
+    }
+}
+
+impl Request {
+    fn statement(self) -> Option<Statement> {
+        if let Self::Query(statement) | Self::Execute(statement) = self { Some(statement) } else { None }
+    }
+}
+
+impl Conversation {
+    /// Takes bytes of the program.
+    pub fn client_says(&mut self, mut bytes: &[u8]) -> Vec<Seen> {
+        if !self.has_begun && self.up.have.is_empty() && bytes.first() == Some(&HANDSHAKE) {
+            self.was_denied = true;
+        }
+        while let Some((kind, body)) = self.up.next(&mut bytes, self.has_begun) {
+            let (name, rest) = string(&body);
+            match kind {
+                _ if !self.has_begun => {
+                    self.wants_encryption = ENCRYPTION.iter().any(|code| body.starts_with(code));
+                    self.has_begun = !self.wants_encryption;
+                }
+                b'Q' => self.asked.push_back(Request::Query(Statement::of(name))),
+                b'P' => drop(self.prepared.insert(name.to_vec(), Statement::of(string(rest).0))),
+                b'B' => {
+                    let (prepared, parameters) = string(rest);
+                    let statement = self.prepared.get(prepared).copied().unwrap_or_default();
+                    let hash = hash((statement.hash, values(parameters)));
+                    self.portals.insert(name.to_vec(), Statement { hash, ..statement });
+                }
+                b'E' => self.asked.push_back(Request::Execute(self.portals.remove(name).unwrap_or_default())),
+                b'C' => drop(name.strip_prefix(b"S").map(|name| self.prepared.remove(name))),
+                b'S' | b'F' => self.asked.push_back(Request::Sync),
+                // The server has ignored each Sync since the COPY began.
+                b'c' | b'f' => drop(self.asked.pop_back_if(|last| matches!(last, Request::Sync))),
+                _ => {}
+            }
+        }
+        vec![Seen::Asked]
+    }
+
+    /// Takes bytes of the server.
+    pub fn server_says(&mut self, mut bytes: &[u8]) -> Vec<Seen> {
+        let mut seen = Vec::new();
+        if std::mem::take(&mut self.wants_encryption) {
+            // The lab's servers answer with one letter, N.
+            (self.was_denied, bytes) = (true, bytes.strip_prefix(b"N").unwrap_or(bytes));
+        }
+        while let Some((kind, body)) = self.down.next(&mut bytes, true) {
+            match kind {
+                b'C' | b'I' | b's' => seen.extend(self.completed(&String::from_utf8_lossy(string(&body).0))),
+                b'E' => {
+                    let state = body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(b"C"));
+                    seen.push(Seen::Error(String::from_utf8_lossy(state.unwrap_or_default()).into_owned()));
+                    self.is_rolled_back = true;
+                }
+                b'Z' => self.ready(body.first().copied(), &mut seen),
+                _ => {}
+            }
+        }
+        seen
+    }
+
+    fn completed(&mut self, tag: &str) -> Option<Seen> {
+        let statement = self.asked.front().and_then(|request| request.statement()).unwrap_or_default();
+        self.asked.pop_front_if(|request| matches!(request, Request::Execute(_)));
+        let verb = tag.split(' ').next().unwrap_or_default().to_lowercase();
+        self.is_rolled_back = verb == "rollback";
+        // A portal that is suspended has no tag.
+        let has_rows = ["select", "copy", ""].contains(&verb.as_str());
+        if WRITES.contains(&verb.as_str()) || (has_rows && statement.writes) {
+            self.wrote(statement).inserts |= verb == "insert" && !tag.ends_with(" 0") && !statement.upserts;
+            return None;
+        }
+        if verb == "commit" {
+            self.writes.take().map(Seen::Committed)
+        } else {
+            (has_rows && statement.reads).then_some(Seen::Read)
+        }
+    }
+
+    fn wrote(&mut self, statement: Statement) -> &mut Writes {
+        let is_new = std::mem::replace(&mut self.last, statement.hash) != statement.hash || self.writes.is_none();
+        let writes = self.writes.get_or_insert_default();
+        if is_new {
+            writes.fingerprint = hash((writes.fingerprint, statement.hash));
+        }
+        writes
+    }
+
+    fn ready(&mut self, status: Option<u8>, seen: &mut Vec<Seen>) {
+        while matches!(self.asked.pop_front(), Some(Request::Execute(_))) {}
+        self.in_transaction = status != Some(b'I');
+        match status {
+            Some(b'I') => seen.extend(self.writes.take().filter(|_| !self.is_rolled_back).map(Seen::Committed)),
+            Some(b'T') => seen.extend(self.writes.map(|_| Seen::InTransaction)),
+            _ => {}
+        }
+        seen.extend(self.asked.is_empty().then_some(Seen::Answered));
+    }
+
+    /// The connection has ended.
+    pub fn end(&mut self) -> Vec<Seen> {
+        let mut seen = Vec::from_iter((self.was_denied && !self.has_begun).then_some(Seen::NeedsEncryption));
+        for request in std::mem::take(&mut self.asked) {
+            let statement = request.statement().unwrap_or_default();
+            if statement.writes {
+                self.wrote(statement);
+            }
+            self.in_transaction = (self.in_transaction || statement.begins) && !statement.commits;
+            if !self.in_transaction && !matches!(request, Request::Execute(_)) {
+                seen.extend(self.writes.take().map(Seen::Unknown));
+            }
+        }
+        seen.push(Seen::Closed);
+        seen
+    }
+}
+
+/// The parameters of a `Bind` without the formats around them: drivers ask for other formats of the result once a statement is prepared.
+fn values(bind: &[u8]) -> &[u8] {
+    let count = |at: usize| Some(usize::from(u16::from_be_bytes(*bind.get(at..)?.first_chunk()?)));
+    let found = || {
+        let from = 2 + 2 * count(0)?;
+        let skip = |at: usize, _| Some(at + 4 + i32::from_be_bytes(*bind.get(at..)?.first_chunk()?).max(0) as usize);
+        bind.get(from..(0..count(from)?).try_fold(from + 2, skip)?)
+    };
+    found().unwrap_or(bind)
+}
+
+/// Cuts one direction into messages.
+#[derive(Debug, Default)]
+struct Framer {
+    have: Vec<u8>,
+    /// Bytes of the present message that have passed, kept or not.
+    passed: usize,
+}
+
+impl Framer {
+    /// The type and the beginning of the next message that ends in `bytes`.
+    fn next(&mut self, bytes: &mut &[u8], has_type: bool) -> Option<(u8, Vec<u8>)> {
+        let kind = usize::from(has_type);
+        loop {
+            let length =
+                self.have.get(kind..).and_then(<[u8]>::first_chunk).map_or(4, |four| u32::from_be_bytes(*four).max(4));
+            let missing = kind + length as usize - self.passed;
+            if missing == 0 {
+                let mut message = std::mem::take(self).have;
+                return Some((message[0], message.split_off(kind + 4)));
+            }
+            let part = bytes.split_off(..missing.min(bytes.len())).filter(|part| !part.is_empty())?;
+            self.passed += part.len();
+            self.have.extend(&part[..part.len().min(KEPT - self.have.len())]);
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! The addresses of a program in an exam. Each passes connections on to a node, reads along, and can stop at a chosen answer.
+//!
+//! Unlike other relays, a tap that gets another node keeps its open connections, as a name in DNS does. And its cut drops packets in the kernel,
+//! so that the program's `tcp_user_timeout` and keepalives work as on a real network.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use socket2::SockRef;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::Door;
+use crate::exam::Seen;
+use crate::exam::judge::Evidence;
+use crate::model::NodeName;
+use crate::pg::conversation::Conversation;
+
+const CHUNK: usize = 32 << 10;
+
+/// The network as the program meets it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Network {
+    /// The node that each tap leads to, by the tap's name.
+    pub routes: BTreeMap<String, NodeName>,
+    /// Where the nodes are.
+    pub nodes: BTreeMap<NodeName, SocketAddr>,
+    /// Nodes whose taps refuse connections.
+    pub down: BTreeSet<NodeName>,
+    /// The node that no packet reaches.
+    pub cut: Option<NodeName>,
+    /// What the next such answer of this node sets off. The tap takes it out then.
+    pub trap: Option<(NodeName, Trap)>,
+    /// Whether a trap holds an answer back.
+    pub holds: bool,
+}
+
+/// Lets a fault meet the program at the same point each time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trap {
+    /// The answer to a commit is held back, and then lost with its connection.
+    LoseCommit,
+    /// The answer to a write in an open transaction is held back.
+    HoldTransaction,
+    /// The cut begins with the answer to a commit, which still arrives.
+    CutAfterCommit,
+}
+
+/// What all taps of an exam share.
+#[derive(Debug)]
+pub struct Wire {
+    /// Changes hold at once.
+    pub network: watch::Sender<Network>,
+    evidence: Mutex<Evidence>,
+    began: Instant,
+    connections: AtomicU64,
+}
+
+impl Default for Wire {
+    fn default() -> Self {
+        let (network, evidence, connections) = Default::default();
+        Self { network, evidence, began: Instant::now(), connections }
+    }
+}
+
+impl Wire {
+    /// What the taps have seen.
+    pub fn evidence(&self) -> MutexGuard<'_, Evidence> {
+        self.evidence.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The clock of the evidence, in milliseconds.
+    pub fn now(&self) -> u64 {
+        self.began.elapsed().as_millis() as u64
+    }
+
+    /// Opens the tap of this name, where port 0 lets the system choose one. Dropping the handle closes it with all its connections.
+    pub fn tap(self: &Arc<Self>, name: &str, at: SocketAddr) -> io::Result<(SocketAddr, AbortOnDropHandle<()>)> {
+        // Holds the port while nothing listens.
+        let keeper = Door::at(at).shutting().socket()?;
+        let at = keeper.local_addr()?;
+        let (wire, name, listener) = (Arc::clone(self), name.to_owned(), listen(at)?);
+        let work = tokio::spawn(async move {
+            accept(wire, &name, at, listener).await;
+            drop(keeper);
+        });
+        Ok((at, AbortOnDropHandle::new(work)))
+    }
+}
+
+fn listen(at: SocketAddr) -> io::Result<TcpListener> {
+    Door::at(at).shutting().socket()?.listen(256)
+}
+
+async fn accept(wire: Arc<Wire>, name: &str, at: SocketAddr, listener: TcpListener) {
+    let (mut changes, mut listener, mut connections) = (wire.network.subscribe(), Some(listener), JoinSet::new());
+    loop {
+        let network = changes.borrow_and_update().clone();
+        let Some(node) = network.routes.get(name) else { return };
+        let is_cut = network.cut.as_ref() == Some(node);
+        // Drivers go on to their next host only after a refusal.
+        listener = if network.down.contains(node) && !is_cut { None } else { listener.or_else(|| listen(at).ok()) };
+        if let Some(listener) = &listener {
+            drop_packets(&listener.into(), is_cut);
+        }
+        tokio::select! {
+            _ = changes.changed() => {}
+            Some(accepted) = async { Some(listener.as_ref()?.accept().await) } => match accepted {
+                Ok((near, _)) => drop(connections.spawn(Connection::new(&wire, node).carry(near))),
+                // Out of file descriptors, most likely.
+                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
+            },
+            Some(_) = connections.join_next() => {}
+        }
+    }
+}
+
+/// A socket filter that keeps no byte of any packet needs no privileges, and touches no firewall.
+#[cfg(target_os = "linux")]
+fn drop_packets(socket: &SockRef<'_>, drops: bool) {
+    const RETURN: u16 = 0x06;
+    drop(if drops {
+        socket.attach_filter(&[socket2::SockFilter::new(RETURN, 0, 0, 0)])
+    } else {
+        socket.detach_filter()
+    });
+}
+
+#[cfg(not(target_os = "linux"))]
+fn drop_packets(_: &SockRef<'_>, _: bool) {}
+
+struct Connection {
+    wire: Arc<Wire>,
+    number: u64,
+    node: NodeName,
+    talk: Mutex<Conversation>,
+}
+
+impl Connection {
+    fn new(wire: &Arc<Wire>, node: &NodeName) -> Self {
+        let number = wire.connections.fetch_add(1, Ordering::Relaxed);
+        Self { wire: Arc::clone(wire), number, node: node.clone(), talk: Mutex::default() }
+    }
+
+    fn talk(&self) -> MutexGuard<'_, Conversation> {
+        self.talk.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note(&self, seen: Vec<Seen>) {
+        let mut evidence = self.wire.evidence();
+        seen.into_iter().for_each(|seen| evidence.note(self.wire.now(), self.number, &self.node, seen));
+    }
+
+    async fn until(&self, holds: impl Fn(&Network) -> bool) {
+        drop(self.wire.network.subscribe().wait_for(holds).await);
+    }
+
+    async fn carry(self, mut near: TcpStream) {
+        self.note(vec![Seen::Opened]);
+        let is_cut = |network: &Network| network.cut.as_ref() == Some(&self.node);
+        tokio::select! {
+            _ = self.both_ways(&mut near) => {}
+            () = self.until(is_cut) => {}
+        }
+        // Behind a cut nobody can see whether the program still waits.
+        let ended = self.talk().end();
+        self.note(ended);
+        if is_cut(&self.wire.network.borrow()) {
+            drop_packets(&(&near).into(), true);
+            self.until(|network| !is_cut(network)).await;
+            drop_packets(&(&near).into(), false);
+            super::refuse::reset(near);
+        }
+    }
+
+    async fn both_ways(&self, near: &mut TcpStream) -> io::Result<()> {
+        let address = self.wire.network.borrow().nodes.get(&self.node).copied().ok_or(io::ErrorKind::NotFound)?;
+        let mut far = TcpStream::connect(address).await?;
+        near.set_nodelay(true).and(far.set_nodelay(true))?;
+        let ((mut questions, mut to_program), (mut answers, mut to_server)) = (near.split(), far.split());
+        let up = async {
+            let mut chunk = vec![0; CHUNK];
+            while let count @ 1.. = questions.read(&mut chunk).await? {
+                let seen = self.talk().client_says(&chunk[..count]);
+                self.note(seen);
+                // The server's last words may still be on their way.
+                drop(to_server.write_all(&chunk[..count]).await);
+            }
+            Ok(())
+        };
+        let down = async {
+            let mut chunk = vec![0; CHUNK];
+            while let count @ 1.. = answers.read(&mut chunk).await? {
+                let seen = self.talk().server_says(&chunk[..count]);
+                match self.spring(seen) {
+                    None => {}
+                    Some(Trap::CutAfterCommit) => drop_packets(&to_program.as_ref().into(), true),
+                    Some(Trap::HoldTransaction) => self.until(|network| !network.holds).await,
+                    Some(Trap::LoseCommit) => {
+                        self.until(|network| !network.holds).await;
+                        break;
+                    }
+                }
+                to_program.write_all(&chunk[..count]).await?;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            done = up => done,
+            done = down => done,
+        }
+    }
+
+    /// Notes an answer, and returns the trap that it has set off.
+    fn spring(&self, seen: Vec<Seen>) -> Option<Trap> {
+        let commit = seen.iter().find_map(|seen| if let Seen::Committed(writes) = seen { Some(*writes) } else { None });
+        let fits = |(node, trap): &mut (NodeName, Trap)| {
+            *node == self.node
+                && if *trap == Trap::HoldTransaction { seen.contains(&Seen::InTransaction) } else { commit.is_some() }
+        };
+        let mut sprung = None;
+        self.wire.network.send_if_modified(|network| {
+            sprung = network.trap.take_if(fits).map(|(_, trap)| trap);
+            match sprung {
+                Some(Trap::CutAfterCommit) => network.cut = Some(self.node.clone()),
+                Some(Trap::LoseCommit | Trap::HoldTransaction) => network.holds = true,
+                None => {}
+            }
+            sprung.is_some()
+        });
+        self.note(
+            commit.filter(|_| sprung == Some(Trap::LoseCommit)).map_or(seen, |writes| vec![Seen::Withheld(writes)]),
+        );
+        sprung
+    }
+}

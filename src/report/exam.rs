@@ -1,0 +1,76 @@
+//! The result of an exam in each form of a report.
+
+use super::junit::{self, Case, Fate};
+use super::sections::{Row, Section, Sheet};
+use super::{Form, html, markdown};
+use crate::exam::{ExamReport, TrialReport};
+use crate::model::lab::journal::Tone;
+use crate::model::work::exam::Grade;
+
+/// The heads of the columns of [`cells`].
+pub const HEAD: [&str; 5] = ["trial", "result", "outage", "then writes after", "errors"];
+
+/// A trial's row in the table.
+pub fn cells(report: &TrialReport) -> [String; 5] {
+    let seconds = |ms: u64| format!("{:.1} s", ms as f64 / 1e3);
+    let figures = &report.figures;
+    let errors: Vec<String> = figures.errors.iter().map(|(state, count)| format!("{state} ({count})")).collect();
+    let times = [seconds(figures.outage_ms), figures.recovered_ms.map_or("never".to_owned(), seconds)];
+    let [outage, recovered] = if report.grade == Grade::Skipped { Default::default() } else { times };
+    [report.trial.to_string(), report.grade.word().to_owned(), outage, recovered, errors.join(", ")]
+}
+
+/// How many trials were passed, failed and skipped.
+pub fn summary(report: &ExamReport) -> String {
+    let counts =
+        [Grade::Passed, Grade::Failed, Grade::Skipped].map(|grade| format!("{} {}", report.count(grade), grade.word()));
+    format!("{} (seed {}, PostgreSQL {})", counts.join(", "), report.seed, report.postgres)
+}
+
+/// The report in this form.
+pub fn text(report: &ExamReport, form: Form) -> String {
+    match form {
+        Form::Json => format!("{:#}\n", serde_json::json!(report)),
+        Form::Junit => for_ci(report),
+        Form::Markdown => markdown::page(&sheet(report)),
+        Form::Html => {
+            let sheet = sheet(report);
+            let mut page = html::begin(&sheet, "");
+            html::table(&mut page, &sheet.sections[0]);
+            page.finish()
+        }
+    }
+}
+
+fn sheet(report: &ExamReport) -> Sheet {
+    let row = |trial: &TrialReport| {
+        let words = [trial.trial.told().to_owned(), format!("{} {}", trial.why, trial.advice)];
+        Row { tone: trial.grade.tone(), cells: [&cells(trial)[..], &words].concat(), prose: false, more: Vec::new() }
+    };
+    let head = [&HEAD[..], &["what happens", "why"]].concat();
+    let is_good = report.error.is_none() && report.count(Grade::Failed) == 0;
+    Sheet {
+        title: format!("Exam of {}", report.program),
+        verdict: (if is_good { Tone::Good } else { Tone::Bad }, summary(report)),
+        findings: report.error.iter().cloned().collect(),
+        sections: vec![Section { title: "Trials".to_owned(), head, rows: report.trials.iter().map(row).collect() }],
+    }
+}
+
+fn for_ci(report: &ExamReport) -> String {
+    let case = |trial: &TrialReport| {
+        let (why, figures) = (trial.why.clone(), &trial.figures);
+        let (fate, waited) = match trial.grade {
+            Grade::Passed => (Fate::Passed, 0),
+            Grade::Failed => (Fate::Failed { message: why, more: trial.advice.clone() }, report.recover_ms),
+            Grade::Running | Grade::Skipped => (Fate::Skipped(why), 0),
+        };
+        let seconds = (figures.outage_ms + figures.recovered_ms.unwrap_or(waited)) as f64 / 1e3;
+        Case { name: trial.trial.to_string(), seconds, fate }
+    };
+    let error = report.error.clone().map(|why| Case { name: "exam".to_owned(), seconds: 0.0, fate: Fate::Error(why) });
+    let cases: Vec<Case> = report.trials.iter().map(case).chain(error).collect();
+    let properties =
+        [("program", report.program.clone()), ("postgres", report.postgres.clone()), ("seed", report.seed.to_string())];
+    junit::begin("exam", &cases, cases.iter().map(|case| case.seconds).sum(), &properties).finish()
+}

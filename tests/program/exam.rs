@@ -1,0 +1,170 @@
+//! `replab exam` with programs whose faults are known. tests/clients has real drivers and pools.
+
+use std::process::{Command, Stdio};
+
+use replab::exam::ExamReport;
+use replab::model::work::exam::Grade;
+use rustix::process::Signal;
+
+use crate::kit::house::{Ground, House};
+use crate::kit::terminal::{DEADLINE, Terminal};
+
+/// Three connections, each kept for as long as its server keeps it.
+const BAD_POOL: &str = r#"for _ in 1 2 3; do sh "$SHOP" "$DATABASE_URL" & done; wait"#;
+/// Asks all hosts, gives up in time, repeats an order until it is in, and reads from the standby.
+const GOOD: &str = r#"
+    all="postgresql://$REPLAB_HOSTS/lab?target_session_attrs=read-write&connect_timeout=2"
+    while :; do timeout 2 psql -X "postgresql://$REPLAB_STANDBY/lab" -c 'TABLE keyed'; sleep 0.1; done &
+    n=0; while n=$((n + 1)); do
+        until timeout 4 psql -X "$all" -c BEGIN -c "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING" -c COMMIT; do sleep 0.1; done
+        sleep 0.1
+    done"#;
+/// Repeats an order without a key, and notes what plain SQL says of that.
+const REPEATS: &str = r#"n=0; while n=$((n + 1)); do
+        until psql -X -c "INSERT INTO loose VALUES ($n)"; do sleep 0.1; done
+        psql -XAt -c 'SELECT n FROM loose GROUP BY n HAVING count(*) > 1' >>twice
+    done"#;
+const SCHEMA: &str =
+    "\u{feff}-- Aufträge\r\nCREATE TABLE keyed (n int PRIMARY KEY);\r\nCREATE TABLE loose (n int);\r\n";
+
+fn command(house: &House, options: &str, script: &str) -> Command {
+    std::fs::write(house.path().join("schema.sql"), SCHEMA).unwrap();
+    let mut command = house.replab(&["exam", "--schema", "schema.sql", "--outage", "3s", "--report", "exam.json"]);
+    command
+        .args(options.split_whitespace())
+        .args(["--", "sh", "-c", script])
+        .current_dir(house.path())
+        .stdin(Stdio::null());
+    command.env("SHOP", concat!(env!("CARGO_MANIFEST_DIR"), "/assets/exam/shop.sh"));
+    command
+}
+
+fn exam(house: &House, options: &str, script: &str, code: i32) -> ExamReport {
+    let out = command(house, options, script).output().unwrap();
+    assert_eq!(out.status.code(), Some(code), "{}", String::from_utf8_lossy(&[out.stdout, out.stderr].concat()));
+    assert!(house.lab_folders_are_empty());
+    serde_json::from_str(&read(house, "exam.json")).unwrap()
+}
+
+fn read(house: &House, file: &str) -> String {
+    std::fs::read_to_string(house.path().join(file)).unwrap()
+}
+
+fn with(report: &ExamReport, grade: Grade) -> String {
+    let mut names: Vec<String> =
+        report.trials.iter().filter(|one| one.grade == grade).map(|one| one.trial.to_string()).collect();
+    names.sort();
+    names.join(" ")
+}
+
+#[test]
+fn a_commit_that_is_sent_again_is_found_and_sql_confirms_it() {
+    let Some(house) = House::on(Ground::Process) else { return };
+    let report = exam(&house, "--only crash --report exam.xml --report exam.html", REPEATS, 1);
+    assert_eq!(report.trials[0].figures.sent_again, Some(1), "{report:?}");
+    assert!(!read(&house, "twice").is_empty());
+    for (file, element) in [("exam.xml", "failure"), ("exam.html", "td")] {
+        let text = read(&house, file).replace("<!DOCTYPE html>", "");
+        let page = roxmltree::Document::parse(&text).unwrap();
+        let mut texts = page.descendants().filter(|node| node.has_tag_name(element)).filter_map(|node| node.text());
+        assert!(texts.any(|text| text.contains("inserted twice")), "{text}");
+    }
+}
+
+#[test]
+#[ignore = "long: the full set runs it"]
+fn a_bad_pool_fails_exactly_where_no_server_closes_its_connections() {
+    let Some(house) = House::on(Ground::Process) else { return };
+    let report = exam(&house, "--recover 5s", BAD_POOL, 1);
+    assert_eq!(
+        [Grade::Failed, Grade::Skipped].map(|grade| with(&report, grade)),
+        ["cut frozen switchover", "promotion"]
+    );
+    let of = |name: &str| &report.trials.iter().find(|one| one.trial.to_string() == name).unwrap().figures;
+    assert_eq!((of("switchover").stale_connections, of("frozen").hanging_connections), (3, 3));
+    assert!(of("full").errors.contains_key("53300") && of("outage").outage_ms >= 3_000, "{report:?}");
+}
+
+#[test]
+#[ignore = "long: the full set runs it"]
+fn a_good_program_passes_all_trials_in_containers() {
+    let Some(house) = House::on(Ground::Docker(18)) else { return };
+    assert_eq!(exam(&house, "--seed 2", GOOD, 0).count(Grade::Passed), 8);
+}
+
+#[test]
+#[ignore = "long: the full set runs it"]
+fn with_several_primaries_a_program_must_go_to_another_one() {
+    let Some(house) = House::on(Ground::Docker(18)) else { return };
+    assert_eq!(with(&exam(&house, "--masters 2", GOOD, 0), Grade::Skipped), "promotion switchover");
+    exam(&house, "--masters 2 --only crash --recover 3s", &GOOD.replace("REPLAB_HOSTS", "REPLAB_NODE_A1"), 1);
+}
+
+#[test]
+#[ignore = "long: the full set runs it"]
+fn a_program_that_gives_up_fails_and_so_does_a_reader() {
+    let Some(house) = House::on(Ground::Process) else { return };
+    let report = exam(&house, "--only restart", "while psql -Xc 'INSERT INTO loose VALUES (1)'; do :; done; exit 7", 1);
+    assert!(report.trials[0].why.contains("exit code 7"), "{report:?}");
+    let picky = GOOD.replace("$REPLAB_STANDBY/lab", "$REPLAB_NODE_S1/lab?target_session_attrs=standby");
+    let report = exam(&house, "--only promotion --recover 5s", &picky, 1);
+    assert!(report.trials[0].why.contains("no read"), "{report:?}");
+}
+
+#[test]
+#[ignore = "long: the full set runs it"]
+fn a_program_that_cannot_be_examined_fails_no_trial() {
+    let Some(house) = House::on(Ground::Process) else { return };
+    let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let other = other.local_addr().unwrap();
+    for (script, told) in [
+        ("echo no config; exit 3", "ended with exit code 3. It printed:\nno config"),
+        ("sleep 600", "did not connect"),
+        (&format!("psql -X postgresql://{other}/lab"), &format!("connects to {other}")),
+        ("while psql -Xc 'TABLE loose'; do :; done", "wrote nothing"),
+        ("while :; do psql -Xc 'INSERT INTO absent VALUES (1)'; done", "42P01"),
+        ("psql -X sslmode=require", "sslmode=disable"),
+    ] {
+        let report = exam(&house, "--start 3s", script, 2);
+        assert!(report.trials.is_empty() && report.error.as_ref().unwrap().contains(told), "{report:?}");
+    }
+}
+
+#[test]
+#[ignore = "long: the full set runs it"]
+fn the_screen_shows_the_trial_and_the_program_ends_with_a_killed_replab() {
+    let Some(house) = House::on(Ground::Process) else { return };
+    let script = format!(
+        "sh {}/assets/exam/shop.sh '' & echo $! >{}/pid; wait",
+        env!("CARGO_MANIFEST_DIR"),
+        house.path().display()
+    );
+    let words = [
+        env!("CARGO_BIN_EXE_replab"),
+        "exam",
+        "--runtime",
+        "process",
+        "--watch",
+        "--only",
+        "outage",
+        "--",
+        "sh",
+        "-c",
+        &script,
+    ];
+    let mut screen = Terminal::start_program(&house, &[], words.map(str::to_owned).into(), (160, 45));
+    screen.until_text("exam outage running");
+    let command_line = format!("/proc/{}/cmdline", read(&house, "pid").trim());
+    let runs = || std::fs::read(&command_line).is_ok_and(|words| !words.is_empty());
+    assert!(runs());
+    let labs = house.labs_of(screen.pid());
+    screen.signal(Signal::KILL);
+    screen.exit();
+    let began = std::time::Instant::now();
+    while runs() {
+        assert!(began.elapsed() < DEADLINE, "the program's child still runs");
+        std::thread::yield_now();
+    }
+    assert!(house.replab(&["clean"]).output().unwrap().status.success());
+    house.assert_gone(&labs);
+}
