@@ -35,8 +35,10 @@ pub enum Seen {
     Asked,
     /// The server has answered all of that.
     Answered,
-    /// A query of a table succeeded.
-    Read,
+    /// A query of a table succeeded. The number is a hash of its words without their values.
+    Read(u64),
+    /// A table or another object was made, changed or dropped.
+    Altered,
     /// A write succeeded, and its transaction is still open.
     InTransaction,
     /// The program was told that these writes are committed.

@@ -64,7 +64,7 @@ pub fn render(frame: &mut Frame, lab: &Lab, view: &View) {
 /// The same into a buffer of the view's own size, where there is no terminal.
 pub fn picture(lab: &Lab, view: &View) -> Buffer {
     let whole = Rect::new(0, 0, view.size.0, view.size.1);
-    let mut buf = Buffer::empty(Rect { height: whole.height + view.medium.left_out(), ..whole });
+    let mut buf = Buffer::empty(Rect { height: whole.height + view.medium.left_out(view.past.is_some()), ..whole });
     canvas(&mut buf, view, |buf| draw(buf, lab, view));
     buf.resize(whole);
     buf

@@ -16,7 +16,7 @@ use crate::model::lessons::script::Script;
 use crate::report::markup::Markup;
 use crate::scenario::{self, SHIPPED, Scenario};
 
-/// Writes the pages. A lesson that fails has none and isn't in the index; the exit code says so.
+/// Writes the pages. A lesson that fails gets none, and the exit code says so.
 pub async fn run(common: &Common, folder: &Path, lessons: &[String], from: Option<&Path>) -> Result<u8> {
     let all = || SHIPPED.iter().map(|(name, _)| *name).collect();
     let names: Vec<&str> = if lessons.is_empty() { all() } else { lessons.iter().map(String::as_str).collect() };
@@ -26,18 +26,24 @@ pub async fn run(common: &Common, folder: &Path, lessons: &[String], from: Optio
     for (name, lesson) in names.into_iter().zip(lessons) {
         let recording = from.unwrap_or(folder).join(recording_of(&lesson.script));
         let code = if from.is_some() { exit::OK } else { record(common, name, &recording).await? };
-        if code >= exit::HUNG_UP {
-            return Ok(code);
-        }
-        if code == exit::OK {
-            write_lesson(common, folder, &lesson.script, &replay::from_file(&recording, true)?)?;
-            written.push(lesson);
-        } else {
-            print::complain(&format!("{name} has no page. The same command plays only the lessons that are missing"))?;
-            worst = worst.max(code);
+        match replay::from_file(&recording, true) {
+            _ if code >= exit::HUNG_UP => return Ok(code),
+            Ok(shown) if code == exit::OK && shown.end.lesson().is_some_and(went_well) => {
+                write_lesson(common, folder, &lesson.script, &shown)?;
+                written.push(lesson);
+            }
+            _ => {
+                print::complain(&format!("{name} gets no page: {} is no good run of it", recording.display()))?;
+                worst = worst.max(code).max(exit::FAILED);
+            }
         }
     }
-    put(common, &folder.join("index.html"), &index(&written))?;
+    // Pages of earlier runs stay in the index.
+    let paged = SHIPPED.iter().filter(|(name, _)| folder.join(format!("{name}.html")).exists());
+    let mut listed = paged.map(|(name, _)| scenario::load(name)).collect::<Result<Vec<_>, _>>()?;
+    written.retain(|own| listed.iter().all(|shipped| shipped.script.stem() != own.script.stem()));
+    listed.extend(written);
+    put(common, &folder.join("index.html"), &index(&listed))?;
     Ok(worst)
 }
 
@@ -46,7 +52,7 @@ async fn record(common: &Common, name: &str, file: &Path) -> Result<u8> {
     let wanted = Wanted::lesson(common, name)?;
     let is_good = |played: &Script| {
         let mut editions = wanted.script.iter().chain(wanted.by_version.values());
-        played.over() && played.tally().1 == 0 && editions.any(|today| today.steps == played.steps)
+        went_well(played) && editions.any(|today| today.steps == played.steps)
     };
     if replay::from_file(file, true).is_ok_and(|shown| shown.end.lesson().is_some_and(is_good)) {
         return Ok(exit::OK);
@@ -59,8 +65,12 @@ async fn record(common: &Common, name: &str, file: &Path) -> Result<u8> {
     }
 }
 
+fn went_well(played: &Script) -> bool {
+    played.over() && played.tally().1 == 0
+}
+
 fn recording_of(script: &Script) -> String {
-    format!("{}.{}", script.name, recorder::ENDING)
+    format!("{}.{}", script.stem(), recorder::ENDING)
 }
 
 fn write_lesson(common: &Common, folder: &Path, script: &Script, shown: &Shown) -> Result<()> {
@@ -74,12 +84,12 @@ fn write_lesson(common: &Common, folder: &Path, script: &Script, shown: &Shown) 
     body.open("span", &[]).prose(&how_to_play(script)).close();
     body.leaf("a", &[("href", &format!("./{}", recording_of(script)))], "Recording").close();
     body.append(page::player(&shown.reel, &shown.film, page::SIZE, page::SHADES)?.0);
-    put(common, &folder.join(format!("{}.html", script.name)), &html::page(&script.title, &script.summary, body))
+    put(common, &folder.join(format!("{}.html", script.stem())), &html::page(&script.title, &script.summary, body))
 }
 
 fn how_to_play(script: &Script) -> String {
     let is_shipped = SHIPPED.iter().any(|(name, _)| *name == script.name);
-    let name = if is_shipped { script.name[..2].to_owned() } else { format!("{}.toml", script.name) };
+    let name = if is_shipped { script.name[..2].to_owned() } else { format!("{}.toml", script.stem()) };
     format!("Play it on real servers: `replab play {name}`")
 }
 
@@ -90,7 +100,7 @@ fn index(lessons: &[Scenario]) -> String {
         body.leaf("h2", &[], &first_up(&part[0].level)).open("ul", &[]);
         for Scenario { script, minutes, .. } in part {
             let minutes = minutes.map_or(String::new(), |minutes| format!("{minutes} minutes. "));
-            body.open("li", &[]).leaf("a", &[("href", &format!("./{}.html", script.name))], &script.title);
+            body.open("li", &[]).leaf("a", &[("href", &format!("./{}.html", script.stem()))], &script.title);
             body.prose(&script.summary).open("small", &[]).text(&minutes).prose(&how_to_play(script)).close().close();
         }
         body.close();

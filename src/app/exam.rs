@@ -76,7 +76,7 @@ pub async fn run(common: &Common, words: ExamWords) -> Result<u8> {
     let (headless, prints) = (!(words.watch && on_terminal()), !common.json && !common.quiet);
     let mut wanted = Wanted::for_program(topology);
     wanted.needs.links |= plan.iter().any(|(trial, _)| *trial == Trial::Cut);
-    let orders = Orders { words: words.words, plan, schema, limits: words.limits };
+    let orders = Orders { words: words.words, plan, schema, functions: words.functions, limits: words.limits };
     wanted.exam = Some(Exam { orders, report, prints: prints && headless });
     let quiet = !(words.watch && prints);
     let (code, _) = open_one(common, wanted, &Manner { quiet, headless, ..Manner::default() }).await?;
@@ -127,5 +127,9 @@ fn print_trial(number: usize, trial: &TrialReport) -> io::Result<()> {
     let head = if number == 0 { row(HEAD.map(str::to_owned)) } else { String::new() };
     let sentences = trial.why.lines().chain(trial.advice.lines());
     let lines = sentences.flat_map(|line| crate::ui::prose::wrap(line, ratatui::style::Style::new(), WIDTH));
-    print(&(head + &row(cells(trial)) + &lines.map(|line| format!("    {line}\n")).collect::<String>()))
+    print(
+        &(head
+            + &row(cells(trial))
+            + &lines.map(|line| format!("    {}\n", line.to_string().trim_end())).collect::<String>()),
+    )
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::cli::{ExamLimits, exit};
 use crate::exam::TrialReport;
@@ -25,6 +25,8 @@ pub use cluster::Cluster;
 
 /// The time between two looks at the program.
 const LOOK: Duration = Duration::from_millis(20);
+/// A program that has changed its schema within this time is still in its migrations.
+const MIGRATION_MS: u64 = 2_000;
 
 /// Why an exam can't go on, with the exit code for that.
 #[derive(Debug)]
@@ -46,6 +48,8 @@ pub struct Orders {
     pub plan: Vec<(Trial, u64)>,
     /// SQL that makes the program's tables.
     pub schema: Option<String>,
+    /// Functions of the program that write.
+    pub functions: Vec<String>,
     /// The times.
     pub limits: ExamLimits,
 }
@@ -54,21 +58,27 @@ pub struct Orders {
 pub async fn examine(cluster: &Cluster, orders: &Orders, mut graded: impl FnMut(TrialReport)) -> Result<(), Stop> {
     let mut running: Option<Examiner<'_>> = None;
     for (number, (trial, pause_ms)) in orders.plan.iter().enumerate() {
-        let mut examiner = match running.take() {
-            Some(examiner) => {
+        let (pause, mut remark) = (Duration::from_millis(*pause_ms), String::new());
+        let (examiner, mut report) = 'tried: {
+            // An earlier trial may have promoted the standby of a reader that keeps its connection.
+            if let Some(mut examiner) = running.take().filter(|before| *trial != Trial::Promotion || !before.has_reader)
+            {
                 examiner.mend().await?;
-                examiner
-            }
-            None => {
-                if number > 0 {
-                    cluster.order("reset").await?;
+                match examiner.try_out(*trial, pause).await {
+                    Err(Stop(exit::USAGE, why)) => remark = format!("\nIt was started anew for this trial: {why}"),
+                    tried => break 'tried (examiner, tried?),
                 }
-                let addresses = Addresses::open(cluster).await?;
-                prepare(cluster, orders.schema.as_deref()).await?;
-                Examiner::start(cluster, addresses, &orders.words, orders.limits)?
             }
+            if number > 0 {
+                cluster.order("reset").await?;
+            }
+            let addresses = Addresses::open(cluster, &orders.functions).await?;
+            prepare(cluster, orders.schema.as_deref()).await?;
+            let mut examiner = Examiner::start(cluster, addresses, &orders.words, orders.limits)?;
+            let report = examiner.try_out(*trial, pause).await?;
+            (examiner, report)
         };
-        let report = examiner.try_out(*trial, Duration::from_millis(*pause_ms)).await?;
+        report.why += &remark;
         cluster.tell(*trial, report.grade, &report.why).await;
         running = (report.grade != Grade::Failed).then_some(examiner);
         graded(report);
@@ -96,13 +106,15 @@ struct Examiner<'a> {
     program: Program,
     addresses: Addresses,
     limits: ExamLimits,
+    /// Whether the program was seen to use a standby.
+    has_reader: bool,
 }
 
 impl<'a> Examiner<'a> {
     fn start(cluster: &'a Cluster, addresses: Addresses, words: &[String], limits: ExamLimits) -> Result<Self, Stop> {
         let program = Program::start(words, &addresses.variables);
         let program = program.map_err(|why| Stop(exit::USAGE, format!("can't run {}: {why}", words[0])))?;
-        Ok(Self { cluster, program, addresses, limits })
+        Ok(Self { cluster, program, addresses, limits, has_reader: false })
     }
 
     async fn try_out(&mut self, trial: Trial, pause: Duration) -> Result<TrialReport, Stop> {
@@ -111,16 +123,22 @@ impl<'a> Examiner<'a> {
         self.next_commit().await?;
         // Those of a migration at its start don't count.
         wire.evidence().has_transactions = false;
+        wire.evidence().inserts = false;
         sleep(pause).await;
+        if trial == Trial::Promotion {
+            self.until_seen(|seen| !seen.uses_standby || standby_read(&self.cluster.lab(), seen, since).is_some())
+                .await;
+        }
         let primary = self.next_commit().await?;
         let lab = self.cluster.lab();
         let read = standby_read(&lab, &wire.evidence(), since);
+        self.has_reader |= read.is_some() || wire.evidence().uses_standby;
         let cast = match Cast::of(trial, &lab, primary, read.as_ref()) {
             Ok(cast) => cast,
             Err(why) => return Ok(TrialReport::skipped(trial, why)),
         };
         self.cluster.tell(trial, Grade::Running, trial.told()).await;
-        wire.evidence().begin(wire.now(), &cast.old, read.is_some());
+        wire.evidence().begin(wire.now(), &cast.old, read.as_ref());
         self.strike(trial, &cast).await?;
         wire.evidence().ready(wire.now(), &cast.new);
         loop {
@@ -129,10 +147,20 @@ impl<'a> Examiner<'a> {
                 wire.evidence().verdict(trial, wire.now(), self.limits.recover.as_millis() as u64, ended.as_deref());
             match verdict {
                 // It may have done all its work: that says nothing of the trial.
-                Some(_) if self.program.has_succeeded() => return Err(too_short(&ended.unwrap_or_default())),
+                Some(report) if report.figures.recovered_ms.is_some() && self.program.has_succeeded() => {
+                    return Err(too_short(&ended.unwrap_or_default()));
+                }
                 Some(report) => return Ok(report),
                 None => sleep(LOOK).await,
             }
+        }
+    }
+
+    /// Waits until the program has shown this, but no longer than it may take to start.
+    async fn until_seen(&self, holds: impl Fn(&Evidence) -> bool) {
+        let end = Instant::now() + self.limits.start;
+        while Instant::now() < end && !holds(&self.addresses.wire.evidence()) {
+            sleep(LOOK).await;
         }
     }
 
@@ -150,20 +178,22 @@ impl<'a> Examiner<'a> {
             let seen = wire.evidence();
             let hint = "It must use DATABASE_URL, or PGHOST and PGPORT.";
             let limit = format!("within {} (--start)", micros(limit_ms * 1_000));
+            let is_late = wire.now() >= since + limit_ms;
+            let from = since.max(seen.altered.filter(|_| !is_late).map_or(0, |at| at + MIGRATION_MS));
             let why = match (&seen.committed, &ended, elsewhere) {
-                (Some((at, node)), None, _) if *at >= since => return Ok(node.clone()),
-                (None, ..) if seen.needs_encryption => {
+                (Some((at, node)), None, _) if *at >= from => return Ok(node.clone()),
+                (_, None, _) if !is_late => continue,
+                (None, ..) if seen.needs_encryption == Some(true) => {
                     "the program insists on encryption. Of an encrypted program only the connections could be judged, so the lab's \
                      servers offer none. Set sslmode=disable or prefer for the exam."
                         .to_owned()
                 }
-                (_, None, _) if wire.now() < since + limit_ms => continue,
                 (.., Some(peer)) if seen.opened == 0 => format!("the program connects to {peer}, and not to the lab. {hint}"),
                 (_, Some(how), _) => return Err(too_short(how)),
                 _ if seen.opened == 0 => format!("the program did not connect to the lab {limit}. {hint}"),
                 _ => {
                     let errors: String = seen.errors.keys().map(|state| format!(" It got SQLSTATE {state}.")).collect();
-                    format!("the program opened {}, and wrote nothing {limit}.{errors}", plural(seen.opened, "connection"))
+                    format!("the program opened {}, and wrote nothing {limit}.{errors} Name functions that write with --writes.", plural(seen.opened, "connection"))
                 }
             };
             return Err(Stop(exit::USAGE, why + &self.program.last_words()));
@@ -178,5 +208,5 @@ fn too_short(how: &str) -> Stop {
 /// A standby that the program has read from since then.
 fn standby_read(lab: &Lab, seen: &Evidence, since: u64) -> Option<NodeName> {
     let standbys = lab.iter().flat_map(|group| &group.nodes).filter(|node| !node.is_primary_now());
-    standbys.map(|node| &node.name).find(|name| seen.reads.get(*name).is_some_and(|at| *at >= since)).cloned()
+    standbys.map(|node| &node.name).find(|name| seen.reads.get(*name).is_some_and(|(at, _)| *at >= since)).cloned()
 }

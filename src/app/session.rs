@@ -256,7 +256,7 @@ impl<R: Runtime> Session<R> {
     /// Gives the model a command of the user or of the lab itself.
     pub fn ask(&mut self, command: Command, origin: Origin) {
         let before = self.model.journal.written();
-        let is_examiners = matches!(origin, Origin::Outside(_)) && !self.states.is_closed();
+        let is_examiners = self.model.is_examiners(origin);
         self.take(Msg::Command(command.clone(), origin));
         let is_refused = self.model.journal.since(before).next().is_some_and(|entry| entry.tone == Tone::Bad);
         if origin != Origin::Lab && !is_examiners && !is_refused {

@@ -27,6 +27,9 @@ pub struct ExamWords {
     /// SQL that makes the program's tables in schema public, on every primary.
     #[arg(long, value_name = "FILE.sql")]
     pub schema: Option<PathBuf>,
+    /// A function that writes: a query which calls it counts as a write. May be given several times.
+    #[arg(long = "writes", value_name = "FUNCTION")]
+    pub functions: Vec<String>,
     /// The times.
     #[command(flatten)]
     pub limits: ExamLimits,

@@ -11,6 +11,8 @@ use crate::model::work::exam::{Grade, Trial};
 const STEADY_MS: u64 = 1_000;
 /// `read_only_sql_transaction`.
 const READ_ONLY: &str = "25006";
+/// `undefined_table`.
+const NO_TABLE: &str = "42P01";
 /// So many commits are remembered, to know whether the program's writes differ from each other.
 const REMEMBERED: usize = 100_000;
 
@@ -19,19 +21,25 @@ const REMEMBERED: usize = 100_000;
 pub struct Evidence {
     /// How many connections it has opened.
     pub opened: u64,
-    /// Whether it gave up a connection for want of encryption.
-    pub needs_encryption: bool,
+    /// Whether it has opened one at the address of the standby.
+    pub uses_standby: bool,
+    /// Whether it gave up connections for want of encryption. False once it has spoken without: some drivers connect anew for that.
+    pub needs_encryption: Option<bool>,
+    /// When it last changed its schema.
+    pub altered: Option<u64>,
+    /// Whether it commits new rows.
+    pub inserts: bool,
     /// Whether it writes in transactions of several statements.
     pub has_transactions: bool,
     /// The time and the node of its last commit.
     pub committed: Option<(u64, NodeName)>,
-    /// When it last read from each node.
-    pub reads: BTreeMap<NodeName, u64>,
+    /// When it last read from each node, and which queries it has run there.
+    pub reads: BTreeMap<NodeName, (u64, BTreeSet<u64>)>,
     /// How often each SQLSTATE came since the last fault began.
     pub errors: BTreeMap<String, u64>,
     connections: BTreeMap<u64, Connection>,
     commits: HashSet<u64>,
-    /// Whether it has made the same writes twice without a reason.
+    /// Whether it has inserted the same rows twice without a reason.
     repeats: bool,
     fault: Fault,
 }
@@ -47,8 +55,10 @@ struct Connection {
 struct Fault {
     at: u64,
     node: Option<NodeName>,
-    /// Whether reads must come back, too.
-    reads: bool,
+    /// The queries that ran on a standby, until one of them has succeeded again on any node.
+    reads: BTreeSet<u64>,
+    /// Whether a commit without an answer is one that the program makes anyway from time to time.
+    is_routine: bool,
     ready: Option<u64>,
     recovered: Option<u64>,
     refused: Option<(u64, NodeName)>,
@@ -70,36 +80,50 @@ impl Evidence {
         match seen {
             Seen::Opened => self.opened += 1,
             Seen::Asked => connection.waits_since = connection.waits_since.or(Some(now)),
-            Seen::Answered => connection.waits_since = None,
-            Seen::Read => drop(self.reads.insert(node.clone(), now)),
+            Seen::Answered => (connection.waits_since, self.needs_encryption) = (None, Some(false)),
+            Seen::Read(query) => {
+                let (at, queries) = self.reads.entry(node.clone()).or_default();
+                *at = now;
+                queries.insert(query);
+                if self.fault.ready.is_some() && self.fault.reads.contains(&query) {
+                    self.fault.reads.clear();
+                }
+            }
+            Seen::Altered => self.altered = Some(now),
             Seen::InTransaction => self.has_transactions = true,
             Seen::Committed(writes) => {
                 connection.refused_since = None;
                 self.commit(now, node, writes);
             }
             Seen::Withheld(writes) => {
-                self.repeats |= self.commits.contains(&writes.fingerprint);
                 self.fault.withheld = Some(writes);
-                self.fault.unknown.push(writes.fingerprint);
+                self.unanswered(writes);
             }
-            Seen::Unknown(writes) => self.fault.unknown.push(writes.fingerprint),
+            Seen::Unknown(writes) => self.unanswered(writes),
             Seen::Error(state) => {
                 if state == READ_ONLY {
                     connection.refused_since.get_or_insert(now);
                     self.fault.refused = Some((now, node.clone()));
                 }
+                self.needs_encryption = Some(false);
                 *self.errors.entry(state).or_default() += 1;
             }
-            Seen::NeedsEncryption => self.needs_encryption = true,
+            Seen::NeedsEncryption => self.needs_encryption = self.needs_encryption.or(Some(true)),
             Seen::Closed => drop(self.connections.remove(&number)),
         }
+    }
+
+    fn unanswered(&mut self, writes: Writes) {
+        self.fault.is_routine |= self.commits.contains(&writes.fingerprint);
+        self.fault.unknown.push(writes.fingerprint);
     }
 
     fn commit(&mut self, now: u64, node: &NodeName, writes: Writes) {
         let fault = &mut self.fault;
         self.committed = Some((now, node.clone()));
         fault.recovered = fault.recovered.or(fault.ready.map(|_| now));
-        self.repeats |= self.commits.contains(&writes.fingerprint);
+        self.inserts |= writes.inserts;
+        self.repeats |= writes.inserts && self.commits.contains(&writes.fingerprint);
         if self.commits.len() < REMEMBERED {
             self.commits.insert(writes.fingerprint);
         }
@@ -109,10 +133,17 @@ impl Evidence {
         }
     }
 
-    /// A fault of this node begins. `reads`: the program reads from a standby, and must read again afterwards.
-    pub fn begin(&mut self, now: u64, node: &NodeName, reads: bool) {
+    /// A fault of this node begins. `read` is a standby that the program reads from: these reads must come back, too.
+    pub fn begin(&mut self, now: u64, node: &NodeName, read: Option<&NodeName>) {
+        let reads =
+            read.and_then(|standby| self.reads.get(standby)).map(|(_, queries)| queries.clone()).unwrap_or_default();
         self.errors.clear();
         self.fault = Fault { at: now, node: Some(node.clone()), reads, ..Fault::default() };
+    }
+
+    /// Whether the program has tried to write since the fault: on this new primary, or on a server that refused it.
+    pub fn has_tried(&self, primary: &NodeName) -> bool {
+        self.fault.refused.is_some() || self.committed.as_ref().is_some_and(|(_, node)| node == primary)
     }
 
     /// The cluster takes writes again, at this node: the program's time runs from here.
@@ -153,7 +184,7 @@ impl Evidence {
             stale_connections: self.stale().count(),
             hanging_connections: self.connections.values().filter(hangs).count(),
             unknown_commits: fault.unknown.len(),
-            sent_again: (!self.repeats).then_some(fault.again.len()),
+            sent_again: (!self.repeats && !fault.is_routine).then_some(fault.again.len()),
         }
     }
 
@@ -186,6 +217,9 @@ impl Evidence {
         let limit = lasted(limit_ms);
         if figures.recovered_ms.is_none_or(|ms| ms > limit_ms) {
             let advice = match trial {
+                _ if self.errors.contains_key(NO_TABLE) => {
+                    "A table is missing on the new primary: --schema makes it on all of them."
+                }
                 Trial::Cut => "Set tcp_user_timeout and keepalives (JDBC: socketTimeout), and connect_timeout.",
                 Trial::Frozen => {
                     "Give statements a time limit in the client (JDBC: socketTimeout), and set connect_timeout. \
@@ -195,8 +229,7 @@ impl Evidence {
             };
             return Some((format!("No write succeeded within {limit}.{}", hanging(figures)), advice));
         }
-        let has_read = self.reads.values().any(|at| Some(*at) >= self.fault.ready);
-        (self.fault.reads && !has_read).then(|| {
+        (!self.fault.reads.is_empty()).then(|| {
             let advice = "Let readers connect again, and take any server: target_session_attrs=prefer-standby.";
             (format!("Writes succeed, but no read did within {limit}."), advice)
         })

@@ -16,6 +16,8 @@ const WRITES: [&str; 5] = ["insert", "update", "delete", "merge", "call"];
 /// One connection.
 #[derive(Debug, Default)]
 pub struct Conversation {
+    /// Functions that write, in lower case: the wire doesn't tell that of a query.
+    functions: Vec<String>,
     up: Framer,
     down: Framer,
     /// Whether the start-up message has passed: messages have a type from then on.
@@ -44,6 +46,8 @@ enum Request {
 #[derive(Clone, Copy, Debug, Default)]
 struct Statement {
     hash: u64,
+    /// A hash of its words without their values.
+    shape: u64,
     writes: bool,
     upserts: bool,
     reads: bool,
@@ -62,16 +66,32 @@ fn string(bytes: &[u8]) -> (&[u8], &[u8]) {
     bytes.iter().position(|byte| *byte == 0).map_or((bytes, &[]), |end| (&bytes[..end], &bytes[end + 1..]))
 }
 
+/// SQL without its comments and strings.
+fn code(mut text: &str) -> String {
+    let mut code = String::new();
+    while let Some(first) = text.chars().next() {
+        let left_out = [("'", "'"), ("--", "\n"), ("/*", "*/")].into_iter().find(|(open, _)| text.starts_with(open));
+        code.push(if left_out.is_some() { ' ' } else { first.to_ascii_lowercase() });
+        text = match left_out {
+            Some((open, close)) => text[open.len()..].split_once(close).map_or("", |(_, rest)| rest),
+            None => &text[first.len_utf8()..],
+        };
+    }
+    code
+}
+
 impl Statement {
-    fn of(text: &[u8]) -> Self {
-        let lower = String::from_utf8_lossy(text).to_lowercase();
-        let code = lower.split('\'').step_by(2).flat_map(|part| part.split(|c: char| !c.is_alphanumeric() && c != '_'));
-        let words: Vec<&str> = code.filter(|word| !word.is_empty()).collect();
+    fn of(text: &[u8], functions: &[String]) -> Self {
+        let code = code(&String::from_utf8_lossy(text));
+        let words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
+        let words: Vec<&str> = words.filter(|word| word.starts_with(|c: char| !c.is_numeric())).collect();
         let first = words.first().copied().unwrap_or_default();
         let changes = |pair: &[&str]| WRITES[..4].contains(&pair[1]) && !["for", "key"].contains(&pair[0]);
         Self {
             hash: hash(text),
+            shape: hash(&words),
             writes: match first {
+                _ if functions.iter().any(|name| words.contains(&name.as_str())) => true,
                 "with" | "begin" => words.windows(2).any(changes),
                 "copy" => words.contains(&"stdin"),
                 _ => WRITES.contains(&first),
@@ -91,6 +111,12 @@ impl Request {
 }
 
 impl Conversation {
+    /// A query that calls one of these functions counts as a write.
+    pub fn new(functions: &[String]) -> Self {
+        let bare = |name: &String| name.rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
+        Self { functions: functions.iter().map(bare).collect(), ..Self::default() }
+    }
+
     /// Takes bytes of the program.
     pub fn client_says(&mut self, mut bytes: &[u8]) -> Vec<Seen> {
         if !self.has_begun && self.up.have.is_empty() && bytes.first() == Some(&HANDSHAKE) {
@@ -103,8 +129,8 @@ impl Conversation {
                     self.wants_encryption = ENCRYPTION.iter().any(|code| body.starts_with(code));
                     self.has_begun = !self.wants_encryption;
                 }
-                b'Q' => self.asked.push_back(Request::Query(Statement::of(name))),
-                b'P' => drop(self.prepared.insert(name.to_vec(), Statement::of(string(rest).0))),
+                b'Q' => self.asked.push_back(Request::Query(Statement::of(name, &self.functions))),
+                b'P' => drop(self.prepared.insert(name.to_vec(), Statement::of(string(rest).0, &self.functions))),
                 b'B' => {
                     let (prepared, parameters) = string(rest);
                     let statement = self.prepared.get(prepared).copied().unwrap_or_default();
@@ -155,10 +181,10 @@ impl Conversation {
             self.wrote(statement).inserts |= verb == "insert" && !tag.ends_with(" 0") && !statement.upserts;
             return None;
         }
-        if verb == "commit" {
-            self.writes.take().map(Seen::Committed)
-        } else {
-            (has_rows && statement.reads).then_some(Seen::Read)
+        match verb.as_str() {
+            "commit" => self.writes.take().map(Seen::Committed),
+            "create" | "alter" | "drop" => Some(Seen::Altered),
+            _ => (has_rows && statement.reads).then_some(Seen::Read(statement.shape)),
         }
     }
 

@@ -23,6 +23,10 @@ use crate::exam::judge::Evidence;
 use crate::model::NodeName;
 use crate::pg::conversation::Conversation;
 
+/// The tap that leads to a standby. A tap has the name of its variable.
+pub const STANDBY: &str = "REPLAB_STANDBY";
+/// The tap that leads to the primary.
+pub const PRIMARY: &str = "REPLAB_PRIMARY";
 const CHUNK: usize = 32 << 10;
 
 /// The network as the program meets it.
@@ -47,6 +51,8 @@ pub struct Network {
 pub enum Trap {
     /// The answer to a commit is held back, and then lost with its connection.
     LoseCommit,
+    /// The same for a commit of a new row.
+    LoseInsert,
     /// The answer to a write in an open transaction is held back.
     HoldTransaction,
     /// The cut begins with the answer to a commit, which still arrives.
@@ -61,16 +67,16 @@ pub struct Wire {
     evidence: Mutex<Evidence>,
     began: Instant,
     connections: AtomicU64,
-}
-
-impl Default for Wire {
-    fn default() -> Self {
-        let (network, evidence, connections) = Default::default();
-        Self { network, evidence, began: Instant::now(), connections }
-    }
+    functions: Vec<String>,
 }
 
 impl Wire {
+    /// A query that calls one of these functions counts as a write.
+    pub fn new(functions: Vec<String>) -> Self {
+        let (network, evidence, connections) = Default::default();
+        Self { network, evidence, began: Instant::now(), connections, functions }
+    }
+
     /// What the taps have seen.
     pub fn evidence(&self) -> MutexGuard<'_, Evidence> {
         self.evidence.lock().unwrap_or_else(PoisonError::into_inner)
@@ -113,7 +119,10 @@ async fn accept(wire: Arc<Wire>, name: &str, at: SocketAddr, listener: TcpListen
         tokio::select! {
             _ = changes.changed() => {}
             Some(accepted) = async { Some(listener.as_ref()?.accept().await) } => match accepted {
-                Ok((near, _)) => drop(connections.spawn(Connection::new(&wire, node).carry(near))),
+                Ok((near, _)) => {
+                    wire.evidence().uses_standby |= name == STANDBY;
+                    connections.spawn(Connection::new(&wire, node).carry(near));
+                }
                 // Out of file descriptors, most likely.
                 Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             },
@@ -146,7 +155,12 @@ struct Connection {
 impl Connection {
     fn new(wire: &Arc<Wire>, node: &NodeName) -> Self {
         let number = wire.connections.fetch_add(1, Ordering::Relaxed);
-        Self { wire: Arc::clone(wire), number, node: node.clone(), talk: Mutex::default() }
+        Self {
+            wire: Arc::clone(wire),
+            number,
+            node: node.clone(),
+            talk: Mutex::new(Conversation::new(&wire.functions)),
+        }
     }
 
     fn talk(&self) -> MutexGuard<'_, Conversation> {
@@ -203,7 +217,7 @@ impl Connection {
                     None => {}
                     Some(Trap::CutAfterCommit) => drop_packets(&to_program.as_ref().into(), true),
                     Some(Trap::HoldTransaction) => self.until(|network| !network.holds).await,
-                    Some(Trap::LoseCommit) => {
+                    Some(Trap::LoseCommit | Trap::LoseInsert) => {
                         self.until(|network| !network.holds).await;
                         break;
                     }
@@ -221,22 +235,26 @@ impl Connection {
     /// Notes an answer, and returns the trap that it has set off.
     fn spring(&self, seen: Vec<Seen>) -> Option<Trap> {
         let commit = seen.iter().find_map(|seen| if let Seen::Committed(writes) = seen { Some(*writes) } else { None });
-        let fits = |(node, trap): &mut (NodeName, Trap)| {
-            *node == self.node
-                && if *trap == Trap::HoldTransaction { seen.contains(&Seen::InTransaction) } else { commit.is_some() }
+        let fits = |(node, trap): &mut (NodeName, Trap)| match trap {
+            _ if *node != self.node => false,
+            Trap::HoldTransaction => seen.contains(&Seen::InTransaction),
+            Trap::LoseInsert => commit.is_some_and(|writes| writes.inserts),
+            Trap::LoseCommit | Trap::CutAfterCommit => commit.is_some(),
         };
         let mut sprung = None;
         self.wire.network.send_if_modified(|network| {
             sprung = network.trap.take_if(fits).map(|(_, trap)| trap);
             match sprung {
                 Some(Trap::CutAfterCommit) => network.cut = Some(self.node.clone()),
-                Some(Trap::LoseCommit | Trap::HoldTransaction) => network.holds = true,
+                Some(_) => network.holds = true,
                 None => {}
             }
             sprung.is_some()
         });
         self.note(
-            commit.filter(|_| sprung == Some(Trap::LoseCommit)).map_or(seen, |writes| vec![Seen::Withheld(writes)]),
+            commit
+                .filter(|_| matches!(sprung, Some(Trap::LoseCommit | Trap::LoseInsert)))
+                .map_or(seen, |writes| vec![Seen::Withheld(writes)]),
         );
         sprung
     }

@@ -178,12 +178,12 @@ pub enum Medium {
 }
 
 impl Medium {
-    /// The lines at the bottom that aren't in the picture.
-    pub(super) fn left_out(self) -> u16 {
+    /// The lines at the bottom that aren't in the picture: the keys, and the timeline that only the past has.
+    pub(super) fn left_out(self, is_past: bool) -> u16 {
         match self {
             Self::Terminal => 0,
             Self::Film => 1,
-            Self::Page => 2,
+            Self::Page => 1 + u16::from(is_past),
         }
     }
 }

@@ -24,15 +24,14 @@ const REPEATS: &str = r#"n=0; while n=$((n + 1)); do
         until psql -X -c "INSERT INTO loose VALUES ($n)"; do sleep 0.1; done
         psql -XAt -c 'SELECT n FROM loose GROUP BY n HAVING count(*) > 1' >>twice
     done"#;
-const SCHEMA: &str =
-    "\u{feff}-- Aufträge\r\nCREATE TABLE keyed (n int PRIMARY KEY);\r\nCREATE TABLE loose (n int);\r\n";
+const SCHEMA: &str = "\u{feff}-- Aufträge\r\nCREATE TABLE keyed (n int PRIMARY KEY);\r\nCREATE TABLE loose (n int, id uuid PRIMARY KEY DEFAULT gen_random_uuid());\r\n";
 
 fn command(house: &House, options: &str, script: &str) -> Command {
     std::fs::write(house.path().join("schema.sql"), SCHEMA).unwrap();
     let mut command = house.replab(&["exam", "--schema", "schema.sql", "--outage", "3s", "--report", "exam.json"]);
     command
         .args(options.split_whitespace())
-        .args(["--", "sh", "-c", script])
+        .args(["--", "timeout", "900", "sh", "-c", script])
         .current_dir(house.path())
         .stdin(Stdio::null());
     command.env("SHOP", concat!(env!("CARGO_MANIFEST_DIR"), "/assets/exam/shop.sh"));
@@ -104,11 +103,24 @@ fn with_several_primaries_a_program_must_go_to_another_one() {
 #[ignore = "long: the full set runs it"]
 fn a_program_that_gives_up_fails_and_so_does_a_reader() {
     let Some(house) = House::on(Ground::Process) else { return };
-    let report = exam(&house, "--only restart", "while psql -Xc 'INSERT INTO loose VALUES (1)'; do :; done; exit 7", 1);
-    assert!(report.trials[0].why.contains("exit code 7"), "{report:?}");
+    let report = exam(&house, "--only restart", "while psql -Xc 'INSERT INTO loose VALUES (1)'; do :; done", 1);
+    assert!(report.trials[0].why.contains("ended with exit code 0"), "{report:?}");
     let picky = GOOD.replace("$REPLAB_STANDBY/lab", "$REPLAB_NODE_S1/lab?target_session_attrs=standby");
     let report = exam(&house, "--only promotion --recover 5s", &picky, 1);
     assert!(report.trials[0].why.contains("no read"), "{report:?}");
+}
+
+/// It asks for encryption first, as pgx does; then it migrates for a while, and then it writes seldom, by a function.
+#[test]
+#[ignore = "long: the full set runs it"]
+fn a_slow_program_meets_the_trial_after_its_migrations() {
+    let Some(house) = House::on(Ground::Process) else { return };
+    let script = r#"psql -X sslmode=require
+        for n in 1 2 3 4 5 6; do psql -X -c "CREATE TABLE t$n ()" -c "INSERT INTO keyed VALUES ($n)" || exit 9; sleep 0.4; done
+        psql -Xc "CREATE FUNCTION buy() RETURNS void LANGUAGE sql AS 'INSERT INTO loose VALUES (1)'"
+        while sleep 3; do while echo 'SELECT buy();'; do sleep 1; done | psql -X; done"#;
+    let report = exam(&house, "--only switchover --writes buy --ttl 1s --recover 3s", script, 1);
+    assert_eq!(report.trials[0].figures.stale_connections, 1, "{report:?}");
 }
 
 #[test]

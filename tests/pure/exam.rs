@@ -10,7 +10,7 @@ use replab::pg::conversation::Conversation;
 
 /// Reads messages such as `>Qtext` of the client and `<Ctag` of the server, in pieces of so many bytes.
 fn read(messages: &str, piece: usize) -> Vec<Seen> {
-    let mut talk = Conversation::default();
+    let mut talk = Conversation::new(&["shop.Place_Order".to_owned()]);
     talk.client_says(&[0, 0, 0, 8, 4, 210, 22, 47]);
     talk.server_says(b"N");
     talk.client_says(&[0, 0, 0, 9, 0, 3, 0, 0, 0]);
@@ -41,6 +41,9 @@ fn the_wire_tells_reads_commits_and_errors_however_it_is_cut() {
         (">QINSERT INTO t VALUES (1); SELECT 1/0|<CINSERT 0 1|<EC22012\0|<ZI", "22012"),
         (">QINSERT INTO t VALUES (1)", "unknown"),
         (">P\0BEGIN|>B\0|>E|>P\0UPDATE t SET a = 1|>B\0|>E|>S", ""),
+        (">Q-- it's a tag\nWITH x AS (DELETE FROM t RETURNING a) TABLE x|<CSELECT 1|<ZI", "commit"),
+        (">QSELECT shop.place_order(1)|<CSELECT 1|<ZI", "commit"),
+        (">QCREATE TABLE t ()|<CCREATE TABLE|<ZI", "altered"),
         (open, ""),
         (&format!("{open}|>QCOMMIT"), "unknown"),
         (&format!("{open}|>QROLLBACK|<CROLLBACK|<ZI"), ""),
@@ -50,6 +53,7 @@ fn the_wire_tells_reads_commits_and_errors_however_it_is_cut() {
     ] {
         let word = |seen| match seen {
             Seen::Committed(writes) => if writes.inserts { "row" } else { "commit" }.to_owned(),
+            Seen::Read(_) => "read".to_owned(),
             Seen::Unknown(_) => "unknown".to_owned(),
             Seen::Error(state) => state,
             other => format!("{other:?}").to_lowercase(),
@@ -120,12 +124,16 @@ fn a_trial_is_judged_by_what_the_connections_showed() {
         (vec![(100, 0, Seen::Withheld(row(7))), (1_200, 1, harmless)], false, Grade::Passed, "sent 1 again"),
         (vec![(100, 0, Seen::Unknown(row(7))), (1_200, 1, commit(7))], false, Grade::Passed, "sent 1 again"),
         (vec![(100, 0, Seen::Withheld(row(1))), (1_200, 1, commit(1))], false, Grade::Passed, "look alike"),
-        (vec![(1_200, 1, commit(2))], true, Grade::Failed, "no read"),
-        (vec![(1_200, 1, commit(2)), (4_000, 1, Seen::Read)], true, Grade::Passed, "again"),
+        (vec![(1_200, 1, commit(2)), (1_200, 1, Seen::Read(6))], true, Grade::Failed, "no read"),
+        (vec![(1_200, 1, commit(2)), (4_000, 1, Seen::Read(5))], true, Grade::Passed, "again"),
     ] {
         let (nodes, mut evidence) = (["p", "s2"].map(|name| name.parse().unwrap()), Evidence::default());
         evidence.note(0, 0, &nodes[0], commit(1));
-        evidence.begin(0, &nodes[0], reads);
+        let heartbeat = Seen::Committed(Writes::default());
+        for seen in [heartbeat.clone(), heartbeat, Seen::Read(5)] {
+            evidence.note(0, 1, &nodes[1], seen);
+        }
+        evidence.begin(0, &nodes[0], reads.then_some(&nodes[1]));
         let report = (0..10_000).step_by(100).find_map(|now| {
             if now == 1_000 {
                 evidence.ready(now, &nodes[1]);

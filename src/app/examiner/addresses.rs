@@ -10,11 +10,7 @@ use crate::app::client_programs::{add_password, of_node, variables_and_journal};
 use crate::model::nodes::sample::NodeState;
 use crate::model::{Lab, NodeName, Stage};
 use crate::pg::sql::{DATABASE, LESSON_ROLE};
-use crate::relay::tap::Wire;
-
-/// A tap has the name of its variable.
-pub(super) const PRIMARY: &str = "REPLAB_PRIMARY";
-const STANDBY: &str = "REPLAB_STANDBY";
+use crate::relay::tap::{PRIMARY, STANDBY, Wire};
 
 pub(super) struct Addresses {
     pub wire: Arc<Wire>,
@@ -26,12 +22,12 @@ pub(super) struct Addresses {
 
 impl Addresses {
     /// Waits for the lab to come up, and opens the taps.
-    pub(super) async fn open(cluster: &Cluster) -> Result<Self, String> {
+    pub(super) async fn open(cluster: &Cluster, functions: &[String]) -> Result<Self, String> {
         let (mut variables, _) =
             variables_and_journal(Some(&cluster.lab().lab)).await.map_err(|why| why.to_string())?;
         let answer = |lab: &Lab| lab.iter().flat_map(|group| &group.nodes).all(crate::model::Node::answers);
         cluster.until("its servers", |lab| lab.stage == Stage::Live && answer(lab)).await?;
-        let (lab, wire) = (cluster.lab(), Arc::new(Wire::default()));
+        let (lab, wire) = (cluster.lab(), Arc::new(Wire::new(functions.to_vec())));
         let nodes: Vec<_> =
             lab.iter().flat_map(|group| group.names()).map(|name| (of_node(name.as_str()), name.clone())).collect();
         let address = |variable: &str| variables.iter().find(|(name, _)| name == variable)?.1.parse().ok();

@@ -61,7 +61,7 @@ impl Cluster {
 
     pub(super) async fn tell(&self, trial: Trial, grade: Grade, why: &str) {
         // The lab may be closing.
-        drop(self.out.send(Msg::Graded(trial, grade, why.to_owned())).await);
+        drop(self.out.send(Msg::Graded(trial, grade, why.replace('\n', " "))).await);
     }
 }
 

@@ -1,4 +1,4 @@
-//! The program of an exam, with all that it starts: none of them outlives replab, however that ends.
+//! The program of an exam, with its process group: that doesn't outlive replab, however that ends.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -18,8 +18,8 @@ use tokio::time::timeout;
 use crate::app::client_programs;
 use crate::model::safe_text;
 
-/// Leads the program's process group, and kills it when its standard input ends: the kernel closes that pipe after `kill -9`, too.
-const GUARD: &str = "trap '' TERM INT HUP; read _; kill -KILL 0";
+/// Kills the program's process group when its own standard input ends: the kernel closes that pipe after `kill -9`, too.
+const GUARD: &str = "trap '' TERM INT HUP; read _; kill -s KILL -- -$0";
 /// So many bytes and lines of the program's last output are told.
 const LAST: (usize, usize) = (2_000, 4);
 
@@ -32,14 +32,14 @@ pub(super) struct Program {
 
 impl Program {
     pub(super) fn start(words: &[String], variables: &[(String, String)]) -> io::Result<Self> {
-        let mut guard = Command::new("/bin/sh");
-        guard.args(["-c", GUARD]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        let guard = guard.process_group(0).spawn()?;
-        let group = guard.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;
         let (reader, writer) = io::pipe()?;
         let mut command = client_programs::command(&words[0], &words[1..], variables);
         command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
-        let child = command.process_group(group.as_raw_pid()).spawn()?;
+        let child = command.process_group(0).spawn()?;
+        let group = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;
+        let mut guard = Command::new("/bin/sh");
+        guard.args(["-c", GUARD, &group.as_raw_pid().to_string()]).process_group(0).kill_on_drop(true);
+        let guard = guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         let (last, output) = watch::channel(Vec::new());
         let mut reader = pipe::Receiver::from_owned_fd(reader.into())?;
         tokio::spawn(async move {

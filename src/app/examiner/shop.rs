@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::addresses::{Addresses, PRIMARY};
+use super::addresses::Addresses;
 use super::cluster::Cluster;
 use super::trials::is_whole;
 use super::{Examiner, Stop};
@@ -12,6 +12,7 @@ use crate::cli::ExamLimits;
 use crate::exam::TrialReport;
 use crate::model::commands::PRIMARY_HOST;
 use crate::model::work::exam::{Grade, Trial};
+use crate::relay::tap::PRIMARY;
 
 const SCRIPT: &str = include_str!("../../../assets/exam/shop.sh");
 /// Short, because a learner waits.
@@ -30,7 +31,7 @@ pub async fn examine(cluster: Cluster, trial: Trial, conninfo: Vec<(String, Stri
         () = is_reset => return,
         tried = try_out(&cluster, trial, &conninfo) => match tried {
             Ok(report) => (report.grade, report.why),
-            Err(Stop(_, why)) => (Grade::Skipped, why.replace('\n', " ").replace(" (--start)", "")),
+            Err(Stop(_, why)) => (Grade::Skipped, why),
         },
     };
     cluster.tell(trial, grade, &why).await;
@@ -38,7 +39,7 @@ pub async fn examine(cluster: Cluster, trial: Trial, conninfo: Vec<(String, Stri
 
 async fn try_out(cluster: &Cluster, trial: Trial, conninfo: &[(String, String)]) -> Result<TrialReport, Stop> {
     let first = cluster.lab().first().primary.clone();
-    let mut addresses = Addresses::open(cluster).await?;
+    let mut addresses = Addresses::open(cluster, &[]).await?;
     let libraries = postgres_programs().into_iter().flat_map(|programs| programs.environment());
     addresses.variables.extend(libraries.map(|(name, value)| (name.to_owned(), value.to_string_lossy().into_owned())));
     let words = ["sh", "-c", SCRIPT, "shop", &with_addresses(conninfo, &addresses)].map(str::to_owned);

@@ -5,7 +5,6 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::Examiner;
-use super::addresses::PRIMARY;
 use super::cluster::node;
 use crate::model::basics::terms::Stream;
 use crate::model::commands::Power;
@@ -14,7 +13,7 @@ use crate::model::replication::status::Link;
 use crate::model::work::exam::Trial;
 use crate::model::{Lab, Model, Node, NodeName};
 use crate::pg::sql;
-use crate::relay::tap::Trap;
+use crate::relay::tap::{PRIMARY, Trap};
 
 /// The time until a failover manager acts.
 const DETECTION: Duration = Duration::from_secs(1);
@@ -58,7 +57,10 @@ impl Examiner<'_> {
         let (cluster, Cast { old, new, .. }) = (self.cluster, cast);
         match trial {
             Trial::Crash => {
-                self.spring(old, Trap::LoseCommit).await?;
+                let inserts = self.addresses.wire.evidence().inserts;
+                if !inserts || self.spring(old, Trap::LoseInsert).await.is_err() {
+                    self.spring(old, Trap::LoseCommit).await?;
+                }
                 if cast.is_standby {
                     cluster.until_replicated(old, new).await?;
                 }
@@ -74,7 +76,10 @@ impl Examiner<'_> {
             Trial::Switchover => {
                 cluster.order(&format!("switchover {new}")).await?;
                 cluster.until("the old primary to follow", is_whole).await?;
+                let opened = self.addresses.wire.evidence().opened;
                 sleep(self.limits.ttl).await;
+                // A program that writes seldom must not pass by luck.
+                self.until_seen(|seen| seen.opened > opened || seen.has_tried(new)).await;
             }
             Trial::Full => {
                 for statement in sql::NO_CONNECTIONS {

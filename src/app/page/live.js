@@ -72,8 +72,7 @@
     trouble = "No connection to the presenter. Trying again.";
     state();
     clearTimeout(watchdog);
-    // Not more often: after `share off` the word is wrong, and the lab counts wrong words.
-    watchdog = setTimeout(connect, 3000);
+    watchdog = setTimeout(connect, 1000);
   };
   const connect = () => {
     events = new EventSource(`${base}/events/${next}`);

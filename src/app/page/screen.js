@@ -74,7 +74,9 @@ const fit = (place, film) => {
   const wide = probe.getBoundingClientRect().width / 10000;
   probe.remove();
   const room = place.parentElement.clientWidth / (film.cols * wide);
-  const tall = (innerHeight * 0.86) / (film.rows * LINE);
+  // The heading above and the controls below stay in sight.
+  const around = place.offsetTop + place.parentElement.offsetHeight - place.offsetHeight + 16;
+  const tall = Math.max(innerHeight - around, innerHeight * 0.6) / (film.rows * LINE);
   const size = Math.floor(Math.min(room, Math.max(tall, 9)) * 20) / 20;
   place.style.fontSize = size + "px";
   // Whole pixels leave no gaps between rows.

@@ -56,7 +56,7 @@ impl Reporter {
         let mut now = self.pair.borrow().clone();
         if self.lab != lab.lab || script.jump.is_some() {
             self.lab.clone_from(&lab.lab);
-            now = Pair { lesson: script.name.clone(), ..Pair::default() };
+            now = Pair { lesson: script.stem().to_owned(), ..Pair::default() };
         }
         let goals = |steps: &[Step]| steps.iter().filter(|step| matches!(step.kind, StepKind::Goal { .. })).count();
         let reached = goals(&script.steps[..script.stands_at().min(script.steps.len())]);

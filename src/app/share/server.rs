@@ -1,6 +1,6 @@
 //! The HTTP server of a shared lab: `/WORD` is the page, `/WORD/events/N` the event stream from N on, and `/WORD/say` takes votes.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -39,8 +39,8 @@ const STALLED: Duration = Duration::from_secs(10);
 /// Bytes that may wait for one viewer, in this program and in the kernel each; also the size limit of a request.
 const BUFFER: usize = 16 << 10;
 const SYLLABLES: usize = 4;
-/// After so many wrong words within this time, a machine gets no answer for the rest of it.
-const GUESSES: (u32, Duration) = (30, Duration::from_mins(1));
+/// After so many different wrong words within this time, a machine gets no answer for the rest of it. An old tab repeats one word.
+const GUESSES: (usize, Duration) = (30, Duration::from_mins(1));
 const POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; frame-ancestors 'none'";
 
 type Body = UnsyncBoxBody<Bytes, Infallible>;
@@ -61,7 +61,7 @@ pub(super) struct Site {
     host: String,
     word: String,
     page: Bytes,
-    guesses: Mutex<HashMap<IpAddr, (u32, Instant)>>,
+    guesses: Mutex<HashMap<IpAddr, (HashSet<String>, Instant)>>,
 }
 
 impl Server {
@@ -189,7 +189,7 @@ impl Site {
     fn refusal(&self, word: &str, from: IpAddr) -> Option<Response<Body>> {
         let mut guesses = locked(&self.guesses);
         guesses.retain(|_, (_, since)| since.elapsed() < GUESSES.1);
-        if guesses.get(&from).is_some_and(|(wrong, _)| *wrong >= GUESSES.0) {
+        if guesses.get(&from).is_some_and(|(wrong, _)| wrong.len() >= GUESSES.0) {
             return Some(plain(StatusCode::TOO_MANY_REQUESTS, "Too many wrong words. Try again in a minute."));
         }
         if word.eq_ignore_ascii_case(&self.word) {
@@ -197,7 +197,7 @@ impl Site {
         }
         // Browsers ask for icons by themselves.
         if word.len() == self.word.len() {
-            guesses.entry(from).or_insert_with(|| (0, Instant::now())).0 += 1;
+            guesses.entry(from).or_insert_with(|| (HashSet::new(), Instant::now())).0.insert(word.to_owned());
         }
         Some(plain(StatusCode::NOT_FOUND, "The address must end with the word that the presenter shows."))
     }
@@ -243,6 +243,8 @@ mod tests {
         let status =
             |word: &str, from: u8| server.site.refusal(word, [127, 0, 0, from].into()).map(|r| r.status().as_u16());
         (0..GUESSES.0).for_each(|_| assert_eq!(status("aaaaaaaa", 1), Some(404)));
+        assert_eq!(status(&server.site.word, 1), None);
+        (1..GUESSES.0).for_each(|n| assert_eq!(status(&format!("{n:08}"), 1), Some(404)));
         assert_eq!((status(&server.site.word, 1), status(&server.site.word, 2)), (Some(429), None));
     }
 

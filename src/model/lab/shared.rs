@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::commands::Origin;
 use crate::model::lab::journal::{Entry, Journal, Tone, Who};
 use crate::model::lab::messages::Platform;
 use crate::model::lessons::script::Script;
@@ -122,6 +123,11 @@ impl Shared {
     /// Whether the lab's steps can be shown as commands for a shell: these name the nodes' containers.
     pub fn has_shell_commands(&self) -> bool {
         self.image().is_some()
+    }
+
+    /// Whether a command is a part of the trial that runs, and no act of a learner.
+    pub fn is_examiners(&self, origin: Origin) -> bool {
+        matches!((origin, self.exam), (Origin::Outside(_), Some((_, Grade::Running))))
     }
 
     /// The lesson that plays, or the one that was left.

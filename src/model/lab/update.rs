@@ -9,7 +9,7 @@ use crate::model::lessons::playing;
 use crate::model::nodes::disk;
 use crate::model::nodes::sample::Observation;
 use crate::model::primaries::subscription_status;
-use crate::model::work::{client_limit, comparison, exam, read_routing, write_results};
+use crate::model::work::{client_limit, comparison, read_routing, write_results};
 use crate::model::{Lab, Model, Stamp};
 
 /// Applies what happened at `at`, and returns the work that follows.
@@ -74,10 +74,13 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
 
 /// Begins a command, or writes into the journal why it is refused.
 fn requested(lab: &mut Lab, command: Command, origin: Origin) -> Vec<Effect> {
+    let is_examiners = lab.is_examiners(origin);
     let undo = command.undone_by(lab.first());
     let (answer, mut effects) = match routing::request(lab, command.clone(), origin) {
         Ok((ops, effects)) => {
-            playing::heard(lab, &command, &ops, undo);
+            if !is_examiners {
+                playing::heard(lab, &command, &ops, undo);
+            }
             (Ok(ops), effects)
         }
         Err(why) => {
@@ -126,7 +129,8 @@ fn apply_to_group(model: &mut Model, msg: Msg) -> Vec<Effect> {
         }
         Msg::Done(id, outcome) => outcomes::done(model, id, outcome),
         Msg::Graded(trial, grade, why) => {
-            exam::graded(model, trial, grade, &why);
+            model.exam = Some((trial, grade));
+            model.announce(Who::Lab, grade.tone(), format!("exam {trial} {}: {why}", grade.word()), Vec::new());
             Vec::new()
         }
         Msg::Tick => observations::tick(model),

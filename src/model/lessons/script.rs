@@ -305,7 +305,7 @@ pub struct Jump {
 /// A lesson and how far it is.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Script {
-    /// The file's name without its ending.
+    /// The name of a shipped lesson, or the path of a file.
     pub name: String,
     /// Its title.
     pub title: String,
@@ -388,6 +388,11 @@ impl Script {
     pub fn new(name: &str, title: &str, summary: &str, steps: Vec<Step>) -> Self {
         let [name, title, summary] = [name, title, summary].map(str::to_owned);
         Self { name, title, summary, steps, ..Self::default() }
+    }
+
+    /// Its name without folder and ending, as other people may see it.
+    pub fn stem(&self) -> &str {
+        self.name.rsplit('/').next().unwrap_or_default().trim_end_matches(".toml")
     }
 
     /// Whether links between nodes need relays: the lesson adds faults to them, places are apart, or groups subscribe to each other.

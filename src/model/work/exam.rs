@@ -5,8 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Shared;
-use crate::model::lab::journal::{Tone, Who};
+use crate::model::lab::journal::Tone;
 
 /// An accident that a program must survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -91,10 +90,4 @@ impl Grade {
             Self::Skipped => "skipped",
         }
     }
-}
-
-/// Notes how a trial stands, and tells why.
-pub(in crate::model) fn graded(lab: &mut Shared, trial: Trial, grade: Grade, why: &str) {
-    lab.exam = Some((trial, grade));
-    lab.announce(Who::Lab, grade.tone(), format!("exam {trial} {}: {why}", grade.word()), Vec::new());
 }

@@ -1,4 +1,4 @@
-//! What exercises need was the learner's own act in an earlier lesson.
+//! What exercises need was the learner's own act before.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,8 @@ fn exercises_need_only_what_learners_have_done() {
     let (mut done, mut missing) = (BTreeSet::new(), Vec::new());
     for (name, text) in SHIPPED {
         let script = scenario::parse(name, text).unwrap().script;
-        let own = verbs(script.steps.iter().filter(|step| step.you));
+        let own = verbs(script.steps.iter().take_while(|step| step.word() != "task").filter(|step| step.you));
+        done.extend(own.clone());
         let is_exercise = script.steps.iter().any(|step| matches!(step.kind, StepKind::Task(_)));
         if is_exercise {
             let needed = verbs(script.steps.iter().filter(|step| step.solves));
@@ -35,7 +36,6 @@ fn exercises_need_only_what_learners_have_done() {
         } else {
             assert!(!own.is_empty(), "{name} leaves no act to the learner");
         }
-        done.extend(own);
     }
     assert!(missing.is_empty(), "no lesson before has these as the learner's own act: {missing:?}");
 }

@@ -74,3 +74,16 @@ fn the_learners_own_statement_is_shown_like_the_labs() {
     let drawn = picture_of(&lab.model, &view(), (80, 24));
     assert!(drawn.contains("p: SELECT 1 → 1"), "{drawn}");
 }
+
+#[test]
+fn the_sql_window_keeps_ones_own_answer_while_the_lesson_asks_on() {
+    let mut lab = Lab::live(&format!("[[step]]\nsay = \"Try it\"\n{ITEMS}"), true);
+    lab.msg(Msg::Command("sql p SELECT 'mine'".parse().unwrap(), Origin::You));
+    lab.answer(rows(&["my own row"]));
+    lab.key(Playback::Next);
+    lab.answer(rows(&["the lesson's row"]));
+    let mut view = view();
+    press(&mut view, lab.model.first(), Key::Char('i'));
+    let drawn = picture_of(&lab.model, &view, (80, 24));
+    assert!(drawn.contains("┃ my own row"), "{drawn}");
+}
