@@ -1,6 +1,5 @@
 //! The program's entry: parses the command line, opens a lab and runs its message loop, on the screen or as plain lines.
 
-use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
@@ -13,13 +12,12 @@ use crate::cli::{Cli, Common, ImageVerb, Verb, exit};
 use crate::keys::QuitHow;
 use crate::model::Stage;
 use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Opening, WriterPlan};
-use crate::model::lessons::script::Script;
+use crate::model::lab::messages::Opening;
 use crate::model::nodes::topology::Topology;
 use crate::relay::helper;
 use crate::report::Report;
 use crate::runtime::Runtime;
-use crate::scenario::{self, Edition, LoadError, Scenario};
+use crate::scenario::{self, LoadError};
 use crate::ui::start_menu::Opens;
 use clean::Choice;
 use plain::Manner;
@@ -29,6 +27,7 @@ use setup::{Needs, NoPlace, Place};
 use share::Classroom;
 use signals::Ended;
 use terminal::Left;
+use wanted::Wanted;
 
 pub mod chaos;
 mod class;
@@ -64,6 +63,7 @@ pub mod socket_client;
 pub mod suspend;
 pub mod terminal;
 mod tty;
+mod wanted;
 
 /// Runs the program and returns its exit code.
 pub fn main() -> ExitCode {
@@ -269,70 +269,6 @@ async fn play_generated(common: &Common, manner: &Manner, text: &str, file: &Pat
         }
     }
     Ok(code)
-}
-
-struct Wanted {
-    topology: Topology,
-    needs: Needs,
-    /// For a lesson whose steps depend on the PostgreSQL version: the script from each of these major versions on.
-    by_version: BTreeMap<u32, Script>,
-    script: Option<Script>,
-    writer: WriterPlan,
-    chaos: Option<chaos::Orders>,
-    /// The lab serves this program alone and ends with it.
-    program: Option<Vec<String>>,
-    /// The same for an exam.
-    exam: Option<exam::Exam>,
-}
-
-impl Wanted {
-    fn sandbox(topology: Topology) -> Self {
-        Self {
-            needs: Needs { least: topology.least(), links: topology.needs_relays(), ..Needs::default() },
-            topology,
-            by_version: BTreeMap::new(),
-            script: None,
-            writer: WriterPlan::default(),
-            chaos: None,
-            program: None,
-            exam: None,
-        }
-    }
-
-    /// A lab whose own clients don't write.
-    fn for_program(topology: Topology) -> Self {
-        Self { writer: WriterPlan { paused: true, ..WriterPlan::default() }, ..Self::sandbox(topology) }
-    }
-
-    fn lesson(common: &Common, name: &str) -> Result<Self, LoadError> {
-        Self::lesson_by(common, name, 1)
-    }
-
-    /// `way` is the number of the built-in solution that a lesson uses when it plays without a learner.
-    fn lesson_by(common: &Common, name: &str, way: u32) -> Result<Self, LoadError> {
-        let edition = Edition { way, ..Edition::default() };
-        let scenario = scenario::load_for(name, edition)?;
-        if way > scenario.ways.max(1) {
-            return Err(LoadError::NoWay { name: scenario.script.name, ways: scenario.ways });
-        }
-        if common.read_only {
-            return Err(LoadError::ReadOnly(scenario.script.name));
-        }
-        let first = scenario.turns.first().map(|first| first - 1);
-        let majors = first.into_iter().chain(scenario.turns.iter().copied());
-        let by_version = majors
-            .map(|major| Ok((major, scenario::load_for(name, Edition { major, ..edition })?.script)))
-            .collect::<Result<_, LoadError>>()?;
-        Ok(Self { by_version, ..Self::played(scenario) })
-    }
-
-    fn played(scenario: Scenario) -> Self {
-        let Scenario { topology, script, writer, requires, .. } = scenario;
-        let links = script.faults_links(&topology);
-        let (freezer, shares) = (script.freezes(), script.shares_processors());
-        let needs = Needs { least: requires.max(topology.least()), freezer, links, shares };
-        Self { needs, script: Some(script), writer, ..Self::sandbox(topology) }
-    }
 }
 
 enum After {

@@ -101,7 +101,7 @@ pub struct Figures {
     pub errors: BTreeMap<String, u64>,
     /// Connections that stayed at a server which refused their last write.
     pub stale_connections: usize,
-    /// Connections that still waited for the failed server at the end.
+    /// Connections that have waited for the failed server from the outage until the end.
     pub hanging_connections: usize,
     /// Commits that got no answer.
     pub unknown_commits: usize,

@@ -24,6 +24,7 @@ pub mod helper;
 mod listener;
 mod pump;
 mod refuse;
+pub mod sockets;
 mod streams;
 mod talk;
 pub mod tap;

@@ -202,7 +202,7 @@ impl<'a> Examiner<'a> {
 }
 
 fn too_short(how: &str) -> Stop {
-    Stop(exit::USAGE, format!("the program must go on writing until the exam stops it, and it {how}"))
+    Stop(exit::USAGE, format!("a program must write until the exam stops it. This one {how}"))
 }
 
 /// A standby that the program has read from since then.

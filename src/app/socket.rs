@@ -90,6 +90,7 @@ pub struct Head {
 /// Each further line of the lab.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::large_enum_variant, reason = "each is written or read at once, and none is kept")]
 pub enum Said {
     /// The request is done, well or not.
     Done(Reply),

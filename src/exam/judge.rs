@@ -156,7 +156,7 @@ impl Evidence {
     /// The result, once there is one. `limit_ms` is the time to recover; `ended` says how the program ended, if it has.
     pub fn verdict(&self, trial: Trial, now: u64, limit_ms: u64, ended: Option<&str>) -> Option<TrialReport> {
         let ready = self.fault.ready?;
-        let figures = self.figures(now, ready);
+        let figures = self.figures(ready);
         let failure = match ended {
             Some(how) => Some((format!("The program {how}"), "Catch the error, connect again, and go on trying.")),
             None => self.failure(trial, now, limit_ms, &figures),
@@ -172,10 +172,10 @@ impl Evidence {
         Some(TrialReport { trial, grade, why, advice, figures })
     }
 
-    fn figures(&self, now: u64, ready: u64) -> Figures {
+    fn figures(&self, ready: u64) -> Figures {
         let fault = &self.fault;
         let hangs = |one: &&Connection| {
-            fault.node.as_ref() == Some(&one.node) && one.waits_since.is_some_and(|since| now >= since + STEADY_MS)
+            fault.node.as_ref() == Some(&one.node) && one.waits_since.is_some_and(|since| since <= ready)
         };
         Figures {
             outage_ms: ready - fault.at,
@@ -215,7 +215,8 @@ impl Evidence {
             ));
         }
         let limit = lasted(limit_ms);
-        if figures.recovered_ms.is_none_or(|ms| ms > limit_ms) {
+        let is_late = figures.recovered_ms.is_none_or(|ms| ms > limit_ms);
+        if is_late || figures.hanging_connections > 0 {
             let advice = match trial {
                 _ if self.errors.contains_key(NO_TABLE) => {
                     "A table is missing on the new primary: --schema makes it on all of them."
@@ -227,7 +228,8 @@ impl Evidence {
                 }
                 _ => "Connect again after an error, to the address that follows the primary or to a list of all hosts.",
             };
-            return Some((format!("No write succeeded within {limit}.{}", hanging(figures)), advice));
+            let writes = if is_late { "No write" } else { "Only some writes" };
+            return Some((format!("{writes} succeeded within {limit}.{}", hanging(figures)), advice));
         }
         (!self.fault.reads.is_empty()).then(|| {
             let advice = "Let readers connect again, and take any server: target_session_attrs=prefer-standby.";
@@ -259,5 +261,5 @@ fn remarks(figures: &Figures) -> String {
         Some(again) => format!("{unknown}, and the program sent {again} again."),
         None => format!("{unknown}. The program's writes look alike, so a repetition can't be seen."),
     };
-    format!("Writes succeed again.{commits}{}", hanging(figures))
+    format!("Writes succeed again.{commits}")
 }

@@ -208,7 +208,7 @@ impl Conversation {
         seen.extend(self.asked.is_empty().then_some(Seen::Answered));
     }
 
-    /// The connection has ended.
+    /// No more bytes will pass: tells what stays unanswered.
     pub fn end(&mut self) -> Vec<Seen> {
         let mut seen = Vec::from_iter((self.was_denied && !self.has_begun).then_some(Seen::NeedsEncryption));
         for request in std::mem::take(&mut self.asked) {
@@ -221,7 +221,6 @@ impl Conversation {
                 seen.extend(self.writes.take().map(Seen::Unknown));
             }
         }
-        seen.push(Seen::Closed);
         seen
     }
 }

@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Door;
+use super::sockets::{self, Socket};
 use crate::exam::Seen;
 use crate::exam::judge::Evidence;
 use crate::model::NodeName;
@@ -27,6 +28,8 @@ use crate::pg::conversation::Conversation;
 pub const STANDBY: &str = "REPLAB_STANDBY";
 /// The tap that leads to the primary.
 pub const PRIMARY: &str = "REPLAB_PRIMARY";
+/// The time between two looks at the program's sockets behind a cut.
+const LOOK: Duration = Duration::from_millis(200);
 const CHUNK: usize = 32 << 10;
 
 /// The network as the program meets it.
@@ -68,13 +71,15 @@ pub struct Wire {
     began: Instant,
     connections: AtomicU64,
     functions: Vec<String>,
+    /// The last look at this machine's sockets, which all connections behind a cut share.
+    sockets: Mutex<Option<(Instant, Vec<Socket>)>>,
 }
 
 impl Wire {
     /// A query that calls one of these functions counts as a write.
     pub fn new(functions: Vec<String>) -> Self {
-        let (network, evidence, connections) = Default::default();
-        Self { network, evidence, began: Instant::now(), connections, functions }
+        let (network, evidence, connections, sockets) = Default::default();
+        Self { network, evidence, began: Instant::now(), connections, functions, sockets }
     }
 
     /// What the taps have seen.
@@ -85,6 +90,15 @@ impl Wire {
     /// The clock of the evidence, in milliseconds.
     pub fn now(&self) -> u64 {
         self.began.elapsed().as_millis() as u64
+    }
+
+    /// The program's end of a connection, while it keeps that open.
+    fn other_end(&self, near: &TcpStream) -> Option<Socket> {
+        let ends = (near.peer_addr().ok()?, near.local_addr().ok()?);
+        let mut last = self.sockets.lock().unwrap_or_else(PoisonError::into_inner);
+        last.take_if(|(at, _)| at.elapsed() >= LOOK);
+        let (_, all) = last.get_or_insert_with(|| (Instant::now(), sockets::established()));
+        all.iter().find(|socket| (socket.local, socket.peer) == ends).copied()
     }
 
     /// Opens the tap of this name, where port 0 lets the system choose one. Dropping the handle closes it with all its connections.
@@ -169,7 +183,9 @@ impl Connection {
 
     fn note(&self, seen: Vec<Seen>) {
         let mut evidence = self.wire.evidence();
-        seen.into_iter().for_each(|seen| evidence.note(self.wire.now(), self.number, &self.node, seen));
+        for seen in seen {
+            evidence.note(self.wire.now(), self.number, &self.node, seen);
+        }
     }
 
     async fn until(&self, holds: impl Fn(&Network) -> bool) {
@@ -183,14 +199,30 @@ impl Connection {
             _ = self.both_ways(&mut near) => {}
             () = self.until(is_cut) => {}
         }
-        // Behind a cut nobody can see whether the program still waits.
         let ended = self.talk().end();
         self.note(ended);
         if is_cut(&self.wire.network.borrow()) {
             drop_packets(&(&near).into(), true);
-            self.until(|network| !is_cut(network)).await;
+            tokio::select! {
+                () = self.watch_program(&near) => {}
+                () = self.until(|network| !is_cut(network)) => {}
+            }
             drop_packets(&(&near).into(), false);
             super::refuse::reset(near);
+        }
+        self.note(vec![Seen::Closed]);
+    }
+
+    /// No packet tells what the program does behind a cut, but its socket is on this machine. Returns when it has given that up.
+    async fn watch_program(&self, near: &TcpStream) {
+        let mut missed = 0;
+        while missed < 3 {
+            let socket = self.wire.other_end(near);
+            missed = if socket.is_some() { 0 } else { missed + 1 };
+            if socket.is_some_and(|socket| socket.unacknowledged > 0) {
+                self.note(vec![Seen::Asked]);
+            }
+            tokio::time::sleep(LOOK).await;
         }
     }
 

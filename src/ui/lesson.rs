@@ -160,8 +160,9 @@ fn figures_of(script: &Script, model: &Model, width: usize, view: &View) -> Vec<
         if !spans.is_empty() {
             spans.push(Span::raw("  "));
         }
-        // Blanks that don't break keep a figure on one line.
-        spans.extend([Span::styled(sign, style), Span::styled(text.replace(' ', "\u{a0}"), theme.strong)]);
+        // Blanks that don't break keep a figure on one line, if it fits into one.
+        let text = if prose::width(&text) + 2 <= width { text.replace(' ', "\u{a0}") } else { text };
+        spans.extend([Span::styled(sign, style), Span::styled(text, theme.strong)]);
     }
     let mut lines = if spans.is_empty() { Vec::new() } else { prose::wrap_spans(&spans, width, 0) };
     for span in lines.iter_mut().flat_map(|line| &mut line.spans) {

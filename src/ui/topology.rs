@@ -358,6 +358,8 @@ fn activity(model: &Model, node: &Node, rung: Option<&Rung>, waits: usize) -> St
         node.sample.as_ref().is_some_and(|s| model.system_identifier.is_some_and(|id| id != s.system_identifier));
     match (node.role(), rung) {
         (Some(Role::Primary), _) if stranger => "another cluster".to_owned(),
+        // Only the lab's own writes are counted: "0 writes/s" would be untrue beside a program that writes.
+        (Some(Role::Primary), _) if model.has_programs && model.writer.plan.paused && waits == 0 => String::new(),
         (Some(Role::Primary), _) if model.writer.writes_to(&node.name) => {
             // "0 writes/s" alone would not say why.
             if waits > 0 && super::writes::rate(model) < 1.0 {

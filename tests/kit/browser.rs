@@ -1,5 +1,7 @@
 //! Chromium without a window, steered by its DevTools protocol over a pipe: real keys, real clicks, and every error of a page.
 
+#![allow(dead_code, reason = "not each test program needs it")]
+
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};

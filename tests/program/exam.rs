@@ -81,6 +81,7 @@ fn a_bad_pool_fails_exactly_where_no_server_closes_its_connections() {
     );
     let of = |name: &str| &report.trials.iter().find(|one| one.trial.to_string() == name).unwrap().figures;
     assert_eq!((of("switchover").stale_connections, of("frozen").hanging_connections), (3, 3));
+    assert_eq!(of("cut").hanging_connections, 3);
     assert!(of("full").errors.contains_key("53300") && of("outage").outage_ms >= 3_000, "{report:?}");
 }
 
@@ -96,7 +97,7 @@ fn a_good_program_passes_all_trials_in_containers() {
 fn with_several_primaries_a_program_must_go_to_another_one() {
     let Some(house) = House::on(Ground::Docker(18)) else { return };
     assert_eq!(with(&exam(&house, "--masters 2", GOOD, 0), Grade::Skipped), "promotion switchover");
-    exam(&house, "--masters 2 --only crash --recover 3s", &GOOD.replace("REPLAB_HOSTS", "REPLAB_NODE_A1"), 1);
+    exam(&house, "--masters 2 --only crash --recover 3s", &GOOD.replace("$REPLAB_HOSTS", "${REPLAB_HOSTS%%,*}"), 1);
 }
 
 #[test]

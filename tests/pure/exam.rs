@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use replab::exam::judge::Evidence;
 use replab::exam::{Seen, Writes, plan};
+use replab::model::commands::Command;
+use replab::model::commands::admit::admit;
 use replab::model::work::exam::{Grade, TRIALS, Trial};
 use replab::pg::conversation::Conversation;
 
@@ -22,7 +24,7 @@ fn read(messages: &str, piece: usize) -> Vec<Seen> {
         }
     }
     seen.extend(talk.end());
-    seen.retain(|seen| !matches!(seen, Seen::Asked | Seen::Answered | Seen::Closed | Seen::InTransaction));
+    seen.retain(|seen| !matches!(seen, Seen::Asked | Seen::Answered | Seen::InTransaction));
     seen
 }
 
@@ -82,13 +84,14 @@ fn a_write_is_known_again_by_its_text_and_its_values() {
 
 proptest! {
     #[test]
-    fn any_bytes_end_with_a_closed_connection(chunks in prop::collection::vec((any::<bool>(), prop::collection::vec(prop::sample::select(&b"\0\0\0\0\0\x04\x06\xffQPBECZ"[..]), 0..30)), 0..20)) {
+    fn bytes_that_are_no_sql_give_no_commit(chunks in prop::collection::vec((any::<bool>(), prop::collection::vec(prop::sample::select(&b"\0\0\0\0\0\x04\x06\xffQPBECZ"[..]), 0..30)), 0..20)) {
         let mut talk = Conversation::default();
         talk.client_says(&[0, 0, 0, 8, 0, 3, 0, 0]);
         for (up, bytes) in chunks {
-            drop(if up { talk.client_says(&bytes) } else { talk.server_says(&bytes) });
+            let seen = if up { talk.client_says(&bytes) } else { talk.server_says(&bytes) };
+            prop_assert!(!seen.iter().any(|seen| matches!(seen, Seen::Committed(_))));
         }
-        prop_assert_eq!(talk.end().pop(), Some(Seen::Closed));
+        prop_assert_eq!(talk.end(), []);
     }
 }
 
@@ -111,7 +114,7 @@ fn a_trial_is_judged_by_what_the_connections_showed() {
     for (seen, reads, grade, why) in [
         (vec![(1_200, 1, commit(2))], false, Grade::Passed, "Writes succeed again."),
         (vec![(6_100, 1, commit(2))], false, Grade::Failed, "No write succeeded within 5"),
-        (vec![(100, 0, Seen::Asked)], false, Grade::Failed, "1 connection still waits"),
+        (vec![(100, 0, Seen::Asked), (1_200, 1, commit(2))], false, Grade::Failed, "1 connection still waits"),
         (
             vec![(500, 0, refused()), (1_200, 1, commit(2))],
             false,
@@ -147,5 +150,25 @@ fn a_trial_is_judged_by_what_the_connections_showed() {
             report.as_ref().is_some_and(|report| report.grade == grade && report.why.contains(why)),
             "{seen:?}: {report:?}"
         );
+    }
+}
+
+/// A lesson's file must not lead psql beyond the lab, and a learner's typing error is told at once.
+#[test]
+fn the_shop_takes_only_hosts_of_the_lab_and_values_that_libpq_knows() {
+    let model = crate::kit::models::live(2, "");
+    for (conninfo, told) in [
+        ("host=p,s1,primary target_session_attrs=primary connect_timeout=2", "Ok"),
+        ("host=localhost", "no host"),
+        ("host=p,", "no host"),
+        ("host=p service=mine", "takes no service"),
+        ("host=/tmp", "usage"),
+        ("connect_timeout=2", "usage"),
+        ("host=p connect_timeout=2s", "without a unit"),
+        ("host=p target_session_attrs=rw", "read-write"),
+    ] {
+        let command = format!("exam cut {conninfo}").parse::<Command>().map_err(|why| why.to_string());
+        let answer = format!("{:?}", command.and_then(|command| admit(&model, &command)));
+        assert!(answer.contains(told), "{conninfo}: {answer}");
     }
 }

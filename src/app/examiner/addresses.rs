@@ -8,7 +8,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::cluster::Cluster;
 use crate::app::client_programs::{add_password, of_node, variables_and_journal};
 use crate::model::nodes::sample::NodeState;
-use crate::model::{Lab, NodeName, Stage};
+use crate::model::{Lab, Model, Node, NodeName, Stage};
 use crate::pg::sql::{DATABASE, LESSON_ROLE};
 use crate::relay::tap::{PRIMARY, STANDBY, Wire};
 
@@ -25,11 +25,11 @@ impl Addresses {
     pub(super) async fn open(cluster: &Cluster, functions: &[String]) -> Result<Self, String> {
         let (mut variables, _) =
             variables_and_journal(Some(&cluster.lab().lab)).await.map_err(|why| why.to_string())?;
-        let answer = |lab: &Lab| lab.iter().flat_map(|group| &group.nodes).all(crate::model::Node::answers);
+        let answer = |lab: &Lab| lab.iter().flat_map(|group| &group.nodes).all(Node::answers);
         cluster.until("its servers", |lab| lab.stage == Stage::Live && answer(lab)).await?;
         let (lab, wire) = (cluster.lab(), Arc::new(Wire::new(functions.to_vec())));
         let nodes: Vec<_> =
-            lab.iter().flat_map(|group| group.names()).map(|name| (of_node(name.as_str()), name.clone())).collect();
+            lab.iter().flat_map(Model::names).map(|name| (of_node(name.as_str()), name.clone())).collect();
         let address = |variable: &str| variables.iter().find(|(name, _)| name == variable)?.1.parse().ok();
         wire.network.send_modify(|network| {
             network.nodes =

@@ -1,7 +1,7 @@
 //! The program of an exam, with its process group: that doesn't outlive replab, however that ends.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::Stdio;
@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use crate::app::client_programs;
 use crate::model::safe_text;
+use crate::relay::sockets;
 
 /// Kills the program's process group when its own standard input ends: the kernel closes that pipe after `kill -9`, too.
 const GUARD: &str = "trap '' TERM INT HUP; read _; kill -s KILL -- -$0";
@@ -92,13 +93,9 @@ impl Program {
         let files = own.flat_map(|process| entries(&process.path().join("fd")));
         let files: BTreeSet<String> =
             files.filter_map(|file| Some(fs::read_link(file.path()).ok()?.to_str()?.to_owned())).collect();
-        let table =
-            ["/proc/net/tcp", "/proc/net/tcp6"].map(|file| fs::read_to_string(file).unwrap_or_default()).concat();
-        let peer = |line: &str| {
-            let fields: Vec<&str> = line.split_whitespace().collect();
-            files.get(&format!("socket:[{}]", fields.get(9)?)).and_then(|_| address(fields[2]))
-        };
-        table.lines().filter_map(peer).filter(|peer| peer.port() != 0).collect()
+        let own =
+            sockets::established().into_iter().filter(|socket| files.contains(&format!("socket:[{}]", socket.inode)));
+        own.map(|socket| socket.peer).collect()
     }
 }
 
@@ -106,14 +103,4 @@ impl Drop for Program {
     fn drop(&mut self) {
         let _ = kill_process_group(self.group, Signal::KILL);
     }
-}
-
-/// An address of /proc/net/tcp: words of 32 bits in this machine's order, and the port, all in hex.
-fn address(text: &str) -> Option<SocketAddr> {
-    let (ip, port) = text.split_once(':')?;
-    let words = (0..ip.len()).step_by(8).filter_map(|at| u32::from_str_radix(ip.get(at..at + 8)?, 16).ok());
-    let bytes: Vec<u8> = words.flat_map(u32::to_ne_bytes).collect();
-    let ip =
-        bytes.first_chunk::<16>().copied().map(IpAddr::from).or(bytes.first_chunk::<4>().copied().map(IpAddr::from))?;
-    Some((ip.to_canonical(), u16::from_str_radix(port, 16).ok()?).into())
 }

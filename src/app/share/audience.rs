@@ -85,7 +85,9 @@ impl Audience {
     pub(super) fn room(&self) -> Room {
         let counted = |all: &BTreeMap<u32, usize>| {
             let mut counts = BTreeMap::new();
-            all.values().for_each(|value| *counts.entry(*value).or_default() += 1);
+            for value in all.values() {
+                *counts.entry(*value).or_default() += 1;
+            }
             counts
         };
         Room {

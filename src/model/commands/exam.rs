@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use crate::model::Model;
 use crate::model::commands::checks::{answers, nothing_else};
 use crate::model::commands::facts::{Facts, Reach};
 use crate::model::commands::handler::{Admission, Begun, Handler};
 use crate::model::commands::{Command, Origin, Spelling};
 use crate::model::lab::messages::Effect;
 use crate::model::work::exam::{Grade, Trial};
+use crate::model::{Model, NodeName};
 
 /// The host that follows the primary as a name in DNS does.
 pub const PRIMARY_HOST: &str = "primary";
@@ -45,6 +45,18 @@ fn parse(text: &str) -> Option<Command> {
     has_host.then(|| command.into())
 }
 
+fn check(keyword: &str, value: &str) -> Admission {
+    const ROLES: [&str; 6] = ["any", "read-write", "read-only", "primary", "standby", "prefer-standby"];
+    match keyword {
+        "target_session_attrs" if !ROLES.contains(&value) => Err(format!("{keyword} is one of {}", ROLES.join(", "))),
+        "host" | "target_session_attrs" => Ok(()),
+        _ if KEYWORDS.contains(&keyword) => {
+            value.parse::<u32>().map(drop).map_err(|_| format!("{keyword} is a number without a unit"))
+        }
+        _ => Err(format!("the shop takes no {keyword}. It takes {}", KEYWORDS.join(", "))),
+    }
+}
+
 impl ExamCommand {
     fn hosts(&self) -> impl Iterator<Item = &str> {
         self.1.iter().filter(|(keyword, _)| keyword == "host").flat_map(|(_, hosts)| hosts.split(','))
@@ -64,14 +76,12 @@ impl fmt::Display for ExamCommand {
 
 impl Handler for ExamCommand {
     fn judge(&self, model: &Model) -> Admission {
-        if let Some((keyword, _)) = self.1.iter().find(|(keyword, _)| !KEYWORDS.contains(&keyword.as_str())) {
-            return Err(format!("the shop takes no {keyword}. It takes {}", KEYWORDS.join(", ")));
-        }
-        let known: Vec<&str> = model.names().map(|name| name.as_str()).chain([PRIMARY_HOST]).collect();
+        self.1.iter().try_for_each(|(keyword, value)| check(keyword, value))?;
+        let known: Vec<&str> = model.names().map(NodeName::as_str).chain([PRIMARY_HOST]).collect();
         if let Some(host) = self.hosts().find(|host| !known.contains(host)) {
             return Err(format!("there is no host `{host}`. There are {}", known.join(", ")));
         }
-        if let Some((trial, Grade::Running)) = model.exam {
+        if let Some((trial, Grade::Running, _)) = model.exam {
             return Err(format!("`exam {trial}` is under way"));
         }
         if !model.faults().is_empty() {
@@ -82,7 +92,7 @@ impl Handler for ExamCommand {
     }
 
     fn begin(&self, model: &mut Model, _: Origin) -> Result<Begun, String> {
-        model.exam = Some((self.0, Grade::Running));
+        model.exam = Some((self.0, Grade::Running, "the shop starts".to_owned()));
         Ok(Begun::AtOnce(self.to_string(), vec![Effect::Exam(self.0, self.1.clone())]))
     }
 }

@@ -81,9 +81,9 @@ pub struct Shared {
     /// The last measurements of `compare`, one table for each subject.
     #[serde(default)]
     pub measured: Vec<Comparison>,
-    /// The last trial of an exam, and how it stands.
+    /// The last trial of an exam, how it stands, and why.
     #[serde(default)]
-    pub exam: Option<(Trial, Grade)>,
+    pub exam: Option<(Trial, Grade, String)>,
     /// The traffic of the links.
     pub traffic: Vec<Traffic>,
     /// Whether programs other than the lab's own have connected to its servers.
@@ -127,7 +127,7 @@ impl Shared {
 
     /// Whether a command is a part of the trial that runs, and no act of a learner.
     pub fn is_examiners(&self, origin: Origin) -> bool {
-        matches!((origin, self.exam), (Origin::Outside(_), Some((_, Grade::Running))))
+        matches!((origin, &self.exam), (Origin::Outside(_), Some((_, Grade::Running, _))))
     }
 
     /// The lesson that plays, or the one that was left.

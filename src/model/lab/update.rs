@@ -129,7 +129,7 @@ fn apply_to_group(model: &mut Model, msg: Msg) -> Vec<Effect> {
         }
         Msg::Done(id, outcome) => outcomes::done(model, id, outcome),
         Msg::Graded(trial, grade, why) => {
-            model.exam = Some((trial, grade));
+            model.exam = Some((trial, grade, why.clone()));
             model.announce(Who::Lab, grade.tone(), format!("exam {trial} {}: {why}", grade.word()), Vec::new());
             Vec::new()
         }

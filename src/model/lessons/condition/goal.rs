@@ -26,6 +26,7 @@ impl Condition {
             ("rule", Cmp::Ne, "off") => return "a rule is set".to_owned(),
             ("rule", Cmp::Eq, "off") => return "no rule is set".to_owned(),
             ("verdict", Cmp::Eq, "sound") => return "no promise is broken".to_owned(),
+            ("exam", Cmp::Lacks, "running") => return "the exam is over".to_owned(),
             ("primary", Cmp::Ne, name) => return format!("another primary than {name}"),
             (_, Cmp::Eq, value) => value.to_owned(),
             (_, Cmp::Ne, value) => format!("not {value}"),

@@ -220,7 +220,8 @@ quantities! {
     "sql_value" false Text "the query gives: #" "the first column of the first row that the last `sql` gave" => |m, _| m.sql.as_ref().and_then(|(_, r)| r.rows.first()?.first()?.clone()).map_or(Value::Unknown, Value::Text);
     "sql_rows" false Count "rows that the query gives: #" "how many rows the last `sql` gave" => |m, _| m.sql.as_ref().map_or(Value::Unknown, |(_, r)| Value::Number((r.rows.len() as u64 + r.more) as f64));
     "sqlstate" false Text "SQLSTATE: #" "the error code of the last `sql`, or ok" => |m, _| m.sql.as_ref().map_or(Value::Unknown, |(_, r)| text(r.error.as_ref().map_or("ok", |e| &e.0)));
-    "exam" false Text "exam: #" "none, or the last trial of `exam` with running, passed, failed or skipped: `exam = cut passed`" => |m, _| m.exam.map_or(text("none"), |(trial, grade)| Value::Text(format!("{trial} {}", grade.word())));
+    "exam" false Text "exam: #" "none, or the last trial of `exam` with running, passed, failed or skipped: `exam = cut passed`" => |m, _| m.exam.as_ref().map_or(text("none"), |(trial, grade, _)| Value::Text(format!("{trial} {}", grade.word())));
+    "exam_reason" false Text "the exam says: #" "why that trial ended so" => |m, _| m.exam.as_ref().map_or(Value::Unknown, |(.., why)| text(why));
     "faults" false Count "faults: #" "faults in force: of links and nodes" => |m, _| Value::Number(m.faults().len() as f64);
     "client_bytes" true Bytes "between the clients and @: #" "what went to the node and back over the clients' link, while a relay carries it" => |m, n| clients(m, n).map_or(Value::Unknown, |t| Value::Number((t.up.bytes + t.down.bytes) as f64));
     "client_messages" true Count "messages between the clients and @: #" "protocol messages over the clients' link, while a relay carries it" => |m, n| clients(m, n).and_then(|t| Some(t.up.messages? + t.down.messages?)).map_or(Value::Unknown, |n| Value::Number(n as f64));
