@@ -1,7 +1,7 @@
 #!/bin/sh
 # The shop of the exercises: ten orders a second, over the connection string in $1.
 # As a pool does, psql keeps its connection for as long as the server does. The loop then makes a new one.
-command -v psql >/dev/null || { echo "psql is missing: install postgresql-client, or start replab with --runtime process"; exit 1; }
+command -v "${PSQL:=psql}" >/dev/null || { echo "psql is missing: install postgresql-client, or start replab with --runtime process"; exit 1; }
 
 orders() {
     echo "CREATE TABLE IF NOT EXISTS shop_orders (item text);"
@@ -15,6 +15,6 @@ orders() {
 round=0
 while :; do
     round=$((round + 1))
-    orders 2>/dev/null | psql -Xqw "$1"
+    orders 2>/dev/null | "$PSQL" -Xqw "$1"
     sleep 0.1
 done

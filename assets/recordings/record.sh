@@ -14,6 +14,8 @@ for lesson in "$@"; do
     screen="replab-record-$$"
     file="$here/$lesson.replab"
     state=$(mktemp -d)
+    # Makes the templates, so that the recording doesn't begin with that.
+    XDG_STATE_HOME=$state "$replab" play "$lesson" --runtime docker --postgres 18 --headless --quiet
     tmux new-session -d -s "$screen" -x 120 -y 40 \
         "XDG_STATE_HOME='$state' COLORTERM=truecolor LC_ALL=C.UTF-8 '$replab' play $lesson --runtime docker --postgres 18 --record '$file'"
     shows() { tmux capture-pane -p -t "$screen" | grep -q "$1"; }

@@ -405,6 +405,8 @@ engine() {
     devices "$root/dev"
     mount --bind "$work/run" "$root/run"
     mount -t tmpfs tmpfs "$root/tmp"
+    # The caller's folder isn't there in the engine's root.
+    unset TMPDIR
     mount --bind "$data" "$root/data"
     # The folder of packages is one for several engines that may run at once: what one of them is told is in its run alone.
     mount -t tmpfs tmpfs "$root/etc/docker"

@@ -91,6 +91,7 @@ fn a_film_for_older_players_has_the_same_pictures() {
     let folder = tempfile::tempdir().unwrap();
     let film = |version| good(&replab(&["export", "01", "--cast", "-", "--cast-version", version], folder.path()));
     let (two, three) = (film("2"), film("3"));
+    assert!(!three.contains("then:"), "a film says nothing of the keys of a replay");
     let events = |film: &str| -> Vec<(f64, String, String)> {
         film.lines().skip(1).map(|line| serde_json::from_str(line).unwrap()).collect()
     };

@@ -207,7 +207,7 @@ fn homebrew_installs_only_after_a_yes() {
     assert!(house.path().join("cellar/postgresql@18/bin").exists());
 }
 
-/// The real clients, by an ordinary user who has nothing: both lessons play.
+/// The real clients, by an ordinary user who has nothing: an exam writes its report for CI, and both lessons play.
 fn an_ordinary_user_plays(path: &str, client: &str) {
     let Some(house) = bare_house() else { return };
     let home = house.path().join("home");
@@ -215,9 +215,15 @@ fn an_ordinary_user_plays(path: &str, client: &str) {
     fs::set_permissions(&home, Permissions::from_mode(0o777)).unwrap();
     let program = house.path().join("replab");
     fs::copy(env!("CARGO_BIN_EXE_replab"), &program).unwrap();
-    for lesson in ["01", "07"] {
+    let junit = home.join("junit.xml").display().to_string();
+    // The fetched programs come last in the PATH, and Debian's wrapper of the hidden ones is still there.
+    let shop = concat!("PSQL=${PATH##*:}/psql\n", include_str!("../../assets/exam/shop.sh"));
+    let exam = ["exam", "--only", "crash", "--report", &junit, "--", "sh", "-c", shop];
+    for (verb, is_first) in
+        [(&exam[..], true), (&["play", "01", "--headless"], false), (&["play", "07", "--headless"], false)]
+    {
         let nobody = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"];
-        let words = [&nobody[..], &[program.to_str().unwrap(), "play", lesson, "--headless"]].concat();
+        let words = [&nobody[..], &[program.to_str().unwrap()], verb].concat();
         let words = bare(house.path(), &words);
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).env("PATH", path).env("HOME", &home).current_dir("/");
@@ -227,8 +233,9 @@ fn an_ordinary_user_plays(path: &str, client: &str) {
         let played = command.stdin(Stdio::null()).output().unwrap();
         let said = said(&played);
         assert!(played.status.success(), "{said}");
-        assert_eq!(said.contains(&format!("{client} fetches it into")), lesson == "01", "{said}");
+        assert_eq!(said.contains(&format!("{client} fetches it into")), is_first, "{said}");
     }
+    assert!(fs::read_to_string(junit).unwrap().contains(r#"tests="1" failures="0" errors="0" skipped="0""#));
 }
 
 #[test]

@@ -40,8 +40,10 @@ pub async fn examine(cluster: Cluster, trial: Trial, conninfo: Vec<(String, Stri
 async fn try_out(cluster: &Cluster, trial: Trial, conninfo: &[(String, String)]) -> Result<TrialReport, Stop> {
     let first = cluster.lab().first().primary.clone();
     let mut addresses = Addresses::open(cluster, &[]).await?;
-    let libraries = postgres_programs().into_iter().flat_map(|programs| programs.environment());
-    addresses.variables.extend(libraries.map(|(name, value)| (name.to_owned(), value.to_string_lossy().into_owned())));
+    if let Some(programs) = postgres_programs().filter(|programs| programs.path("psql").is_file()) {
+        let psql = programs.environment().into_iter().chain([("PSQL", programs.path("psql").into())]);
+        addresses.variables.extend(psql.map(|(name, value)| (name.to_owned(), value.to_string_lossy().into_owned())));
+    }
     let words = ["sh", "-c", SCRIPT, "shop", &with_addresses(conninfo, &addresses)].map(str::to_owned);
     let mut examiner = Examiner::start(cluster, addresses, &words, LIMITS)?;
     let report = examiner.try_out(trial, Duration::ZERO).await?;

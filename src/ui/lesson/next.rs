@@ -9,7 +9,7 @@ use crate::model::lessons::script::{Progress, Script, StepKind};
 use crate::ui::bindings::how::{how_to_give, row_of};
 use crate::ui::bindings::row::Group;
 use crate::ui::theme::Theme;
-use crate::ui::view::View;
+use crate::ui::view::{Medium, View};
 use crate::ui::widgets::{self, spinner};
 use crate::ui::{figures, prose};
 
@@ -18,6 +18,9 @@ pub(super) fn lines(script: &Script, model: &Model, width: usize, view: &View) -
     let theme = &view.theme;
     let waits_for_keys = script.reread.is_some()
         || matches!(script.progress, Progress::Reading(_) | Progress::Asking(_) | Progress::Yours(_));
+    if view.medium != Medium::Terminal && waits_for_keys {
+        return Vec::new();
+    }
     if view.past.is_some() && waits_for_keys {
         return vec![Line::styled("as it was then: the keys below move in time, not the lesson", theme.dim)];
     }
