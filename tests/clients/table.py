@@ -22,9 +22,9 @@ HOSTS = "postgresql://$REPLAB_HOSTS/lab"
 WRITABLE = "target_session_attrs=read-write"
 TIMEOUTS = "connect_timeout=2&tcp_user_timeout=3000&keepalives_idle=1&keepalives_interval=1"
 CLIENTS = [
-    ("libpq", "all hosts", PYTHON + ["libpq", HOSTS]),
-    ("libpq", "all hosts, writable", PYTHON + ["libpq", f"{HOSTS}?{WRITABLE}"]),
-    ("libpq", "all hosts, writable, timeouts", PYTHON + ["libpq", f"{HOSTS}?{WRITABLE}&{TIMEOUTS}"]),
+    ("libpq by psycopg", "all hosts", PYTHON + ["libpq", HOSTS]),
+    ("libpq by psycopg", "all hosts, writable", PYTHON + ["libpq", f"{HOSTS}?{WRITABLE}"]),
+    ("libpq by psycopg", "all hosts, writable, timeouts", PYTHON + ["libpq", f"{HOSTS}?{WRITABLE}&{TIMEOUTS}"]),
     ("SQLAlchemy", "defaults", PYTHON + ["sqlalchemy", "$DATABASE_URL"]),
     ("SQLAlchemy", "`pool_pre_ping`", PYTHON + ["sqlalchemy", "$DATABASE_URL", "pre-ping"]),
     ("SQLAlchemy", "`pool_pre_ping`, writable, timeouts", PYTHON + ["sqlalchemy", f"$DATABASE_URL?{WRITABLE}&{TIMEOUTS}", "pre-ping"]),

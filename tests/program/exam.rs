@@ -87,6 +87,18 @@ fn a_bad_pool_fails_exactly_where_no_server_closes_its_connections() {
 
 #[test]
 #[ignore = "long: the full set runs it"]
+fn a_standby_lets_in_whom_a_full_primary_refuses() {
+    let Some(house) = House::on(Ground::Process) else { return };
+    // As psycopg does with a list of hosts. libpq itself tries no other host after an error of a server.
+    let script = r#"for host in $REPLAB_NODE_P $REPLAB_NODE_P $REPLAB_NODE_S1; do
+        while echo 'INSERT INTO loose VALUES (1);'; do sleep 0.1; done | psql -X "postgresql://$host/lab"
+    done"#;
+    let report = exam(&house, "--only full --recover 2s", script, 1);
+    assert!(report.trials[0].why.contains("to the standby s1"), "{report:?}");
+}
+
+#[test]
+#[ignore = "long: the full set runs it"]
 fn a_good_program_passes_all_trials_in_containers() {
     let Some(house) = House::on(Ground::Docker(18)) else { return };
     assert_eq!(exam(&house, "--seed 2", GOOD, 0).count(Grade::Passed), 8);

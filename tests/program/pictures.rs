@@ -66,11 +66,11 @@ fn pictures_of_the_main_screens() {
     drop(lab);
 
     let mut lesson = start(&["play", "08"]);
-    lesson.until_text("goes on");
+    lesson.until_text("Your turn");
     lesson.keys(" ");
     lesson.until_text("s1 is synchronous now");
     lesson.keys(" ");
-    lesson.until_text("They wait, forever if need be");
+    lesson.until_text("if need be");
     keep(&lesson, "screen-question");
     drop(lesson);
 

@@ -81,13 +81,7 @@ impl Examiner<'_> {
                 // A program that writes seldom must not pass by luck.
                 self.until_seen(|seen| seen.opened > opened || seen.has_tried(new)).await;
             }
-            Trial::Full => {
-                for statement in sql::NO_CONNECTIONS {
-                    cluster.order(&format!("sql {old} {statement}")).await?;
-                }
-                sleep(FULL).await;
-                cluster.order(&format!("sql {old} {}", sql::ANY_CONNECTIONS)).await?;
-            }
+            Trial::Full => self.fill(old).await?,
             Trial::Restart => {
                 if self.addresses.wire.evidence().has_transactions {
                     // If no further one comes, the restart meets single statements.
@@ -99,6 +93,23 @@ impl Examiner<'_> {
         }
         cluster.until("the primary to answer", |lab| node(lab, new).is_some_and(Node::answers)).await?;
         self.addresses.point_to(&cluster.lab(), new);
+        Ok(())
+    }
+
+    /// Replay pauses meanwhile: the limit would reach the standbys too, and only this server is to be full.
+    async fn fill(&self, primary: &NodeName) -> Result<(), String> {
+        let standbys = standbys(&self.cluster.lab(), |_, _| true);
+        for standby in &standbys {
+            self.cluster.order(&format!("replay pause {standby}")).await?;
+        }
+        for statement in sql::NO_CONNECTIONS {
+            self.cluster.order(&format!("sql {primary} {statement}")).await?;
+        }
+        sleep(FULL).await;
+        self.cluster.order(&format!("sql {primary} {}", sql::ANY_CONNECTIONS)).await?;
+        for standby in &standbys {
+            self.cluster.order(&format!("replay resume {standby}")).await?;
+        }
         Ok(())
     }
 
