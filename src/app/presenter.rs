@@ -78,6 +78,9 @@ async fn on_screen(common: &Common, lab: Option<&str>, ended: &mut Ended) -> Res
                         socket_client::play(&line.lab, ask).await;
                     }
                 }
+                (Some(KeyInput::Paste(text) | KeyInput::Burst(text)), Some(line)) if !common.read_only => {
+                    socket_client::play(&line.lab, Ask::Paste(text)).await;
+                }
                 (Some(_), _) => {}
                 (None, _) => return Ok(Some(exit::HUNG_UP)),
             },

@@ -16,7 +16,7 @@ use crate::app::share::Classroom;
 use crate::app::socket::{Asked, CommandSocket, Reply, Wish};
 use crate::app::{client_programs, eject, print};
 use crate::drive::{self, Context, Parts};
-use crate::keys::Key;
+use crate::keys::KeyInput;
 use crate::model::basics::text::plural;
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::groups::Lab;
@@ -66,7 +66,7 @@ pub struct Projector {
     /// What covers the cluster there, and takes the keys.
     shows: Option<&'static str>,
     /// The key that another program pressed last.
-    pressed: Option<Key>,
+    pressed: Option<KeyInput>,
 }
 
 impl Projector {
@@ -244,7 +244,7 @@ impl<R: Runtime> Session<R> {
     }
 
     /// Notes what covers the cluster on the screen. Returns the key that another program pressed there, once.
-    pub fn at_the_projector(&mut self, shows: Option<&'static str>) -> Option<Key> {
+    pub fn at_the_projector(&mut self, shows: Option<&'static str>) -> Option<KeyInput> {
         let projector = self.projector.as_mut()?;
         let pressed = projector.pressed.take();
         if std::mem::replace(&mut projector.shows, shows) != shows {

@@ -22,7 +22,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::keys::{self, Key};
+use crate::keys::{self, KeyInput};
 use crate::model::commands::Command;
 use crate::model::lab::journal::Who;
 use crate::model::lab::messages::Playback;
@@ -69,6 +69,8 @@ pub enum Ask {
     Notes,
     /// Presses a key at the lab's screen, named as in docs/keys.md.
     Press(String),
+    /// Pastes a text into the window that is open there.
+    Paste(String),
 }
 
 /// The lab's first line.
@@ -124,8 +126,8 @@ pub enum Wish {
     Env,
     /// Writes the cluster as plain files into this folder.
     Eject(PathBuf),
-    /// Presses a key at the lab's screen.
-    Press(Key),
+    /// A key or a pasted text for the lab's screen.
+    Press(KeyInput),
     /// Lets browsers see the lab at this address.
     Share(String),
 }
@@ -389,8 +391,9 @@ async fn serve(stream: UnixStream, mut service: Service) -> io::Result<()> {
             Ok(wish) => return act(&mut out, &service, wish).await,
             Err(why) => why,
         },
+        Ok(Ask::Paste(text)) => return act(&mut out, &service, Wish::Press(KeyInput::Paste(text))).await,
         Ok(Ask::Press(key)) => match key.parse() {
-            Ok(key) => return act(&mut out, &service, Wish::Press(key)).await,
+            Ok(key) => return act(&mut out, &service, Wish::Press(KeyInput::Key(key))).await,
             Err(why) => why,
         },
         Err(why) => why,

@@ -274,8 +274,8 @@ pub async fn show<R: Runtime>(
                     CALM
                 };
         }
-        let input = if let Some(key) = session.at_the_projector(view.covered_by()) {
-            KeyInput::Key(key)
+        let input = if let Some(input) = session.at_the_projector(view.covered_by()) {
+            input
         } else {
             tokio::select! {
                 came = session.next() => {

@@ -26,6 +26,8 @@ const TOUCHES: &[(&str, &[&str])] = &[
     ("src/chaos", &["chaos/", "test/program::chaos"]),
     ("src/app", &["test/program::pty", "test/program::cli", "test/program::own"]),
     ("src/app/page", &["test/program::browser"]),
+    ("src/app/presenter", &["test/program::outside"]),
+    ("src/app/export", &["test/program::export"]),
     ("src/app/course", &["test/program::browser"]),
     ("src/app/share", &["test/program::browser", "test/program::share"]),
     ("src/app/exam", &["test/program::exam", "-the-shop-"]),

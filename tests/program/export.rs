@@ -87,6 +87,7 @@ fn a_film_ends_with_the_last_screen_and_lasts_as_long() {
 
 /// Older players count the seconds from the beginning, and know no exit code.
 #[test]
+#[ignore = "long: the full set runs it"]
 fn a_film_for_older_players_has_the_same_pictures() {
     let folder = tempfile::tempdir().unwrap();
     let film = |version| good(&replab(&["export", "01", "--cast", "-", "--cast-version", version], folder.path()));

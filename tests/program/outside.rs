@@ -210,6 +210,7 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
 
 /// One list, one second terminal for all of it: keys of the notes reach the projector, `N` opens the next lesson of the class.
 #[test]
+#[ignore = "long: the full set runs it"]
 fn a_class_goes_through_its_lessons_with_one_terminal_for_the_notes() {
     let Some(house) = House::on(Ground::Process) else { return };
     let folder = tempfile::tempdir().unwrap();
@@ -226,8 +227,10 @@ fn a_class_goes_through_its_lessons_with_one_terminal_for_the_notes() {
     class.until_text("Space  goes on");
     notes.keys("i");
     notes.until_text("The projector shows the SQL window");
-    notes.keys("SELECT 40 + 2 AS told\r");
-    class.until("the answer as a table", |s| (s.contains("told") && s.contains("42")).then_some(()));
+    notes.keys("SELECT 40 + 2 AS told");
+    class.until_text("AS told");
+    notes.keys("\r");
+    class.until("the answer as a table", |s| (s.contains("┃ told") && s.contains("┃ 42")).then_some(()));
     notes.keys("\x1b");
     notes.until_text("waits for Space");
     notes.until_text("Space next");

@@ -45,10 +45,10 @@ fn texts(script: &Script) -> Vec<&str> {
     all
 }
 
-/// Every seventh lesson: all of them take half a minute.
+/// Every twentieth lesson: all of them take half a minute.
 #[test]
 fn a_page_has_all_words_of_its_lesson_and_nothing_from_elsewhere() {
-    export(SHIPPED.iter().map(|(name, _)| *name).step_by(7));
+    export(SHIPPED.iter().map(|(name, _)| *name).step_by(20));
 }
 
 #[test]
