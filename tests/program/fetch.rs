@@ -160,6 +160,7 @@ fn what_cannot_be_fetched_is_told_and_leaves_nothing() {
 /// Killed in the middle it leaves half of the programs. Nobody uses them: once their client has ended, too, the next lab takes them away and
 /// fetches anew.
 #[test]
+#[ignore = "long: the full set runs it"]
 fn a_killed_replab_leaves_half_that_nobody_uses() {
     let Some(house) = bare_house() else { return };
     let mut child =
@@ -180,6 +181,7 @@ fn a_killed_replab_leaves_half_that_nobody_uses() {
 }
 
 #[test]
+#[ignore = "long: the full set runs it"]
 fn pixi_fetches_into_a_project_of_its_own() {
     let Some(house) = bare_house_with("pixi", PIXI) else { return };
     let lesson = house.path().join("short.toml").display().to_string();
@@ -190,6 +192,7 @@ fn pixi_fetches_into_a_project_of_its_own() {
 
 /// It changes the machine: nobody who can't be asked has agreed to that.
 #[test]
+#[ignore = "long: the full set runs it"]
 fn homebrew_installs_only_after_a_yes() {
     let Some(house) = bare_house_with("brew", BREW) else { return };
     let lesson = house.path().join("short.toml").display().to_string();

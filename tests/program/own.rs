@@ -158,6 +158,7 @@ fn without_a_lab_the_environment_is_an_error_for_a_shell() {
 }
 
 #[test]
+#[ignore = "long: the full set runs it"]
 fn a_program_lives_through_a_failover_of_processes() {
     lives_through_a_failover(Ground::Process);
 }

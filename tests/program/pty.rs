@@ -147,6 +147,7 @@ fn a_small_sandbox_of_processes() {
 }
 
 #[test]
+#[ignore = "long: the full set runs it"]
 fn a_large_sandbox_in_docker() {
     a_sandbox_is_played_with(Ground::Docker(18), LARGE);
 }

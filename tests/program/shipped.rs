@@ -45,6 +45,7 @@ fn clock(screen: &str) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "long: the full set runs it"]
 fn one_is_played_with_keys_where_nothing_is_installed() {
     let house = House::prepared(Ground::Process);
     let mut terminal = Terminal::start_in(&house, &NOWHERE, &["replay", "07"], (120, 40));

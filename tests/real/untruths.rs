@@ -44,16 +44,19 @@ async fn planted_untruths_are_caught() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: the full set runs it"]
 async fn planted_untruths_of_readers_are_caught() {
     crate::net::readers::all_are_caught().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: the full set runs it"]
 async fn planted_untruths_of_a_program_are_caught() {
     crate::net::programs::all_are_caught().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: the full set runs it"]
 async fn planted_untruths_of_a_mesh_are_caught() {
     crate::net::mesh::all_are_caught().await;
 }

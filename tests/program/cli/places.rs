@@ -88,6 +88,7 @@ fn an_engine_that_is_too_old_is_refused() {
 
 /// `--runtime auto`: the image that is here; else it is pulled, then built (above); else the programs; else what was tried.
 #[test]
+#[ignore = "long: the full set runs it"]
 fn a_place_is_looked_for_in_one_order() {
     let engine = EmptyEngine::start();
     let empty = format!("unix://{}", engine.socket().display());

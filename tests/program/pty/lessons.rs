@@ -197,6 +197,7 @@ say = "Hello two"
 
 /// A question is answered, with a hint and a look back; a chapter is jumped to on a cluster made anew.
 #[test]
+#[ignore = "long: the full set runs it"]
 fn a_question_a_look_back_and_a_chapter() {
     let Some(house) = House::on(Ground::Process) else { return };
     let folder = tempfile::tempdir().unwrap();

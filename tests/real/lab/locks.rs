@@ -10,6 +10,7 @@ fn said(model: &Model, text: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: the full set runs it"]
 async fn who_holds_up_others_is_told() {
     let Some(mut stage) = Stage::of_processes(Topology::primary_with(0), WriterPlan::default()).await else { return };
     stage.command("sql p:report BEGIN; LOCK TABLE replab.writes").await;

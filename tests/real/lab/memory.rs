@@ -7,6 +7,7 @@ use replab::model::nodes::topology::Topology;
 const LARGE: &str = "SELECT length(string_agg(repeat('x', 1000), '')) FROM generate_series(1, 900000)";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: the full set runs it"]
 async fn a_query_that_uses_up_the_memory_is_told() {
     let quiet = WriterPlan { paused: true, ..WriterPlan::default() };
     let Some(mut stage) = Stage::in_docker(18, Topology::primary_with(0), quiet).await else { return };
