@@ -2,10 +2,11 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::Path;
 
+use crate::model::commands::nearest;
 use crate::model::lab::messages::WriterPlan;
 use crate::model::lessons::script::Script;
 use crate::model::nodes::topology::Topology;
@@ -22,6 +23,7 @@ pub mod regular_file;
 mod schema;
 mod settings;
 mod steps;
+mod table;
 mod tree;
 mod vars;
 
@@ -44,8 +46,8 @@ pub struct Scenario {
     pub minutes: Option<u32>,
     /// The oldest major version of PostgreSQL that it works with.
     pub requires: Option<u32>,
-    /// The major versions of PostgreSQL at which its steps change.
-    pub turns: BTreeSet<u32>,
+    /// If the steps depend on the version of PostgreSQL: the script from each of these major versions on.
+    pub by_version: BTreeMap<u32, Script>,
     /// How many built-in solutions its tasks have.
     pub ways: u32,
 }
@@ -138,11 +140,6 @@ pub fn check_named(name: &str) -> Result<Complaints, LoadError> {
     Ok(check(&name, &text))
 }
 
-/// Reads a topology file.
-pub fn parse_topology(name: &str, text: &str) -> Result<Topology, Complaints> {
-    file::topology(name, text)
-}
-
 /// Why a lesson can't be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
@@ -208,14 +205,14 @@ fn find(name: &str) -> Result<(String, String), LoadError> {
     let path = Path::new(name);
     let meant_as_path = name.contains('/') || path.extension().is_some_and(|end| end == "toml");
     if !meant_as_path && !path.is_file() {
-        let near = crate::model::commands::nearest(name, SHIPPED.iter().map(|(file, _)| &file[3..]));
+        let near = nearest(name, SHIPPED.iter().map(|(file, _)| &file[3..]));
         return Err(LoadError::Unknown { name: name.chars().take(80).collect(), near: near.map(str::to_owned) });
     }
     Ok((name.to_owned(), read(path)?))
 }
 
 /// The shipped topologies by name. The first line of each describes it.
-pub const SHAPES: [(&str, &str); 3] = [
+const SHAPES: [(&str, &str); 3] = [
     ("abroad", include_str!("../assets/topologies/abroad.toml")),
     ("regions", include_str!("../assets/topologies/regions.toml")),
     ("zones", include_str!("../assets/topologies/zones.toml")),
@@ -224,10 +221,10 @@ pub const SHAPES: [(&str, &str); 3] = [
 /// Reads a topology from a path, or the shipped one of that name.
 pub fn load_topology(path: &Path) -> Result<Topology, LoadError> {
     if let Some((name, text)) = SHAPES.iter().find(|(name, _)| path.as_os_str() == *name) {
-        return Ok(parse_topology(name, text)?);
+        return Ok(file::topology(name, text)?);
     }
     let text = read(path)?;
-    Ok(parse_topology(&path.display().to_string(), &text)?)
+    Ok(file::topology(&path.display().to_string(), &text)?)
 }
 
 const SIZE_MAX: u64 = 1024 * 1024;
@@ -237,23 +234,24 @@ fn read(path: &Path) -> Result<String, LoadError> {
     let mut bytes = Vec::new();
     let whole = regular_file::open(path).and_then(|file| file.take(SIZE_MAX + 1).read_to_end(&mut bytes));
     whole.map_err(|e| LoadError::Unreadable { path: name.clone(), why: e.to_string() })?;
-    let invalid = |complaint| LoadError::Invalid(Complaint::into(complaint));
+    let invalid = |text: &str, span, why| {
+        let told = vec![Complaint::new(Weight::Mistake, &name, text, span, why)];
+        LoadError::Invalid(Complaints { told, more: 0 })
+    };
     if bytes.len() as u64 > SIZE_MAX {
-        return Err(invalid(Complaint::at(&name, "", 0..0, "this is more than a lesson may have (1 MiB)")));
+        return Err(invalid("", 0..0, "this is more than a lesson may have (1 MiB)"));
     }
     String::from_utf8(bytes).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
         let text = String::from_utf8_lossy(error.as_bytes());
-        invalid(Complaint::at(&name, &text, at..at + 1, "this is no UTF-8: a lesson is a text file in UTF-8"))
+        invalid(&text, at..at + 1, "this is no UTF-8: a lesson is a text file in UTF-8")
     })
 }
 
 /// Whether `name` means this shipped lesson: its number, its whole name, or its name without the number.
 pub(crate) fn is_called(file: &str, name: &str) -> bool {
     let (number, words) = file.split_at(2);
-    file == name
-        || &words[1..] == name
-        || (name.len() <= 2 && !name.is_empty() && name.parse::<u32>().ok() == number.parse().ok())
+    file == name || &words[1..] == name || (name.len() <= 2 && name.parse::<u32>().ok() == number.parse().ok())
 }
 
 #[cfg(test)]
@@ -287,7 +285,7 @@ mod tests {
         let text = ["title = \"T\"\nsummary = \"S\"\n", &ask("until = 18", 1), &ask("since = 19", 2), say].concat();
         for (major, answer) in [(15, 0), (18, 0), (19, 1), (20, 1)] {
             let lesson = file::scenario("t", &text, Edition { major, way: 1 }).0.unwrap();
-            assert_eq!(lesson.turns, BTreeSet::from([19]));
+            assert!(lesson.by_version.keys().eq(&[18, 19]));
             let kinds: Vec<_> = lesson.script.steps.into_iter().map(|step| step.kind).collect();
             let [StepKind::Ask(question), StepKind::Reveal(0), StepKind::Say(_)] = &kinds[..] else {
                 panic!("{major}: {kinds:?}");

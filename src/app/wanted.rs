@@ -57,12 +57,7 @@ impl Wanted {
         if common.read_only {
             return Err(LoadError::ReadOnly(scenario.script.name));
         }
-        let first = scenario.turns.first().map(|first| first - 1);
-        let majors = first.into_iter().chain(scenario.turns.iter().copied());
-        let by_version = majors
-            .map(|major| Ok((major, scenario::load_for(name, Edition { major, ..edition })?.script)))
-            .collect::<Result<_, LoadError>>()?;
-        Ok(Self { by_version, ..Self::played(scenario) })
+        Ok(Self { by_version: scenario.by_version.clone(), ..Self::played(scenario) })
     }
 
     pub(super) fn played(scenario: Scenario) -> Self {

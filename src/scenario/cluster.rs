@@ -1,11 +1,9 @@
 //! Turns a file's tree into a topology: nodes with their groups, places with their distances.
 
-use std::ops::Range;
-
-use toml::de::DeTable;
-
+use crate::model::NodeName;
 use crate::model::nodes::topology::{Distance, NodePlan, PlaceName, Subscription, Topology};
-use crate::scenario::tree::{self, Reader, name_of};
+use crate::scenario::table::{self, Span, Table};
+use crate::scenario::tree::Reader;
 
 /// A primary and sixteen standbys.
 const NODES_MAX: usize = 17;
@@ -13,92 +11,89 @@ const NODES_MAX: usize = 17;
 const ROUND_TRIP_MAX: u64 = 2_000;
 
 /// The cluster of a lesson, without its settings.
-pub fn read(reader: &mut Reader<'_>, table: &DeTable<'_>) -> Topology {
-    let Some(cluster) = tree::sub_table(table, "cluster") else { return Topology::primary_with(2) };
-    let standbys = tree::whole(cluster, "standbys").map(|n| n.min(16));
-    if let (Some(key), true) = (tree::key_place(cluster, "standbys"), cluster.contains_key("node")) {
-        reader.wrong(key, "either standbys = N or [[cluster.node]], not both");
-    }
-    let places = ["clients", "distance", "subscription"].iter().find_map(|field| tree::key_place(cluster, field));
-    if let (Some(key), false) = (places, cluster.contains_key("node")) {
+pub fn read(reader: &mut Reader<'_>, file: &Table<'_>) -> Topology {
+    let Some(cluster) = file.table("cluster") else { return Topology::primary_with(2) };
+    if cluster.has("node") {
+        if let Some(key) = cluster.key_span("standbys") {
+            reader.wrong(key, "either standbys = N or [[cluster.node]], not both");
+        }
+    } else if let Some(key) = ["clients", "distance", "subscription"].iter().find_map(|field| cluster.key_span(field)) {
         reader.wrong(key, "places and groups belong to nodes: [[cluster.node]] with place = \"eu\" or group = \"a\"");
     }
-    match standbys {
-        None if cluster.contains_key("node") => of_nodes(reader, cluster),
-        n => Topology::primary_with(n.unwrap_or(2)),
+    match cluster.number("standbys") {
+        None if cluster.has("node") => of_nodes(reader, &cluster),
+        standbys => Topology::primary_with(standbys.unwrap_or(2).min(16)),
     }
 }
 
 /// A cluster that is listed node by node.
-pub fn of_nodes(reader: &mut Reader<'_>, table: &DeTable<'_>) -> Topology {
-    let nodes = nodes(reader, table);
-    let distances = distances(reader, table);
-    let said = reader.text(table, "clients");
-    let clients = said.as_ref().and_then(|t| name_of(reader, t));
-    let subscriptions = subscriptions(reader, table, &nodes);
+pub fn of_nodes(reader: &mut Reader<'_>, cluster: &Table<'_>) -> Topology {
+    let nodes = nodes(reader, cluster);
+    let distances = distances(reader, cluster);
+    let clients = name(reader, cluster, "clients").map(|(place, _)| place);
+    let subscriptions = subscriptions(reader, cluster, &nodes);
     let topology = Topology { nodes, clients, distances, subscriptions, ..Topology::default() };
-    let place = said.map(|t| t.span).or_else(|| tree::key_place(table, "node")).unwrap_or(0..0);
+    let place = cluster.text("clients").map(|t| t.span).or_else(|| cluster.key_span("node")).unwrap_or(0..0);
     check_distances(reader, &topology, &place);
     topology
 }
 
-fn subscriptions(reader: &mut Reader<'_>, table: &DeTable<'_>, nodes: &[NodePlan]) -> Vec<Subscription> {
+/// The name of a node, group or place in this field.
+fn name(reader: &mut Reader<'_>, table: &Table<'_>, field: &str) -> Option<(NodeName, Span)> {
+    reader.parse(table.text(field)?)
+}
+
+fn subscriptions(reader: &mut Reader<'_>, cluster: &Table<'_>, nodes: &[NodePlan]) -> Vec<Subscription> {
     let mut found: Vec<Subscription> = Vec::new();
-    let items = table.get("subscription").and_then(|v| v.get_ref().as_array());
-    for item in items.into_iter().flatten().filter_map(|item| item.get_ref().as_table()) {
+    for item in cluster.tables("subscription") {
         let mut group = |field| {
-            let text = reader.text(item, field)?;
-            let name = name_of(reader, &text)?;
+            let (name, span) = name(reader, &item, field)?;
             if !nodes.iter().any(|node| node.group.as_ref() == Some(&name)) {
-                reader.wrong(text.span, format!("there is no group {name}: [[node]] with group = \"{name}\""));
+                reader.wrong(span, format!("there is no group {name}: [[node]] with group = \"{name}\""));
                 return None;
             }
-            Some((name, text.span))
+            Some((name, span))
         };
         let (Some((from, _)), Some((to, place))) = (group("from"), group("to")) else { continue };
-        if from == to || found.iter().any(|s| s.from == from && s.to == to) {
-            let why =
-                if from == to { "a group has its own writes already" } else { "that subscription is told already" };
-            reader.wrong(place, format!("{to} subscribes to {from}: {why}"));
-            continue;
+        if from == to {
+            reader.wrong(place, format!("{to} subscribes to {from}: a group has its own writes already"));
+        } else if found.iter().any(|s| s.from == from && s.to == to) {
+            reader.wrong(place, format!("{to} subscribes to {from}: that subscription is told already"));
+        } else {
+            found.push(Subscription { from, to, forwards: item.text("origin").is_some_and(|t| t.text == "any") });
         }
-        let forwards = reader.text(item, "origin").is_some_and(|t| t.text == "any");
-        found.push(Subscription { from, to, forwards });
     }
     found
 }
 
-fn distances(reader: &mut Reader<'_>, table: &DeTable<'_>) -> Vec<Distance> {
+fn distances(reader: &mut Reader<'_>, cluster: &Table<'_>) -> Vec<Distance> {
     let mut found: Vec<Distance> = Vec::new();
-    let items = table.get("distance").and_then(|v| v.get_ref().as_array());
-    for item in items.into_iter().flatten().filter_map(|item| item.get_ref().as_table()) {
-        let named = reader.texts(item, "between");
-        let places: Vec<PlaceName> = named.iter().filter_map(|t| name_of(reader, t)).collect();
-        let place = tree::place(item, "between").unwrap_or(0..0);
-        let Ok(between) = <[PlaceName; 2]>::try_from(places) else {
-            if named.len() != 2 {
+    for item in cluster.tables("distance") {
+        let (texts, place) = (item.texts("between"), item.span("between").unwrap_or(0..0));
+        let places: Vec<PlaceName> = texts.iter().filter_map(|text| Some(reader.parse(text.clone())?.0)).collect();
+        let Ok([a, b]) = <[PlaceName; 2]>::try_from(places) else {
+            if texts.len() != 2 {
                 reader.wrong(place, "a distance is between two places: between = [\"eu\", \"us\"]");
             }
             continue;
         };
-        let [a, b] = &between;
-        if a == b || found.iter().any(|d| d.is_between(a, b)) {
-            let why = if a == b { "a place has no distance to itself" } else { "their distance is told already" };
-            reader.wrong(place, format!("{a} and {b}: {why}"));
-            continue;
-        }
-        let ms = reader.text(item, "round_trip").and_then(|t| Some((tree::time(&t.text)?, t.span)));
-        match ms {
-            Some((ms @ 1..=ROUND_TRIP_MAX, _)) => found.push(Distance { between, round_trip_us: ms * 1_000 }),
-            Some((_, place)) => reader.wrong(place, "a round trip takes 1ms to 2s here"),
-            None => {}
+        if a == b {
+            reader.wrong(place, format!("{a} and {b}: a place has no distance to itself"));
+        } else if found.iter().any(|d| d.is_between(&a, &b)) {
+            reader.wrong(place, format!("{a} and {b}: their distance is told already"));
+        } else if let Some(round_trip) = item.text("round_trip") {
+            match table::time(&round_trip.text) {
+                Some(ms @ 1..=ROUND_TRIP_MAX) => found.push(Distance { between: [a, b], round_trip_us: ms * 1_000 }),
+                Some(_) => reader.wrong(round_trip.span, "a round trip takes 1ms to 2s here"),
+                None => {}
+            }
         }
     }
     found
 }
 
 /// If places are used, every node has one, and every two of them a distance.
-fn check_distances(reader: &mut Reader<'_>, topology: &Topology, at: &Range<usize>) {
+fn check_distances(reader: &mut Reader<'_>, topology: &Topology, at: &Span) {
     let mut places: Vec<&PlaceName> = Vec::new();
     for place in topology.nodes.iter().filter_map(|n| n.place.as_ref()).chain(&topology.clients) {
         if !places.contains(&place) {
@@ -111,54 +106,46 @@ fn check_distances(reader: &mut Reader<'_>, topology: &Topology, at: &Range<usiz
     }
     let pairs = places.iter().enumerate().flat_map(|(i, a)| places[i + 1..].iter().map(move |b| (*a, *b)));
     for (a, b) in pairs.filter(|(a, b)| !topology.distances.iter().any(|d| d.is_between(a, b))) {
-        let why = format!(
-            "how far are {a} and {b} apart? [[distance]] with between = [\"{a}\", \"{b}\"], round_trip = \"80ms\""
-        );
-        reader.wrong(at.clone(), why);
+        let example = format!("[[distance]] with between = [\"{a}\", \"{b}\"], round_trip = \"80ms\"");
+        reader.wrong(at.clone(), format!("how far are {a} and {b} apart? {example}"));
     }
 }
 
-fn nodes(reader: &mut Reader<'_>, table: &DeTable<'_>) -> Vec<NodePlan> {
-    let items = table.get("node").and_then(|v| v.get_ref().as_array());
+fn nodes(reader: &mut Reader<'_>, cluster: &Table<'_>) -> Vec<NodePlan> {
     let mut plans: Vec<NodePlan> = Vec::new();
-    if let Some(more) = items.and_then(|items| items.get(NODES_MAX)) {
+    if let Some(more) = cluster.items("node").get(NODES_MAX) {
         reader.wrong(more.span(), format!("a lab begins with at most {NODES_MAX} nodes"));
         return plans;
     }
-    for node in items.into_iter().flatten().filter_map(|item| item.get_ref().as_table()) {
-        let name = reader.text(node, "name").and_then(|t| name_of(reader, &t).map(|n| (n, t.span)));
-        let follows = reader.text(node, "follows");
-        let upstream = follows.as_ref().and_then(|t| name_of(reader, t));
-        let Some((name, span)) = name else { continue };
-        if plans.iter().any(|p| p.name == name) {
-            reader.wrong(span, format!("there are two nodes called {name}"));
+    for item in cluster.tables("node") {
+        let (Some((node, span)), follows) = (name(reader, &item, "name"), name(reader, &item, "follows")) else {
+            continue;
+        };
+        if plans.iter().any(|p| p.name == node) {
+            reader.wrong(span, format!("there are two nodes called {node}"));
             continue;
         }
+        let upstream = follows.as_ref().map(|(up, _)| up.clone());
         let above = plans.iter().find(|p| Some(&p.name) == upstream.as_ref());
-        let said = reader.text(node, "group").and_then(|t| name_of(reader, &t).map(|n| (n, t.span)));
-        let group = said.as_ref().map(|(n, _)| n.clone()).or_else(|| above.and_then(|up| up.group.clone()));
-        match (&upstream, &follows) {
-            (None, None) if plans.iter().any(|p| p.upstream.is_none() && p.group == group) => {
+        let own_group = name(reader, &item, "group");
+        let group = own_group.as_ref().map(|(group, _)| group.clone()).or_else(|| above?.group.clone());
+        if item.text("follows").is_none() {
+            if plans.iter().any(|p| p.upstream.is_none() && p.group == group) {
                 let why = "and its group has a primary already: add follows = \"…\", or another group = \"…\"";
-                reader.wrong(span, format!("{name} follows nobody, {why}"));
+                reader.wrong(span, format!("{node} follows nobody, {why}"));
+            } else if plans.iter().any(|p| p.group.is_some() != group.is_some()) {
+                let why = format!("where there are several groups each has a name: {node} and others, group = \"…\"");
+                reader.wrong(span, why);
             }
-            (None, None) if plans.iter().any(|p| p.group.is_some() != group.is_some()) => {
-                reader.wrong(
-                    span,
-                    format!("where there are several groups each has a name: {name} and others, group = \"…\""),
-                );
-            }
-            (Some(up), Some(place)) if above.is_none() => {
-                reader.wrong(place.span.clone(), format!("{name} follows {up}, which is not a node above it"));
-            }
-            _ => {}
         }
-        if let (Some((said, place)), Some(up)) = (said, above.filter(|up| up.group != group)) {
-            reader.wrong(place, format!("{name} follows {}, which is not in the group {said}", up.name));
+        if let (Some((up, place)), None) = (follows, above) {
+            reader.wrong(place, format!("{node} follows {up}, which is not a node above it"));
         }
-        let place = reader.text(node, "place").and_then(|t| name_of(reader, &t));
-        let place = place.or_else(|| above.and_then(|up| up.place.clone()));
-        plans.push(NodePlan { name, upstream, group, place });
+        if let (Some((own, place)), Some(up)) = (own_group, above.filter(|up| up.group != group)) {
+            reader.wrong(place, format!("{node} follows {}, which is not in the group {own}", up.name));
+        }
+        let place = name(reader, &item, "place").map(|(place, _)| place).or_else(|| above?.place.clone());
+        plans.push(NodePlan { name: node, upstream, group, place });
     }
     plans
 }

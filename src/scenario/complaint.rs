@@ -8,7 +8,7 @@ use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use crate::model::basics::text::{is_risky, plural};
 
 /// How serious a complaint is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weight {
     /// The file can be played, but may not say what its author meant. Only `check` reports it.
     Doubt,
@@ -43,63 +43,42 @@ pub struct Complaint {
 }
 
 impl Complaint {
-    /// A mistake in the bytes `span` of `text`.
-    pub fn at(file: &str, text: &str, span: Range<usize>, message: impl Into<String>) -> Self {
-        Self::new(Weight::Mistake, (file, text), span, message)
-    }
-
-    /// A complaint about the bytes `span` of a file, which is given by name and text.
-    pub fn new(weight: Weight, (file, text): (&str, &str), span: Range<usize>, message: impl Into<String>) -> Self {
-        let mut start = span.start.min(text.len());
-        while !text.is_char_boundary(start) {
-            start -= 1;
-        }
+    /// A complaint about the bytes `span` of a file's text.
+    pub(super) fn new(weight: Weight, file: &str, text: &str, span: Range<usize>, message: &str) -> Self {
+        let start = text.floor_char_boundary(span.start);
         let before = &text[..start];
         let line = before.bytes().filter(|b| *b == b'\n').count() + 1;
         let first = before.rfind('\n').map_or(0, |at| at + 1);
         let column = text[first..start].chars().count() + 1;
-        let file: &str = &file.chars().map(tame).collect::<String>();
-        // A message may quote the file: TOML's escapes turn harmless bytes into control characters.
-        let message: String = message.into().chars().map(tame).collect();
         let end = text[start..].find('\n').map_or(text.len(), |at| start + at);
-        let shown = Shown { line, text: &text[first..end], span: start - first..span.end.clamp(start, end) - first };
-        let picture = shown.picture();
-        Self { weight, file: file.to_owned(), line, column, message, picture }
+        let picture = picture(line, &text[first..end], start - first..span.end.clamp(start, end) - first);
+        // A message may quote the file: TOML's escapes turn harmless bytes into control characters.
+        Self { weight, file: tame(file), line, column, message: tame(message), picture }
     }
 }
 
 /// A longer line is cut around the position.
 const LONGEST: usize = 400;
 
-struct Shown<'a> {
-    line: usize,
-    text: &'a str,
-    span: Range<usize>,
+/// The line of this number, with a caret under `span`.
+fn picture(number: usize, text: &str, span: Range<usize>) -> String {
+    let first = if text.len() > LONGEST { text.floor_char_boundary(span.start.saturating_sub(LONGEST / 4)) } else { 0 };
+    let line = &text[first..text.floor_char_boundary(first + LONGEST)];
+    let safe = tame(line.trim_end_matches('\r'));
+    // `tame` keeps the number of characters, not of bytes: find the positions again by counting characters.
+    let place = |byte: usize| {
+        let characters = line[..line.floor_char_boundary(byte - first)].chars().count();
+        safe.char_indices().nth(characters).map_or(safe.len(), |(at, _)| at)
+    };
+    let caret = AnnotationKind::Primary.span(place(span.start)..place(span.end));
+    let snippet = Snippet::source(&safe).line_start(number).annotation(caret);
+    // Without a title: the message is said before it.
+    Renderer::plain().render(&[Group::with_level(Level::ERROR).element(snippet)])
 }
 
-impl Shown<'_> {
-    /// The line with a caret under the position. Characters that a terminal would act on are replaced first.
-    fn picture(&self) -> String {
-        let boundary =
-            |at: usize| (0..=at.min(self.text.len())).rev().find(|i| self.text.is_char_boundary(*i)).unwrap_or(0);
-        let first = if self.text.len() > LONGEST { boundary(self.span.start.saturating_sub(LONGEST / 4)) } else { 0 };
-        let line = &self.text[first..boundary(first + LONGEST)];
-        let safe: String = line.trim_end_matches('\r').chars().map(tame).collect();
-        // `tame` keeps the number of characters, not of bytes: find the positions again by counting characters.
-        let place = |byte: usize| {
-            let characters = line[..boundary(byte).saturating_sub(first).min(line.len())].chars().count();
-            safe.char_indices().nth(characters).map_or(safe.len(), |(at, _)| at)
-        };
-        let span = place(self.span.start)..place(self.span.end.max(self.span.start));
-        let span = span.start..span.end.max(span.start);
-        let snippet = Snippet::source(&safe).line_start(self.line).annotation(AnnotationKind::Primary.span(span));
-        // Without a title: the message is said before it.
-        Renderer::plain().render(&[Group::with_level(Level::ERROR).element(snippet)])
-    }
-}
-
-fn tame(c: char) -> char {
-    if is_risky(c) && !"\n\t".contains(c) { '\u{fffd}' } else { c }
+/// Replaces the characters that a terminal would act on.
+fn tame(text: &str) -> String {
+    text.replace(|c| is_risky(c) && !"\n\t".contains(c), "\u{fffd}")
 }
 
 impl fmt::Display for Complaint {
@@ -125,14 +104,6 @@ impl Complaints {
         self.told.iter().any(|complaint| complaint.weight == Weight::Mistake)
     }
 
-    /// Adds what another reading of the same file found beyond these.
-    pub fn add(&mut self, other: Self) {
-        let new: Vec<Complaint> = other.told.into_iter().filter(|c| !self.told.contains(c)).collect();
-        self.told.extend(new);
-        self.told.sort_by_key(|c| (c.line, c.column));
-        self.more = self.more.max(other.more);
-    }
-
     /// How many there are of each kind, in words; None if there are none.
     pub fn count(&self) -> Option<String> {
         let count = |weight| self.told.iter().filter(|complaint| complaint.weight == weight).count();
@@ -141,12 +112,6 @@ impl Complaints {
         let untold = (self.more > 0).then(|| format!("{} more not told", self.more));
         let all: Vec<String> = told.into_iter().chain([untold]).flatten().collect();
         (!all.is_empty()).then(|| all.join(", "))
-    }
-}
-
-impl From<Complaint> for Complaints {
-    fn from(complaint: Complaint) -> Self {
-        Self { told: vec![complaint], more: 0 }
     }
 }
 

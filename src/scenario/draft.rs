@@ -1,8 +1,12 @@
 //! A scenario that a program writes: cluster, writer and steps as values, and the file's text.
 
+use std::collections::BTreeMap;
+
+use crate::model::NodeName;
 use crate::model::commands::{Command, Rate};
 use crate::model::lab::messages::WriterPlan;
 use crate::model::nodes::topology::{Distance, NodePlan, Subscription, Topology};
+use crate::scenario::{Weight, check, settings};
 
 /// One step.
 #[derive(Clone, Debug, PartialEq)]
@@ -51,37 +55,33 @@ pub struct Draft {
 impl Draft {
     /// The file's text.
     pub fn text(&self) -> String {
-        self.written(&[]).0
+        self.text_without(&BTreeMap::new()).0
     }
 
     /// The text, with a comment instead of each step that `check` refuses, and a list of those. The error is a mistake outside of the steps.
     pub fn checked(&self) -> Result<(String, Vec<String>), String> {
-        let mut out: Vec<(usize, String)> = Vec::new();
+        let mut left_out = BTreeMap::new();
         loop {
-            let (text, lines) = self.written(&out);
-            let complaints = super::check("export", &text).told;
-            let Some(mistake) = complaints.iter().find(|c| c.weight == super::Weight::Mistake) else {
-                out.sort();
-                let told = out.iter().map(|(n, why)| format!("{}: {why}", in_words(&self.entries[*n])));
-                return Ok((text, told.collect()));
+            let (text, lines) = self.text_without(&left_out);
+            let complaints = check("export", &text).told;
+            let Some(mistake) = complaints.iter().find(|c| c.weight == Weight::Mistake) else {
+                let reasons = left_out.iter().map(|(n, why)| format!("{}: {why}", in_words(&self.entries[*n])));
+                return Ok((text, reasons.collect()));
             };
             // The last entry that begins before the mistake. Each is left out once, so the loop ends.
             let entry = lines.partition_point(|first| *first <= mistake.line).checked_sub(1);
-            match entry.filter(|n| out.iter().all(|(known, _)| known != n)) {
-                Some(n) => out.push((n, mistake.message.clone())),
-                None => return Err(mistake.to_string()),
-            }
+            let entry = entry.filter(|n| !left_out.contains_key(n)).ok_or_else(|| mistake.to_string())?;
+            left_out.insert(entry, mistake.message.clone());
         }
     }
 
-    /// The text, and the line at which each entry begins.
-    fn written(&self, left_out: &[(usize, String)]) -> (String, Vec<usize>) {
+    /// The text, and the line at which each entry begins. `left_out` has indices of entries, with the reasons.
+    fn text_without(&self, left_out: &BTreeMap<usize, String>) -> (String, Vec<usize>) {
         let mut text = self.head();
         let (mut line, mut lines) = (text.lines().count() + 1, Vec::new());
         for (n, entry) in self.entries.iter().enumerate() {
-            let why = left_out.iter().find(|(known, _)| *known == n);
-            let piece = match why {
-                Some((_, why)) => format!("# left out: {}\n# {}\n\n", one_line(&in_words(entry)), one_line(why)),
+            let piece = match left_out.get(&n) {
+                Some(why) => format!("# left out: {}\n# {}\n\n", one_line(&in_words(entry)), one_line(why)),
                 None => step(entry, self.command_within_ms),
             };
             lines.push(line);
@@ -98,7 +98,7 @@ impl Draft {
         text.extend(self.topology.nodes.iter().map(node));
         text.extend(self.topology.distances.iter().map(distance));
         text.extend(self.topology.subscriptions.iter().map(subscription));
-        let settings = self.topology.settings.iter().filter(|(name, _)| super::settings::known(name).is_ok());
+        let settings = self.topology.settings.iter().filter(|(name, _)| settings::is_allowed(name));
         let settings: String = settings.map(|(name, value)| format!("{} = {}\n", key(name), quoted(value))).collect();
         if !settings.is_empty() {
             text.push_str(&format!("[settings]\n{settings}\n"));
@@ -108,10 +108,9 @@ impl Draft {
 }
 
 fn node(plan: &NodePlan) -> String {
-    let follows = plan.upstream.as_ref().map_or(String::new(), |up| format!("follows = \"{up}\"\n"));
-    let group = plan.group.as_ref().map_or(String::new(), |name| format!("group = \"{name}\"\n"));
-    let place = plan.place.as_ref().map_or(String::new(), |name| format!("place = \"{name}\"\n"));
-    format!("[[cluster.node]]\nname = \"{}\"\n{follows}{group}{place}\n", plan.name)
+    let line = |field, name: &Option<NodeName>| name.as_ref().map_or(String::new(), |n| format!("{field} = \"{n}\"\n"));
+    let lines = [line("follows", &plan.upstream), line("group", &plan.group), line("place", &plan.place)].concat();
+    format!("[[cluster.node]]\nname = \"{}\"\n{lines}\n", plan.name)
 }
 
 fn distance(of: &Distance) -> String {
@@ -183,6 +182,8 @@ fn quoted(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::lessons::script::StepKind;
+    use crate::scenario::{Complaints, parse};
 
     fn draft(commands: &[&str]) -> Draft {
         let entry = |text: &&str| Entry::Do { commands: vec![text.parse().unwrap()], together: false, may_fail: false };
@@ -200,7 +201,7 @@ mod tests {
         let draft =
             draft(&["set work_mem '8MB'", "start s1", "kill s1", "start s1", "set archive_command 'x'", "verify"]);
         let (text, out) = draft.checked().unwrap();
-        assert_eq!(super::super::check("export", &text), super::super::Complaints::default(), "{text}");
+        assert_eq!(check("export", &text), Complaints::default(), "{text}");
         assert!(
             out.len() == 2 && out[0].starts_with("start s1: ") && out[1].starts_with("set archive_command"),
             "{out:?}"
@@ -217,14 +218,8 @@ mod tests {
             Entry::Do { commands: vec![command.clone()], together: false, may_fail: true },
         ];
         let text = Draft { entries, ..draft(&[]) }.text();
-        let lesson = super::super::parse("t", &text).unwrap_or_else(|e| panic!("{e}"));
+        let lesson = parse("t", &text).unwrap_or_else(|e| panic!("{e}"));
         let kinds: Vec<_> = lesson.script.steps.iter().map(|s| s.kind.clone()).collect();
-        assert_eq!(
-            kinds,
-            [
-                crate::model::lessons::script::StepKind::Say(said.to_owned()),
-                crate::model::lessons::script::StepKind::Do(vec![command])
-            ]
-        );
+        assert_eq!(kinds, [StepKind::Say(said.to_owned()), StepKind::Do(vec![command])]);
     }
 }

@@ -1,15 +1,22 @@
-//! Which of a file's steps a lesson has: that depends on the version of PostgreSQL, and on the built-in solution that is played.
+//! Chooses and orders the steps of each edition of a lesson. An edition is a version of PostgreSQL with one of the built-in solutions.
 
 use std::collections::BTreeSet;
+use std::iter::once;
+use std::mem::take;
 
-use toml::de::DeTable;
-
-use super::fields::WAYS_MAX;
-use super::tree::{self, Reader};
 use crate::model::POSTGRES;
+use crate::model::lessons::script::{Step, StepKind};
+use crate::scenario::fields::WAYS_MAX;
+use crate::scenario::placed::Placed;
+use crate::scenario::steps::{self, Parsed, STEPS_MAX, Trimmings};
+use crate::scenario::table::{Span, Table};
+use crate::scenario::tree::Reader;
+use crate::scenario::vars::Vars;
 
 /// At most so many versions of PostgreSQL may change a lesson's steps.
-const TURNS_MAX: usize = 4;
+const CHANGES_MAX: usize = 4;
+/// Bytes of text that a lesson may have, each repetition of a step counted: four times what a file may have.
+const TEXT_MAX: usize = 4 << 20;
 
 /// What a lesson's steps depend on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,49 +34,156 @@ impl Default for Edition {
 }
 
 impl Edition {
-    pub(super) fn has(self, step: &DeTable<'_>) -> bool {
-        tree::whole(step, "since").is_none_or(|since| since <= self.major)
-            && tree::whole(step, "until").is_none_or(|until| self.major <= until)
-            && (!step.contains_key("way") || tree::wholes(step, "way").contains(&self.way))
+    fn has(self, step: &Table<'_>) -> bool {
+        step.number("since").is_none_or(|since| since <= self.major)
+            && step.number("until").is_none_or(|until| self.major <= until)
+            && (!step.has("way") || step.numbers("way").contains(&self.way))
+    }
+
+    /// This edition first, and then all others of a lesson.
+    pub(super) fn and_others(self, majors: &BTreeSet<u32>, ways: u32) -> Vec<Self> {
+        let majors = once(self.major).chain(majors.iter().copied().filter(|major| *major != self.major));
+        let ways = once(self.way).chain((1..=ways).filter(|way| *way != self.way));
+        ways.flat_map(|way| majors.clone().map(move |major| Self { major, way })).collect()
     }
 }
 
-fn steps<'t, 'i>(table: &'t DeTable<'i>) -> impl Iterator<Item = &'t DeTable<'i>> {
-    let items = table.get("step").and_then(|v| v.get_ref().as_array());
-    items.into_iter().flatten().filter_map(|item| item.get_ref().as_table())
-}
-
-/// The major versions of PostgreSQL at which the steps change: the first that has a step, or the first that no longer has it.
-pub(super) fn turns(reader: &mut Reader<'_>, table: &DeTable<'_>) -> BTreeSet<u32> {
-    let mut turns = BTreeSet::new();
-    for step in steps(table) {
-        let [since, until] = ["since", "until"].map(|field| tree::whole(step, field));
-        let place = tree::key_place(step, if until.is_some() { "until" } else { "since" }).unwrap_or(0..0);
+/// The major versions of PostgreSQL at which the steps change, and the one before the first change.
+pub(super) fn majors(reader: &mut Reader<'_>, steps: &[Table<'_>]) -> BTreeSet<u32> {
+    let mut majors = BTreeSet::new();
+    for step in steps {
+        let (since, until) = (step.number("since"), step.number("until"));
+        let place = step.key_span(if until.is_some() { "until" } else { "since" }).unwrap_or(0..0);
         if since.zip(until).is_some_and(|(since, until)| since > until) {
             reader.wrong(place, "a step that ends with a version before the one it begins with never comes");
             continue;
         }
-        // A number that is no version gets its complaint where it is read.
+        // A number that is no version has its complaint from `check_shape` already.
         let version = |number: &u32| (10..100).contains(number);
-        turns.extend(since.filter(version).into_iter().chain(until.filter(version).map(|last| last + 1)));
-        if turns.len() > TURNS_MAX {
-            reader.wrong(place, format!("the steps change with {TURNS_MAX} versions of PostgreSQL at most"));
+        majors.extend(since.filter(version).into_iter().chain(until.filter(version).map(|last| last + 1)));
+        if majors.len() > CHANGES_MAX {
+            reader.wrong(place, format!("the steps change with {CHANGES_MAX} versions of PostgreSQL at most"));
             return BTreeSet::new();
         }
     }
-    turns
+    majors.extend(majors.first().map(|first| first - 1));
+    majors
 }
 
 /// The number of built-in solutions. Complains if one of them has no steps.
-pub(super) fn ways(reader: &mut Reader<'_>, table: &DeTable<'_>) -> u32 {
-    let numbers: BTreeSet<u32> = steps(table).flat_map(|step| tree::wholes(step, "way")).collect();
+pub(super) fn ways(reader: &mut Reader<'_>, steps: &[Table<'_>]) -> u32 {
+    let first = |field| steps.iter().find_map(|step| step.key_span(field));
+    let numbers: BTreeSet<u32> = steps.iter().flat_map(|step| step.numbers("way")).collect();
     let last = numbers.last().copied().unwrap_or(0).min(WAYS_MAX);
     if let Some(missing) = (1..last).find(|way| !numbers.contains(way)) {
-        let place = steps(table).find_map(|step| tree::key_place(step, "way")).unwrap_or(0..0);
-        reader.wrong(place, format!("there is a way {last} and no way {missing}"));
+        reader.wrong(first("way").unwrap_or(0..0), format!("there is a way {last} and no way {missing}"));
     }
-    if let (0, Some(task)) = (last, steps(table).find_map(|step| tree::key_place(step, "task"))) {
+    if let (0, Some(task)) = (last, first("task")) {
         reader.doubtful(task, "nothing shows that this can be done: add the steps of a way there, with way = 1");
     }
     last
+}
+
+/// Parses each step once, and gives it to the editions that have it. Returns no edition if the lesson is too long.
+pub(super) fn read(
+    reader: &mut Reader<'_>,
+    file: &Table<'_>,
+    vars: &Vars,
+    editions: Vec<Edition>,
+) -> Vec<(Edition, Vec<Placed>)> {
+    let too_many = format!("a lesson has at most {STEPS_MAX} steps");
+    if let Some(more) = file.items("step").get(2 * STEPS_MAX) {
+        reader.wrong(more.span(), too_many);
+        return Vec::new();
+    }
+    let mut sequences: Vec<_> = editions.iter().map(|edition| (*edition, Sequence::default())).collect();
+    for table in file.tables("step").iter().filter(|step| editions.iter().any(|edition| edition.has(step))) {
+        for round in steps::rounds(reader, table) {
+            let parsed = steps::parse(reader, table, vars, round);
+            for (_, sequence) in sequences.iter_mut().filter(|(edition, _)| edition.has(table)) {
+                sequence.push(reader, parsed.clone());
+                if sequence.steps.len() > STEPS_MAX {
+                    reader.wrong(table.heading.clone(), too_many);
+                    return Vec::new();
+                }
+                if sequence.bytes > TEXT_MAX {
+                    let why = format!("with its repetitions a lesson has at most {} MiB of text", TEXT_MAX >> 20);
+                    reader.wrong(table.heading.clone(), why);
+                    return Vec::new();
+                }
+            }
+        }
+    }
+    sequences.into_iter().map(|(edition, sequence)| (edition, sequence.finish(reader))).collect()
+}
+
+/// The steps of one edition so far, and what waits for its place among them.
+#[derive(Default)]
+struct Sequence {
+    steps: Vec<Placed>,
+    bytes: usize,
+    /// They wait for the next step with an action.
+    trimmings: Trimmings,
+    /// The index of a question. Its answer comes right before the next text, so that the learner sees the fault and its evidence first.
+    question: Option<usize>,
+    /// The goal of a task. It comes after the built-in solution, and takes the task's hints.
+    goal: Option<Placed>,
+}
+
+impl Sequence {
+    fn push(&mut self, reader: &mut Reader<'_>, parsed: Parsed) {
+        self.bytes += parsed.bytes;
+        self.trimmings.add(parsed.trimmings);
+        if !parsed.has_action {
+            return;
+        }
+        let Trimmings { chapter, hints, notes, .. } = take(&mut self.trimmings);
+        let Some(mut placed) = parsed.placed else { return };
+        let step = &mut placed.step;
+        (step.chapter, step.hints, step.note) = (chapter, hints, (!notes.is_empty()).then(|| notes.join("\n\n")));
+        if !step.solves {
+            self.steps.extend(self.goal.take());
+        } else if self.goal.is_none() {
+            reader.wrong(placed.span.clone(), "this step is a way to a goal, and there is no task before it");
+        }
+        if step.is_text() {
+            if step.solves {
+                reader.wrong(placed.span.clone(), "nobody reads a text that belongs to a way: put it after the goal");
+            }
+            self.reveal(Some(&placed.span));
+        }
+        if matches!(step.kind, StepKind::Ask(_)) {
+            self.question = Some(self.steps.len());
+        }
+        if let (None, Some(mut goal)) = (&self.goal, parsed.goal) {
+            goal.step.hints = take(&mut step.hints);
+            self.goal = Some(goal);
+        }
+        self.steps.push(placed);
+    }
+
+    /// Adds the answer to the open question, if there is one. It has the position of the text that follows, or else of the question.
+    fn reveal(&mut self, next: Option<&Span>) {
+        let Some(asked) = self.question.take() else { return };
+        let Placed { step: question, marks, span, .. } = &mut self.steps[asked];
+        let step = Step {
+            show: question.show.clone(),
+            // What the question points at is shown only after the fault.
+            at: take(&mut question.at),
+            holds: question.holds.take(),
+            ..Step::new(format!("answer to: {}", question.name), StepKind::Reveal(asked))
+        };
+        let answer = Placed { marks: marks.clone(), ..Placed::implied(step, next.unwrap_or(span)) };
+        self.steps.push(answer);
+    }
+
+    fn finish(mut self, reader: &mut Reader<'_>) -> Vec<Placed> {
+        self.steps.extend(self.goal.take());
+        self.reveal(None);
+        let Trimmings { chapter, hints, notes, heading } = self.trimmings;
+        if chapter.is_some() || !hints.is_empty() || !notes.is_empty() {
+            reader.wrong(heading, "a chapter, hint or note belongs to the step after it, and there is none");
+        }
+        self.steps
+    }
 }

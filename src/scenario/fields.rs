@@ -80,6 +80,13 @@ pub struct Shape {
     pub fields: &'static [Field],
 }
 
+impl Shape {
+    /// The field of this name.
+    pub fn field(&self, name: &str) -> Option<&Field> {
+        self.fields.iter().find(|field| field.name == name)
+    }
+}
+
 const fn must(name: &'static str, kind: Kind, help: &'static str) -> Field {
     Field { name, kind, required: true, with: &[], help }
 }
@@ -99,7 +106,7 @@ pub const ACTIONS: [&str; 9] = ["say", "look", "do", "wait", "expect", "ask", "s
 const TEXTS: [&str; 4] = ["say", "look", "ask", "task"];
 
 /// The keys that a text can introduce, by the labels of their rows in `ui::bindings::TABLE`.
-pub const TOOLS: [&str; 5] = ["steps", "SQL", "time", "zoom", "help"];
+const TOOLS: [&str; 5] = ["steps", "SQL", "time", "zoom", "help"];
 
 /// How many built-in solutions a lesson may have.
 pub const WAYS_MAX: u32 = 9;
@@ -274,43 +281,3 @@ pub static STEP: Shape = Shape {
         of(&["sql"], "notice", Kind::Text, "a notice or warning must have this in it"),
     ],
 };
-
-/// Settings that a lesson may not change: they run programs, load code or move the server.
-pub const KEPT_FROM_LESSONS: &[&str] = &[
-    "archive_cleanup_command",
-    "archive_command",
-    "archive_library",
-    "config_file",
-    "data_directory",
-    "dynamic_library_path",
-    "extension_control_path",
-    "external_pid_file",
-    "hba_file",
-    "hosts_file",
-    "ident_file",
-    "jit_provider",
-    "krb_server_keyfile",
-    "listen_addresses",
-    "local_preload_libraries",
-    "log_directory",
-    "log_filename",
-    "logging_collector",
-    "oauth_validator_libraries",
-    "port",
-    "primary_conninfo",
-    "primary_slot_name",
-    "recovery_end_command",
-    "restore_command",
-    "session_preload_libraries",
-    "shared_preload_libraries",
-    "ssl",
-    "ssl_ca_file",
-    "ssl_cert_file",
-    "ssl_crl_dir",
-    "ssl_crl_file",
-    "ssl_dh_params_file",
-    "ssl_key_file",
-    "ssl_library",
-    "ssl_passphrase_command",
-    "unix_socket_directories",
-];

@@ -10,14 +10,9 @@ const NEEDS: [(&str, &[&str]); 3] =
 /// The schema of a lesson, in draft 7: taplo and other editors of TOML read no later one.
 pub fn schema() -> Value {
     let mut schema = table(&LESSON);
-    let head = [
-        ("$schema", json!("http://json-schema.org/draft-07/schema#")),
-        ("title", json!("A scenario of replab")),
-        ("description", json!("One TOML file, one lesson. docs/scenario-format.md says more.")),
-    ];
-    if let Value::Object(map) = &mut schema {
-        map.extend(head.into_iter().map(|(key, value)| (key.to_owned(), value)));
-    }
+    schema["$schema"] = json!("http://json-schema.org/draft-07/schema#");
+    schema["title"] = json!("A scenario of replab");
+    schema["description"] = json!("One TOML file, one lesson. docs/scenario-format.md says more.");
     schema
 }
 
@@ -30,40 +25,29 @@ fn table(shape: &Shape) -> Value {
         "required": required,
         "additionalProperties": false,
     });
-    if let Value::Object(map) = &mut schema
-        && shape.fields.iter().any(|f| f.name == ACTIONS[0])
-    {
-        map.extend(of_step(shape));
+    if shape.field(ACTIONS[0]).is_some() {
+        add_step_rules(&mut schema, shape);
     }
     schema
 }
 
 /// A step has one action, or none and belongs to the next step. Some fields go with some actions only.
-fn of_step(shape: &Shape) -> Map<String, Value> {
-    let has = |name: &str| json!({ "required": [name] });
-    let actions: Vec<Value> = ACTIONS.iter().map(|a| has(a)).collect();
-    let none = json!({ "not": { "anyOf": actions } });
-    let exactly_one: Vec<Value> = actions.iter().cloned().chain([none]).collect();
-    let mut dependencies: Map<String, Value> = shape
-        .fields
-        .iter()
-        .filter(|f| !f.with.is_empty())
-        .map(|f| (f.name.to_owned(), json!({ "anyOf": f.with.iter().map(|a| has(a)).collect::<Vec<_>>() })))
-        .collect();
-    for (field, needs) in NEEDS {
-        dependencies.entry(field).or_insert_with(|| json!({}))["required"] = json!(needs);
+fn add_step_rules(schema: &mut Value, shape: &Shape) {
+    let each = |names: &[&str]| -> Vec<Value> { names.iter().map(|name| json!({ "required": [name] })).collect() };
+    let mut exactly_one = each(&ACTIONS);
+    exactly_one.push(json!({ "not": { "anyOf": each(&ACTIONS) } }));
+    schema["oneOf"] = json!(exactly_one);
+    for field in shape.fields.iter().filter(|field| !field.with.is_empty()) {
+        schema["dependencies"][field.name]["anyOf"] = json!(each(field.with));
     }
-    let mut more = Map::new();
-    more.insert("oneOf".to_owned(), json!(exactly_one));
-    more.insert("dependencies".to_owned(), json!(dependencies));
-    more
+    for (field, needs) in NEEDS {
+        schema["dependencies"][field]["required"] = json!(needs);
+    }
 }
 
 fn field(field: &Field) -> Value {
     let mut schema = kind(field.kind);
-    if let Value::Object(map) = &mut schema {
-        map.insert("description".to_owned(), json!(field.help));
-    }
+    schema["description"] = json!(field.help);
     schema
 }
 

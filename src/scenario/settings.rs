@@ -7,11 +7,50 @@ use std::sync::LazyLock;
 use crate::model::basics::units::{self, SIZES, TIMES};
 use crate::model::commands::{When, nearest};
 use crate::scenario::complaint::Weight;
-use crate::scenario::fields::KEPT_FROM_LESSONS;
 
 const TABLE: &str = include_str!("settings.tsv");
 
 static SETTINGS: LazyLock<BTreeMap<&str, Setting<'_>>> = LazyLock::new(|| TABLE.lines().filter_map(read).collect());
+
+/// Settings that a lesson may not change: they run programs, load code or move the server.
+const KEPT_FROM_LESSONS: &[&str] = &[
+    "archive_cleanup_command",
+    "archive_command",
+    "archive_library",
+    "config_file",
+    "data_directory",
+    "dynamic_library_path",
+    "extension_control_path",
+    "external_pid_file",
+    "hba_file",
+    "hosts_file",
+    "ident_file",
+    "jit_provider",
+    "krb_server_keyfile",
+    "listen_addresses",
+    "local_preload_libraries",
+    "log_directory",
+    "log_filename",
+    "logging_collector",
+    "oauth_validator_libraries",
+    "port",
+    "primary_conninfo",
+    "primary_slot_name",
+    "recovery_end_command",
+    "restore_command",
+    "session_preload_libraries",
+    "shared_preload_libraries",
+    "ssl",
+    "ssl_ca_file",
+    "ssl_cert_file",
+    "ssl_crl_dir",
+    "ssl_crl_file",
+    "ssl_dh_params_file",
+    "ssl_key_file",
+    "ssl_library",
+    "ssl_passphrase_command",
+    "unix_socket_directories",
+];
 
 #[derive(Debug)]
 struct Setting<'a> {
@@ -31,68 +70,46 @@ fn read(line: &str) -> Option<(&str, Setting<'_>)> {
     Some((name, Setting { kind, unit, least: least.parse().ok(), greatest: greatest.parse().ok(), change, words }))
 }
 
-/// Like [`known`], but doesn't search for a similar name, which takes time.
-pub fn is_one(name: &str) -> bool {
+/// Like [`check_name`], but doesn't search for a similar name, which takes time.
+pub fn is_allowed(name: &str) -> bool {
     let lower = name.to_ascii_lowercase();
     !KEPT_FROM_LESSONS.contains(&lower.as_str()) && (lower.contains('.') || SETTINGS.contains_key(lower.as_str()))
 }
 
 /// Refuses settings that PostgreSQL doesn't have or a lesson may not change. A name with a dot belongs to an extension.
-pub fn known(name: &str) -> Result<(), String> {
-    let lower = name.to_ascii_lowercase();
-    let short: String = name.chars().take(40).collect();
-    if KEPT_FROM_LESSONS.contains(&lower.as_str()) {
-        return Err(format!("`{short}` is not a lesson's to set: it runs programs, loads code or moves the server"));
-    }
-    if is_one(name) {
+pub fn check_name(name: &str) -> Result<(), String> {
+    if is_allowed(name) {
         return Ok(());
     }
+    let lower = name.to_ascii_lowercase();
+    if KEPT_FROM_LESSONS.contains(&lower.as_str()) {
+        return Err(format!("`{name}` is not a lesson's to set: it runs programs, loads code or moves the server"));
+    }
     Err(match nearest(&lower, SETTINGS.keys().copied()) {
-        Some(near) => format!("PostgreSQL has no setting `{short}`; did you mean `{near}`?"),
-        None => format!("PostgreSQL has no setting `{short}`"),
+        Some(near) => format!("PostgreSQL has no setting `{name:.40}`; did you mean `{near}`?"),
+        None => format!("PostgreSQL has no setting `{name:.40}`"),
     })
 }
 
-/// What is wrong with a value.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Amiss {
-    /// The message.
-    pub why: String,
-    /// How serious it is: an unlisted word is only a doubt, because servers accept words that they don't list.
-    pub weight: Weight,
-}
-
-/// What is wrong with a value, as far as that can be said without a server.
-pub fn amiss(name: &str, value: &str, when: When) -> Option<Amiss> {
-    let why = refused(name, value, when).map(|why| Amiss { why, weight: Weight::Mistake });
-    why.or_else(|| unlisted(name, value).map(|why| Amiss { why, weight: Weight::Doubt }))
-}
-
-fn unlisted(name: &str, value: &str) -> Option<String> {
+/// Checks a value, as far as that is possible without a server.
+pub fn check_value(name: &str, value: &str, when: When) -> Result<(), (Weight, String)> {
     let name = name.to_ascii_lowercase();
-    let setting = SETTINGS.get(name.as_str()).filter(|setting| setting.kind == "enum")?;
-    let known = is_bool(value) || setting.words.split(',').any(|word| word.eq_ignore_ascii_case(value));
-    let short: String = value.chars().take(30).collect();
-    (!known).then(|| format!("`{name}` is one of {}, not `{short}`", setting.words.replace(',', ", ")))
-}
-
-fn refused(name: &str, value: &str, when: When) -> Option<String> {
-    let name = name.to_ascii_lowercase();
-    let setting = SETTINGS.get(name.as_str())?;
-    match (setting.change, when) {
-        ("fixed", _) => {
-            return Some(format!("`{name}` can't be set: it is fixed when a server is built or its data made"));
+    let Some(setting) = SETTINGS.get(name.as_str()) else { return Ok(()) };
+    let mistake = |why: &str| Err((Weight::Mistake, format!("`{name}` {why}")));
+    match (setting.change, when, setting.kind) {
+        ("fixed", ..) => mistake("can't be set: it is fixed when a server is built or its data made"),
+        ("restart", When::Reload, _) => {
+            mistake("changes with a restart only; give it in [settings], for the whole lesson")
         }
-        ("restart", When::Reload) => {
-            return Some(format!("`{name}` changes with a restart only; give it in [settings], for the whole lesson"));
+        (.., "bool") if !is_bool(value) => mistake(&format!("is on or off, not `{value:.30}`")),
+        (.., "integer" | "real") => {
+            setting.check_number(value.trim()).or_else(|wanted| mistake(&format!("is {wanted}, not `{value:.30}`")))
         }
-        _ => {}
-    }
-    let short: String = value.chars().take(30).collect();
-    match setting.kind {
-        "bool" if !is_bool(value) => Some(format!("`{name}` is on or off, not `{short}`")),
-        "integer" | "real" => setting.number(&name, value.trim(), &short),
-        _ => None,
+        // Only a doubt: servers accept words that they don't list.
+        (.., "enum") if !is_bool(value) && !setting.words.split(',').any(|word| word.eq_ignore_ascii_case(value)) => {
+            Err((Weight::Doubt, format!("`{name}` is one of {}, not `{value:.30}`", setting.words.replace(',', ", "))))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -108,11 +125,12 @@ fn has_exponent(value: &str) -> bool {
 }
 
 impl Setting<'_> {
-    fn number(&self, name: &str, value: &str, short: &str) -> Option<String> {
+    /// The error says what the value should be.
+    fn check_number(&self, value: &str) -> Result<(), String> {
         // Hexadecimal, octal or with an exponent: valid, but too rare to be checked.
         let other = |c: char| matches!(c, 'x' | 'X') || c.is_ascii_digit();
         if value.strip_prefix('0').is_some_and(|rest| rest.starts_with(other)) || has_exponent(value) {
-            return None;
+            return Ok(());
         }
         let (digits, unit) = units::split(value);
         // Some sizes are counted in pages of 8 kB.
@@ -121,17 +139,17 @@ impl Setting<'_> {
         let scale = match (unit, units::factor(known, unit), units::factor(known, base)) {
             ("", ..) => 1.0,
             (_, Some(this), Some(base)) => this as f64 / (base * pages) as f64,
-            _ if known.is_empty() => return Some(format!("`{name}` is a plain number, not `{short}`")),
-            _ => return Some(format!("`{name}` is a number with one of {}, not `{short}`", units::names(known))),
+            _ if known.is_empty() => return Err("a plain number".to_owned()),
+            _ => return Err(format!("a number with one of {}", units::names(known))),
         };
-        let Ok(number) = digits.parse::<f64>() else { return Some(format!("`{name}` is a number, not `{short}`")) };
+        let Ok(number) = digits.parse::<f64>() else { return Err("a number".to_owned()) };
         // PostgreSQL rounds integers.
         let (number, room) = (number * scale, if self.kind == "integer" { 0.5 } else { 0.0 });
         let below = self.least.is_some_and(|least| number < least - room);
         let above = self.greatest.is_some_and(|greatest| number > greatest + room);
         let [least, greatest] = [self.least, self.greatest].map(|n| n.map_or(String::new(), |n| n.to_string()));
         let unit = if self.unit.is_empty() { String::new() } else { format!(" (in {})", self.unit) };
-        (below || above).then(|| format!("`{name}` is from {least} to {greatest}{unit}, not `{short}`"))
+        if below || above { Err(format!("from {least} to {greatest}{unit}")) } else { Ok(()) }
     }
 }
 
@@ -181,13 +199,13 @@ mod tests {
             ("cpu_tuple_cost", "1e-2", None),
             ("seq_page_cost", "fast", Some("a plain number")),
         ] {
-            let said = amiss(name, value, When::Reload).map(|amiss| amiss.why);
+            let said = check_value(name, value, When::Reload).err().map(|(_, why)| why);
             match part {
                 None => assert_eq!(said, None, "{name} = {value}"),
                 Some(part) => assert!(said.as_ref().is_some_and(|s| s.contains(part)), "{name} = {value}: {said:?}"),
             }
         }
-        assert_eq!(amiss("shared_buffers", "16MB", When::Start), None);
-        assert_eq!(amiss("max_wal_senders", "20", When::Start), None);
+        assert_eq!(check_value("shared_buffers", "16MB", When::Start), Ok(()));
+        assert_eq!(check_value("max_wal_senders", "20", When::Start), Ok(()));
     }
 }

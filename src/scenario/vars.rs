@@ -1,60 +1,66 @@
-//! Replaces `${name}` in the texts of the steps.
+//! Reads `[vars]`, and replaces `${name}` in the texts of the steps.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use crate::model::commands::nearest;
+use crate::scenario::table::{Table, Text};
+use crate::scenario::tree::Reader;
 
-/// Variables by name.
-pub type Vars = BTreeMap<String, String>;
+/// Variables by name. Each step has a copy, and the copies share their texts, which may be long.
+pub type Vars = BTreeMap<Rc<str>, Rc<str>>;
 
+const VARS_MAX: usize = 100;
 /// A text with its variables replaced may have no more bytes than this.
 const LONGEST: usize = 64 * 1024;
 
-/// The complaint about a value that names another variable.
-pub const NESTED: &str = "a variable is not expanded inside another one: write its value out";
+pub fn read(reader: &mut Reader<'_>, file: &Table<'_>) -> Vars {
+    let Some(vars) = file.table("vars") else { return Vars::new() };
+    if vars.fields.len() > VARS_MAX {
+        reader.wrong(file.key_span("vars").unwrap_or(0..0), format!("a lesson has at most {VARS_MAX} variables"));
+        return Vars::new();
+    }
+    for value in vars.fields.keys().filter_map(|name| vars.text(name.get_ref())) {
+        refuse_nested(reader, &value);
+    }
+    vars.scalars().into_iter().map(|(name, value)| (name.into(), value.into())).collect()
+}
 
-/// Whether a value names another variable.
-pub fn is_nested(value: &str) -> bool {
-    value.match_indices("${").any(|(at, _)| !value[..at].ends_with('$'))
+/// Complains if the value of a variable names another one.
+pub fn refuse_nested(reader: &mut Reader<'_>, Text { text, span }: &Text) {
+    if text.match_indices("${").any(|(at, _)| !text[..at].ends_with('$')) {
+        reader.wrong(span.clone(), "a variable is not expanded inside another one: write its value out");
+    }
 }
 
 /// Replaces every `${name}`; `$${` becomes `${`. The error: the name that is wrong, and the message.
-pub fn expand(text: &str, vars: &Vars) -> Result<String, (String, String)> {
-    if !text.contains("${") {
-        return Ok(text.to_owned());
-    }
-    let mut out = String::new();
-    let mut rest = text;
-    while let Some(at) = rest.find("${") {
-        if rest[..at].ends_with('$') {
-            out.push_str(&rest[..at - 1]);
-            out.push_str("${");
-            rest = &rest[at + 2..];
+pub fn expand<'t>(text: &'t str, vars: &Vars) -> Result<String, (&'t str, String)> {
+    let (mut out, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once("${") {
+        out.push_str(before);
+        if before.ends_with('$') {
+            out.push('{');
+            rest = after;
             continue;
         }
-        out.push_str(&rest[..at]);
-        let Some(end) = rest[at..].find('}') else {
-            return Err(("${".to_owned(), "a variable is written ${name}; the } lacks".to_owned()));
+        let Some((name, after)) = after.split_once('}') else {
+            return Err(("${", "a variable is written ${name}; the } lacks".to_owned()));
         };
-        let name = &rest[at + 2..at + end];
-        let Some(value) = vars.get(name) else { return Err((name.to_owned(), unknown(name, vars))) };
-        out.push_str(value);
+        out.push_str(vars.get(name).ok_or_else(|| (name, unknown(name, vars)))?);
         if out.len() > LONGEST {
-            return Err((name.to_owned(), "the text is too long with its variables".to_owned()));
+            return Err((name, "the text is too long with its variables".to_owned()));
         }
-        rest = &rest[at + end + 1..];
+        rest = after;
     }
-    out.push_str(rest);
-    Ok(out)
+    Ok(out + rest)
 }
 
 fn unknown(name: &str, vars: &Vars) -> String {
-    let short: String = name.chars().take(30).collect();
-    let names: Vec<&str> = vars.keys().map(String::as_str).collect();
+    let names: Vec<&str> = vars.keys().map(AsRef::as_ref).collect();
     match nearest(name, names.iter().copied()) {
-        Some(near) => format!("there is no variable `{short}`; did you mean `{near}`?"),
-        None if names.is_empty() => format!("there is no variable `{short}`; [vars] is where they are given"),
-        None => format!("there is no variable `{short}`; there are {}", names.join(", ")),
+        Some(near) => format!("there is no variable `{name:.30}`; did you mean `{near}`?"),
+        None if names.is_empty() => format!("there is no variable `{name:.30}`; [vars] is where they are given"),
+        None => format!("there is no variable `{name:.30}`; there are {}", names.join(", ")),
     }
 }
 
@@ -64,7 +70,7 @@ mod tests {
 
     #[test]
     fn variables_stand_for_their_values() {
-        let vars = Vars::from([("n".to_owned(), "3".to_owned()), ("node".to_owned(), "s1".to_owned())]);
+        let vars = Vars::from([("n".into(), "3".into()), ("node".into(), "s1".into())]);
         assert_eq!(expand("kill ${node} ${n}", &vars).as_deref(), Ok("kill s1 3"));
         assert_eq!(expand("DO $$ $${n} $$", &vars).as_deref(), Ok("DO $$ ${n} $$"));
         assert_eq!(expand("plain $1", &vars).as_deref(), Ok("plain $1"));

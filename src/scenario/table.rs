@@ -1,0 +1,149 @@
+//! The tables and values of a file's TOML, with their positions. A field of the wrong kind reads as missing: `Reader::check_shape` complains of it.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+/// A position: bytes of the file.
+pub type Span = Range<usize>;
+
+/// A text and its position.
+#[derive(Clone, Debug)]
+pub struct Text {
+    pub text: String,
+    /// Without the quotes.
+    pub span: Span,
+}
+
+/// The whole file, or a table in it.
+#[derive(Debug)]
+pub struct Table<'t> {
+    /// The text of the whole file.
+    pub source: &'t str,
+    pub fields: &'t DeTable<'t>,
+    pub heading: Span,
+}
+
+impl<'t> Table<'t> {
+    pub fn has(&self, field: &str) -> bool {
+        self.fields.contains_key(field)
+    }
+
+    pub fn value(&self, field: &str) -> Option<&'t DeValue<'t>> {
+        self.fields.get(field).map(Spanned::get_ref)
+    }
+
+    /// The position of a field's value.
+    pub fn span(&self, field: &str) -> Option<Span> {
+        self.fields.get(field).map(Spanned::span)
+    }
+
+    /// The position of a field's name.
+    pub fn key_span(&self, field: &str) -> Option<Span> {
+        self.fields.get_key_value(field).map(|(key, _)| key.span())
+    }
+
+    /// The items of an array, or the one value of a field that is no array.
+    fn one_or_more(&self, field: &str) -> &'t [Spanned<DeValue<'t>>] {
+        let Some(value) = self.fields.get(field) else { return &[] };
+        value.get_ref().as_array().map_or(std::slice::from_ref(value), |items| items)
+    }
+
+    /// The items of an array.
+    pub fn items(&self, field: &str) -> &'t [Spanned<DeValue<'t>>] {
+        self.value(field).and_then(DeValue::as_array).map_or(&[], |items| items)
+    }
+
+    pub fn table(&self, field: &str) -> Option<Self> {
+        self.as_table(self.fields.get(field)?)
+    }
+
+    /// The tables with the heading `[[field]]`.
+    pub fn tables(&self, field: &str) -> Vec<Self> {
+        self.items(field).iter().filter_map(|item| self.as_table(item)).collect()
+    }
+
+    fn as_table(&self, value: &'t Spanned<DeValue<'t>>) -> Option<Self> {
+        Some(Self { source: self.source, fields: value.get_ref().as_table()?, heading: value.span() })
+    }
+
+    pub fn text(&self, field: &str) -> Option<Text> {
+        self.as_text(self.fields.get(field)?)
+    }
+
+    /// One text, or several.
+    pub fn texts(&self, field: &str) -> Vec<Text> {
+        self.one_or_more(field).iter().filter_map(|item| self.as_text(item)).collect()
+    }
+
+    fn as_text(&self, value: &Spanned<DeValue<'_>>) -> Option<Text> {
+        // The file may have been written on Windows.
+        let text = value.get_ref().as_str()?.replace("\r\n", "\n");
+        Some(Text { text, span: unquoted(self.source, value.span()) })
+    }
+
+    pub fn number(&self, field: &str) -> Option<u32> {
+        number(self.value(field)?)
+    }
+
+    /// One number, or several.
+    pub fn numbers(&self, field: &str) -> Vec<u32> {
+        self.one_or_more(field).iter().filter_map(|item| number(item.get_ref())).collect()
+    }
+
+    /// False if the field is missing.
+    pub fn flag(&self, field: &str) -> bool {
+        self.value(field).and_then(DeValue::as_bool).unwrap_or(false)
+    }
+
+    /// All fields that hold a [`scalar`].
+    pub fn scalars(&self) -> BTreeMap<String, String> {
+        self.fields
+            .iter()
+            .filter_map(|(key, value)| Some((key.get_ref().to_string(), scalar(value.get_ref())?)))
+            .collect()
+    }
+}
+
+/// The position of a value without its quotes, if it has any.
+pub fn unquoted(source: &str, span: Span) -> Span {
+    let raw = source.get(span.clone()).unwrap_or_default();
+    for quote in ["\"\"\"", "'''", "\"", "'"] {
+        if let Some(body) = raw.strip_prefix(quote).and_then(|rest| rest.strip_suffix(quote)) {
+            let end = span.end - quote.len();
+            return end - body.trim_start_matches(['\r', '\n']).len()..end;
+        }
+    }
+    span
+}
+
+/// A scalar as text; true and false become on and off, as in settings.
+pub fn scalar(value: &DeValue<'_>) -> Option<String> {
+    match value {
+        DeValue::String(text) => Some(text.to_string()),
+        DeValue::Integer(n) if n.radix() == 10 => Some(n.as_str().to_owned()),
+        DeValue::Integer(_) => number(value).map(|n| n.to_string()),
+        DeValue::Float(n) => Some(n.as_str().to_owned()),
+        DeValue::Boolean(b) => Some(if *b { "on" } else { "off" }.to_owned()),
+        DeValue::Datetime(_) | DeValue::Array(_) | DeValue::Table(_) => None,
+    }
+}
+
+/// A result of SQL as text; true and false become t and f, as PostgreSQL shows them.
+pub fn cell(value: &DeValue<'_>) -> Option<String> {
+    let Some(yes) = value.as_bool() else { return scalar(value) };
+    Some(if yes { "t" } else { "f" }.to_owned())
+}
+
+pub fn number(value: &DeValue<'_>) -> Option<u32> {
+    let n = value.as_integer()?;
+    u32::from_str_radix(n.as_str(), n.radix()).ok()
+}
+
+/// A time in milliseconds, less than a day.
+pub fn time(text: &str) -> Option<u64> {
+    let time = text.parse::<jiff::SignedDuration>().ok().filter(|d| !d.is_negative() && d.as_hours() < 24)?;
+    time.as_millis().try_into().ok()
+}
