@@ -22,7 +22,7 @@ pub(super) enum Cargo {
     End(io::Result<()>),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Line {
     pieces: VecDeque<(Instant, Cargo)>,
     /// Bytes of the first piece that were handed on.
@@ -33,10 +33,6 @@ pub(super) struct Line {
 }
 
 impl Line {
-    pub(super) fn new() -> Self {
-        Self { pieces: VecDeque::new(), done: 0, size: 0, ended: false, random: fastrand::Rng::new() }
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.pieces.is_empty()
     }
@@ -47,7 +43,7 @@ impl Line {
     }
 
     pub(super) fn push(&mut self, cargo: Cargo, slow: Option<Slow>) {
-        let wanted = Instant::now() + slow.map_or(Duration::ZERO, |slow| self.drawn(slow));
+        let wanted = Instant::now() + slow.map_or(Duration::ZERO, |slow| self.random_delay(slow));
         // No piece overtakes the one before it.
         let due = self.pieces.back().map_or(wanted, |(last, _)| wanted.max(*last));
         match &cargo {
@@ -57,7 +53,7 @@ impl Line {
         self.pieces.push_back((due, cargo));
     }
 
-    fn drawn(&mut self, slow: Slow) -> Duration {
+    fn random_delay(&mut self, slow: Slow) -> Duration {
         let (low, high) = (slow.delay_us - slow.jitter_us, slow.delay_us + slow.jitter_us);
         Duration::from_micros(self.random.u64(low..=high))
     }
@@ -81,11 +77,9 @@ impl Line {
     /// Counts bytes of the next piece as handed on. Returns the piece when it is complete.
     pub(super) fn handed_on(&mut self, count: usize) -> Option<Cargo> {
         self.done += count;
-        let whole = self.pieces.front().is_some_and(|(_, cargo)| match cargo {
-            Cargo::Bytes(bytes) => self.done >= bytes.len(),
-            Cargo::End(_) => true,
-        });
-        let (_, cargo) = whole.then(|| self.pieces.pop_front()).flatten()?;
+        let is_complete =
+            |(_, cargo): &mut (Instant, Cargo)| !matches!(cargo, Cargo::Bytes(bytes) if self.done < bytes.len());
+        let (_, cargo) = self.pieces.pop_front_if(is_complete)?;
         self.done = 0;
         if let Cargo::Bytes(bytes) = &cargo {
             self.size -= bytes.len() + PIECE;
@@ -103,7 +97,7 @@ mod tests {
         /// Whatever the delays, pieces come out in the order they went in, none before its time, and none is lost.
         #[test]
         fn order_is_kept(delays in prop::collection::vec((1_u64..100_000, 0_u64..100), 1..60)) {
-            let mut line = Line::new();
+            let mut line = Line::default();
             let before = Instant::now();
             for (i, (delay, share)) in delays.iter().enumerate() {
                 let slow = Slow::new(*delay, delay * share / 100).unwrap();

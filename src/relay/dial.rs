@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::either::Either;
 
-use super::size;
+use super::limit_buffers;
 use super::streams::{Tunnel, Tunnels};
 
 /// How long connecting may take. An address that is just going away (a container's, during a restart) may never answer, and a standby waits for its
@@ -41,37 +41,32 @@ pub(super) type Far = Either<TcpStream, Either<UnixStream, Tunnel>>;
 
 impl Dialled {
     async fn connect(&self) -> io::Result<Far> {
-        let connected = timeout(DIAL_LIMIT, async {
-            match self {
-                Self::Tcp(address) => tcp(*address).await.map(Far::Left),
-                Self::File(path) => UnixStream::connect(path).await.map(|far| Far::Right(Either::Left(far))),
-                Self::Beside(tunnels, address) => {
-                    tunnels.connect(*address).await.map(|far| Far::Right(Either::Right(far)))
-                }
-                Self::Nowhere => Err(io::ErrorKind::ConnectionRefused.into()),
-            }
-        });
-        connected.await.map_err(|_| io::ErrorKind::TimedOut)?
+        Ok(match self {
+            Self::Tcp(address) => Far::Left(tcp(*address).await?),
+            Self::File(path) => Far::Right(Either::Left(UnixStream::connect(path).await?)),
+            Self::Beside(tunnels, address) => Far::Right(Either::Right(tunnels.connect(*address).await?)),
+            Self::Nowhere => return Err(io::ErrorKind::ConnectionRefused.into()),
+        })
     }
 }
 
 /// Connects to the upstream as soon as its address is known; None: the relay is gone. A change of address ends the attempt: what an engine's bridge
 /// couldn't deliver yet would go to the next server with the old address.
-pub(super) async fn reach(upstream: &mut watch::Receiver<Option<Dialled>>) -> io::Result<Option<Far>> {
+pub(super) async fn reach(mut upstream: watch::Receiver<Option<Dialled>>) -> io::Result<Option<Far>> {
     loop {
         let dialled = upstream.wait_for(Option::is_some).await.ok().and_then(|dialled| dialled.clone());
         let Some(there) = dialled else { return Ok(None) };
         tokio::select! {
             biased;
             Ok(()) = upstream.changed() => {}
-            far = there.connect() => return far.map(Some),
+            far = timeout(DIAL_LIMIT, there.connect()) => return far?.map(Some),
         }
     }
 }
 
 pub(super) async fn tcp(address: SocketAddr) -> io::Result<TcpStream> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    size(&socket)?;
+    limit_buffers(&socket)?;
     let stream = socket.connect(address).await?;
     stream.set_nodelay(true)?;
     Ok(stream)

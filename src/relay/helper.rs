@@ -9,18 +9,19 @@ use std::io;
 use std::iter::repeat_with;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader, split};
 use tokio::sync::watch;
-use tokio::task::{AbortHandle, JoinHandle};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
+use yamux::Mode;
 
 use crate::relay::dial::Dialled;
-use crate::relay::streams::{Side, Tunnels, share};
-use crate::relay::{Link, Reading, thread};
-use orders::{Order, Told, Upstream, Wanted};
+use crate::relay::streams::{Tunnels, share};
+use crate::relay::{Link, Reading, locked, thread};
+use orders::{Order, Report, Upstream, Wanted};
 
 mod orders;
 mod server;
@@ -37,7 +38,7 @@ pub struct Helper(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    relays: Mutex<BTreeMap<u16, Link>>,
+    relays: Mutex<BTreeMap<u16, Arc<Link>>>,
     /// How many relays there ever were.
     begun: AtomicU16,
     /// Goes up with each change of a relay and with each question.
@@ -60,11 +61,11 @@ impl Helper {
     {
         let helper = self.clone();
         Ok(thread()?.spawn(async move {
-            let (opener, _, shared) = share(stream.await?, Side::Lab);
+            let (opener, _, shared) = share(stream.await?, Mode::Client);
             let work = async {
                 let (read, mut write) = split(opener.open().await?);
                 write.write_u8(orders::ORDERS).await?;
-                helper.0.tunnels.lead(Some(opener));
+                helper.0.tunnels.set_opener(Some(opener));
                 tokio::select! {
                     done = helper.send_orders(write) => done,
                     done = helper.receive_counts(read) => done,
@@ -74,9 +75,11 @@ impl Helper {
                 done = work => done,
                 done = shared => done,
             };
-            helper.0.tunnels.lead(None);
+            helper.0.tunnels.set_opener(None);
             // The helper's connections have ended with it.
-            helper.relays().values().for_each(|link| link.counts.take(&link.counts.reading().ended()));
+            for link in helper.relays().values() {
+                link.counts.set(Reading { open: 0, waiting: 0, ..link.counts.reading() });
+            }
             done
         }))
     }
@@ -86,8 +89,8 @@ impl Helper {
         Dialled::Beside(self.0.tunnels.clone(), address)
     }
 
-    fn relays(&self) -> MutexGuard<'_, BTreeMap<u16, Link>> {
-        self.0.relays.lock().unwrap_or_else(PoisonError::into_inner)
+    fn relays(&self) -> MutexGuard<'_, BTreeMap<u16, Arc<Link>>> {
+        locked(&self.0.relays)
     }
 
     fn changed(&self) {
@@ -95,19 +98,18 @@ impl Helper {
     }
 
     /// Adds a relay. Returns its port in the helper, and the task that reports its changes; the relay ends with that task.
-    pub(super) fn begin(&self, link: Link) -> io::Result<(u16, AbortHandle)> {
+    pub(super) fn add_relay(&self, link: &Arc<Link>) -> io::Result<(u16, JoinHandle<()>)> {
         let port = {
             let mut relays = self.relays();
             // Not the port of a relay that has just ended: something may still connect to it.
             let next = || FIRST_PORT + self.0.begun.fetch_add(1, Ordering::Relaxed) % (u16::MAX - FIRST_PORT);
             let free = repeat_with(next).take(usize::from(u16::MAX)).find(|port| !relays.contains_key(port));
             let port = free.ok_or(io::ErrorKind::AddrInUse)?;
-            relays.insert(port, link.clone());
+            relays.insert(port, Arc::clone(link));
             port
         };
         let kept = Kept { helper: self.clone(), port };
-        self.changed();
-        Ok((port, thread()?.spawn(kept.follow(link)).abort_handle()))
+        Ok((port, thread()?.spawn(kept.report_changes(Arc::clone(link)))))
     }
 
     /// Returns true when the helper has carried out all changes made so far, false when it is away.
@@ -149,12 +151,12 @@ impl Helper {
         let mut lines = BufReader::new(from).lines();
         while let Some(line) = lines.next_line().await? {
             match serde_json::from_str(&line)? {
-                Told::Passed(port, reading) => {
+                Report::Passed(port, reading) => {
                     if let Some(link) = self.relays().get(&port) {
-                        link.counts.take(&before.get(&port).map_or(reading, |before| reading.after(before)));
+                        link.counts.set(before.get(&port).map_or(reading, |before| reading.after(before)));
                     }
                 }
-                Told::Counted(number) => drop(self.0.answered.send_replace(number)),
+                Report::Counted(number) => drop(self.0.answered.send_replace(number)),
             }
         }
         Ok(())
@@ -168,16 +170,17 @@ struct Kept {
 }
 
 impl Kept {
-    async fn follow(self, mut link: Link) {
+    async fn report_changes(self, link: Arc<Link>) {
+        let (mut upstream, mut faults) = (link.upstream.clone(), link.faults.subscribe());
+        let (mut answers, mut hung_up) = (link.answers.subscribe(), link.hung_up.subscribe());
         loop {
-            tokio::select! {
-                Ok(()) = link.upstream.changed() => {}
-                Ok(()) = link.faults.changed() => {}
-                Ok(()) = link.answers.changed() => {}
-                Ok(()) = link.hung_up.changed() => {}
-                else => return,
-            }
             self.helper.changed();
+            tokio::select! {
+                Ok(()) = upstream.changed() => {}
+                _ = faults.changed() => {}
+                _ = answers.changed() => {}
+                _ = hung_up.changed() => {}
+            }
         }
     }
 }

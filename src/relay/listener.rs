@@ -5,8 +5,16 @@ use std::io;
 use std::net::Ipv6Addr;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::str::FromStr;
+use std::time::Duration;
 
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::faults::reset;
+use super::limit_buffers;
+
+const RETRY: Duration = Duration::from_millis(50);
 
 /// An address to listen at, and the connections that are accepted there. Port 0 lets the system choose one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,14 +101,6 @@ impl Door {
         Self { shuts: true, ..self }
     }
 
-    pub(super) fn shuts(&self) -> bool {
-        self.shuts
-    }
-
-    pub(super) fn with_port(self, port: u16) -> Self {
-        Self { at: SocketAddr::new(self.at.ip(), port), ..self }
-    }
-
     /// The same at the address that this connection came to, with port 0.
     #[must_use]
     pub fn where_came(self, guest: &TcpStream) -> Self {
@@ -162,10 +162,80 @@ impl Door {
     }
 }
 
+/// Listens at a door, and owns the tasks of the connections: they end with it.
+pub(super) struct Listener {
+    door: Door,
+    /// None while it is shut.
+    open: Option<TcpListener>,
+    /// Holds the port of a door that shuts, and never listens.
+    _keeper: Option<TcpSocket>,
+    connections: JoinSet<()>,
+}
+
+impl Listener {
+    pub(super) fn bind(mut door: Door) -> io::Result<Self> {
+        let open = listen(door)?;
+        door.at = open.local_addr()?;
+        let keeper = door.shuts.then(|| door.socket()).transpose()?;
+        Ok(Self { door, open: Some(open), _keeper: keeper, connections: JoinSet::new() })
+    }
+
+    pub(super) fn address(&self) -> SocketAddr {
+        self.door.at
+    }
+
+    pub(super) fn shuts(&self) -> bool {
+        self.door.shuts
+    }
+
+    /// From now on the system refuses new connections.
+    pub(super) fn shut(&mut self) {
+        self.open = None;
+    }
+
+    /// Listens again if it was shut.
+    pub(super) async fn reopen(&mut self) -> &TcpListener {
+        loop {
+            match self.open.take().map_or_else(|| listen(self.door), Ok) {
+                Ok(open) => return self.open.insert(open),
+                Err(error) => tracing::warn!(%error, "relay can't listen again"),
+            }
+            sleep(RETRY).await;
+        }
+    }
+
+    /// Runs `carry` for each new connection, without end. Cancel-safe: the connections go on.
+    pub(super) async fn accept<F: Future<Output = ()> + Send + 'static>(&mut self, carry: impl Fn(TcpStream) -> F) {
+        self.reopen().await;
+        while let Some(open) = &self.open {
+            tokio::select! {
+                accepted = open.accept() => match accepted {
+                    // From beyond this machine: not let in, and not counted.
+                    Ok((stream, _)) if !self.door.lets_in(&stream) => reset(stream),
+                    Ok((stream, _)) => drop(self.connections.spawn(carry(stream))),
+                    Err(error) => {
+                        // Out of file descriptors, most likely. One becomes free when a connection ends; nothing else can be awaited.
+                        tracing::warn!(%error, "relay can't accept");
+                        sleep(RETRY).await;
+                    }
+                },
+                Some(_) = self.connections.join_next() => {}
+            }
+        }
+    }
+}
+
+fn listen(door: Door) -> io::Result<TcpListener> {
+    let socket = door.socket()?;
+    // Accepted connections inherit the sizes.
+    limit_buffers(&socket)?;
+    socket.listen(256)
+}
+
 #[cfg(test)]
 #[cfg(target_os = "linux")]
 mod tests {
-    use crate::relay::*;
+    use super::*;
 
     #[tokio::test]
     async fn doors_are_for_this_machine_alone() {

@@ -14,35 +14,40 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until};
 
+use super::Link;
 use super::delay::{Cargo, Line};
 use super::dial::Far;
+use super::faults::{self, Faults};
 use super::talk::{Talk, Way};
-use super::{Link, cut};
 
 const CHUNK: usize = 32 * 1024;
 /// A server that answers one connection answers all of them within this time.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
 /// Carries both directions until both have ended, or until the failure of one side has reached the other.
-pub(super) async fn both_ways(near: &mut TcpStream, far: &mut Far, link: &Link) -> io::Result<()> {
-    let talk = Asking { talk: Talk::new(), link };
-    let (near_in, near_out) = near.split();
-    let (far_in, far_out) = split(far);
-    let up = Pump { from: near_in, to: far_out, way: Way::Up, link, talk: &talk.talk };
-    let down = Pump { from: far_in, to: near_out, way: Way::Down, link, talk: &talk.talk };
+pub(super) async fn both_ways(
+    near: &mut TcpStream,
+    far: &mut Far,
+    link: &Link,
+    hung_up: watch::Receiver<u64>,
+) -> io::Result<()> {
+    let connection = Connection { talk: Talk::new(), link, hung_up };
+    let ((near_in, near_out), (far_in, far_out)) = (near.split(), split(far));
+    let (up, down) = (connection.pump(Way::Up, near_in, far_out), connection.pump(Way::Down, far_in, near_out));
     tokio::select! {
-        done = async { tokio::try_join!(up.run(), down.run()).map(drop) } => done,
-        () = never_heard(link, &talk.talk) => Err(io::ErrorKind::TimedOut.into()),
+        done = async { tokio::try_join!(up, down).map(drop) } => done,
+        () = connection.never_answered() => Err(io::ErrorKind::TimedOut.into()),
     }
 }
 
-/// The messages of one connection. When it ends, its last question no longer counts as waiting.
-struct Asking<'a> {
+/// When it ends, its last question no longer counts as waiting.
+struct Connection<'a> {
     talk: Talk,
     link: &'a Link,
+    hung_up: watch::Receiver<u64>,
 }
 
-impl Drop for Asking<'_> {
+impl Drop for Connection<'_> {
     fn drop(&mut self) {
         if self.talk.is_asked() {
             self.link.counts.gives_up();
@@ -50,96 +55,78 @@ impl Drop for Asking<'_> {
     }
 }
 
-/// Returns when the upstream answers others but has never answered this connection, though no fault holds the answer back.
-async fn never_heard(link: &Link, talk: &Talk) {
-    let (mut answers, mut faults) = (link.answers.clone(), link.faults.clone());
-    answers.borrow_and_update();
-    loop {
-        if answers.changed().await.is_err() {
-            std::future::pending::<()>().await;
-        }
-        let wait = ANSWER_LIMIT + faults.borrow().round_trip();
-        sleep(wait).await;
-        cut::open(&mut faults).await;
-        // An answer that the cut held back arrives now.
-        sleep(wait).await;
-        if !talk.is_answered() {
-            return;
+impl Connection<'_> {
+    /// Returns when the upstream answers others but has never answered this connection, though no fault holds the answer back.
+    async fn never_answered(&self) {
+        let mut answers = self.link.answers.subscribe();
+        while answers.changed().await.is_ok() {
+            let wait = ANSWER_LIMIT + self.link.faults.borrow().round_trip();
+            sleep(wait).await;
+            faults::until(&self.link.faults, |now| !now.is_cut()).await;
+            // An answer that the cut held back arrives now.
+            sleep(wait).await;
+            if !self.talk.is_answered() {
+                return;
+            }
         }
     }
-}
 
-struct Pump<'a, From, To> {
-    from: From,
-    to: To,
-    way: Way,
-    link: &'a Link,
-    talk: &'a Talk,
-}
-
-enum Event {
-    Faults,
-    Tokens,
-    Read(io::Result<usize>),
-    Written(io::Result<usize>),
-}
-
-impl<From: AsyncRead + Unpin, To: AsyncWrite + Unpin> Pump<'_, From, To> {
-    async fn run(mut self) -> io::Result<()> {
-        let mut chunk = vec![0_u8; CHUNK];
-        let mut line = Line::new();
-        let (mut faults, mut hung_up) = (self.link.faults.clone(), self.link.hung_up.clone());
+    async fn pump(
+        &self,
+        way: Way,
+        mut from: impl AsyncRead + Unpin,
+        mut to: impl AsyncWrite + Unpin,
+    ) -> io::Result<()> {
+        let (mut chunk, mut line) = (vec![0_u8; CHUNK], Line::default());
+        let (mut faults, mut hung_up) = (self.link.faults.subscribe(), self.hung_up.clone());
+        let bucket = &self.link.buckets[way as usize];
+        let this_way = |faults: &Faults| if way == Way::Up { faults.up } else { faults.down };
         loop {
-            let now = *faults.borrow_and_update().lane(self.way);
+            let now = this_way(&faults.borrow_and_update());
             if now.cut {
-                changed(&mut faults).await;
+                _ = faults.changed().await;
                 continue;
             }
-            let reads = line.takes_more(now.slow);
-            let allowed = self.link.bucket(self.way).allows(now.rate, CHUNK);
-            let event = tokio::select! {
+            let (reads, allowed) = (line.takes_more(now.slow), bucket.allows(now.rate, CHUNK));
+            tokio::select! {
                 biased;
                 // A cut comes first: nobody hears through it that the other end is gone.
-                () = changed(&mut faults) => Event::Faults,
-                () = changed(&mut hung_up) => return self.to.shutdown().await,
-                written = hand_on(&mut self.to, &line), if !line.is_empty() => Event::Written(written),
-                read = self.from.read(&mut chunk[..allowed.unwrap_or(0)]), if reads && allowed.is_ok() => Event::Read(read),
-                () = async { if let Err(when) = allowed { sleep_until(when).await } }, if reads && allowed.is_err() => Event::Tokens,
-            };
-            match event {
-                Event::Faults => line.retime(faults.borrow().lane(self.way).slow),
-                Event::Tokens => {}
-                Event::Read(Ok(count @ 1..)) => {
-                    self.link.bucket(self.way).took(now.rate, count);
-                    // Written at once, where no delay and no earlier bytes are in the way.
-                    let free = now.slow.is_none() && line.is_empty() && !faults.has_changed().unwrap_or(true);
-                    let write = async { if free { self.to.write(&chunk[..count]).await } else { Ok(0) } };
-                    // What wasn't written, for whatever reason, is tried again from the line.
-                    let sent = write.now_or_never().and_then(io::Result::ok).unwrap_or(0);
-                    self.count(&chunk[..sent]);
-                    if sent < count {
-                        line.push(Cargo::Bytes(chunk[sent..count].to_vec()), now.slow);
-                    }
-                }
-                Event::Read(end) => line.push(Cargo::End(end.map(drop)), now.slow),
-                // The other direction notices by itself, after it has delivered what is still under way there.
-                Event::Written(Err(_)) => return Ok(()),
-                Event::Written(Ok(count)) => {
+                _ = faults.changed() => line.retime(this_way(&faults.borrow()).slow),
+                _ = hung_up.changed() => return to.shutdown().await,
+                written = hand_on(&mut to, &line), if !line.is_empty() => {
+                    // The other direction notices an error by itself, after it has delivered what is still under way there.
+                    let Ok(count) = written else { return Ok(()) };
                     if let Some((_, Some(bytes))) = line.next() {
-                        self.count(&bytes[..count]);
+                        self.count(way, &bytes[..count]);
                     }
                     if let Some(Cargo::End(end)) = line.handed_on(count) {
                         end?;
-                        return self.to.shutdown().await;
+                        return to.shutdown().await;
                     }
                 }
+                read = from.read(&mut chunk[..allowed.unwrap_or(0)]), if reads && allowed.is_ok() => match read {
+                    Ok(count @ 1..) => {
+                        bucket.took(now.rate, count);
+                        // Written at once, where no delay and no earlier bytes are in the way.
+                        let free = now.slow.is_none() && line.is_empty() && !faults.has_changed().unwrap_or(true);
+                        let written = if free { to.write(&chunk[..count]).now_or_never() } else { None };
+                        // What wasn't written, for whatever reason, is tried again from the line.
+                        let sent = written.and_then(io::Result::ok).unwrap_or(0);
+                        self.count(way, &chunk[..sent]);
+                        if sent < count {
+                            line.push(Cargo::Bytes(chunk[sent..count].to_vec()), now.slow);
+                        }
+                    }
+                    end => line.push(Cargo::End(end.map(drop)), now.slow),
+                },
+                () = async { if let Err(when) = allowed { sleep_until(when).await } }, if reads && allowed.is_err() => {}
             }
         }
     }
 
-    fn count(&self, bytes: &[u8]) {
+    fn count(&self, way: Way, bytes: &[u8]) {
         if !bytes.is_empty() {
-            self.link.counts.passed(self.way, bytes.len(), self.talk.hear(self.way, bytes));
+            self.link.counts.passed(way, bytes.len(), self.talk.hear(way, bytes));
         }
     }
 }
@@ -150,12 +137,5 @@ async fn hand_on(to: &mut (impl AsyncWrite + Unpin), line: &Line) -> io::Result<
     match bytes {
         Some(bytes) => to.write(bytes).await,
         None => Ok(0),
-    }
-}
-
-/// Returns when the value changes; never, once the relay is gone.
-async fn changed<T>(value: &mut watch::Receiver<T>) {
-    if value.changed().await.is_err() {
-        std::future::pending::<()>().await;
     }
 }

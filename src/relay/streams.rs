@@ -21,14 +21,7 @@ const WAITING: usize = 256;
 /// A frame's header and its bytes travel in one piece, because each piece costs the engine a turn.
 const PIECE: usize = 64 * 1024;
 
-/// The two ends. Only the lab opens connections.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Side {
-    Lab,
-    Helper,
-}
-
-/// Opens connections.
+/// Opens connections. Only the lab does that.
 #[derive(Clone, Debug)]
 pub struct Opener(mpsc::Sender<oneshot::Sender<Tunnel>>);
 
@@ -54,7 +47,7 @@ impl Eq for Tunnels {}
 
 impl Tunnels {
     /// The helper is there; None: it has gone.
-    pub(super) fn lead(&self, opener: Option<Opener>) {
+    pub(super) fn set_opener(&self, opener: Option<Opener>) {
         self.0.send_replace(opener);
     }
 
@@ -75,7 +68,7 @@ impl Tunnels {
 /// Shares a stream. Returns what opens connections, the connections that the other side opens, and the work, which ends with the stream.
 pub(super) fn share<T: AsyncRead + AsyncWrite + Unpin>(
     stream: T,
-    side: Side,
+    mode: Mode,
 ) -> (Opener, mpsc::Receiver<Tunnel>, impl Future<Output = io::Result<()>>) {
     let (ask, asked) = mpsc::channel(WAITING);
     let (give, given) = mpsc::channel(WAITING);
@@ -83,7 +76,6 @@ pub(super) fn share<T: AsyncRead + AsyncWrite + Unpin>(
     let mut config = Config::default();
     // One connection above the limit would end them all. The windows grow by what is really read.
     config.set_max_connection_receive_window(None).set_max_num_streams(MOST);
-    let mode = if side == Side::Lab { Mode::Client } else { Mode::Server };
     (Opener(ask), given, work(Connection::new(stream.compat(), config, mode), asked, give))
 }
 

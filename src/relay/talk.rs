@@ -2,7 +2,9 @@
 //!
 //! A round trip is an answer after a question: bytes up, then bytes down. In a stream of WAL these are turns of the conversation, not waits.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
+
+use super::locked;
 
 /// Request codes that stand in place of a protocol version.
 const CANCEL: u32 = 80_877_102;
@@ -66,15 +68,15 @@ impl Talk {
     }
 
     pub(super) fn is_answered(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).answered
+        locked(&self.0).answered
     }
 
     pub(super) fn is_asked(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).asked
+        locked(&self.0).asked
     }
 
     pub(super) fn hear(&self, way: Way, bytes: &[u8]) -> Heard {
-        let mut inner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = locked(&self.0);
         let (turn, asks) = (way == Way::Down && inner.asked, way == Way::Up && !inner.asked);
         inner.asked = way == Way::Up;
         inner.answered |= way == Way::Down;
@@ -115,23 +117,18 @@ impl Inner {
 
     /// The server's letter: N means that the connection goes on unencrypted.
     fn letter(&mut self, letter: u8) {
-        self.down.phase = match letter {
-            b'N' | b'E' => Phase::Messages,
-            _ => Phase::Lost,
-        };
-        if self.down.phase == Phase::Lost {
-            self.up.phase = Phase::Lost;
+        if matches!(letter, b'N' | b'E') {
+            self.down.phase = Phase::Messages;
+        } else {
+            (self.up.phase, self.down.phase) = (Phase::Lost, Phase::Lost);
         }
     }
 
     fn header(&mut self, way: Way) {
-        let starting = way == Way::Up && self.up.phase == Phase::Start;
         let one = if way == Way::Up { &mut self.up } else { &mut self.down };
-        let word = |at: usize| {
-            u32::from_be_bytes([one.header[at], one.header[at + 1], one.header[at + 2], one.header[at + 3]])
-        };
+        let word = |at: usize| u32::from_be_bytes(std::array::from_fn(|n| one.header[at + n]));
         one.have = 0;
-        if !starting {
+        if one.phase != Phase::Start {
             let (kind, length) = (one.header[0], word(1));
             let sane = kind.is_ascii_alphanumeric() && (4..=LONGEST).contains(&length);
             one.rest = if sane { length as usize - 4 } else { 0 };

@@ -4,21 +4,22 @@
 //! so that the program's `tcp_user_timeout` and keepalives work as on a real network.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Door;
+use super::listener::{Door, Listener};
 use super::sockets::{self, Socket};
+use super::{faults, locked};
 use crate::exam::Seen;
 use crate::exam::judge::Evidence;
 use crate::model::NodeName;
@@ -84,7 +85,7 @@ impl Wire {
 
     /// What the taps have seen.
     pub fn evidence(&self) -> MutexGuard<'_, Evidence> {
-        self.evidence.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.evidence)
     }
 
     /// The clock of the evidence, in milliseconds.
@@ -95,7 +96,7 @@ impl Wire {
     /// The program's end of a connection, while it keeps that open.
     fn other_end(&self, near: &TcpStream) -> Option<Socket> {
         let ends = (near.peer_addr().ok()?, near.local_addr().ok()?);
-        let mut last = self.sockets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = locked(&self.sockets);
         last.take_if(|(at, _)| at.elapsed() >= LOOK);
         let (_, all) = last.get_or_insert_with(|| (Instant::now(), sockets::established()));
         all.iter().find(|socket| (socket.local, socket.peer) == ends).copied()
@@ -103,44 +104,35 @@ impl Wire {
 
     /// Opens the tap of this name, where port 0 lets the system choose one. Dropping the handle closes it with all its connections.
     pub fn tap(self: &Arc<Self>, name: &str, at: SocketAddr) -> io::Result<(SocketAddr, AbortOnDropHandle<()>)> {
-        // Holds the port while nothing listens.
-        let keeper = Door::at(at).shutting().socket()?;
-        let at = keeper.local_addr()?;
-        let (wire, name, listener) = (Arc::clone(self), name.to_owned(), listen(at)?);
-        let work = tokio::spawn(async move {
-            accept(wire, &name, at, listener).await;
-            drop(keeper);
-        });
-        Ok((at, AbortOnDropHandle::new(work)))
+        let listener = Listener::bind(Door::at(at).shutting())?;
+        let at = listener.address();
+        Ok((at, AbortOnDropHandle::new(tokio::spawn(Arc::clone(self).serve(name.to_owned(), listener)))))
     }
-}
 
-fn listen(at: SocketAddr) -> io::Result<TcpListener> {
-    Door::at(at).shutting().socket()?.listen(256)
-}
-
-async fn accept(wire: Arc<Wire>, name: &str, at: SocketAddr, listener: TcpListener) {
-    let (mut changes, mut listener, mut connections) = (wire.network.subscribe(), Some(listener), JoinSet::new());
-    loop {
-        let network = changes.borrow_and_update().clone();
-        let Some(node) = network.routes.get(name) else { return };
-        let is_cut = network.cut.as_ref() == Some(node);
-        // Drivers go on to their next host only after a refusal.
-        listener = if network.down.contains(node) && !is_cut { None } else { listener.or_else(|| listen(at).ok()) };
-        if let Some(listener) = &listener {
-            drop_packets(&listener.into(), is_cut);
-        }
-        tokio::select! {
-            _ = changes.changed() => {}
-            Some(accepted) = async { Some(listener.as_ref()?.accept().await) } => match accepted {
-                Ok((near, _)) => {
-                    wire.evidence().uses_standby |= name == STANDBY;
-                    connections.spawn(Connection::new(&wire, node).carry(near));
+    async fn serve(self: Arc<Self>, name: String, mut listener: Listener) {
+        let mut changes = self.network.subscribe();
+        loop {
+            let network = changes.borrow_and_update().clone();
+            let Some(node) = network.routes.get(&name) else { return };
+            let is_cut = network.cut.as_ref() == Some(node);
+            let carry = |near| {
+                self.evidence().uses_standby |= name == STANDBY;
+                Connection::new(&self, node).carry(near)
+            };
+            let accept = async {
+                if network.down.contains(node) && !is_cut {
+                    // Drivers go on to their next host only after a refusal.
+                    listener.shut();
+                    return pending().await;
                 }
-                // Out of file descriptors, most likely.
-                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
-            },
-            Some(_) = connections.join_next() => {}
+                drop_packets(&listener.reopen().await.into(), is_cut);
+                listener.accept(carry).await;
+            };
+            tokio::select! {
+                biased;
+                _ = changes.changed() => {}
+                () = accept => {}
+            }
         }
     }
 }
@@ -149,11 +141,8 @@ async fn accept(wire: Arc<Wire>, name: &str, at: SocketAddr, listener: TcpListen
 #[cfg(target_os = "linux")]
 fn drop_packets(socket: &SockRef<'_>, drops: bool) {
     const RETURN: u16 = 0x06;
-    drop(if drops {
-        socket.attach_filter(&[socket2::SockFilter::new(RETURN, 0, 0, 0)])
-    } else {
-        socket.detach_filter()
-    });
+    let keep_nothing = [socket2::SockFilter::new(RETURN, 0, 0, 0)];
+    drop(if drops { socket.attach_filter(&keep_nothing) } else { socket.detach_filter() });
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -169,16 +158,8 @@ struct Connection {
 impl Connection {
     fn new(wire: &Arc<Wire>, node: &NodeName) -> Self {
         let number = wire.connections.fetch_add(1, Ordering::Relaxed);
-        Self {
-            wire: Arc::clone(wire),
-            number,
-            node: node.clone(),
-            talk: Mutex::new(Conversation::new(&wire.functions)),
-        }
-    }
-
-    fn talk(&self) -> MutexGuard<'_, Conversation> {
-        self.talk.lock().unwrap_or_else(PoisonError::into_inner)
+        let talk = Mutex::new(Conversation::new(&wire.functions));
+        Self { wire: Arc::clone(wire), number, node: node.clone(), talk }
     }
 
     fn note(&self, seen: Vec<Seen>) {
@@ -199,7 +180,7 @@ impl Connection {
             _ = self.both_ways(&mut near) => {}
             () = self.until(is_cut) => {}
         }
-        let ended = self.talk().end();
+        let ended = locked(&self.talk).end();
         self.note(ended);
         if is_cut(&self.wire.network.borrow()) {
             drop_packets(&(&near).into(), true);
@@ -208,7 +189,7 @@ impl Connection {
                 () = self.until(|network| !is_cut(network)) => {}
             }
             drop_packets(&(&near).into(), false);
-            super::refuse::reset(near);
+            faults::reset(near);
         }
         self.note(vec![Seen::Closed]);
     }
@@ -234,7 +215,7 @@ impl Connection {
         let up = async {
             let mut chunk = vec![0; CHUNK];
             while let count @ 1.. = questions.read(&mut chunk).await? {
-                let seen = self.talk().client_says(&chunk[..count]);
+                let seen = locked(&self.talk).client_says(&chunk[..count]);
                 self.note(seen);
                 // The server's last words may still be on their way.
                 drop(to_server.write_all(&chunk[..count]).await);
@@ -244,7 +225,7 @@ impl Connection {
         let down = async {
             let mut chunk = vec![0; CHUNK];
             while let count @ 1.. = answers.read(&mut chunk).await? {
-                let seen = self.talk().server_says(&chunk[..count]);
+                let seen = locked(&self.talk).server_says(&chunk[..count]);
                 match self.spring(seen) {
                     None => {}
                     Some(Trap::CutAfterCommit) => drop_packets(&to_program.as_ref().into(), true),
@@ -283,11 +264,8 @@ impl Connection {
             }
             sprung.is_some()
         });
-        self.note(
-            commit
-                .filter(|_| matches!(sprung, Some(Trap::LoseCommit | Trap::LoseInsert)))
-                .map_or(seen, |writes| vec![Seen::Withheld(writes)]),
-        );
+        let withheld = commit.filter(|_| matches!(sprung, Some(Trap::LoseCommit | Trap::LoseInsert)));
+        self.note(withheld.map_or(seen, |writes| vec![Seen::Withheld(writes)]));
         sprung
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use replab::model::network::links::Lane;
-use replab::relay::{Dialled, Faults, Relay};
+use replab::relay::{Dialled, Door, Faults, Relay};
 use replab::scenario::{self, SHIPPED};
 use serde_json::json;
 
@@ -140,7 +140,7 @@ fn three_viewers_follow_a_class_while_one_goes_back_and_one_loses_its_connection
         Terminal::start(&house, &["class", &lessons[0], &lessons[1], "--share", "127.0.0.1:0"], (100, 30));
     let shared = Shared::on(&mut projector);
     let (_upstream, dialled) = tokio::sync::watch::channel(Some(Dialled::Tcp(shared.at)));
-    let wifi = Relay::start("127.0.0.1:0".parse().unwrap(), dialled).unwrap();
+    let wifi = Relay::at(Door::at("127.0.0.1:0".parse().unwrap()), dialled).unwrap();
     let viewers = [((390, 844), shared.at), ((1280, 720), shared.at), ((1280, 720), wifi.address())];
     let [mut pinned, mut back, mut lost] = viewers.map(|(size, at)| {
         let mut browser = Browser::start(size);
@@ -170,7 +170,7 @@ fn three_viewers_follow_a_class_while_one_goes_back_and_one_loses_its_connection
     }
     back.press("t");
     choose(&mut back, 2);
-    wifi.set(Faults::none());
+    wifi.set(Faults::default());
     choose(&mut lost, 1);
     projector.until_text("3 votes so far");
     projector.keys("2");

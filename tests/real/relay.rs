@@ -22,7 +22,7 @@ const ANY: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr:
 
 fn relay_to(upstream: Option<SocketAddr>) -> (Relay, watch::Sender<Option<Dialled>>) {
     let (tell, told) = watch::channel(upstream.map(Dialled::from));
-    (Relay::start(ANY, told).unwrap(), tell)
+    (Relay::at(Door::at(ANY), told).unwrap(), tell)
 }
 
 /// The two ends of one relayed connection.
@@ -39,7 +39,7 @@ async fn connection_to_file() -> (Relay, TcpStream, UnixStream) {
     let file = folder.path().join("upstream");
     let listener = UnixListener::bind(&file).unwrap();
     let (_tell, told) = watch::channel(Some(Dialled::File(file)));
-    let relay = Relay::start(ANY, told).unwrap();
+    let relay = Relay::at(Door::at(ANY), told).unwrap();
     let (near, far) = tokio::join!(TcpStream::connect(relay.address()), listener.accept());
     (relay, near.unwrap(), far.unwrap().0)
 }
@@ -77,7 +77,7 @@ async fn connection_beside() -> (Relay, TcpStream, TcpStream, (Relay, Child, tok
     drop(timeout(PATIENCE, listener.accept()).await.expect("the helper's relay leads there").unwrap());
     let there = helper.reaches(SocketAddr::new(ANY.ip(), relay.port()));
     let (_, told) = watch::channel(Some(there));
-    let tunnel = Relay::start(ANY, told).unwrap();
+    let tunnel = Relay::at(Door::at(ANY), told).unwrap();
     let (near, far) = tokio::join!(TcpStream::connect(tunnel.address()), listener.accept());
     (relay, near.unwrap(), far.unwrap().0, (tunnel, child, turn))
 }
@@ -155,7 +155,7 @@ async fn a_helper_that_comes_anew_is_told_all_that_holds() {
     let mut near = come_to(&relay).await;
     near.write_u8(8).await.unwrap();
     assert!(!comes(&mut near, 0, false).await, "the link is still cut");
-    relay.set(Faults::none());
+    relay.set(Faults::default());
     wait_for("a count", async || (relay.whole_reading().await.opened == 3).then_some(())).await;
 }
 
@@ -177,11 +177,11 @@ async fn arrive_whole(
             relay.set(if seed.is_multiple_of(2) { Faults::cut() } else { Faults { up: one, down: other } });
             tokio::time::sleep(Duration::from_micros(random.u64(0..3_000))).await;
             if seed.is_multiple_of(2) || random.bool() {
-                relay.set(Faults::none());
+                relay.set(Faults::default());
             }
             tokio::time::sleep(Duration::from_micros(random.u64(0..1_000))).await;
         }
-        relay.set(Faults::none());
+        relay.set(Faults::default());
     };
     let (mut got_up, mut got_down) = (Vec::new(), Vec::new());
     let (one, two, ()) = tokio::join!(far_in.read_to_end(&mut got_up), near_in.read_to_end(&mut got_down), faults);
@@ -297,7 +297,7 @@ async fn a_cut_between_a_standby_and_its_primary_is_proved_by_a_probe() {
     assert!(!arrives(2, Duration::from_millis(500)).await, "the probe passed a cut link");
     let sample = p.control.sample().await.unwrap();
     assert_eq!(sample.senders[0].state, Stream::Streaming, "no reset: the primary doesn't know yet");
-    relay.set(Faults::none());
+    relay.set(Faults::default());
     assert!(arrives(3, Duration::from_secs(2)).await, "the link was healed");
 }
 
@@ -349,7 +349,7 @@ async fn a_connection_that_was_never_answered_ends_once_the_upstream_answers_oth
     relay.set(Faults::cut());
     relay.upstream_answers();
     assert!(!comes(&mut other, b'!', false).await, "a cut is silent");
-    relay.set(Faults::none());
+    relay.set(Faults::default());
     let ended = timeout(PATIENCE, other.read(&mut [0; 8])).await.unwrap();
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     far.write_all(b"!").await.unwrap();

@@ -20,7 +20,7 @@ pub(super) enum Order {
     Count(u64),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Wanted {
     pub(super) faults: Faults,
     /// None until it is known.
@@ -37,7 +37,7 @@ pub(super) enum Upstream {
 
 /// From the helper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Told {
+pub(super) enum Report {
     /// The counts of the relay at this port.
     Passed(u16, Reading),
     /// All orders before this question are carried out, and everything is counted.

@@ -7,17 +7,18 @@ use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use tokio::io::{
-    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, copy_bidirectional,
-    join, split,
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, WriteHalf,
+    copy_bidirectional, join, split,
 };
 use tokio::net::unix::pipe;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
+use yamux::Mode;
 
 use crate::relay::dial::{DIAL_LIMIT, Dialled, tcp};
-use crate::relay::helper::orders::{ORDERS, Order, Told, Upstream, Wanted, send};
-use crate::relay::streams::{Side, Tunnel, share};
+use crate::relay::helper::orders::{ORDERS, Order, Report, Upstream, Wanted, send};
+use crate::relay::streams::{Tunnel, share};
 use crate::relay::{Door, Reading, Relay, thread};
 
 const COUNT_EVERY: Duration = Duration::from_millis(100);
@@ -35,7 +36,7 @@ fn standard() -> io::Result<impl AsyncRead + AsyncWrite + Unpin> {
 }
 
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
-    let (_opener, mut come, shared) = share(stream, Side::Helper);
+    let (_opener, mut come, shared) = share(stream, Mode::Server);
     let work = async {
         let mut tunnels = JoinSet::new();
         loop {
@@ -53,21 +54,19 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
 
 /// Serves one connection, by its first byte. Some: it was the one with the orders, and ended like this.
 async fn serve_tunnel(mut tunnel: Tunnel) -> Option<io::Result<()>> {
-    match tunnel.read_u8().await {
-        Ok(ORDERS) => Some(obey(tunnel).await),
-        Ok(length) => {
-            // A connection that fails or breaks off ends alone.
-            drop(tunnel_to_address(tunnel, length).await);
-            None
-        }
-        Err(_) => None,
+    match tunnel.read_u8().await.ok()? {
+        ORDERS => return Some(obey(tunnel).await),
+        // A connection that fails or breaks off ends alone.
+        length => drop(tunnel_to_address(tunnel, length).await),
     }
+    None
 }
 
+/// A relay with its last order, and the counts that were reported last.
 struct Post {
     relay: Relay,
     dial: watch::Sender<Option<Dialled>>,
-    told: Wanted,
+    ordered: Wanted,
     counted: Reading,
 }
 
@@ -75,82 +74,64 @@ impl Post {
     fn open(port: u16) -> io::Result<Self> {
         let (dial, upstream) = watch::channel(None);
         let relay = Relay::at(Door::of_container(port), upstream)?;
-        let told = Wanted { faults: relay.faults(), upstream: None, answers: 0, hung_up: 0 };
-        Ok(Self { relay, dial, told, counted: Reading::default() })
+        Ok(Self { relay, dial, ordered: Wanted::default(), counted: Reading::default() })
     }
 
     fn obey(&mut self, wanted: Wanted) {
         self.relay.set(wanted.faults);
-        if wanted.upstream != self.told.upstream {
+        if wanted.upstream != self.ordered.upstream {
             self.dial.send_replace(wanted.upstream.as_ref().map(|upstream| match upstream {
                 Upstream::At(address) => Dialled::Tcp(*address),
                 Upstream::Nowhere => Dialled::Nowhere,
             }));
         }
-        if wanted.hung_up > self.told.hung_up {
+        if wanted.hung_up > self.ordered.hung_up {
             self.relay.hang_up();
         }
-        if wanted.answers > self.told.answers {
+        if wanted.answers > self.ordered.answers {
             self.relay.upstream_answers();
         }
-        self.told = wanted;
-    }
-}
-
-#[derive(Default)]
-struct Posts(BTreeMap<u16, Post>);
-
-impl Posts {
-    fn obey(&mut self, order: Order) -> io::Result<Option<Told>> {
-        match order {
-            Order::Count(number) => return Ok(Some(Told::Counted(number))),
-            Order::Relay(at, None) => drop(self.0.remove(&at)),
-            Order::Relay(at, Some(wanted)) => {
-                let post = match self.0.entry(at) {
-                    Entry::Occupied(there) => there.into_mut(),
-                    Entry::Vacant(place) => place.insert(Post::open(at)?),
-                };
-                post.obey(wanted);
-            }
-        }
-        Ok(None)
-    }
-
-    fn news(&mut self) -> Vec<Told> {
-        let mut news = Vec::new();
-        for (at, post) in &mut self.0 {
-            let now = post.relay.reading();
-            if std::mem::replace(&mut post.counted, now) != now {
-                news.push(Told::Passed(*at, now));
-            }
-        }
-        news
+        self.ordered = wanted;
     }
 }
 
 async fn obey(orders: Tunnel) -> io::Result<()> {
     let (read, mut write) = split(orders);
     let mut orders = BufReader::new(read).lines();
-    let mut posts = Posts::default();
+    let mut posts: BTreeMap<u16, Post> = BTreeMap::new();
     let mut clock = interval(COUNT_EVERY);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let answer = tokio::select! {
-            line = orders.next_line() => match line? {
-                None => return Ok(()),
-                Some(line) => match posts.obey(serde_json::from_str(&line)?)? {
-                    None => continue,
-                    answer => answer,
-                },
-            },
+        let order = tokio::select! {
+            line = orders.next_line() => {
+                let Some(line) = line? else { return Ok(()) };
+                Some(serde_json::from_str(&line)?)
+            }
             _ = clock.tick() => None,
         };
-        let mut news = posts.news();
-        news.extend(answer);
-        if !news.is_empty() {
-            send(&mut write, &news).await?;
+        match order {
+            Some(Order::Relay(port, None)) => drop(posts.remove(&port)),
+            Some(Order::Relay(port, Some(wanted))) => match posts.entry(port) {
+                Entry::Occupied(known) => known.into_mut().obey(wanted),
+                Entry::Vacant(place) => place.insert(Post::open(port)?).obey(wanted),
+            },
+            Some(Order::Count(number)) => report(&mut write, &mut posts, Some(number)).await?,
+            None => report(&mut write, &mut posts, None).await?,
         }
     }
+}
+
+/// Sends the counts that have changed, and then the number of the question, if there is one.
+async fn report(to: &mut WriteHalf<Tunnel>, posts: &mut BTreeMap<u16, Post>, question: Option<u64>) -> io::Result<()> {
+    let mut news = Vec::new();
+    for (port, post) in posts {
+        let now = post.relay.reading();
+        if std::mem::replace(&mut post.counted, now) != now {
+            news.push(Report::Passed(*port, now));
+        }
+    }
+    news.extend(question.map(Report::Counted));
+    if news.is_empty() { Ok(()) } else { send(to, &news).await }
 }
 
 /// Connects to the address that comes first, confirms that by one byte, and then copies both ways.

@@ -29,7 +29,7 @@ async fn a_cut_is_silence_both_ways_with_no_reset() {
     let mut late = TcpStream::connect(relay.address()).await.unwrap();
     late.write_all(b"hello").await.unwrap();
     assert!(timeout(quiet, late.read(&mut buffer)).await.is_err(), "a new connection got an answer");
-    relay.set(Faults::none());
+    relay.set(Faults::default());
     assert_eq!(far.read(&mut buffer).await.unwrap(), 2);
     assert_eq!(near.read(&mut buffer).await.unwrap(), 4);
 }
@@ -41,7 +41,7 @@ async fn an_end_that_dies_during_a_cut_is_not_heard_of_before_the_heal() {
     drop(far);
     let mut buffer = [0; 8];
     assert!(timeout(Duration::from_millis(150), near.read(&mut buffer)).await.is_err());
-    relay.set(Faults::none());
+    relay.set(Faults::default());
     assert_eq!(near.read(&mut buffer).await.unwrap_or(0), 0);
 }
 
@@ -56,7 +56,7 @@ async fn what_is_on_its_way_is_lost_when_the_relay_hangs_up() {
         relay.hang_up();
         if lane.cut {
             assert!(timeout(QUIET, near.read(&mut [0])).await.is_err(), "it was heard of through a cut");
-            relay.set(Faults::none());
+            relay.set(Faults::default());
         }
         let mut got = Vec::new();
         // A reset says the same as an end.
@@ -78,7 +78,7 @@ async fn one_way_is_cut_and_the_other_carries() {
         let mut more = TcpStream::connect(relay.address()).await.unwrap();
         assert!(timeout(QUIET, more.read(&mut [0])).await.is_err(), "a new connection got an answer");
         assert_eq!(relay.reading().open, 2);
-        relay.set(Faults::none());
+        relay.set(Faults::default());
         assert_eq!((comes(&mut far, b'u', up).await, comes(&mut near, b'd', down).await), (up, down));
     }
 }
@@ -203,7 +203,7 @@ async fn what_is_under_way_at_a_heal_comes_at_once() {
     relay.set(Faults { up: slow(30_000, 0), down: Lane::default() });
     near.write_all(b"abc").await.unwrap();
     assert!(timeout(QUIET, far.read(&mut [0; 3])).await.is_err());
-    relay.set(Faults::none());
+    relay.set(Faults::default());
     let mut got = [0; 3];
     timeout(Duration::from_secs(1), far.read_exact(&mut got)).await.expect("it comes").unwrap();
     assert_eq!(&got, b"abc");

@@ -1,0 +1,83 @@
+//! The faults of a link, and those that act on a whole connection: cut, refusal and expiry. `delay` and `throttle` act on its bytes.
+
+use std::future::pending;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+use crate::model::network::links::Lane;
+
+/// The faults of one link. The default is a healthy link.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Faults {
+    /// From the connecting side to the upstream. Refusal and expiry are taken from here alone.
+    pub up: Lane,
+    /// From the upstream to the connecting side.
+    pub down: Lane,
+}
+
+impl Faults {
+    /// Silence both ways.
+    pub fn cut() -> Self {
+        let lane = Lane { cut: true, ..Lane::default() };
+        Self { up: lane, down: lane }
+    }
+
+    /// Whether either direction is cut: a connection needs one for the request and one for the answer.
+    pub(super) fn is_cut(&self) -> bool {
+        self.up.cut || self.down.cut
+    }
+
+    /// Whether connections are to be reset. Not during a cut: nobody could learn of the reset.
+    pub(super) fn refuses(&self) -> bool {
+        self.up.refuse && !self.is_cut()
+    }
+
+    pub(super) fn round_trip(&self) -> Duration {
+        let delay = |lane: &Lane| lane.slow.map_or(0, |slow| slow.delay_us);
+        Duration::from_micros(delay(&self.up) + delay(&self.down))
+    }
+}
+
+/// Returns when `holds` is true of the faults.
+pub(super) async fn until(faults: &watch::Sender<Faults>, holds: impl Fn(&Faults) -> bool) {
+    drop(faults.subscribe().wait_for(holds).await);
+}
+
+/// Returns `wait` after `since`, by the newest faults. Goes on waiting while `wait` gives None.
+async fn until_due(faults: &watch::Sender<Faults>, since: Instant, wait: impl Fn(&Faults) -> Option<Duration>) {
+    let mut changes = faults.subscribe();
+    loop {
+        let wait = wait(&changes.borrow_and_update());
+        let due = async {
+            match wait {
+                Some(wait) => sleep_until(since + wait).await,
+                None => pending().await,
+            }
+        };
+        tokio::select! {
+            () = due => return,
+            _ = changes.changed() => {}
+        }
+    }
+}
+
+/// Waits as long as TCP's handshake would take: until nothing is cut, and for the round trip's delay.
+pub(super) async fn handshake(faults: &watch::Sender<Faults>) {
+    until_due(faults, Instant::now(), |now| (!now.is_cut()).then(|| now.round_trip())).await;
+}
+
+/// Returns when a connection that opens now is too old, as for some firewalls. Not during a cut: nobody could learn of the reset.
+pub(super) async fn expiry(faults: &watch::Sender<Faults>) {
+    until_due(faults, Instant::now(), |now| now.up.expires_us.filter(|_| !now.is_cut()).map(Duration::from_micros))
+        .await;
+}
+
+/// Closes with a reset, so that the other side doesn't take it for a normal end.
+pub(super) fn reset(stream: TcpStream) {
+    // A connection that is already broken needs no reset.
+    let _ = stream.set_zero_linger();
+}
