@@ -35,7 +35,7 @@ pub struct Outcome {
 /// Reads the answer to one write.
 #[derive(Debug, Default)]
 pub struct Classifier {
-    tag: Option<bool>,
+    inserted: bool,
     cancelled: bool,
     error: bool,
     said: Option<Box<ServerError>>,
@@ -45,20 +45,22 @@ impl Classifier {
     /// Takes the next message. Some: the write is decided, whatever comes later.
     pub fn take(&mut self, frame: Frame<'_>) -> Option<Outcome> {
         match frame.tag {
-            b'C' => self.tag = Some(frame.body == EXPECTED_TAG),
-            b'N' => self.notice(read_fields(frame.body)),
+            b'C' => self.inserted = frame.body == EXPECTED_TAG,
+            b'N' => {
+                let notice = read_fields(frame.body);
+                if notice.severity == "WARNING" {
+                    self.cancelled |= notice.routine == WAIT_ENDED;
+                    self.said = Some(Box::new(notice));
+                }
+            }
             b'E' => {
                 let error = read_fields(frame.body);
                 self.error = error.severity == "ERROR";
-                let fatal = !self.error;
                 self.said = Some(Box::new(error));
                 // FATAL and PANIC end the session: nothing more can decide this write.
-                return fatal.then(|| self.outcome(Ack::Unknown));
+                return (!self.error).then(|| self.outcome(Ack::Unknown));
             }
-            b'Z' => {
-                let ack = self.at_ready(frame.body);
-                return Some(self.outcome(ack));
-            }
+            b'Z' => return Some(self.outcome(self.at_ready(frame.body))),
             // BindComplete, ParameterStatus, NotificationResponse and the like say nothing about the write.
             _ => {}
         }
@@ -71,19 +73,12 @@ impl Classifier {
     }
 
     fn at_ready(&self, status: &[u8]) -> Ack {
-        match (self.error, self.tag, status) {
+        match (self.error, self.inserted, status) {
             // An ERROR after CommandComplete came from the commit itself: it was rolled back too.
             (true, _, b"I") => Ack::Failed,
-            (false, Some(true), b"I") if self.cancelled => Ack::AckedWithWarning,
-            (false, Some(true), b"I") => Ack::Acked,
+            (false, true, b"I") if self.cancelled => Ack::AckedWithWarning,
+            (false, true, b"I") => Ack::Acked,
             _ => Ack::Unknown,
-        }
-    }
-
-    fn notice(&mut self, notice: ServerError) {
-        if notice.severity == "WARNING" {
-            self.cancelled |= notice.routine == WAIT_ENDED;
-            self.said = Some(Box::new(notice));
         }
     }
 
@@ -95,13 +90,12 @@ impl Classifier {
 /// Reads the fields of an `ErrorResponse` or `NoticeResponse` (manual 55.8). `V` is the severity that is never translated.
 pub fn read_fields(body: &[u8]) -> ServerError {
     let mut error = ServerError::default();
-    let mut plain_severity = None;
     for field in body.split(|byte| *byte == 0) {
         let Some((kind, text)) = field.split_first() else { continue };
         let text = safe_text(&String::from_utf8_lossy(text));
         match kind {
             b'S' if error.severity.is_empty() => error.severity = text,
-            b'V' => plain_severity = Some(text),
+            b'V' => error.severity = text,
             b'C' => error.code = text,
             b'M' => error.message = text,
             b'D' => error.detail = Some(text),
@@ -109,7 +103,6 @@ pub fn read_fields(body: &[u8]) -> ServerError {
             _ => {}
         }
     }
-    error.severity = plain_severity.unwrap_or(error.severity);
     error
 }
 

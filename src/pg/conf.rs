@@ -1,6 +1,5 @@
 //! The files of a lab's servers, and the PostgreSQL programs that fill a data directory. Pure: text in, text out.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use crate::model::basics::text::conf_value;
@@ -17,7 +16,8 @@ const SUPERUSER_FILE: &str = "superuser";
 pub const SYNC_SLOTS: &str = "sync_replication_slots";
 /// The setting for the language of a server's messages.
 pub const LANGUAGE: &str = "lc_messages";
-const OVERRIDES: &str = "replab.conf";
+/// TLS and GSS are off: a server without them would only refuse each request.
+const CONNINFO_OPTIONS: &str = "connect_timeout=5 sslmode=disable gssencmode=disable";
 
 /// Settings of every server. The address to listen at isn't here: the runtime gives it on the command line.
 ///
@@ -78,7 +78,7 @@ pub fn template(key: &TemplateKey, group: usize) -> Template {
         initdb: initdb.map(str::to_owned).to_vec(),
         conf: if group == 0 { CONF.to_owned() } else { format!("{CONF}# Group {}.\n", group + 1) },
         hba: HBA.to_owned(),
-        sql: sql::template(&key.sql()),
+        sql: sql::template(&key.verifier),
     }
 }
 
@@ -113,10 +113,14 @@ impl Setting {
     pub fn value(&self) -> &str {
         &self.value
     }
+}
 
-    fn line(&self) -> String {
-        format!("{} = {}\n", self.name, conf_value(&self.value))
-    }
+fn line(name: &str, value: &str) -> String {
+    format!("{name} = {}\n", conf_value(value))
+}
+
+fn lines(settings: &[Setting]) -> String {
+    settings.iter().map(|setting| line(&setting.name, &setting.value)).collect()
 }
 
 impl std::str::FromStr for Setting {
@@ -132,8 +136,8 @@ impl std::str::FromStr for Setting {
 pub const AUTO_CONF: &str = "postgresql.auto.conf";
 
 /// The settings of the whole lab (`--set`). They are beside the template, so that one template serves all labs. ALTER SYSTEM overrides them.
-pub fn overrides_file(settings: &[Setting]) -> NodeFile {
-    data(OVERRIDES, settings.iter().map(Setting::line).collect())
+fn overrides_file(settings: &[Setting]) -> NodeFile {
+    data("replab.conf", lines(settings))
 }
 
 /// Where a standby gets its WAL from.
@@ -152,37 +156,38 @@ impl Upstream {
     pub fn with_slot(host: String, port: u16, standby: &NodeName) -> Self {
         Self { host, port, slot: Some(standby.as_str().to_owned()) }
     }
+
+    fn login(&self) -> String {
+        format!("host={} port={} user={}", conninfo_value(&self.host), self.port, sql::REPL_ROLE)
+    }
 }
 
 /// The value of `primary_conninfo` (manual 19.6.3), without a password. `application_name` is the node's name, which the synchronous rule matches.
-/// The database is for copies of the primary's logical slots (17). TLS and GSS are off: a server without them would only refuse each request.
+/// The database is for copies of the primary's logical slots (17).
 pub fn primary_conninfo(node: &NodeName, upstream: &Upstream, passfile: &str) -> String {
-    let rest = "connect_timeout=5 sslmode=disable gssencmode=disable";
-    let (way, name) = (way_to(upstream, passfile), conninfo_value(node.as_str()));
-    format!("{way} dbname={} application_name={name} {rest}", sql::DATABASE)
+    let (login, name) = (login_with_passfile(upstream, passfile), conninfo_value(node.as_str()));
+    format!("{login} dbname={} application_name={name} {CONNINFO_OPTIONS}", sql::DATABASE)
 }
 
 /// The connection string of a subscription (manual, CREATE SUBSCRIPTION). Its `application_name` is the subscription's name by default.
 pub fn subscription_conninfo(publisher: &Upstream, passfile: &str) -> String {
-    let rest = "connect_timeout=5 sslmode=disable gssencmode=disable";
-    format!("{} dbname={} {rest}", way_to(publisher, passfile), sql::DATABASE)
+    format!("{} dbname={} {CONNINFO_OPTIONS}", login_with_passfile(publisher, passfile), sql::DATABASE)
 }
 
 /// The server's address and the replication role, for use within a quoted value in postgresql.conf.
 pub fn way_in_a_line(upstream: &Upstream, passfile: &str) -> String {
-    let quoted = conf_value(&way_to(upstream, passfile));
+    let quoted = conf_value(&login_with_passfile(upstream, passfile));
     quoted[1..quoted.len() - 1].to_owned()
 }
 
-fn way_to(upstream: &Upstream, passfile: &str) -> String {
-    let (host, passfile) = (conninfo_value(&upstream.host), conninfo_value(passfile));
-    format!("host={host} port={} user={} passfile={passfile}", upstream.port, sql::REPL_ROLE)
+fn login_with_passfile(upstream: &Upstream, passfile: &str) -> String {
+    format!("{} passfile={}", upstream.login(), conninfo_value(passfile))
 }
 
 /// The files of a node that begins as primary: its name, the lab's settings, and the passfile that it needs as soon as it becomes a standby. `own`
 /// are settings of this server alone. The last one of a name wins.
 pub fn primary_files(node: &NodeName, passwords: &Passwords, lab: &[Setting], own: &[Setting]) -> Vec<NodeFile> {
-    vec![overrides_file(lab), auto_conf(node, None, own), passfile(&passwords.replication)]
+    vec![overrides_file(lab), auto_conf(node, &lines(own)), passfile(&passwords.replication)]
 }
 
 /// The files of a standby: those of [`primary_files`], `standby.signal`, and its upstream. `passfile_path` is where the server sees [`PASSFILE`].
@@ -194,37 +199,28 @@ pub fn standby_files(
     lab: &[Setting],
     own: &[Setting],
 ) -> Vec<NodeFile> {
-    let from = (upstream, passfile_path);
-    vec![
-        overrides_file(lab),
-        auto_conf(node, Some(from), own),
-        passfile(&passwords.replication),
-        data("standby.signal", String::new()),
-    ]
+    let conninfo = line("primary_conninfo", &primary_conninfo(node, upstream, passfile_path));
+    let slot = upstream.slot.as_ref().map_or(String::new(), |slot| line("primary_slot_name", slot));
+    let auto_conf = auto_conf(node, &[conninfo, slot, lines(own)].concat());
+    vec![overrides_file(lab), auto_conf, passfile(&passwords.replication), data("standby.signal", "")]
 }
 
 /// The files of a server that is started only to be read: a standby without an upstream, for the lab's own connections. Whatever its history, it
 /// never becomes a primary. It stays on its own timeline: after it began to follow another one, it may have that one's history file, and would
 /// refuse to start ("requested timeline ... is not a child", facts).
 pub fn cut_off_files(node: &NodeName, lab: &[Setting], own: &[Setting]) -> Vec<NodeFile> {
-    let stays = Setting { name: "recovery_target_timeline".to_owned(), value: "current".to_owned() };
-    let own: Vec<Setting> = own.iter().cloned().chain([stays]).collect();
-    vec![
-        data("standby.signal", String::new()),
-        overrides_file(lab),
-        auto_conf(node, None, &own),
-        data("pg_hba.conf", HBA_CUT_OFF.to_owned()),
-    ]
+    let auto_conf = auto_conf(node, &(lines(own) + &line("recovery_target_timeline", "current")));
+    vec![data("standby.signal", ""), overrides_file(lab), auto_conf, data("pg_hba.conf", HBA_CUT_OFF)]
 }
 
 /// `pg_hba.conf` as on every server of the lab.
 pub fn hba_file() -> NodeFile {
-    data("pg_hba.conf", HBA.to_owned())
+    data("pg_hba.conf", HBA)
 }
 
 /// A server's own settings, kept in its private place while its data directory may not have them. [`own_settings`] reads it.
 pub fn kept_file(own: &[Setting]) -> NodeFile {
-    NodeFile { place: Place::Private("settings".to_owned()), text: own.iter().map(Setting::line).collect() }
+    private("settings", lines(own))
 }
 
 /// The server's own settings in the text of a `postgresql.auto.conf`: all but its name and its upstream.
@@ -248,24 +244,23 @@ pub fn own_settings(auto_conf: &str) -> Vec<Setting> {
 }
 
 /// A server's own settings, where numbers that a standby may not have lower than its primary are at least as high as in `needed`.
-pub fn at_least(own: Vec<Setting>, needed: &[Setting]) -> Vec<Setting> {
+pub fn at_least(mut own: Vec<Setting>, needed: &[Setting]) -> Vec<Setting> {
     let number = |s: &Setting| s.value.parse::<u64>().unwrap_or(0);
-    let enough = |need: &&Setting| !own.iter().any(|s| s.name == need.name && number(s) >= number(need));
-    let more: Vec<Setting> = needed.iter().filter(enough).cloned().collect();
-    let kept = own.into_iter().filter(|s| !more.iter().any(|m| m.name == s.name));
-    kept.chain(more.iter().cloned()).collect()
+    let is_unmet = |need: &&Setting| !own.iter().any(|s| s.name == need.name && number(s) >= number(need));
+    let more: Vec<Setting> = needed.iter().filter(is_unmet).cloned().collect();
+    own.retain(|s| !more.iter().any(|m| m.name == s.name));
+    [own, more].concat()
 }
 
 /// `postgresql.auto.conf` with these settings added: the last one of a name wins.
 pub fn raised_file(auto_conf: &str, settings: &[Setting]) -> NodeFile {
-    data(AUTO_CONF, auto_conf.to_owned() + &settings.iter().map(Setting::line).collect::<String>())
+    data(AUTO_CONF, auto_conf.to_owned() + &lines(settings))
 }
 
 /// Prints the control file of a server that is down.
 pub fn control_data_job() -> Job {
-    let args = vec!["-D".to_owned(), "{data}".to_owned()];
     let env = vec![("LC_ALL".to_owned(), "C".to_owned())];
-    Job { program: "pg_controldata".to_owned(), args, env, limit: Duration::from_secs(20), ..Job::default() }
+    Job { env, ..job("pg_controldata", &["-D", "{data}"], Duration::from_secs(20)) }
 }
 
 /// What [`control_data_job`] printed: whether the server was shut down, and where its last checkpoint record is.
@@ -276,103 +271,80 @@ pub fn read_control_data(text: &str) -> Option<(bool, Lsn)> {
 }
 
 /// The whole `postgresql.auto.conf`. Base backups and rewinds bring the source's: write it again afterwards (facts "Rejoining the old primary").
-fn auto_conf(node: &NodeName, from: Option<(&Upstream, &str)>, own: &[Setting]) -> NodeFile {
-    let mut text = "# Laid down by replab; ALTER SYSTEM writes here too.\n".to_owned();
-    let mut line = |name: &str, value: &str| {
-        // Writing to a String can't fail.
-        let _ = writeln!(text, "{name} = {}", conf_value(value));
-    };
-    line("cluster_name", node.as_str());
-    if let Some((upstream, passfile_path)) = from {
-        line("primary_conninfo", &primary_conninfo(node, upstream, passfile_path));
-        if let Some(slot) = &upstream.slot {
-            line("primary_slot_name", slot);
-        }
-    }
-    for setting in own {
-        line(&setting.name, &setting.value);
-    }
-    data(AUTO_CONF, text)
+fn auto_conf(node: &NodeName, lines: &str) -> NodeFile {
+    let name = line("cluster_name", node.as_str());
+    data(AUTO_CONF, format!("# Laid down by replab; ALTER SYSTEM writes here too.\n{name}{lines}"))
 }
 
 /// The passfile (manual 34.16): the replication role's password, for any host.
 pub fn passfile(replication: &Secret) -> NodeFile {
-    let text = format!("*:*:*:{}:{}\n", sql::REPL_ROLE, passfile_field(replication.reveal()));
-    NodeFile { place: Place::Private(PASSFILE.to_owned()), text }
+    private(PASSFILE, passfile_line(sql::REPL_ROLE, replication))
 }
 
 /// The text of a passfile for programs other than the lab's own: they have the rights of a lesson.
 pub fn program_passfile(lesson: &Secret) -> String {
-    format!("*:*:*:{}:{}\n", sql::LESSON_ROLE, passfile_field(lesson.reveal()))
+    passfile_line(sql::LESSON_ROLE, lesson)
 }
 
-fn data(name: &str, text: String) -> NodeFile {
-    NodeFile { place: Place::Data(name.to_owned()), text }
+fn passfile_line(role: &str, password: &Secret) -> String {
+    format!("*:*:*:{role}:{}\n", passfile_field(password.reveal()))
+}
+
+fn data(name: &str, text: impl Into<String>) -> NodeFile {
+    NodeFile { place: Place::Data(name.to_owned()), text: text.into() }
+}
+
+fn private(name: &str, text: String) -> NodeFile {
+    NodeFile { place: Place::Private(name.to_owned()), text }
 }
 
 /// Fills an empty data directory from a running server (manual, `pg_basebackup`): WAL streamed, checkpoint at once, no manifest. The slot, if any,
 /// must exist. The node's files are to be written afterwards.
 pub fn base_backup_job(upstream: &Upstream) -> Job {
-    let mut args = vec!["-D", "{data}", "--checkpoint=fast", "--wal-method=stream", "--no-sync", "--no-manifest", "-w"]
-        .into_iter()
-        .map(str::to_owned)
-        .collect::<Vec<_>>();
-    args.push(format!("--dbname={}", job_conninfo(upstream, "replication")));
-    if let Some(slot) = &upstream.slot {
-        args.push(format!("--slot={slot}"));
-    }
-    let program = "pg_basebackup".to_owned();
-    Job { program, args, env: passfile_env(), limit: Duration::from_mins(5), silent: true, ..Job::default() }
+    // `pg_basebackup` ignores the name of the database.
+    let server = format!("--dbname={} dbname=replication {CONNINFO_OPTIONS}", upstream.login());
+    let args =
+        ["-D", "{data}", "--checkpoint=fast", "--wal-method=stream", "--no-sync", "--no-manifest", "-w", &server];
+    let mut job = copy_job("pg_basebackup", &args);
+    job.args.extend(upstream.slot.as_ref().map(|slot| format!("--slot={slot}")));
+    job
 }
 
 /// Takes a stopped, diverged server back to where it can follow `source` (manual, `pg_rewind`). Before that, a killed server must be started and
 /// cleanly stopped, and the source needs a CHECKPOINT: on PostgreSQL 15 `pg_rewind` says "no rewind required" until the source's first checkpoint
 /// after its promotion (facts).
 pub fn rewind_job(source: &Upstream) -> Job {
-    let server = job_conninfo(source, "postgres");
-    let args = vec![
-        "--target-pgdata={data}".to_owned(),
-        format!("--source-server={server}"),
-        "--no-sync".to_owned(),
-        "--progress".to_owned(),
-    ];
-    let program = "pg_rewind".to_owned();
-    Job { program, args, env: passfile_env(), limit: Duration::from_mins(5), silent: true, ..Job::default() }
+    let server = format!("--source-server={} dbname=postgres {CONNINFO_OPTIONS}", source.login());
+    copy_job("pg_rewind", &["--target-pgdata={data}", &server, "--no-sync", "--progress"])
 }
 
-/// The connection string of a job's program. `PGPASSFILE` has the password. `pg_basebackup` ignores `database`.
-fn job_conninfo(upstream: &Upstream, database: &str) -> String {
-    format!(
-        "host={} port={} user={} dbname={database} connect_timeout=5 sslmode=disable gssencmode=disable",
-        conninfo_value(&upstream.host),
-        upstream.port,
-        sql::REPL_ROLE,
-    )
+/// A program that copies from another server. `PGPASSFILE` has the password.
+fn copy_job(program: &str, args: &[&str]) -> Job {
+    let env = vec![("PGPASSFILE".to_owned(), format!("{{private}}/{PASSFILE}"))];
+    Job { env, silent: true, ..job(program, args, Duration::from_mins(5)) }
 }
 
-fn passfile_env() -> Vec<(String, String)> {
-    vec![("PGPASSFILE".to_owned(), format!("{{private}}/{PASSFILE}"))]
+fn job(program: &str, args: &[&str], limit: Duration) -> Job {
+    Job { program: program.to_owned(), args: args.iter().map(ToString::to_string).collect(), limit, ..Job::default() }
 }
 
 /// Makes a cluster with a system identifier of its own (`add x fresh`). It needs [`superuser_file`] before and [`fresh_files`] after.
 pub fn initdb_job(key: &TemplateKey) -> Job {
-    let mut args = vec!["-D".to_owned(), "{data}".to_owned(), format!("--username={}", sql::CONTROL_ROLE)];
-    args.push(format!("--pwfile={{private}}/{SUPERUSER_FILE}"));
-    args.push("--auth=scram-sha-256".to_owned());
-    args.extend(template(key, 0).initdb);
-    Job { program: "initdb".to_owned(), args, limit: Duration::from_mins(1), silent: true, ..Job::default() }
+    let (user, file) = (format!("--username={}", sql::CONTROL_ROLE), format!("--pwfile={{private}}/{SUPERUSER_FILE}"));
+    let mut initdb = job("initdb", &["-D", "{data}", &user, &file, "--auth=scram-sha-256"], Duration::from_mins(1));
+    initdb.args.extend(template(key, 0).initdb);
+    Job { silent: true, ..initdb }
 }
 
 /// The password that [`initdb_job`] gives its superuser.
 pub fn superuser_file(passwords: &Passwords) -> NodeFile {
-    NodeFile { place: Place::Private(SUPERUSER_FILE.to_owned()), text: format!("{}\n", passwords.control.reveal()) }
+    private(SUPERUSER_FILE, format!("{}\n", passwords.control.reveal()))
 }
 
 /// The files of a server that [`initdb_job`] made. It has no role but the control role, and no lab tables.
 pub fn fresh_files(node: &NodeName, passwords: &Passwords, lab: &[Setting], own: &[Setting]) -> Vec<NodeFile> {
     let mut files = primary_files(node, passwords, lab, own);
-    files.push(data("postgresql.conf", CONF.to_owned()));
-    files.push(data("pg_hba.conf", HBA.to_owned()));
+    files.extend([data("postgresql.conf", CONF), hba_file()]);
     files
 }
 

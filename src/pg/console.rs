@@ -12,7 +12,7 @@ use super::classify::{Frame, read_fields};
 use super::control::{Control, ControlError, ServerError};
 use super::secret::Secret;
 use super::sql::{self, rows::Texts};
-use super::wire::{Login, Wire, WireError};
+use super::wire::{Login, Wire, WireError, row_values};
 use crate::model::safe_text;
 
 /// How much of an answer is kept.
@@ -122,15 +122,37 @@ impl Control {
 
     /// Opens a session in database `lab`. The server ends every statement that runs longer than `statement`.
     pub async fn console(&self, rights: Rights<'_>, statement: Duration) -> Result<Console, ControlError> {
-        let timeout = statement.as_millis().to_string();
-        let wire = match rights {
-            Rights::Owner => open(self, &timeout).await,
+        let wire = self.log_in(rights, &statement.as_millis().to_string()).await;
+        Ok(Console { wire: wire.map_err(|error| ControlError::from(error).while_connecting(self.address()))? })
+    }
+
+    /// Logs in with the first password that works. A person gets database `postgres` where there is no `lab`.
+    async fn log_in(&self, rights: Rights<'_>, timeout: &str) -> Result<Wire, WireError> {
+        let mut settings = vec![("statement_timeout", timeout), ("datestyle", "iso")];
+        let (user, application, passwords, databases) = match rights {
+            Rights::Owner => {
+                // A person who types `orders` gets the table that lessons see by that name, not one of the lab's own.
+                settings.push(("search_path", "public, replab"));
+                (sql::CONTROL_ROLE, "replab prompt", self.keys(), vec![sql::DATABASE, sql::DATABASE_OF_ALL])
+            }
             Rights::Lesson(password) => {
-                log_in(self, sql::LESSON_ROLE, password, sql::DATABASE, ("replab lesson", &timeout)).await
+                (sql::LESSON_ROLE, "replab lesson", vec![password.clone()], vec![sql::DATABASE])
             }
         };
-        let wire = wire.map_err(|error| ControlError::from(error).while_connecting(self.address()))?;
-        Ok(Console { wire })
+        let mut refused = WireError::Protocol("no password to log in with".to_owned());
+        for password in &passwords {
+            for database in &databases {
+                let login =
+                    Login { address: self.address(), user, password, database, application, settings: &settings };
+                match Wire::connect(&login).await {
+                    Err(WireError::Server(error)) if matches!(error.code.as_str(), "28P01" | "3D000") => {
+                        refused = WireError::Server(error);
+                    }
+                    other => return other,
+                }
+            }
+        }
+        Err(refused)
     }
 }
 
@@ -138,20 +160,12 @@ impl Console {
     /// Runs one or several statements. After an error or an unfinished answer the session can't be used any more.
     pub async fn run(&mut self, text: &str, limits: Limits) -> Result<Answer, ControlError> {
         let mut answer = Answer::default();
-        let result = tokio::time::timeout(limits.time, self.ask(text, limits, &mut answer)).await;
-        match result {
+        match tokio::time::timeout(limits.time, self.ask(text, limits, &mut answer)).await {
             Ok(Ok(())) => Ok(answer),
+            Ok(Err(error)) if answer.said.is_empty() => Err(error),
             // The server ended the session after it had said something: that is the answer.
-            Ok(Err(error)) if !answer.said.is_empty() => {
-                answer.unfinished = true;
-                answer.lost = Some(error.to_string());
-                Ok(answer)
-            }
-            Ok(Err(error)) => Err(error),
-            Err(_) => {
-                answer.unfinished = true;
-                Ok(answer)
-            }
+            Ok(Err(error)) => Ok(Answer { unfinished: true, lost: Some(error.to_string()), ..answer }),
+            Err(_) => Ok(Answer { unfinished: true, ..answer }),
         }
     }
 
@@ -185,7 +199,7 @@ impl Console {
                     frontend::copy_fail("the lab's prompt has no data to copy", &mut refusal).map_err(shape)?;
                     self.wire.send(&refusal).await?;
                 }
-                _ => take(frame, limits, answer),
+                _ => add_message(frame, limits, answer),
             }
         }
     }
@@ -201,50 +215,14 @@ impl From<WireError> for ControlError {
     }
 }
 
-/// Logs in with the first password that works, in database `lab`, or `postgres` where there is no `lab`.
-async fn open(control: &Control, timeout: &str) -> Result<Wire, WireError> {
-    let mut refused = WireError::Protocol("no password to log in with".to_owned());
-    for password in control.keys() {
-        for database in [sql::DATABASE, sql::DATABASE_OF_ALL] {
-            match log_in(control, sql::CONTROL_ROLE, &password, database, ("replab prompt", timeout)).await {
-                Err(WireError::Server(error)) if matches!(error.code.as_str(), "28P01" | "3D000") => {
-                    refused = WireError::Server(error);
-                }
-                other => return other,
-            }
-        }
-    }
-    Err(refused)
-}
-
-async fn log_in(
-    control: &Control,
-    user: &str,
-    password: &Secret,
-    database: &str,
-    (application, timeout): (&str, &str),
-) -> Result<Wire, WireError> {
-    // A person who types `orders` gets the table that lessons see by that name, not one of the lab's own.
-    let settings: &[(&str, &str)] = match user {
-        sql::CONTROL_ROLE => &[("statement_timeout", timeout), ("datestyle", "iso"), ("search_path", "public, replab")],
-        _ => &[("statement_timeout", timeout), ("datestyle", "iso")],
-    };
-    let login = Login { address: control.address(), user, password, database, application, settings };
-    Wire::connect(&login).await
-}
-
-fn take(frame: Frame<'_>, limits: Limits, answer: &mut Answer) {
+fn add_message(frame: Frame<'_>, limits: Limits, answer: &mut Answer) {
     match frame.tag {
         b'T' => answer.said.push(Said::Rows { columns: columns(frame.body), rows: Vec::new(), more: 0 }),
-        b'D' => {
-            if let Some(Said::Rows { rows, more, .. }) = answer.said.last_mut() {
-                if rows.len() < limits.rows {
-                    rows.push(values(frame.body, limits.value));
-                } else {
-                    *more += 1;
-                }
-            }
-        }
+        b'D' => match answer.said.last_mut() {
+            Some(Said::Rows { rows, .. }) if rows.len() < limits.rows => rows.push(values(frame.body, limits.value)),
+            Some(Said::Rows { more, .. }) => *more += 1,
+            _ => {}
+        },
         b'C' => answer.said.push(Said::Tag(text_of(frame.body, limits.value))),
         b'N' => answer.said.push(Said::Notice(read_fields(frame.body))),
         b'E' => answer.said.push(Said::Error(read_fields(frame.body))),
@@ -263,17 +241,8 @@ fn columns(body: &[u8]) -> Vec<String> {
     names
 }
 
-/// The values in a `DataRow`: a count, then for each a length (-1: NULL) and that many bytes.
 fn values(body: &[u8], limit: usize) -> Vec<Option<String>> {
-    let mut rest = body.get(2..).unwrap_or_default();
-    let mut values = Vec::new();
-    while let Some((length, after)) = rest.split_first_chunk::<4>() {
-        let length = usize::try_from(i32::from_be_bytes(*length)).ok();
-        let (value, after) = after.split_at(length.unwrap_or(0).min(after.len()));
-        values.push(length.map(|_| text_of(value, limit)));
-        rest = after;
-    }
-    values
+    row_values(body).map(|value| Some(text_of(value?, limit))).collect()
 }
 
 fn text_of(bytes: &[u8], limit: usize) -> String {

@@ -39,14 +39,14 @@ impl ProbeLine {
     pub async fn connect(address: SocketAddr, key: &Secret) -> Result<Self, NoLine> {
         let client = Connection::open(address, (sql::CONTROL_ROLE, key), sql::DATABASE, "replab detector").await;
         let client = client.map_err(|why| match why {
-            NoConnection::Refused(error) => said(&error),
+            NoConnection::Refused(error) => error.into(),
             NoConnection::Unreachable(error) => match error.kind() {
                 ErrorKind::ConnectionRefused => NoLine::Refused(safe_text(&error.to_string())),
                 ErrorKind::ConnectionReset => NoLine::Closed,
                 _ => NoLine::NotNow(safe_text(&error.to_string())),
             },
         })?;
-        let question = client.prepare(sql::PROBE).await.map_err(|error| said(&error))?;
+        let question = client.prepare(sql::PROBE).await?;
         Ok(Self { client, question })
     }
 
@@ -55,12 +55,10 @@ impl ProbeLine {
         let row = match self.client.query_one(&self.question, &[]).await {
             Ok(row) => row,
             Err(error) if error.as_db_error().is_some_and(|e| e.severity() == "ERROR") => return Ok(None),
-            Err(error) => return Err(said(&error)),
+            Err(error) => return Err(error.into()),
         };
-        let standby: bool = row.try_get(0).map_err(|error| said(&error))?;
-        let wal: Option<PgLsn> = row.try_get(1).map_err(|error| said(&error))?;
-        let streams = row.try_get(2).map_err(|error| said(&error))?;
-        let role = if standby { Role::Standby } else { Role::Primary };
+        let role = if row.try_get(0)? { Role::Standby } else { Role::Primary };
+        let (wal, streams): (Option<PgLsn>, bool) = (row.try_get(1)?, row.try_get(2)?);
         Ok(Some(Probe::Answered { role, wal: Lsn(wal.map_or(0, Into::into)), streams }))
     }
 
@@ -76,10 +74,12 @@ impl ProbeLine {
     }
 }
 
-fn said(error: &tokio_postgres::Error) -> NoLine {
-    match error.as_db_error() {
-        Some(db) if *db.code() == SqlState::TOO_MANY_CONNECTIONS => NoLine::Full(safe_text(db.message())),
-        Some(db) => NoLine::NotNow(safe_text(db.message())),
-        None => NoLine::Closed,
+impl From<tokio_postgres::Error> for NoLine {
+    fn from(error: tokio_postgres::Error) -> Self {
+        match error.as_db_error() {
+            Some(db) if *db.code() == SqlState::TOO_MANY_CONNECTIONS => Self::Full(safe_text(db.message())),
+            Some(db) => Self::NotNow(safe_text(db.message())),
+            None => Self::Closed,
+        }
     }
 }

@@ -27,7 +27,6 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use postgres_protocol::password::scram_sha_256;
 use sha2::{Digest as _, Sha256};
 
-use super::quote::literal;
 use super::sql;
 
 /// A password. `Debug` and `Display` hide it.
@@ -38,15 +37,11 @@ impl Secret {
     /// 24 random letters and digits (142 bits), from the operating system's source of randomness.
     pub fn random() -> io::Result<Self> {
         const ALPHABET: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
-        let mut source = fs::File::open("/dev/urandom")?;
-        let mut text = String::with_capacity(24);
-        let mut byte = [0_u8; 1];
+        let mut text = String::new();
         while text.len() < 24 {
-            source.read_exact(&mut byte)?;
             // Drops the top two bits, and the two values past the alphabet, so that every letter is equally likely.
-            if let Some(letter) = ALPHABET.get(usize::from(byte[0] & 0x3f)) {
-                text.push(char::from(*letter));
-            }
+            let letters = random_bytes::<32>()?.into_iter().filter_map(|byte| ALPHABET.get(usize::from(byte & 0x3f)));
+            text.extend(letters.map(|letter| char::from(*letter)).take(24 - text.len()));
         }
         Ok(Self(text))
     }
@@ -67,21 +62,16 @@ impl Secret {
     /// log-in of a server or of psql some 10 ms of CPU (measured, PostgreSQL 15).
     pub fn verifier(&self) -> io::Result<String> {
         let salt: [u8; 16] = random_bytes()?;
-        let salted = keyed(self.0.as_bytes(), &[&salt[..], &1_u32.to_be_bytes()].concat());
-        let stored = Sha256::digest(keyed(&salted, b"Client Key"));
-        let [salt, stored, server] = [&salt[..], &stored, &keyed(&salted, b"Server Key")].map(|b| STANDARD.encode(b));
+        let salted = hmac(self.0.as_bytes(), &[&salt[..], &1_u32.to_be_bytes()].concat());
+        let stored = Sha256::digest(hmac(&salted, b"Client Key"));
+        let [salt, stored, server] = [&salt[..], &stored, &hmac(&salted, b"Server Key")].map(|b| STANDARD.encode(b));
         Ok(format!("SCRAM-SHA-256$1:{salt}${stored}:{server}"))
-    }
-
-    /// The same with PostgreSQL's usual 4,096 rounds, for other programs: some drivers refuse fewer (pgjdbc before 42.7.4, Bun).
-    fn usual_verifier(&self) -> String {
-        scram_sha_256(self.0.as_bytes())
     }
 }
 
-fn keyed(key: &[u8], text: &[u8]) -> [u8; 32] {
-    let keyed = Hmac::<Sha256>::new_from_slice(key).expect("any length of key is good");
-    keyed.chain_update(text).finalize().into_bytes().into()
+fn hmac(key: &[u8], text: &[u8]) -> [u8; 32] {
+    let mac = Hmac::<Sha256>::new_from_slice(key).expect("any length of key is good");
+    mac.chain_update(text).finalize().into_bytes().into()
 }
 
 pub(crate) fn random_bytes<const N: usize>() -> io::Result<[u8; N]> {
@@ -118,9 +108,8 @@ pub struct Passwords {
 impl Passwords {
     /// New passwords.
     pub fn random() -> io::Result<Self> {
-        let [control, writer, lesson, replication] =
-            [Secret::random()?, Secret::random()?, Secret::random()?, Secret::random()?];
-        Ok(Self { control, writer, lesson, replication })
+        let new = Secret::random;
+        Ok(Self { control: new()?, writer: new()?, lesson: new()?, replication: new()? })
     }
 
     /// The statements that set these passwords, as verifiers computed here: no password reaches a server's log or statistics.
@@ -128,7 +117,8 @@ impl Passwords {
         let roles = [
             (sql::CONTROL_ROLE, self.control.verifier()?),
             (sql::WRITER_ROLE, self.writer.verifier()?),
-            (sql::LESSON_ROLE, self.lesson.usual_verifier()),
+            // PostgreSQL's usual 4,096 rounds, for other programs: some drivers refuse fewer (pgjdbc before 42.7.4, Bun).
+            (sql::LESSON_ROLE, scram_sha_256(self.lesson.0.as_bytes())),
             (sql::REPL_ROLE, self.replication.verifier()?),
         ];
         Ok(roles.map(|(role, verifier)| sql::set_verifier(role, &verifier)).join("\n"))
@@ -140,7 +130,7 @@ impl Passwords {
 pub struct TemplateKey {
     /// Lets the first control connection in.
     pub secret: Secret,
-    verifier: String,
+    pub(super) verifier: String,
 }
 
 impl fmt::Debug for TemplateKey {
@@ -181,20 +171,14 @@ impl TemplateKey {
 
     fn load(file: &Path) -> io::Result<Self> {
         let text = fs::read_to_string(file)?;
-        let mut lines = text.lines();
-        match (lines.next(), lines.next()) {
-            (Some(secret), Some(verifier)) if secret.len() >= 24 && verifier.starts_with("SCRAM-SHA-256$") => {
-                Ok(Self { secret: Secret::new(secret), verifier: verifier.to_owned() })
-            }
-            _ => Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!("{} is damaged: remove it, and the template is made anew", file.display()),
-            )),
+        if let [secret, verifier, ..] = text.lines().collect::<Vec<_>>()[..]
+            && secret.len() >= 24
+            && verifier.starts_with("SCRAM-SHA-256$")
+        {
+            return Ok(Self { secret: Secret::new(secret), verifier: verifier.to_owned() });
         }
-    }
-
-    pub(super) fn sql(&self) -> String {
-        literal(&self.verifier)
+        let why = format!("{} is damaged: remove it, and the template is made anew", file.display());
+        Err(io::Error::new(io::ErrorKind::InvalidData, why))
     }
 }
 

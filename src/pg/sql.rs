@@ -26,10 +26,11 @@ pub const DATABASE_OF_ALL: &str = "postgres";
 /// `application_name` of the control connection.
 pub const CONTROL_NAME: &str = "replab control";
 
-/// The template's roles, database and tables, for psql in database `postgres`. `verifier` is a literal.
+/// The template's roles, database and tables, for psql in database `postgres`.
 ///
 /// `pg_rewind` needs the granted functions where it doesn't log in as superuser (manual, `pg_rewind`, Notes).
 pub(super) fn template(verifier: &str) -> String {
+    let verifier = literal(verifier);
     format!(
         "\
 \\set ON_ERROR_STOP on
@@ -271,7 +272,7 @@ pub fn has_skipped(name: &str) -> String {
 }
 /// A row if a subscription has got further than `lsn` in its publisher's WAL.
 pub fn has_passed(name: &str, lsn: Lsn) -> String {
-    format!("SELECT o.external_id FROM {} WHERE s.subname = {} AND o.remote_lsn > '{lsn}'", PROGRESS, literal(name))
+    format!("SELECT o.external_id FROM {PROGRESS} WHERE s.subname = {} AND o.remote_lsn > '{lsn}'", literal(name))
 }
 /// Terminates a subscription's worker. A row if there was one.
 pub fn end_worker(name: &str) -> String {

@@ -58,6 +58,12 @@ pub enum WireError {
     Protocol(String),
 }
 
+impl WireError {
+    fn server(frame: Frame<'_>) -> Self {
+        Self::Server(Box::new(read_fields(frame.body)))
+    }
+}
+
 impl From<io::Error> for WireError {
     fn from(error: io::Error) -> Self {
         Self::Lost(safe_text(&error.to_string()))
@@ -137,16 +143,15 @@ impl Wire {
         loop {
             let mut out = BytesMut::new();
             let frame = self.next().await?;
-            let version = (frame.tag == b'S').then(|| major_in(frame.body)).flatten();
             match frame.tag {
                 b'R' => authenticate(frame.body, password, &mut scram, &mut out)?,
-                b'E' => return Err(WireError::Server(Box::new(read_fields(frame.body)))),
+                b'E' => return Err(WireError::server(frame)),
                 b'Z' => return Ok(()),
-                // ParameterStatus, BackendKeyData, NoticeResponse.
-                b'S' | b'K' | b'N' => {}
+                b'S' => self.major = major_in(frame.body).unwrap_or(self.major),
+                // BackendKeyData, NoticeResponse.
+                b'K' | b'N' => {}
                 other => return Err(WireError::Protocol(format!("message {:?} while logging in", char::from(other)))),
             }
-            self.major = version.unwrap_or(self.major);
             if !out.is_empty() {
                 self.send(&out).await?;
             }
@@ -194,20 +199,14 @@ impl Wire {
         let mut last_words = None;
         loop {
             match self.next().await {
-                Ok(frame) if frame.tag == b'E' => return WireError::Server(Box::new(read_fields(frame.body))),
+                Ok(frame) if frame.tag == b'E' => return WireError::server(frame),
                 Ok(frame) if frame.tag == b'N' => {
-                    let said = read_fields(frame.body);
-                    last_words = (said.code == CRASH_SHUTDOWN).then(|| WireError::Server(Box::new(said)));
+                    last_words = (read_fields(frame.body).code == CRASH_SHUTDOWN).then(|| WireError::server(frame));
                 }
                 Ok(_) => {}
                 Err(error) => return last_words.unwrap_or(error),
             }
         }
-    }
-
-    /// Runs a statement, and ignores its rows.
-    pub async fn execute(&mut self, statement: &str) -> Result<(), WireError> {
-        self.one(statement).await.map(drop)
     }
 
     /// Prepares the writers' statement with int4, int8 and text parameters, in place of the one before.
@@ -235,22 +234,22 @@ impl Wire {
 
     /// A client's newest row before number `seq`, 0 where there is none. None on a standby, which may still receive more.
     pub async fn newest_before(&mut self, client: u32, seq: u64) -> Result<Option<u64>, WireError> {
-        Ok(self.one(&sql::newest_before(client, seq)).await?.and_then(|text| text.parse().ok()))
+        Ok(self.first_value(&sql::newest_before(client, seq)).await?.and_then(|text| text.parse().ok()))
     }
 
     /// The end of a primary's WAL, after all acknowledged commits.
     pub async fn position(&mut self) -> Result<String, WireError> {
-        Ok(self.one(sql::INSERT_POSITION).await?.unwrap_or_default())
+        Ok(self.first_value(sql::INSERT_POSITION).await?.unwrap_or_default())
     }
 
     /// Whether the server has replayed up to `lsn`. PostgreSQL 19 answers when it has, or after a second.
     pub async fn has_replayed(&mut self, lsn: &str) -> Result<bool, WireError> {
-        let said = self.one(&sql::has_replayed(lsn, self.major)).await?.unwrap_or_default();
+        let said = self.first_value(&sql::has_replayed(lsn, self.major)).await?.unwrap_or_default();
         Ok(!["f", "timeout"].contains(&said.as_str()))
     }
 
     /// The first column of the first row, as text.
-    async fn one(&mut self, statement: &str) -> Result<Option<String>, WireError> {
+    async fn first_value(&mut self, statement: &str) -> Result<Option<String>, WireError> {
         let mut out = BytesMut::new();
         frontend::query(statement, &mut out)?;
         Ok(self.ask(&out).await?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
@@ -263,13 +262,8 @@ impl Wire {
         loop {
             let frame = self.next().await?;
             match frame.tag {
-                // DataRow (manual 55.7): the number of columns, then each value after its length; -1 for NULL.
-                b'D' if value.is_none() => {
-                    let length = frame.body.get(2..6).and_then(|word| word.try_into().ok()).map(i32::from_be_bytes);
-                    let length = length.and_then(|length| usize::try_from(length).ok());
-                    value = length.and_then(|length| frame.body.get(6..6 + length)).map(<[u8]>::to_vec);
-                }
-                b'E' => error = Some(WireError::Server(Box::new(read_fields(frame.body)))),
+                b'D' if value.is_none() => value = row_values(frame.body).next().flatten().map(<[u8]>::to_vec),
+                b'E' => error = Some(WireError::server(frame)),
                 b'Z' => return error.map_or(Ok(value), Err),
                 _ => {}
             }
@@ -278,8 +272,20 @@ impl Wire {
 
     /// Sets `synchronous_commit` for this session.
     pub async fn set_level(&mut self, level: &str) -> Result<(), WireError> {
-        self.execute(&sql::set_level(level)).await
+        self.first_value(&sql::set_level(level)).await.map(drop)
     }
+}
+
+/// The values in a `DataRow` (manual 55.7): a count, then for each a length (-1: NULL) and that many bytes.
+pub(super) fn row_values(body: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
+    let mut rest = body.get(2..).unwrap_or_default();
+    std::iter::from_fn(move || {
+        let (length, after) = rest.split_first_chunk::<4>()?;
+        let length = usize::try_from(i32::from_be_bytes(*length)).ok();
+        let (value, after) = after.split_at(length.unwrap_or(0).min(after.len()));
+        rest = after;
+        Some(length.map(|_| value))
+    })
 }
 
 /// One step of the log-in. Accepts only SCRAM or no authentication at all: the password is never sent.
@@ -308,7 +314,7 @@ fn authenticate(
 }
 
 /// Bind, Execute and Sync of a prepared statement. Parameters and results are binary.
-fn run<const N: usize>(statement: &str, values: [&[u8]; N], out: &mut BytesMut) -> io::Result<()> {
+fn bind_and_execute<const N: usize>(statement: &str, values: [&[u8]; N], out: &mut BytesMut) -> io::Result<()> {
     let put = |value: &[u8], out: &mut BytesMut| {
         out.extend_from_slice(value);
         Ok(IsNull::No)
@@ -336,7 +342,7 @@ impl Insert {
         let client = client.to_be_bytes();
         let values: [&[u8]; 3] = [&client, &MARK, payload.as_bytes()];
         let mut bytes = BytesMut::new();
-        run(STATEMENT, values, &mut bytes)?;
+        bind_and_execute(STATEMENT, values, &mut bytes)?;
         let found = bytes.windows(MARK.len()).position(|window| window == MARK);
         let seq_at = found.ok_or_else(|| io::Error::other("the number isn't in its own message"))?;
         Ok(Self { bytes, seq_at })
@@ -357,7 +363,7 @@ impl ReadMessage {
     /// For the newest row of this client.
     pub fn of(&mut self, client: u32) -> io::Result<&[u8]> {
         self.0.clear();
-        run(READING, [&client.to_be_bytes()], &mut self.0)?;
+        bind_and_execute(READING, [&client.to_be_bytes()], &mut self.0)?;
         Ok(&self.0)
     }
 }

@@ -52,18 +52,17 @@ pub struct Fingerprint {
 impl Fingerprint {
     /// For a table with these columns. `key`: the rows of [`key_of`].
     pub fn new(table: &str, columns: &Table, key: &[Vec<Option<String>>]) -> Self {
-        let mut names: Vec<&str> = columns.columns.iter().map(|column| column.name.as_str()).collect();
+        let mut names = columns.names();
         // The other server may have them in another order.
         names.sort_unstable();
         let row = format!("ROW({})::text", names.join(", "));
-        let field = |row: &[Option<String>], n: usize| row.get(n).cloned().flatten();
-        let parts: Vec<String> = key.iter().filter_map(|row| field(row, 0)).collect();
-        let pages = key.first().and_then(|row| field(row, 2)?.parse().ok()).unwrap_or(0);
-        let first = key.first().and_then(|row| field(row, 0).zip(field(row, 1)));
+        let parts: Vec<String> = key.iter().filter_map(|row| row.first()?.clone()).collect();
+        let first = |field: usize| key.first()?.get(field)?.clone();
+        let pages = first(2).and_then(|pages| pages.parse().ok()).unwrap_or(0);
         // The sessions find only PostgreSQL's own operators, so an extension's type is sorted by its text.
-        let is_own = key.first().and_then(|row| field(row, 3)).is_some_and(|own| own == "t");
-        let (by, kind) = match first {
-            Some(first) if is_own => first,
+        let is_own = first(3).is_some_and(|own| own == "t");
+        let (by, kind) = match first(0).zip(first(1)) {
+            Some(column_and_type) if is_own => column_and_type,
             Some((column, _)) => (format!("({column}::text COLLATE \"C\")"), "text".to_owned()),
             None => (format!("hashtextextended({row}, 0)"), "bigint".to_owned()),
         };
@@ -131,17 +130,10 @@ impl Fingerprint {
 
     fn within(&self, bounds: &[String], parts: &Range<usize>) -> String {
         let Self { by, kind, .. } = self;
-        let from = parts
-            .start
-            .checked_sub(1)
-            .and_then(|n| bounds.get(n))
-            .map(|low| format!("{by} >= {}::{kind}", literal(low)));
-        let to = parts
-            .end
-            .checked_sub(1)
-            .and_then(|n| bounds.get(n))
-            .map(|high| format!("{by} < {}::{kind}", literal(high)));
-        let both: Vec<String> = from.into_iter().chain(to).collect();
+        let bound = |part: usize, operator| {
+            Some(format!("{by} {operator} {}::{kind}", literal(bounds.get(part.checked_sub(1)?)?)))
+        };
+        let both: Vec<String> = bound(parts.start, ">=").into_iter().chain(bound(parts.end, "<")).collect();
         if both.is_empty() { "true".to_owned() } else { both.join(" AND ") }
     }
 }

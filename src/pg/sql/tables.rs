@@ -51,28 +51,15 @@ pub struct Column {
 pub fn read(rows: &[Vec<Option<String>>]) -> BTreeMap<String, Table> {
     let mut all = BTreeMap::new();
     for row in rows {
-        let [
-            Some(name),
-            Some(published),
-            Some(has_key),
-            Some(lessons),
-            Some(column),
-            Some(number),
-            Some(needed),
-            Some(filled),
-            Some(rules),
-        ] = row.as_slice()
+        let values: Option<Vec<String>> = row.iter().cloned().collect();
+        let Some(Ok([table, published, has_key, lessons, name, number, needed, filled, rules])) =
+            values.map(<[_; 9]>::try_from)
         else {
             continue;
         };
         let (published, has_key, is_lessons) = (published == "t", has_key == "t", lessons == "t");
-        let column =
-            Column { name: column.clone(), number: number.clone(), is_needed: needed == "t", is_filled: filled == "t" };
-        let table = all.entry(name.clone()).or_insert_with(|| {
-            let rules = rules.clone();
-            Table { published, has_key, is_lessons, rules, columns: Vec::new() }
-        });
-        table.columns.push(column);
+        let table = all.entry(table).or_insert(Table { published, has_key, is_lessons, rules, columns: Vec::new() });
+        table.columns.push(Column { name, number, is_needed: needed == "t", is_filled: filled == "t" });
     }
     all
 }
@@ -100,33 +87,23 @@ ORDER BY c.oid, a.attnum";
 /// Runs a text and undoes it. Returns the tables that it writes rows of, and what all tables would be after it. Within a DO the text can't end the
 /// transaction: PostgreSQL refuses that with [`HAS_TRANSACTION`].
 pub fn rehearsal(text: &str) -> String {
-    format!("BEGIN; {}; {WRITTEN}; {ALL}; ROLLBACK", inside(text))
+    format!("BEGIN; {}; {WRITTEN}; {ALL}; ROLLBACK", in_do_block(text))
 }
 
 /// What new columns would hold after a text, which is undone: the least and greatest values of some rows, and the column's sequence. A sequence
 /// numbers rows in the order in which they lie on the disk, so its values are on no other server.
 pub fn filling(text: &str, table: &str, columns: &[&str]) -> String {
     let ends = |column: &&str| {
-        format!(
-            "min({column}::text), max({column}::text), pg_get_serial_sequence({}, {})",
-            literal(table),
-            name_of(column)
-        )
+        // `parse_ident` takes the quotes off.
+        let sequence = format!("pg_get_serial_sequence({}, (parse_ident({}))[1])", literal(table), literal(column));
+        format!("min({column}::text), max({column}::text), {sequence}")
     };
     let ends: Vec<String> = columns.iter().map(ends).collect();
-    format!(
-        "BEGIN; {}; SELECT {} FROM (SELECT * FROM {table} LIMIT 100) sample; ROLLBACK",
-        inside(text),
-        ends.join(", ")
-    )
+    let (run, ends) = (in_do_block(text), ends.join(", "));
+    format!("BEGIN; {run}; SELECT {ends} FROM (SELECT * FROM {table} LIMIT 100) sample; ROLLBACK")
 }
 
-/// A column's unquoted name, as a value.
-fn name_of(column: &str) -> String {
-    format!("(parse_ident({}))[1]", literal(column))
-}
-
-fn inside(text: &str) -> String {
+fn in_do_block(text: &str) -> String {
     format!("DO {}", literal(&format!("BEGIN EXECUTE {}; END", literal(text))))
 }
 
@@ -168,12 +145,12 @@ pub fn close(names: &[String]) -> String {
     };
     let body = "BEGIN RAISE EXCEPTION USING ERRCODE = 'serialization_failure', \
         MESSAGE = format('%I.%I is being changed on all servers', TG_TABLE_SCHEMA, TG_TABLE_NAME), HINT = 'Try again.'; END";
-    impatient(&gate(body)) + &names.iter().map(trigger).collect::<String>()
+    impatient(&closing_function(body)) + &names.iter().map(trigger).collect::<String>()
 }
 
 /// Lets clients write to them again. Waits for no lock.
 pub fn open() -> String {
-    gate("BEGIN RETURN NULL; END")
+    closing_function("BEGIN RETURN NULL; END")
 }
 
 /// Removes what [`close`] has made.
@@ -181,7 +158,7 @@ pub fn forget_closing() -> String {
     impatient("DROP FUNCTION IF EXISTS replab.closed() CASCADE")
 }
 
-fn gate(body: &str) -> String {
+fn closing_function(body: &str) -> String {
     format!("CREATE OR REPLACE FUNCTION replab.closed() RETURNS trigger LANGUAGE plpgsql AS {}", literal(body))
 }
 
