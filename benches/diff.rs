@@ -55,7 +55,7 @@ async fn diff(bench: &mut Bench) -> Run<()> {
     };
     let key = TemplateKey::load_or_create(folder.path())?;
     let mut lab = Session::open(runtime, key, opening, None).map_err(|why| Oops::from(why.to_string()))?;
-    until(&mut lab, "the lab to live", |m| m.stage == Stage::Live).await?;
+    until(&mut lab, "the lab to live", |m| m.shared.stage == Stage::Live).await?;
     let clients = try_join_all(["a", "b"].map(|node| client(&lab, node))).await?;
     try_join_all(clients.iter().map(fill)).await?;
     clients[1].batch_execute("UPDATE big SET note = 'other' WHERE id IN (7, 500000, 999999)").await?;
@@ -117,7 +117,7 @@ impl Comparator {
         let folder = folder.join("pg_comparator");
         std::fs::create_dir_all(&folder)?;
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/pg_comparator.sh");
-        let containers = ["a", "b"].map(|node| format!("replab-{}-{node}", lab.model.lab));
+        let containers = ["a", "b"].map(|node| format!("replab-{}-{node}", lab.model.shared.lab));
         call(tokio::process::Command::new("sh").arg(script).arg(&folder).args(containers)).await?;
         for client in clients {
             client.batch_execute("CREATE EXTENSION pgcmp").await?;
@@ -148,10 +148,11 @@ async fn call(command: &mut tokio::process::Command) -> Run<()> {
 
 /// Nobody took messages in since the last one: what the lab knows is old then.
 async fn order(lab: &mut Lab, text: &str) -> Run<()> {
-    until(lab, "both sides to be heard", |m| m.subscription_status.iter().all(|flow| flow.state.is_well())).await?;
+    until(lab, "both sides to be heard", |m| m.shared.subscription_status.iter().all(|flow| flow.state.is_well()))
+        .await?;
     let command: Command = text.parse().map_err(|_| "no command")?;
     lab.ask(command, Origin::You);
-    until(lab, text, |m| m.ops.is_empty()).await
+    until(lab, text, |m| m.shared.ops.is_empty()).await
 }
 
 async fn client(lab: &Lab, node: &str) -> Run<Client> {
@@ -178,13 +179,13 @@ async fn fill(client: &Client) -> Run<()> {
 /// Our own, and what it must find.
 async fn compare(lab: &mut Lab) -> Run<()> {
     order(lab, "diff a b big").await?;
-    let found = lab.model.copies.as_ref().map(|(_, copies)| (copies.alike, copies.differing));
-    let said = || lab.model.journal.entries().last().map_or(String::new(), |entry| entry.text.clone());
+    let found = lab.model.shared.copies.as_ref().map(|(_, copies)| (copies.alike, copies.differing));
+    let said = || lab.model.shared.journal.entries().last().map_or(String::new(), |entry| entry.text.clone());
     if found == Some((u64::from(ROWS) - 3, 3)) { Ok(()) } else { Err(format!("it found {found:?}: {}", said()).into()) }
 }
 
 /// Takes in what happens until the model says so.
-async fn until(lab: &mut Lab, what: &str, so: impl Fn(&Model) -> bool) -> Run<()> {
+async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()> {
     let (end, mut clock) = (Instant::now() + LIMIT, interval(TICK));
     while !so(lab.model.first()) {
         if Instant::now() >= end {

@@ -88,11 +88,11 @@ fn name(text: &str) -> NodeName {
 }
 
 /// Takes in what happens until the model says so.
-async fn until(lab: &mut Lab, what: &str, so: impl Fn(&Model) -> bool) -> Run<()> {
+async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()> {
     let (end, mut clock) = (Instant::now() + LIMIT, interval(TICK));
     while !so(lab.model.first()) {
         if Instant::now() >= end {
-            let last = lab.model.journal.entries().next_back().map(|e| e.text.clone()).unwrap_or_default();
+            let last = lab.model.shared.journal.entries().next_back().map(|e| e.text.clone()).unwrap_or_default();
             return Err(format!("waited in vain for {what}; last: {last}").into());
         }
         tokio::select! {
@@ -134,7 +134,7 @@ impl Ground {
         };
         let mut lab =
             Session::open(runtime, self.key.clone(), opening, None).map_err(|why| Oops::from(why.to_string()))?;
-        until(&mut lab, "the lab", |m| m.stage == Stage::Live && m.ledger.counts().acked >= 100).await?;
+        until(&mut lab, "the lab", |m| m.shared.stage == Stage::Live && m.ledger.counts().acked >= 100).await?;
         Ok(lab)
     }
 
@@ -143,7 +143,7 @@ impl Ground {
         let mut lab = self.lab().await?;
         let command = |text: &str| text.parse::<Command>().map_err(|why| Oops::from(why.to_string()));
         lab.ask(command(&format!("auto-failover on timeout {}s", TIMEOUT.as_secs()))?, Origin::You);
-        let probed = |m: &Model| m.nodes.iter().all(|n| m.detector.last_good(&n.name).is_some());
+        let probed = |m: Model| m.nodes.iter().all(|n| m.detector.last_good(&n.name).is_some());
         until(&mut lab, "the first probes", probed).await?;
         let began = Instant::now();
         for fault in faults {

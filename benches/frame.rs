@@ -42,25 +42,24 @@ async fn frames(bench: &mut Bench) -> Run<()> {
 }
 
 /// A rule over all standbys, charts full, the books in use.
-fn loaded() -> Model {
+fn loaded() -> Lab {
     let names: Vec<String> = (1..=15).map(|n| format!("s{n}")).collect();
     let mut model = crate::models::live(15, &format!("ANY 2 ({})", names.join(", ")));
     let busy = crate::models::loaded();
-    (model.history, model.ledger) = (busy.history.clone(), busy.ledger.clone());
-    (model.writer, model.journal) = (busy.writer.clone(), busy.journal.clone());
+    (model.groups[0].history, model.groups[0].ledger) = (busy.groups[0].history.clone(), busy.groups[0].ledger.clone());
+    (model.groups[0].writer, model.shared.journal) = (busy.groups[0].writer.clone(), busy.shared.journal.clone());
     model
 }
 
 /// Milliseconds of each update and each drawing.
-fn measure(bench: &Bench, model: Model) -> Run<[Vec<f64>; 2]> {
-    let mut model = Lab::from(model);
+fn measure(bench: &Bench, mut model: Lab) -> Run<[Vec<f64>; 2]> {
     let mut terminal = Terminal::new(TestBackend::new(SIZE.0, SIZE.1))?;
     let view = View { size: SIZE, ..View::new(ColourMode::Full, Shade::Dark) };
     let mut figures = [Vec::new(), Vec::new()];
     for frame in 0..WARM + bench.rounds(FRAMES) {
         let messages = messages(model.first(), frame as u64);
         let began = Instant::now();
-        let at = Stamp(model.now.0 + FRAME_US);
+        let at = Stamp(model.shared.now.0 + FRAME_US);
         for msg in messages {
             update(&mut model, at, msg);
         }
@@ -76,7 +75,7 @@ fn measure(bench: &Bench, model: Model) -> Run<[Vec<f64>; 2]> {
 }
 
 /// What comes in before a frame: more than a real one, where a node is looked at four times a second.
-fn messages(model: &Model, frame: u64) -> Vec<Msg> {
+fn messages(model: Model, frame: u64) -> Vec<Msg> {
     let looks = model.nodes.iter().filter_map(|node| {
         let mut sample = node.sample.clone()?;
         sample.wal = Lsn(sample.wal.0 + 4_096);

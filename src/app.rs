@@ -406,7 +406,7 @@ async fn on_screen<R: Runtime>(
     let left = terminal::show(common, manner, &mut session, ended).await;
     let judged = plain::judge_for_reports(&mut session, manner).await;
     let report = Report::of_lab(&session.model);
-    let live = session.model.stage == Stage::Live;
+    let live = session.model.shared.stage == Stage::Live;
     // Remove the lab before any error is returned: nothing of it may stay behind.
     // A user who chose to destroy it overrides --keep.
     let kept = match &left {

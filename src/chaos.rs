@@ -42,7 +42,7 @@ pub struct Cast {
 
 impl Cast {
     /// The roles in this model; None without a primary.
-    pub fn of(model: &Model) -> Option<Self> {
+    pub fn of(model: Model) -> Option<Self> {
         let primary = model.primary.clone()?;
         let standbys = model.names().filter(|n| **n != primary).cloned().collect();
         Some(Self { primary, standbys })

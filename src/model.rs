@@ -6,8 +6,6 @@
 #![warn(clippy::wildcard_enum_match_arm)]
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::{Deref, DerefMut};
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +42,7 @@ pub use basics::text::safe_text;
 pub use commands::operations::Op;
 pub use commands::steps::ExactStep;
 pub use lab::faults::Fault;
-pub use lab::groups::Lab;
+pub use lab::groups::{Lab, Model, ModelMut};
 pub use lab::shared::Shared;
 pub use lab::update::update;
 
@@ -115,7 +113,7 @@ pub struct Node {
     pub rival_told: bool,
     /// The status that the journal last reported for each of its slots.
     pub slots_told: BTreeMap<String, WalStatus>,
-    /// The history of its data, as an index into `Model::timelines`; None if unknown.
+    /// The history of its data, as an index into `Group::timelines`; None if unknown.
     #[serde(default)]
     pub history: Option<usize>,
     /// The setting that its log last reported as too low for replay, until that is mended.
@@ -245,12 +243,9 @@ impl Writer {
     }
 }
 
-/// One group: the nodes of one history, and their clients. It derefs to [`Shared`], the state that all groups of the lab have in common.
+/// One group: the nodes of one history, and their clients.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Model {
-    /// What all groups have in common. While a message changes the lab, only the group that it is about has this (see [`Lab`]).
-    #[serde(skip)]
-    pub shared: Arc<Shared>,
+pub struct Group {
     /// Its index among the groups.
     pub number: usize,
     /// Its name; None if the lab has one group.
@@ -307,46 +302,14 @@ pub struct Model {
     pub history: History,
 }
 
-impl Deref for Model {
-    type Target = Shared;
-
-    fn deref(&self) -> &Shared {
-        &self.shared
-    }
-}
-
-impl DerefMut for Model {
-    fn deref_mut(&mut self) -> &mut Shared {
-        Arc::make_mut(&mut self.shared)
-    }
-}
-
-impl Model {
+impl Group {
     /// The node of that name.
     pub fn node(&self, name: &NodeName) -> Option<&Node> {
         self.nodes.iter().find(|n| n.name == *name)
     }
 
-    /// Why the results of this run are worth nothing, if so: the lab did not start, or lost its cluster.
-    pub fn broken_off(&self) -> Option<&str> {
-        match &self.stage {
-            Stage::Failed(why) => Some(why),
-            Stage::Starting | Stage::Live => self.foreign_node.as_deref(),
-        }
-    }
-
     fn node_mut(&mut self, name: &NodeName) -> Option<&mut Node> {
         self.nodes.iter_mut().find(|n| n.name == *name)
-    }
-
-    /// Changes a node's state, unless the engine's event did so already: that often comes earlier, and the first report sets the time.
-    fn set_state(&mut self, name: &NodeName, state: NodeState) {
-        let now = self.now;
-        let differs = |now: &NodeState| std::mem::discriminant(now) != std::mem::discriminant(&state);
-        if let Some(node) = self.node_mut(name).filter(|n| differs(&n.state)) {
-            node.state_since = now;
-            node.state = state;
-        }
     }
 
     /// The standbys that follow `node` directly.
@@ -376,30 +339,56 @@ impl Model {
         self.rule().map(|rule| rule.on(primary.as_str()))
     }
 
+    /// The names of the nodes.
+    pub fn names(&self) -> impl Iterator<Item = &NodeName> + Clone {
+        self.nodes.iter().map(|n| &n.name)
+    }
+}
+
+impl<'a> Model<'a> {
+    /// Why the results of this run are worth nothing, if so: the lab did not start, or lost its cluster.
+    pub fn broken_off(self) -> Option<&'a str> {
+        match &self.shared.stage {
+            Stage::Failed(why) => Some(why),
+            Stage::Starting | Stage::Live => self.group.foreign_node.as_deref(),
+        }
+    }
+
     /// Whether the link between two nodes is cut, in one direction at least.
-    pub fn is_cut(&self, a: &NodeName, b: &NodeName) -> bool {
-        self.links.is_cut(&End::Node(a.clone()), &End::Node(b.clone()))
+    pub fn is_cut(self, a: &NodeName, b: &NodeName) -> bool {
+        self.shared.links.is_cut(&End::Node(a.clone()), &End::Node(b.clone()))
     }
 
     /// Whether `from` connects to `to`, or would if it ran: clients to every node, a standby to its upstream, a subscriber to its publisher.
-    pub fn connects(&self, from: &End, to: &End) -> bool {
+    pub fn connects(self, from: &End, to: &End) -> bool {
         match (from, to) {
             (End::Client, End::Node(_)) => true,
             (End::Node(from), End::Node(to)) => {
                 self.node(from).is_some_and(|n| n.upstream.as_ref() == Some(to))
-                    || self.subscription_status.iter().any(|flow| flow.subscriber == *from && flow.publisher == *to)
+                    || self
+                        .shared
+                        .subscription_status
+                        .iter()
+                        .any(|flow| flow.subscriber == *from && flow.publisher == *to)
             }
             (_, End::Client) => false,
         }
     }
 
     /// Whether one of these links exists, or would if its ends ran.
-    pub fn has_link(&self, which: &links::Which) -> bool {
+    pub fn has_link(self, which: &links::Which) -> bool {
         which.pairs(self.linked().into_iter()).iter().any(|(a, b)| self.connects(a, b) || self.connects(b, a))
     }
+}
 
-    /// The names of the nodes.
-    pub fn names(&self) -> impl Iterator<Item = &NodeName> + Clone {
-        self.nodes.iter().map(|n| &n.name)
+impl ModelMut<'_> {
+    /// Changes a node's state, unless the engine's event did so already: that often comes earlier, and the first report sets the time.
+    fn set_state(&mut self, name: &NodeName, state: NodeState) {
+        let now = self.shared.now;
+        let differs = |now: &NodeState| std::mem::discriminant(now) != std::mem::discriminant(&state);
+        if let Some(node) = self.node_mut(name).filter(|n| differs(&n.state)) {
+            node.state_since = now;
+            node.state = state;
+        }
     }
 }

@@ -260,10 +260,10 @@ pub struct StepReport {
 
 impl Report {
     /// The report of one group.
-    pub fn of(model: &Model) -> Self {
+    pub fn of(model: Model) -> Self {
         let counts = model.ledger.counts();
         let verified = model.verification.as_ref();
-        let script = model.lesson();
+        let script = model.shared.lesson();
         let (passed, failed) = script.map_or((0, 0), crate::model::lessons::script::Script::tally);
         Self {
             report_version: VERSION,
@@ -281,9 +281,9 @@ impl Report {
                 stranded: verified.map_or(0, |v| v.stranded),
             },
             expectations: Expectations { passed, failed },
-            bring_up_ms: model.bring_up_ms,
-            postgres: model.postgres.clone(),
-            runtime: model.runtime.clone(),
+            bring_up_ms: model.shared.bring_up_ms,
+            postgres: model.shared.postgres.clone(),
+            runtime: model.shared.runtime.clone(),
             steps: script.map(steps).unwrap_or_default(),
             acked_ids: ranges(&crate::model::work::ledger::or(&model.ledger.acked, &model.ledger.warned)),
             lost_ids: verified.map(|v| ranges(&v.lost_ids)).unwrap_or_default(),
@@ -297,7 +297,7 @@ impl Report {
             read_at_ms: verified.map(|v| v.at.0 / 1_000),
             nodes: verified.map(handovers::nodes).unwrap_or_default(),
             sides: verified.map(handovers::sides).unwrap_or_default(),
-            measured: model.measured.clone(),
+            measured: model.shared.measured.clone(),
             chaos: None,
             group: model.called.as_ref().map(ToString::to_string),
             groups: Vec::new(),

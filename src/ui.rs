@@ -103,7 +103,7 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
     let screen = layout::screen(buf.area, model, view);
     let marked = highlight::areas(&screen, lab, view);
     header::first(buf, screen.header, model, view);
-    if model.stage == Stage::Live {
+    if model.shared.stage == Stage::Live {
         header::second(buf, &screen, model, view);
         if view.large {
             large_text::render(buf, screen.large, model, view);
@@ -112,7 +112,7 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
             panel(buf, place, lab, view);
         }
         highlight::mark(buf, &marked, view);
-        if model.engine_down.is_some() {
+        if model.shared.engine_down.is_some() {
             plain::greyed(buf, screen.body, view.theme.dim.fg.unwrap_or(Color::Reset));
         }
     } else {
@@ -153,7 +153,7 @@ fn panel(buf: &mut Buffer, place: &Place, lab: &Lab, view: &View) {
 }
 
 /// These panels draw only the inside of their frame, which several may share.
-fn framed(buf: &mut Buffer, place: &Place, model: &Model, view: &View) {
+fn framed(buf: &mut Buffer, place: &Place, model: Model, view: &View) {
     let title = match place.panel {
         Panel::Writes => of_group(&writes::title(model), model),
         Panel::Reads => of_group(&reads::title(model), model),
@@ -174,7 +174,7 @@ fn framed(buf: &mut Buffer, place: &Place, model: &Model, view: &View) {
 }
 
 /// "Writes · 8 clients" is "Writes of a · 8 clients" in a lab of several groups.
-fn of_group(title: &str, model: &Model) -> String {
+fn of_group(title: &str, model: Model) -> String {
     let Some(group) = &model.called else { return title.to_owned() };
     let (subject, rest) = title.split_at(title.find(" · ").unwrap_or(title.len()));
     format!("{subject} of {group}{rest}")

@@ -86,7 +86,7 @@ pub async fn run<R: Runtime>(session: Session<R>, orders: &Orders, manner: &Mann
         }
     }
     let report = Report { chaos: Some(story), ..Report::of_lab(&session.model) };
-    let printed = print_summary(&session.model, &report, manner, first_entry);
+    let printed = print_summary(&session.model.shared, &report, manner, first_entry);
     // Remove the lab before any error is returned: nothing of it may stay behind.
     super::leave(session, false, &report, manner).await?;
     let ended = ended?;
@@ -169,7 +169,7 @@ struct Run<R: Runtime> {
 impl<R: Runtime> Run<R> {
     fn new(session: Session<R>, orders: &Orders, manner: &Manner) -> Self {
         let chaos = Chaos::new(orders.seed, orders.kinds.clone());
-        let topology = &session.model.topology;
+        let topology = &session.model.shared.topology;
         let story = ChaosReport {
             seed: orders.seed,
             kinds: chaos.kinds().into_iter().map(str::to_owned).collect(),
@@ -194,12 +194,12 @@ impl<R: Runtime> Run<R> {
     }
 
     /// Its lab has one group.
-    fn model(&self) -> &Model {
+    fn model(&self) -> Model<'_> {
         self.session.model.first()
     }
 
     async fn run_rounds(&mut self) -> Result<()> {
-        self.until(None, |m| m.stage != Stage::Starting).await?;
+        self.until(None, |m| m.shared.stage != Stage::Starting).await?;
         if self.model().broken_off().is_some() {
             return Ok(());
         }
@@ -214,7 +214,7 @@ impl<R: Runtime> Run<R> {
                 (round.acked, round.promised) = (books.counts().acked, ledger::count(&books.promised));
                 let line = round.line();
                 if self.journal {
-                    self.say(&journal(&self.session.model, self.first_entry))?;
+                    self.say(&journal(&self.session.model.shared, self.first_entry))?;
                 }
                 self.say(&line)?;
             }
@@ -239,7 +239,7 @@ impl<R: Runtime> Run<R> {
     }
 
     /// Runs the lab until `over` holds (true) or the time limit is reached (false).
-    async fn until(&mut self, limit: Option<Duration>, over: impl Fn(&Model) -> bool) -> Result<bool> {
+    async fn until(&mut self, limit: Option<Duration>, over: impl Fn(Model) -> bool) -> Result<bool> {
         let began = Instant::now();
         let mut clock = interval(TICK);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -266,7 +266,7 @@ impl<R: Runtime> Run<R> {
     async fn round(&mut self, number: u32) -> Result<(), Broke> {
         let Some(cast) = Cast::of(self.model()) else { return broke("there is no primary") };
         let round = self.chaos.round(number, &cast);
-        self.first_entry = self.model().journal.written();
+        self.first_entry = self.model().shared.journal.written();
         self.story.rounds.push(RoundReport {
             number,
             at_ms: self.now_ms(),
@@ -316,7 +316,7 @@ impl<R: Runtime> Run<R> {
         &mut self,
         command: &Command,
         patience: Duration,
-        aside: impl Fn(&Model, &Op) -> bool,
+        aside: impl Fn(Model, &Op) -> bool,
     ) -> Result<(ActReport, Vec<OpId>), Broke> {
         self.until(Some(patience), |m| admit(m, command).is_ok()).await?;
         let mut done = ActReport { at_ms: self.now_ms(), command: command.to_string(), ..ActReport::default() };
@@ -330,10 +330,10 @@ impl<R: Runtime> Run<R> {
         } else {
             self.diary.commanded_beside(command);
         }
-        let first = self.model().next_op;
+        let first = self.model().shared.next_op;
         self.session.ask(command.clone(), Origin::Script);
-        let ids: Vec<OpId> = (first..self.model().next_op).map(OpId).collect();
-        let ended = |m: &Model| ids.iter().all(|id| m.ops.get(id).is_none_or(|op| aside(m, op)));
+        let ids: Vec<OpId> = (first..self.model().shared.next_op).map(OpId).collect();
+        let ended = |m: Model| ids.iter().all(|id| m.shared.ops.get(id).is_none_or(|op| aside(m, op)));
         let over = self.until(Some(COMMAND_WITHIN), ended).await?;
         self.idle_since = Instant::now();
         if !over {
@@ -345,9 +345,9 @@ impl<R: Runtime> Run<R> {
 
     /// Updates the report of a command; true when the command has ended.
     fn update_report(&self, act: &mut ActReport, ids: &[OpId]) -> bool {
-        let over = !ids.iter().any(|id| self.model().ops.contains_key(id));
+        let over = !ids.iter().any(|id| self.model().shared.ops.contains_key(id));
         act.ms = self.now_ms() - act.at_ms;
-        act.why = ids.iter().find_map(|id| self.model().ended.get(id).cloned().flatten());
+        act.why = ids.iter().find_map(|id| self.model().shared.ended.get(id).cloned().flatten());
         let outcome = if act.why.is_some() { "failed" } else { "done" };
         (if over { outcome } else { UNDER_WAY }).clone_into(&mut act.outcome);
         over
@@ -358,7 +358,7 @@ impl<R: Runtime> Run<R> {
         if self.model().detector.auto.is_some() {
             self.mend_by(&HandoverCommand::AutoFailover(None).into()).await?;
         }
-        if !self.until(Some(COMMAND_WITHIN), |m| m.ops.is_empty()).await? {
+        if !self.until(Some(COMMAND_WITHIN), |m| m.shared.ops.is_empty()).await? {
             return broke(format!("an operation goes on for {} s", COMMAND_WITHIN.as_secs()));
         }
         let (began, rejoins) = (Instant::now(), self.model().rejoins.len());
@@ -372,7 +372,7 @@ impl<R: Runtime> Run<R> {
                 self.mend_by(command).await?;
                 last = Instant::now();
             }
-            if next.is_some() || !self.model().ops.is_empty() {
+            if next.is_some() || !self.model().shared.ops.is_empty() {
                 rest = (self.session.now(), self.model().ledger.counts().acked);
             }
             self.settle_mends();
@@ -461,7 +461,7 @@ impl<R: Runtime> Run<R> {
         let since = self.session.now();
         self.read_all().await?;
         self.diary.must_be_sound();
-        let verification = self.session.model.first().verification.as_ref();
+        let verification = self.session.model.groups[0].verification.as_ref();
         if let (Some(round), Some(v)) = (self.story.rounds.last_mut(), verification) {
             (round.lost, round.verdict) = (v.lost, Some(v.verdict.word().to_owned()));
         }

@@ -28,7 +28,7 @@ pub async fn run(common: &Common, folder: &Path, lessons: &[String], from: Optio
         let code = if from.is_some() { exit::OK } else { record(common, name, &recording).await? };
         match replay::from_file(&recording, true) {
             _ if code >= exit::HUNG_UP => return Ok(code),
-            Ok(shown) if code == exit::OK && shown.end.lesson().is_some_and(went_well) => {
+            Ok(shown) if code == exit::OK && shown.end.shared.lesson().is_some_and(went_well) => {
                 write_lesson(common, folder, &lesson.script, &shown)?;
                 written.push(lesson);
             }
@@ -54,7 +54,7 @@ async fn record(common: &Common, name: &str, file: &Path) -> Result<u8> {
         let mut editions = wanted.script.iter().chain(wanted.by_version.values());
         went_well(played) && editions.any(|today| today.steps == played.steps)
     };
-    if replay::from_file(file, true).is_ok_and(|shown| shown.end.lesson().is_some_and(is_good)) {
+    if replay::from_file(file, true).is_ok_and(|shown| shown.end.shared.lesson().is_some_and(is_good)) {
         return Ok(exit::OK);
     }
     let common = Common { record: Some(file.to_owned()), quiet: true, ..common.clone() };

@@ -50,8 +50,8 @@ pub fn run(common: &Common, folder: &Path, mut topology: Topology, rule: &SyncRu
 
 /// Writes the files of a lab's cluster as it is now. Returns how to start it, or why it can't be written.
 pub fn of_lab(lab: &Lab, folder: &Path) -> Result<String, String> {
-    let major = versions::major_of(&lab.postgres).ok_or("the servers are not up yet")?;
-    let image = lab.image().map_or_else(|| format!("postgres:{major}"), str::to_owned);
+    let major = versions::major_of(&lab.shared.postgres).ok_or("the servers are not up yet")?;
+    let image = lab.shared.image().map_or_else(|| format!("postgres:{major}"), str::to_owned);
     // No shell has expanded `~`.
     let home = folder.strip_prefix("~").ok().zip(std::env::home_dir()).map(|(rest, home)| home.join(rest));
     write_all(home.as_deref().unwrap_or(folder), &lab.present(), major, &image)

@@ -41,7 +41,7 @@ impl Exam {
         let trials = AbortOnDropHandle::new(tokio::spawn(async move {
             let graded = |trial| {
                 report.send_modify(|report| {
-                    report.postgres.clone_from(&cluster.lab().postgres);
+                    report.postgres.clone_from(&cluster.lab().shared.postgres);
                     drop(prints.then(|| print_trial(report.trials.len(), &trial)));
                     report.trials.push(trial);
                 });

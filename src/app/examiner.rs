@@ -207,6 +207,6 @@ fn too_short(how: &str) -> Stop {
 
 /// A standby that the program has read from since then.
 fn standby_read(lab: &Lab, seen: &Evidence, since: u64) -> Option<NodeName> {
-    let standbys = lab.iter().flat_map(|group| &group.nodes).filter(|node| !node.is_primary_now());
+    let standbys = lab.iter().flat_map(|group| &group.group.nodes).filter(|node| !node.is_primary_now());
     standbys.map(|node| &node.name).find(|name| seen.reads.get(*name).is_some_and(|(at, _)| *at >= since)).cloned()
 }

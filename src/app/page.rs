@@ -54,7 +54,7 @@ struct Mark {
 pub fn page(reel: &Reel, film: &[u8], size: (u16, u16), shades: [Shade; 2]) -> Result<String> {
     let (player, lab) = player(reel, film, size, shades)?;
     let title = reel.header.title.clone().unwrap_or_else(|| format!("replab, lab {}", reel.header.lab));
-    Ok(html::page(&title, lab.lesson().map_or("", |script| &script.summary), player))
+    Ok(html::page(&title, lab.shared.lesson().map_or("", |script| &script.summary), player))
 }
 
 /// The film with its words and its script, as a part of a page; and the lab at its end.
@@ -122,24 +122,24 @@ impl<'a> Camera<'a> {
     /// The next moment of the film, unless it stands.
     fn tick(&mut self, lab: &Lab) {
         match &mut self.reading {
-            Some((_, since, seen)) if lab.now.ms_since(*since) <= SETTLED_MS => *seen = lab.clone(),
+            Some((_, since, seen)) if lab.shared.now.ms_since(*since) <= SETTLED_MS => *seen = lab.clone(),
             Some(_) => {}
-            None if lab.script.as_ref().is_some_and(|script| script.over() || waits(script)) => {}
+            None if lab.shared.script.as_ref().is_some_and(|script| script.over() || waits(script)) => {}
             None => self.shoot(lab),
         }
     }
 
     /// Looks at what a message has changed.
     fn follow(&mut self, lab: &Lab) {
-        let Some(script) = &lab.script else {
-            self.mark(lab.now);
+        let Some(script) = &lab.shared.script else {
+            self.mark(lab.shared.now);
             return;
         };
         let reads = matches!(script.progress, Progress::Reading(_) | Progress::Asking(_));
         if let Some((step, _, seen)) = self.reading.take_if(|(step, ..)| !reads || *step != script.at) {
             self.stop(step, &seen);
         }
-        self.mark(lab.now);
+        self.mark(lab.shared.now);
         // The learner has gone back; or the lab runs to another step by itself, and nobody reads.
         if script.at + 1 < self.seen || script.skims() {
             self.seen = script.at;
@@ -152,7 +152,7 @@ impl<'a> Camera<'a> {
         }
         self.seen = self.seen.max(begun);
         if reads && self.seen == script.at && !script.skims() {
-            self.reading = Some((script.at, lab.now, lab.clone()));
+            self.reading = Some((script.at, lab.shared.now, lab.clone()));
             self.seen += 1;
         }
     }
@@ -192,7 +192,7 @@ fn waits(script: &Script) -> bool {
 
 fn picture(reel: &Reel, lab: &Lab, size: (u16, u16), shade: Shade) -> Buffer {
     let mut view = View { size, medium: Medium::Page, ..View::new(ColourMode::Full, shade) };
-    view.past = Some(told(reel, lab.now, true, PACE, false));
+    view.past = Some(told(reel, lab.shared.now, true, PACE, false));
     view.turn_over(lab);
     ui::picture(lab, &view)
 }

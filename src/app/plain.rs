@@ -68,9 +68,9 @@ pub async fn play<R: Runtime>(mut session: Session<R>, manner: &Manner, ended: &
     let ended = ended.or_else(|why| if why.is::<NobodyReads>() { Ok(Some(exit::NOBODY_READS)) } else { Err(why) });
     let judged = if matches!(ended, Ok(Some(_))) { judge_for_reports(&mut session, manner).await } else { Ok(()) };
     let report = Report::of_lab(&session.model);
-    let printed = lines.catch_up(&session.model).and_then(|()| Ok(lines.end(&session.model, &report)?));
+    let printed = lines.catch_up(&session.model.shared).and_then(|()| Ok(lines.end(&session.model, &report)?));
     // Remove the lab before any error is returned: nothing of it may stay behind.
-    let keep = manner.keep && matches!(session.model.stage, Stage::Live);
+    let keep = manner.keep && matches!(session.model.shared.stage, Stage::Live);
     super::leave(session, keep, &report, manner).await?;
     judged?;
     let ended = ended?;
@@ -93,7 +93,7 @@ pub fn code_of(report: &Report) -> u8 {
 }
 
 async fn to_the_end<R: Runtime>(session: &mut Session<R>, lines: &mut Lines) -> Result<()> {
-    let over = |m: &Lab| m.first().broken_off().is_some() || m.script.as_ref().is_some_and(Script::over);
+    let over = |m: &Lab| m.first().broken_off().is_some() || m.shared.script.as_ref().is_some_and(Script::over);
     loop_until(session, lines, None, over).await?;
     judge(session, lines).await
 }
@@ -101,8 +101,8 @@ async fn to_the_end<R: Runtime>(session: &mut Session<R>, lines: &mut Lines) -> 
 /// Judges a lab that its user has left, if a report is wanted. A signal ends the wait. Not in the middle of a lesson: it would go on meanwhile.
 pub async fn judge_for_reports<R: Runtime>(session: &mut Session<R>, manner: &Manner) -> Result<()> {
     let wanted = manner.json || !manner.reports.is_empty();
-    let between = session.model.script.as_ref().is_none_or(Script::over);
-    if !wanted || !between || session.model.stage != Stage::Live {
+    let between = session.model.shared.script.as_ref().is_none_or(Script::over);
+    if !wanted || !between || session.model.shared.stage != Stage::Live {
         return Ok(());
     }
     if !manner.quiet {
@@ -127,31 +127,31 @@ async fn judge<R: Runtime>(session: &mut Session<R>, lines: &mut Lines) -> Resul
     if session.model.iter().any(|model| !model.faults().is_empty()) {
         session.ask(Command::HEAL, Origin::Lab);
     }
-    let has_all_answers =
-        |m: &Model| m.writer.has_told(asked) && m.ledger.counts().pending == 0 && has_looked(m, asked);
-    loop_until(session, lines, Some(SETTLE), |lab| lab.ops.is_empty() && lab.iter().all(has_all_answers)).await?;
+    let has_all_answers = |m: Model| m.writer.has_told(asked) && m.ledger.counts().pending == 0 && has_looked(m, asked);
+    loop_until(session, lines, Some(SETTLE), |lab| lab.shared.ops.is_empty() && lab.iter().all(has_all_answers))
+        .await?;
     // Heartbeats go on, and over a long distance one is always under way: wait only for the WAL written until now.
     let written: Vec<Option<Lsn>> = session.model.iter().map(written).collect();
     loop_until(session, lines, Some(SETTLE), |lab| {
-        lab.ops.is_empty() && lab.iter().zip(&written).all(|(m, written)| settled(m, *written))
+        lab.shared.ops.is_empty() && lab.iter().zip(&written).all(|(m, written)| settled(m, *written))
     })
     .await?;
     session.ask(Command::VERIFY, Origin::Lab);
-    loop_until(session, lines, Some(SETTLE * 6), |m| m.ops.is_empty()).await
+    loop_until(session, lines, Some(SETTLE * 6), |m| m.shared.ops.is_empty()).await
 }
 
 /// Whether the primary was sampled since then. True if it doesn't answer: it won't be sampled either.
-fn has_looked(model: &Model, since: Stamp) -> bool {
+fn has_looked(model: Model, since: Stamp) -> bool {
     model.primary_node().is_none_or(|node| !node.answers() || node.look_began().is_some_and(|began| began >= since))
 }
 
 /// The WAL position of a group's primary at its last sample.
-fn written(model: &Model) -> Option<Lsn> {
+fn written(model: Model) -> Option<Lsn> {
     model.primary_node()?.sample.as_ref().map(|sample| sample.wal)
 }
 
 /// Whether every direct standby streams and has replayed `written`, and no write is under way.
-fn settled(model: &Model, written: Option<Lsn>) -> bool {
+fn settled(model: Model, written: Option<Lsn>) -> bool {
     let level =
         |r: &crate::model::replication::status::Rung| matches!(r.link, Link::Connected(_)) && r.steps[3] >= written;
     let followers = model.ladder().into_iter().filter(|r| r.upstream == model.primary);
@@ -171,7 +171,7 @@ async fn loop_until<R: Runtime>(
             came = session.next() => if came == Came::Nothing { return Ok(()) },
             _ = clock.tick() => session.take(Msg::Tick),
         }
-        lines.catch_up(&session.model)?;
+        lines.catch_up(&session.model.shared)?;
     }
     Ok(())
 }
@@ -259,7 +259,7 @@ impl Lines {
             return print(&if self.table { report.measured_json() } else { report.json() });
         }
         let mut text: String = lab.iter().zip(report.each()).map(|(model, report)| group(model, report)).collect();
-        if lab.script.is_some() && lab.count() > 1 {
+        if lab.shared.script.is_some() && lab.count() > 1 {
             text.push_str(&format!("\n{}", checks(report)));
         }
         if let Some(why) = report.broke_off() {
@@ -273,7 +273,7 @@ impl Lines {
 }
 
 /// The writes of one group, at the end.
-fn group(model: &Model, report: &Report) -> String {
+fn group(model: Model, report: &Report) -> String {
     let heading = report.group.as_ref().map_or(String::new(), |name| format!("Group {name}\n"));
     let mut text = format!("\n{heading}{}\n", report.writes.in_words());
     if !report.losses.is_empty() {
@@ -286,7 +286,7 @@ fn group(model: &Model, report: &Report) -> String {
     if let Some(lost) = model.verification.as_ref().and_then(|v| row_changes::in_words(v.written.as_deref()?)) {
         text.push_str(&format!("{}\n", first_up(&lost)));
     }
-    if model.script.is_some() && model.called.is_none() {
+    if model.shared.script.is_some() && model.called.is_none() {
         text.push_str(&checks(report));
     }
     match &model.verification {

@@ -114,7 +114,7 @@ impl Recorder {
             return;
         }
         if self.part.is_empty() {
-            self.reel.note(before);
+            self.reel.note(&before.shared);
             self.reel.begin(before);
         }
         let full = self.part.add(at, msg).map_err(io::Error::from);
@@ -242,7 +242,7 @@ mod tests {
         recorder.flush();
         let mut player = Player::new();
         player.seek(&recorder.reel, &recorder.film, Stamp(7_000_000)).unwrap();
-        assert_eq!(player.model.now, Stamp(7_000_000));
+        assert_eq!(player.model.shared.now, Stamp(7_000_000));
         player.seek(&recorder.reel, &recorder.film, Stamp(19_900_000)).unwrap();
         assert_eq!(player.model, model);
         let (reel, end) = Reel::load(&fs::read(&recorder.path).unwrap()).unwrap();

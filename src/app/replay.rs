@@ -135,10 +135,10 @@ fn lines(film: &Vec<u8>, reel: &Reel, manner: &Manner) -> Result<u8> {
     let mut player = Player::new();
     let failed = |why: String| eyre!("{why}");
     while player.step(reel, film).map_err(failed)? {
-        lines.catch_up(&player.model)?;
+        lines.catch_up(&player.model.shared)?;
     }
     player.seek(reel, film, reel.end()).map_err(failed).wrap_err("the end")?;
-    lines.catch_up(&player.model)?;
+    lines.catch_up(&player.model.shared)?;
     let report = Report::of_lab(&player.model);
     lines.end(&player.model, &report)?;
     Ok(if reel.damage.is_some() || !report.good() { exit::FAILED } else { exit::OK })

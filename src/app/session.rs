@@ -162,7 +162,7 @@ impl<R: Runtime> Session<R> {
 
     /// Opens the lab's socket in this folder.
     pub fn listen(&mut self, folder: &Path) -> Result<()> {
-        let plays = match self.model.lesson() {
+        let plays = match self.model.shared.lesson() {
             Some(script) if SHIPPED.iter().any(|(name, _)| *name == script.name) => {
                 format!("lesson {}", &script.name[..2])
             }
@@ -191,7 +191,7 @@ impl<R: Runtime> Session<R> {
     pub fn take(&mut self, msg: Msg) {
         let at = self.now();
         let still = at.ms_since(std::mem::replace(&mut self.taken, at));
-        if still >= STOOD_STILL_MS && self.model.stage == Stage::Live {
+        if still >= STOOD_STILL_MS && self.model.shared.stage == Stage::Live {
             self.take_in(at, Msg::StoodStill(still));
         }
         let is_tick = msg == Msg::Tick;
@@ -221,7 +221,7 @@ impl<R: Runtime> Session<R> {
             socket.settle(&self.model);
             self.tell();
         }
-        if self.model.stage != Stage::Starting {
+        if self.model.shared.stage != Stage::Starting {
             for asked in std::mem::take(&mut self.early) {
                 self.serve(asked);
             }
@@ -231,13 +231,13 @@ impl<R: Runtime> Session<R> {
     /// Sends the presenter's notes to the programs that follow them.
     fn tell(&self) {
         let Some(socket) = &self.socket else { return };
-        let mut notes = Notes::of(&self.model);
+        let mut notes = Notes::of(&self.model.shared);
         if let Some((notes, projector)) = notes.as_mut().zip(self.projector.as_ref()) {
             notes.class.clone_from(&projector.class);
             notes.shows = projector.shows.map(str::to_owned);
         }
         if let Some((notes, room)) = notes.as_mut().zip(self.classroom.room()) {
-            let vote = self.model.script.as_ref().and_then(|script| room.vote(script, true));
+            let vote = self.model.shared.script.as_ref().and_then(|script| room.vote(script, true));
             notes.room = std::iter::once(room.in_short()).chain(vote).chain(room.list()).collect();
         }
         socket.tell(notes);
@@ -255,10 +255,10 @@ impl<R: Runtime> Session<R> {
 
     /// Gives the model a command of the user or of the lab itself.
     pub fn ask(&mut self, command: Command, origin: Origin) {
-        let before = self.model.journal.written();
-        let is_examiners = self.model.is_examiners(origin);
+        let before = self.model.shared.journal.written();
+        let is_examiners = self.model.shared.is_examiners(origin);
         self.take(Msg::Command(command.clone(), origin));
-        let is_refused = self.model.journal.since(before).next().is_some_and(|entry| entry.tone == Tone::Bad);
+        let is_refused = self.model.shared.journal.since(before).next().is_some_and(|entry| entry.tone == Tone::Bad);
         if origin != Origin::Lab && !is_examiners && !is_refused {
             self.classroom.heard(&command);
         }
@@ -337,13 +337,14 @@ impl<R: Runtime> Session<R> {
         let Some(socket) = &mut self.socket else { return };
         match asked.wish.clone() {
             Wish::Command(command) => {
-                let number = socket.note(command.clone(), asked, &self.model);
+                let number = socket.note(command.clone(), asked, &self.model.shared);
                 self.ask(command, Origin::Outside(number));
             }
-            Wish::Env if self.model.stage == Stage::Starting => self.early.push(asked),
+            Wish::Env if self.model.shared.stage == Stage::Starting => self.early.push(asked),
             Wish::Env => match socket.keep(&self.lab.program_passfile()) {
                 Ok(path) => {
-                    let journal = self.model.journal.since(0).map(|entry| print::line(entry).trim_end().to_owned());
+                    let journal =
+                        self.model.shared.journal.since(0).map(|entry| print::line(entry).trim_end().to_owned());
                     let passfile = path.to_string_lossy().into_owned();
                     let caller = Caller { asked, passfile, journal: journal.collect() };
                     self.lead(Some(caller));
@@ -360,9 +361,9 @@ impl<R: Runtime> Session<R> {
                 None => Err("this lab has no screen".to_owned()),
             }),
             Wish::Play(key) => {
-                let before = self.model.script.clone();
+                let before = self.model.shared.script.clone();
                 self.take(Msg::Play(key));
-                let moved = self.model.script != before;
+                let moved = self.model.shared.script != before;
                 asked.answer(if moved { Ok(()) } else { Err("no lesson takes that now".to_owned()) });
             }
         }

@@ -277,7 +277,8 @@ impl CommandSocket {
 
     /// Answers the clients whose commands are done.
     pub fn settle(&mut self, lab: &Lab) {
-        let over = |w: &Waiting| w.ops.as_ref().is_some_and(|ops| ops.iter().all(|id| !lab.ops.contains_key(id)));
+        let over =
+            |w: &Waiting| w.ops.as_ref().is_some_and(|ops| ops.iter().all(|id| !lab.shared.ops.contains_key(id)));
         let done: Vec<u64> = self.waiting.iter().filter(|(_, w)| over(w)).map(|(number, _)| *number).collect();
         for waiting in done.into_iter().filter_map(|number| self.waiting.remove(&number)) {
             let reply = reply(lab, &waiting);
@@ -304,10 +305,10 @@ impl Drop for CommandSocket {
 
 fn reply(lab: &Lab, waiting: &Waiting) -> Reply {
     let ops = waiting.ops.as_deref().unwrap_or_default();
-    let told = lab.journal.since(waiting.from).filter(|entry| matches!(entry.who, Who::Lab | Who::Outside));
+    let told = lab.shared.journal.since(waiting.from).filter(|entry| matches!(entry.who, Who::Lab | Who::Outside));
     let journal = told.map(|entry| crate::app::print::line(entry).trim_end().to_owned()).collect();
-    let answers: Vec<_> = ops.iter().filter_map(|id| lab.answers.get(id)).collect();
-    let failed = ops.iter().find_map(|id| lab.ended.get(id).cloned().flatten());
+    let answers: Vec<_> = ops.iter().filter_map(|id| lab.shared.answers.get(id)).collect();
+    let failed = ops.iter().find_map(|id| lab.shared.ended.get(id).cloned().flatten());
     let refused =
         answers.iter().find_map(|a| a.error.as_ref()).map(|(state, text)| format!("SQLSTATE {state}: {text}"));
     let error = failed.or(refused).or_else(|| broken(lab.first(), &waiting.command));
@@ -321,7 +322,7 @@ fn reply(lab: &Lab, waiting: &Waiting) -> Reply {
 }
 
 /// A `verify` that finds a broken promise has failed.
-fn broken(model: &Model, command: &Command) -> Option<String> {
+fn broken(model: Model, command: &Command) -> Option<String> {
     let verification = model.verification.as_ref().filter(|_| *command == Command::VERIFY)?;
     match &verification.verdict {
         Verdict::Broken(findings) => Some(format!("a promise was broken: {}", findings.join("; "))),

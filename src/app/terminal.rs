@@ -250,7 +250,7 @@ pub async fn show<R: Runtime>(
     let mut past: Option<Winder> = None;
     let mut keeper = Keeper::default();
     loop {
-        if let Some(said) = keeper.look(&session.model) {
+        if let Some(said) = keeper.look(&session.model.shared) {
             view.say(Tone::Warn, said);
         }
         if Instant::now() >= due {
@@ -268,7 +268,7 @@ pub async fn show<R: Runtime>(
             due = last
                 + if plays {
                     FRAME
-                } else if session.model.ops.is_empty() {
+                } else if session.model.shared.ops.is_empty() {
                     IDLE
                 } else {
                     CALM

@@ -10,7 +10,7 @@ use crate::model::work::verdict::{Verdict, Verification};
 use crate::model::{Model, Stamp};
 
 /// What is wrong, by the verification that was asked for at `since`; empty when all is well.
-pub fn findings(model: &Model, since: Stamp) -> Vec<String> {
+pub fn findings(model: Model, since: Stamp) -> Vec<String> {
     let Some(v) = model.verification.as_ref().filter(|v| v.at >= since) else {
         return vec!["the nodes were not read".to_owned()];
     };
@@ -47,17 +47,18 @@ fn node_findings(v: &Verification) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::Lab;
     use crate::model::work::verdict::NodeTally;
 
-    fn model(change: impl FnOnce(&mut Model, &mut Verification)) -> Model {
+    fn model(change: impl FnOnce(&mut Lab, &mut Verification)) -> Lab {
         let tally = |present| NodeTally { rows: present, present, ..NodeTally::default() };
         let nodes = [("p", 9), ("s1", 9)].map(|(n, present)| (n.parse().unwrap(), tally(present)));
         let primary = Some("p".parse().unwrap());
         let mut v =
             Verification { at: Stamp(10), primary, judged: true, nodes: nodes.into(), ..Verification::default() };
-        let mut model = Model::default();
+        let mut model = Lab::default();
         change(&mut model, &mut v);
-        model.verification = Some(v);
+        model.groups[0].verification = Some(v);
         model
     }
 
@@ -65,17 +66,17 @@ mod tests {
         v.nodes.get_mut(name).unwrap()
     }
 
-    type Defect = fn(&mut Model, &mut Verification);
+    type Defect = fn(&mut Lab, &mut Verification);
 
     /// Each planted defect is found, and nothing else.
     #[test]
     fn what_must_hold() {
         let since = Stamp(5);
-        assert_eq!(findings(&model(|_, _| ()), since), Vec::<String>::new());
+        assert_eq!(findings(model(|_, _| ()).first(), since), Vec::<String>::new());
         let defects: [(&str, Defect); 8] = [
             ("promised", |_, v| v.verdict = Verdict::Broken(vec!["3 lost writes were promised".into()])),
             ("unknown: no look", |_, v| v.verdict = Verdict::Unknown("no look".into())),
-            ("an election was unsafe", |m, _| m.unsafe_election = Some("s2 was ahead".into())),
+            ("an election was unsafe", |m, _| m.groups[0].unsafe_election = Some("s2 was ahead".into())),
             ("2 rows are there that nobody tried", |_, v| v.strays = 2),
             ("4 writes were still under way", |_, v| v.pending = 4),
             ("s1 could not be read: down", |_, v| node(v, "s1").unreadable = Some("down".into())),
@@ -83,9 +84,9 @@ mod tests {
             ("were not read", |_, v| v.at = Stamp(4)),
         ];
         for (part, defect) in defects {
-            let found = findings(&model(defect), since);
+            let found = findings(model(defect).first(), since);
             assert!(found.len() == 1 && found[0].contains(part), "{part}: {found:?}");
         }
-        assert_eq!(findings(&Model::default(), since).len(), 1);
+        assert_eq!(findings(Lab::default().first(), since).len(), 1);
     }
 }

@@ -10,8 +10,8 @@ use crate::model::{Fault, Model, Node, NodeName, Op, Stage, Stamp};
 pub const STUCK_MS: u64 = 2_500;
 
 /// The next command; None: wait. `still_ms`: how long no command has run. It is called again when the command has ended.
-pub fn next(model: &Model, still_ms: u64) -> Option<Command> {
-    if model.stage != Stage::Live || model.ops.values().any(|op| !aside(model, op)) {
+pub fn next(model: Model, still_ms: u64) -> Option<Command> {
+    if model.shared.stage != Stage::Live || model.shared.ops.values().any(|op| !aside(model, op)) {
         return None;
     }
     if model.detector.auto.is_some() {
@@ -26,7 +26,7 @@ pub fn next(model: &Model, still_ms: u64) -> Option<Command> {
 }
 
 /// Whether other nodes can be brought back meanwhile: yes while a standby starts or returns, but not before, so that none is commanded twice.
-pub fn aside(model: &Model, op: &Op) -> bool {
+pub fn aside(model: Model, op: &Op) -> bool {
     let own = |node: &NodeName| model.primary.as_ref() == Some(node);
     let returns = |command: &Command| {
         let facts = command.facts();
@@ -36,7 +36,7 @@ pub fn aside(model: &Model, op: &Op) -> bool {
 }
 
 /// Whether `heal` is to undo this fault. A former primary that is down stays as it is.
-fn heals(model: &Model, fault: &Fault) -> bool {
+fn heals(model: Model, fault: &Fault) -> bool {
     match fault {
         Fault::Rival(_) => false,
         Fault::Down(n) if model.return_of(n).is_some() => false,
@@ -54,7 +54,7 @@ fn is_standby(node: &Node) -> bool {
     node.role() == Some(Role::Standby)
 }
 
-fn bring_back(model: &Model, node: &Node, primary: &NodeName, still_ms: u64) -> Option<Command> {
+fn bring_back(model: Model, node: &Node, primary: &NodeName, still_ms: u64) -> Option<Command> {
     let rejoin = || Some(MemberCommand::Rejoin { node: node.name.clone(), way: None }.into());
     match &node.upstream {
         _ if model.rivals().any(|rival| rival.name == node.name) => {
@@ -74,13 +74,13 @@ fn bring_back(model: &Model, node: &Node, primary: &NodeName, still_ms: u64) -> 
     }
 }
 
-fn streams(model: &Model, node: &Node) -> bool {
+fn streams(model: Model, node: &Node) -> bool {
     model.rung(node).link == Link::Connected(Stream::Streaming)
 }
 
 /// An error unless the lab is whole, by samples begun after `since`: no fault, and every node answers and streams on the primary's timeline.
-pub fn whole(model: &Model, since: Stamp) -> Result<(), String> {
-    if let Some(op) = model.ops.values().next() {
+pub fn whole(model: Model, since: Stamp) -> Result<(), String> {
+    if let Some(op) = model.shared.ops.values().next() {
         let what = op.command.as_ref().map_or_else(|| "bring-up".to_owned(), ToString::to_string);
         return Err(format!("`{what}` has not ended"));
     }
@@ -113,7 +113,7 @@ pub fn whole(model: &Model, since: Stamp) -> Result<(), String> {
     Ok(())
 }
 
-fn word(model: &Model, node: &Node) -> String {
+fn word(model: Model, node: &Node) -> String {
     match model.rung(node).link {
         Link::Connected(state) => state.to_string(),
         Link::LastKnown { state, ms } => format!("last known as {state} {ms} ms ago"),
@@ -124,7 +124,7 @@ fn word(model: &Model, node: &Node) -> String {
 }
 
 /// An error unless, by samples begun after `since`, the lab is whole, no write is under way, and every standby has replayed everything.
-pub fn level(model: &Model, since: Stamp) -> Result<(), String> {
+pub fn level(model: Model, since: Stamp) -> Result<(), String> {
     whole(model, since)?;
     let pending = model.ledger.counts().pending;
     if pending > 0 {

@@ -91,7 +91,9 @@ impl Hand {
                 Some(command.clone())
             }
             // To jump in a lesson means a new cluster.
-            Msg::Play(Playback::Jump(_) | Playback::Step(_) | Playback::Restart) if !self.model.is_resetting() => {
+            Msg::Play(Playback::Jump(_) | Playback::Step(_) | Playback::Restart)
+                if !self.model.shared.is_resetting() =>
+            {
                 Some(Command::RESET)
             }
             _ => None,
@@ -99,13 +101,13 @@ impl Hand {
         if command.is_some() && self.group.as_ref().is_some_and(|g| g.ended.is_some()) {
             self.close();
         }
-        let first = self.model.next_op;
+        let first = self.model.shared.next_op;
         update(&mut self.model, at, msg);
         if let Some(command) = command {
             self.begin(at, command, first);
         }
         self.look(at);
-        if self.idle.is_none() && self.model.stage == crate::model::Stage::Live {
+        if self.idle.is_none() && self.model.shared.stage == crate::model::Stage::Live {
             self.idle = Some(at);
         }
     }
@@ -119,14 +121,14 @@ impl Hand {
         }
         let group = self.group.get_or_insert_default();
         group.commands.push(command);
-        group.ops.extend((first..self.model.next_op).map(OpId));
+        group.ops.extend((first..self.model.shared.next_op).map(OpId));
     }
 
     /// Notes when the group's operations have ended, and whether one failed.
     fn look(&mut self, at: Stamp) {
         let Some(group) = self.group.as_mut().filter(|g| g.ended.is_none()) else { return };
-        group.failed |= group.ops.iter().any(|id| self.model.ended.get(id).is_some_and(Option::is_some));
-        if !group.ops.iter().any(|id| self.model.ops.contains_key(id)) {
+        group.failed |= group.ops.iter().any(|id| self.model.shared.ended.get(id).is_some_and(Option::is_some));
+        if !group.ops.iter().any(|id| self.model.shared.ops.contains_key(id)) {
             group.ended = Some(at);
         }
     }

@@ -110,7 +110,7 @@ impl Reel {
                 reel.push(Place { from, to, offset: offset as u64, len });
             }
             model = after;
-            reel.note(&model);
+            reel.note(&model.shared);
             chain.add(&bytes[offset..offset + len]);
             offset += len;
         }
@@ -198,10 +198,10 @@ impl Reel {
 fn apply_part(before: &Lab, messages: Vec<(Stamp, Msg)>) -> Result<Lab, String> {
     let mut model = before.clone();
     for (at, msg) in messages {
-        if at < model.now {
-            return Err(format!("its time goes backward, from {} to {} ms", model.now.0 / 1_000, at.0 / 1_000));
+        if at < model.shared.now {
+            return Err(format!("its time goes backward, from {} to {} ms", model.shared.now.0 / 1_000, at.0 / 1_000));
         }
-        let (told, anew) = (ledger_sums(&model), model.stage == Stage::Starting || model.is_resetting());
+        let (told, anew) = (ledger_sums(&model), model.shared.stage == Stage::Starting || model.shared.is_resetting());
         update(&mut model, at, msg);
         if !anew && told.iter().zip(ledger_sums(&model)).any(|(before, now)| now < *before) {
             return Err("a sum of its books goes down, and no reset is under way".to_owned());

@@ -6,7 +6,7 @@ use crate::model::work::verdict::Verification;
 use crate::model::{Model, NodeName, Stamp};
 use crate::report::{HandoverReport, NodeReport, RejoinReport, SideReport, TimelineReport, ranges};
 
-pub(super) fn timelines(model: &Model) -> Vec<TimelineReport> {
+pub(super) fn timelines(model: Model) -> Vec<TimelineReport> {
     let one = |t: &crate::model::failover::handover::Timeline| TimelineReport {
         id: t.id,
         parent: t.parent,

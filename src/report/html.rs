@@ -129,7 +129,7 @@ fn cells(page: &mut Markup, row: &Row) {
     page.close();
 }
 
-fn charts(page: &mut Markup, model: &Model) {
+fn charts(page: &mut Markup, model: Model) {
     let points: Vec<&Point> = model.history.whole().collect();
     if points.is_empty() {
         return;
@@ -166,7 +166,7 @@ fn charts(page: &mut Markup, model: &Model) {
     if !model.fault_log.is_empty() {
         page.leaf("p", &[], "A shaded band is a fault while it lasted.");
     }
-    let end = model.now.0 as f64 / 1e6;
+    let end = model.shared.now.0 as f64 / 1e6;
     // Without standbys there is no lag to draw.
     for (title, series, scale, unit) in charts.into_iter().filter(|(_, series, ..)| !series.is_empty()) {
         Chart { title, series, scale, unit, end, faults: &model.fault_log }.draw(page);
@@ -178,7 +178,7 @@ fn seconds(point: &Point) -> f64 {
 }
 
 /// One line for each node that ever was a standby.
-fn lags(model: &Model, points: &[&Point]) -> Vec<Series> {
+fn lags(model: Model, points: &[&Point]) -> Vec<Series> {
     let mut names: Vec<&NodeName> = model.names().collect();
     names.extend(points.iter().flat_map(|p| p.behind.iter().map(|(name, _)| name)));
     let mut seen = Vec::new();

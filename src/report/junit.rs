@@ -19,8 +19,8 @@ pub(super) struct Case {
 
 pub(super) fn page(report: &Report, lab: &Lab) -> String {
     let suite = report.scenario.as_deref().unwrap_or(if report.chaos.is_some() { "chaos" } else { "lab" });
-    let mut page = begin(suite, &cases(report, lab), lab.now.0 as f64 / 1e6, &properties(report));
-    page.leaf("system-out", &[], &crate::report::sections::journal(lab).join("\n"));
+    let mut page = begin(suite, &cases(report, &lab.shared), lab.shared.now.0 as f64 / 1e6, &properties(report));
+    page.leaf("system-out", &[], &crate::report::sections::journal(&lab.shared).join("\n"));
     page.finish()
 }
 

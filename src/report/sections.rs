@@ -49,7 +49,7 @@ impl Row {
 }
 
 pub(super) fn of(report: &Report, lab: &Lab) -> Sheet {
-    let script = lab.lesson();
+    let script = lab.shared.lesson();
     let title = match (script, &report.chaos) {
         (Some(script), _) => script.title.clone(),
         (None, Some(chaos)) => format!("Chaos of seed {}", chaos.seed),
@@ -62,7 +62,7 @@ pub(super) fn of(report: &Report, lab: &Lab) -> Sheet {
     all.extend([steps(report), rounds(report.chaos.as_ref())]);
     all.extend(report.each().iter().zip(lab.iter()).map(|(of_group, model)| writes(of_group, model)));
     all.extend(lab.iter().map(reads));
-    all.extend(lab.measured.iter().map(compared));
+    all.extend(lab.shared.measured.iter().map(compared));
     all.extend([
         nodes(&report.nodes),
         handovers(&report.handovers),
@@ -70,7 +70,7 @@ pub(super) fn of(report: &Report, lab: &Lab) -> Sheet {
         timelines(report),
         rejoins(report),
         sides(report),
-        story(lab),
+        story(&lab.shared),
         logs(lab),
     ]);
     let sections = all.into_iter().filter(|s| !s.rows.is_empty()).collect();
@@ -78,7 +78,7 @@ pub(super) fn of(report: &Report, lab: &Lab) -> Sheet {
 }
 
 fn verdicts(lab: &Lab) -> (Tone, String) {
-    let of = |model: &Model| {
+    let of = |model: Model| {
         let (tone, text) = verdict(model.verification.as_ref());
         (tone, model.called.as_ref().map_or(text.clone(), |group| format!("{group}: {text}")))
     };
@@ -115,7 +115,7 @@ fn section<const N: usize>(title: &str, head: [&'static str; N], rows: Vec<Row>)
 
 fn about(report: &Report, lab: &Lab) -> Section {
     let e = &report.expectations;
-    let nodes = lab.iter().flat_map(|model| &model.nodes).map(|n| n.name.as_str()).collect::<Vec<_>>().join(", ");
+    let nodes = lab.iter().flat_map(|model| &model.group.nodes).map(|n| n.name.as_str()).collect::<Vec<_>>().join(", ");
     let up = report.bring_up_ms.map_or("not at all".to_owned(), |ms| format!("in {}", moment(ms)));
     let expectations = match e.passed + e.failed {
         0 => String::new(),
@@ -123,11 +123,11 @@ fn about(report: &Report, lab: &Lab) -> Section {
     };
     let all = [
         ("Lesson", report.scenario.clone().unwrap_or_default()),
-        ("Summary", lab.lesson().map(|s| s.summary.clone()).unwrap_or_default()),
-        ("PostgreSQL", format!("{}, {}, {}", report.postgres, report.runtime, lab.source)),
+        ("Summary", lab.shared.lesson().map(|s| s.summary.clone()).unwrap_or_default()),
+        ("PostgreSQL", format!("{}, {}, {}", report.postgres, report.runtime, lab.shared.source)),
         ("Nodes", nodes),
         ("Came up", up),
-        ("Lasted", moment(lab.now.0 / 1_000)),
+        ("Lasted", moment(lab.shared.now.0 / 1_000)),
         ("Expectations", expectations),
         ("replab", report.replab.clone()),
     ];
@@ -140,7 +140,7 @@ fn about(report: &Report, lab: &Lab) -> Section {
 /// The rules at the lesson's end, if it got so far.
 fn to_remember(lab: &Lab) -> Section {
     const TITLE: &str = "What to remember";
-    let reached = lab.lesson().into_iter().flat_map(|script| script.steps.iter().take(script.stands_at() + 1));
+    let reached = lab.shared.lesson().into_iter().flat_map(|script| script.steps.iter().take(script.stands_at() + 1));
     let texts = reached.filter(|step| step.headline() == TITLE).filter_map(|step| match &step.kind {
         StepKind::Say(text) => Some(text.split_once('\n')?.1),
         _ => None,
@@ -150,7 +150,7 @@ fn to_remember(lab: &Lab) -> Section {
 }
 
 fn chapters(lab: &Lab) -> Section {
-    let script = lab.lesson();
+    let script = lab.shared.lesson();
     let begun = script
         .into_iter()
         .flat_map(|script| script.chapters_begun.iter().zip(&script.scenes).map(move |(c, s)| (script, c, s)));
@@ -178,7 +178,7 @@ fn questions(lab: &Lab) -> Section {
         let asked = question.text.trim_start_matches(['#', ' ']).to_owned();
         Row { tone, prose: true, ..Row::new(vec![asked, answer, choice(question.answer), question.why.clone()]) }
     };
-    let rows = lab.lesson().map_or_else(Vec::new, |script| {
+    let rows = lab.shared.lesson().map_or_else(Vec::new, |script| {
         let reached = script.steps.iter().take(script.results.len());
         let asked = reached.filter_map(|step| told(script, step));
         asked.map(|(of, question)| row((script.answers.get(&of).copied(), question))).collect()
@@ -205,7 +205,7 @@ fn steps(report: &Report) -> Section {
 }
 
 /// Lost writes are on no node. Those that only the primary lacks may still be on a node that wasn't read.
-fn writes(report: &Report, model: &Model) -> Section {
+fn writes(report: &Report, model: Model) -> Section {
     let w = &report.writes;
     let mut all = vec![
         ("tried", w.tried, Tone::Plain),
@@ -226,7 +226,7 @@ fn writes(report: &Report, model: &Model) -> Section {
     section(&format!("Writes{group_suffix}"), ["", "Writes"], all.into_iter().map(row).collect())
 }
 
-fn reads(model: &Model) -> Section {
+fn reads(model: Model) -> Section {
     let ms = |us: u64| format!("{:.1} ms", us as f64 / 1e3);
     let row = |(node, t): (&NodeName, &Tally)| {
         let shown = t.shown_after(99).map_or("–".to_owned(), ms);
@@ -402,6 +402,6 @@ fn logs(lab: &Lab) -> Section {
     section(
         "What the nodes logged last",
         ["Node", "At", "Severity", "Line"],
-        lab.iter().flat_map(|model| &model.nodes).flat_map(of).collect(),
+        lab.iter().flat_map(|model| &model.group.nodes).flat_map(of).collect(),
     )
 }

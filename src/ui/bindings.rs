@@ -217,7 +217,8 @@ pub const TABLE: &[Row] = &[
         0,
         "to the beginning of this chapter, or to the next one; the cluster is made anew and taken there",
         Send(|m, _| {
-            Err(if m.script.is_none() { "no lesson plays" } else { "there is no chapter after this one" }.to_owned())
+            Err(if m.shared.script.is_none() { "no lesson plays" } else { "there is no chapter after this one" }
+                .to_owned())
         }),
     ),
     row(
@@ -234,7 +235,7 @@ pub const TABLE: &[Row] = &[
         Group::Lesson,
         0,
         "slower or faster auto-play: 0.5 to 4 times the usual reading pace",
-        Send(|m, _| if m.script.is_none() { Err("no lesson plays".to_owned()) } else { Ok(None) }),
+        Send(|m, _| if m.shared.script.is_none() { Err("no lesson plays".to_owned()) } else { Ok(None) }),
     ),
     row(
         &[C('C')],
@@ -243,7 +244,7 @@ pub const TABLE: &[Row] = &[
         0,
         "all steps: what is done, where the lesson is, what comes; Enter goes to a step",
         Open(|m, _| {
-            m.script.as_ref().ok_or("no lesson plays")?;
+            m.shared.script.as_ref().ok_or("no lesson plays")?;
             Ok(Box::new(ContentsWindow { picked: None }))
         }),
     ),
@@ -343,9 +344,9 @@ pub const TABLE: &[Row] = &[
         Group::Lab,
         10,
         "go back in time while the lab goes on: arrows move, space plays, t returns to now",
-        Send(
-            |m, _| if m.stage == Stage::Live { Ok(Some(Intent::Past)) } else { Err("nothing has happened yet".into()) },
-        ),
+        Send(|m, _| {
+            if m.shared.stage == Stage::Live { Ok(Some(Intent::Past)) } else { Err("nothing has happened yet".into()) }
+        }),
     ),
     row(
         &[C('h')],

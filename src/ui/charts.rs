@@ -23,11 +23,11 @@ struct Column {
     alarm: f64,
 }
 
-fn buckets(model: &Model, columns: usize) -> Vec<Vec<&Point>> {
-    let start = model.now.0.saturating_sub(WINDOW_US);
+fn buckets(model: Model<'_>, columns: usize) -> Vec<Vec<&Point>> {
+    let start = model.shared.now.0.saturating_sub(WINDOW_US);
     let mut buckets = vec![Vec::new(); columns];
-    for point in model.history.last(POINTS) {
-        let age = model.now.0.saturating_sub(point.at.0);
+    for point in model.group.history.last(POINTS) {
+        let age = model.shared.now.0.saturating_sub(point.at.0);
         if point.at.0 >= start && age <= WINDOW_US && columns > 0 {
             let from_right = (age * columns as u64 / (WINDOW_US + 1)) as usize;
             buckets[columns - 1 - from_right.min(columns - 1)].push(point);
@@ -36,7 +36,7 @@ fn buckets(model: &Model, columns: usize) -> Vec<Vec<&Point>> {
     buckets
 }
 
-pub(super) fn throughput(buf: &mut Buffer, inner: Rect, model: &Model, view: &View) {
+pub(super) fn throughput(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let plot = plot(inner, 8);
     let buckets = buckets(model, usize::from(plot.width));
     let mean = |points: &Vec<&Point>| match points.len() {
@@ -62,7 +62,7 @@ pub(super) fn throughput(buf: &mut Buffer, inner: Rect, model: &Model, view: &Vi
 /// Powers of ten, in microseconds, between which latency is drawn: 0.1 ms and 100 s.
 const DECADES: (f64, f64) = (2.0, 8.0);
 
-pub(super) fn latency(buf: &mut Buffer, inner: Rect, model: &Model, view: &View) {
+pub(super) fn latency(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let plot = plot(inner, 7);
     let buckets = buckets(model, usize::from(plot.width));
     let top = buckets.iter().flatten().map(|p| p.oldest_us.max(p.p99_us.unwrap_or(0))).max().unwrap_or(0);
@@ -88,7 +88,7 @@ pub(super) fn latency(buf: &mut Buffer, inner: Rect, model: &Model, view: &View)
 }
 
 /// `waited`: the chart shows commits that waited for long, even if none does now.
-fn latency_head(model: &Model, width: u16, waited: bool, view: &View) -> Vec<Span<'static>> {
+fn latency_head(model: Model, width: u16, waited: bool, view: &View) -> Vec<Span<'static>> {
     let pulse = &model.writer.pulse;
     let theme = &view.theme;
     let text = |us: Option<u64>| us.map_or_else(|| "–".to_owned(), figures::micros);

@@ -17,7 +17,7 @@ use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{self, Cell};
 use crate::ui::{detection, figures, prose};
 
-pub(super) fn render(buf: &mut Buffer, place: &Place, model: &Model, view: &View) {
+pub(super) fn render(buf: &mut Buffer, place: &Place, model: Model, view: &View) {
     let theme = &view.theme;
     let (waits, whom) = (model.waits(), model.needs().in_words());
     // Beside another primary, the server must be named.
@@ -47,7 +47,7 @@ pub(super) fn render(buf: &mut Buffer, place: &Place, model: &Model, view: &View
     widgets::lines(buf, widgets::below(inner, list.height), foot);
 }
 
-fn summary(waits: &[Wait], whom: &str, model: &Model, theme: &Theme) -> Line<'static> {
+fn summary(waits: &[Wait], whom: &str, model: Model, theme: &Theme) -> Line<'static> {
     let oldest = waits.first().map_or(0, |w| w.age_us / 1_000);
     let why = waits.first().map_or_else(String::new, |w| why(w, whom, model, false));
     Line::from(vec![
@@ -56,7 +56,7 @@ fn summary(waits: &[Wait], whom: &str, model: &Model, theme: &Theme) -> Line<'st
     ])
 }
 
-fn table(buf: &mut Buffer, area: Rect, waits: &[Wait], whom: &str, model: &Model, view: &View) {
+fn table(buf: &mut Buffer, area: Rect, waits: &[Wait], whom: &str, model: Model, view: &View) {
     let theme = &view.theme;
     let wide = area.width >= 70;
     let (who, age, local) = (11, 6, if wide { 18 } else { 7 });
@@ -95,7 +95,7 @@ fn local_flush(wait: &Wait, wide: bool) -> &'static str {
 }
 
 /// `whom`: the standbys whose answers commits need.
-fn why(wait: &Wait, whom: &str, model: &Model, wide: bool) -> String {
+fn why(wait: &Wait, whom: &str, model: Model, wide: bool) -> String {
     match (whom.is_empty(), wide) {
         _ if !wait.listed => format!("waits for an answer from {}", server(model)),
         (true, _) => "no rule holds it any more".to_owned(),
@@ -104,11 +104,11 @@ fn why(wait: &Wait, whom: &str, model: &Model, wide: bool) -> String {
     }
 }
 
-fn server(model: &Model) -> &str {
-    model.serving().map_or("the primary", |p| p.as_str())
+fn server(model: Model<'_>) -> &str {
+    model.group.serving().map_or("the primary", |p| p.as_str())
 }
 
-fn verb(model: &Model) -> &'static str {
+fn verb(model: Model) -> &'static str {
     match model.writer.plan.level {
         CommitLevel::RemoteWrite => "write it",
         CommitLevel::RemoteApply => "replay it",
@@ -116,7 +116,7 @@ fn verb(model: &Model) -> &'static str {
     }
 }
 
-fn idle(buf: &mut Buffer, inner: Rect, model: &Model, theme: &Theme) {
+fn idle(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) {
     let width = usize::from(inner.width);
     let mut lines = prose::wrap(&none_waiting(model), theme.dim, width);
     let steps = if model.serving_node().is_some_and(Node::answers) { commit_steps(model) } else { Vec::new() };
@@ -135,7 +135,7 @@ fn idle(buf: &mut Buffer, inner: Rect, model: &Model, theme: &Theme) {
     widgets::lines(buf, widgets::below(inner, top), lines.into_iter().map(Line::centered));
 }
 
-fn commit_steps(model: &Model) -> Vec<String> {
+fn commit_steps(model: Model) -> Vec<String> {
     let (flush, answer) = (format!("{} flushes it", server(model)), "answer to the client".to_owned());
     let level = model.writer.plan.level;
     let rule = model.serving_rule().unwrap_or_default();
@@ -174,7 +174,7 @@ fn confirms(level: CommitLevel, one: bool) -> &'static str {
     }
 }
 
-fn none_waiting(model: &Model) -> String {
+fn none_waiting(model: Model) -> String {
     match model.serving_node() {
         None => return "There is no primary.".to_owned(),
         // Clients that waited there have lost their connections.
@@ -197,7 +197,7 @@ fn none_waiting(model: &Model) -> String {
     }
 }
 
-fn foot(model: &Model, width: u16, theme: &Theme) -> Vec<Line<'static>> {
+fn foot(model: Model, width: u16, theme: &Theme) -> Vec<Line<'static>> {
     let Some((drop, ms)) = model.gives_up_in().and_then(|c| c.left_ms().map(|ms| (c, ms))) else {
         return why_held(model).map_or_else(Vec::new, |text| prose::wrap(&text, theme.warn, usize::from(width)));
     };
@@ -215,7 +215,7 @@ fn foot(model: &Model, width: u16, theme: &Theme) -> Vec<Line<'static>> {
     lines
 }
 
-fn after_drop(model: &Model, dropped: &str) -> String {
+fn after_drop(model: Model, dropped: &str) -> String {
     let Some(rule) = model.serving_rule() else { return "then the rule decides".to_owned() };
     let k = rule.needed() as usize;
     let stays = |c: &SyncCandidate| {
@@ -238,7 +238,7 @@ fn after_drop(model: &Model, dropped: &str) -> String {
 }
 
 /// Why commits wait where nothing counts down.
-fn why_held(model: &Model) -> Option<String> {
+fn why_held(model: Model) -> Option<String> {
     let server = model.serving_node()?;
     if !server.answers() {
         return Some(format!("{} does not answer. Clients that waited have had no answer yet.", server.name));

@@ -18,13 +18,13 @@ const NARROW: u16 = 60;
 /// The widest name.
 const NAME: usize = 26;
 
-pub(super) fn title(model: &Model) -> String {
-    model.measured.last().map_or("Compared".to_owned(), |table| format!("Compared · {}", table.subject))
+pub(super) fn title(model: Model) -> String {
+    model.shared.measured.last().map_or("Compared".to_owned(), |table| format!("Compared · {}", table.subject))
 }
 
-pub(super) fn render(buf: &mut Buffer, inner: Rect, model: &Model, view: &View) {
+pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
-    let Some(table) = model.measured.last() else {
+    let Some(table) = model.shared.measured.last() else {
         widgets::hollow(buf, inner, "Nothing was compared yet. `compare statements` is one way to begin.", theme);
         return;
     };

@@ -31,7 +31,7 @@ const RULE_FIRST: usize = 40;
 /// With fewer columns for its text, a fault's badge gives way to the number of faults.
 const LEAST_BADGE: usize = 12;
 
-pub(super) fn first(buf: &mut Buffer, area: Rect, model: &Model, view: &View) {
+pub(super) fn first(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     buf.set_style(area, theme.badge);
     let mut right = clock(model, view);
@@ -45,8 +45,9 @@ pub(super) fn first(buf: &mut Buffer, area: Rect, model: &Model, view: &View) {
     let mut left = vec![Span::styled(" replab", theme.strong), Span::styled(group, theme.strong)];
     let (rule, age, style) = rule(model, view);
     let rule_width = prose::width(&rule) + age.len() + 3;
-    let version = if model.postgres.is_empty() { String::new() } else { format!("PostgreSQL {}", model.postgres) };
-    for part in [version, model.runtime.clone()] {
+    let version =
+        if model.shared.postgres.is_empty() { String::new() } else { format!("PostgreSQL {}", model.shared.postgres) };
+    for part in [version, model.shared.runtime.clone()] {
         if !part.is_empty() && used + prose::width(&part) + 3 + rule_width.min(RULE_FIRST) <= room {
             used += prose::width(&part) + 3;
             left.push(Span::styled(" · ", theme.dim));
@@ -61,57 +62,57 @@ pub(super) fn first(buf: &mut Buffer, area: Rect, model: &Model, view: &View) {
     widgets::lines(buf, Rect { x: area.right() - width, width, ..area }, [right]);
 }
 
-fn clock(model: &Model, view: &View) -> Vec<Span<'static>> {
+fn clock(model: Model, view: &View) -> Vec<Span<'static>> {
     let theme = &view.theme;
     // A page leaves out the time in which a text was read, so it has a clock of its own.
     if view.medium == Medium::Page {
         // A viewer's page says itself whether it shows the present.
         let (word, style) = if view.past.is_some() { ("recorded", theme.badge_warn) } else { ("at", theme.strong) };
-        return vec![Span::styled(format!(" {word} {} ", figures::clock(model.now)), style)];
+        return vec![Span::styled(format!(" {word} {} ", figures::clock(model.shared.now)), style)];
     }
     if let Some(past) = &view.past {
         return super::past::clock(past, view);
     }
-    let (glyph, word, style) = match &model.stage {
-        Stage::Starting => (spinner(model.now), "starting", theme.info),
+    let (glyph, word, style) = match &model.shared.stage {
+        Stage::Starting => (spinner(model.shared.now), "starting", theme.info),
         Stage::Failed(_) => ("✖", "failed", theme.bad),
-        Stage::Live if model.engine_down.is_some() => ("▲", "stale", theme.bad),
+        Stage::Live if model.shared.engine_down.is_some() => ("▲", "stale", theme.bad),
         Stage::Live => ("●", "live", theme.good),
     };
     let class = view.room.as_ref().map(Room::in_short).into_iter().chain(view.pair.clone());
     let mut spans: Vec<_> = class.map(|text| Span::styled(text + "  ", theme.info)).collect();
-    if model.read_only {
+    if model.shared.read_only {
         spans.push(Span::styled("read-only  ", theme.warn));
     }
     spans.push(Span::styled(format!("{glyph} {word} "), style));
-    spans.push(Span::styled(figures::clock(model.now), theme.strong));
+    spans.push(Span::styled(figures::clock(model.shared.now), theme.strong));
     spans
 }
 
 /// The rule of the server that the clients write to, as the server spells it; and a note where it may be old.
-fn rule(model: &Model, view: &View) -> (String, &'static str, Style) {
+fn rule(model: Model, view: &View) -> (String, &'static str, Style) {
     let theme = &view.theme;
-    let fresh = model.serving_node().is_some_and(Node::answers) && model.engine_down.is_none();
+    let fresh = model.serving_node().is_some_and(Node::answers) && model.shared.engine_down.is_none();
     let age = if fresh { "" } else { " (last known)" };
     // Beside another primary, the rule's server must be named.
     let whose = model.serving().filter(|_| model.serves_beside_another()).map_or(String::new(), |n| format!("{n}: "));
     match model.serving_rule_text() {
-        None if model.stage != Stage::Live => (String::new(), "", theme.dim),
+        None if model.shared.stage != Stage::Live => (String::new(), "", theme.dim),
         None => ("no rule known".to_owned(), "", theme.dim),
         Some(text) if text.trim().is_empty() => (format!("{whose}asynchronous"), age, theme.strong),
         Some(text) => (format!("{whose}{}", text.trim()), age, theme.strong),
     }
 }
 
-pub(super) fn second(buf: &mut Buffer, screen: &Screen, model: &Model, view: &View) {
+pub(super) fn second(buf: &mut Buffer, screen: &Screen, model: Model, view: &View) {
     let theme = &view.theme;
     let area = screen.status;
-    if let Some((since, why)) = &model.engine_down {
+    if let Some((since, why)) = &model.shared.engine_down {
         // Only "may": nodes that go on still answer SQL.
         let text = format!(
             " ▲ What you see may be old: {} has not answered for {}: {why}",
-            if model.runtime.is_empty() { "The engine" } else { model.runtime.as_str() },
-            figures::lasted(model.now.ms_since(*since)),
+            if model.shared.runtime.is_empty() { "The engine" } else { model.shared.runtime.as_str() },
+            figures::lasted(model.shared.now.ms_since(*since)),
         );
         buf.set_style(area, theme.badge_bad);
         widgets::lines(buf, area, prose::wrap(&text, theme.badge_bad, usize::from(area.width)));
@@ -172,41 +173,48 @@ impl Message {
 }
 
 /// The answer to the last key; else the journal's last entry, where the journal has no room for it.
-fn message(screen: &Screen, model: &Model, view: &View) -> Option<Message> {
+fn message(screen: &Screen, model: Model, view: &View) -> Option<Message> {
     if let Some(toast) = &view.toast {
         let text = format!("{} {}", sign(toast.tone), toast.text).trim_start().to_owned();
         return Some(Message { text, tone: toast.tone, whole: true });
     }
-    let hidden = model.script.as_ref().map(Script::hidden_entries);
-    let newest = model.journal.written().saturating_sub(1);
-    let last = model.journal.entries().next_back().filter(|_| hidden.is_none_or(|hidden| !hidden.has(newest)))?;
+    let hidden = model.shared.script.as_ref().map(Script::hidden_entries);
+    let newest = model.shared.journal.written().saturating_sub(1);
+    let last =
+        model.shared.journal.entries().next_back().filter(|_| hidden.is_none_or(|hidden| !hidden.has(newest)))?;
     // The lesson itself tells why one of its commands was refused, and what goes wrong in its lab.
-    let is_told = last.who == Who::Script || (last.who == Who::Lab && model.script.as_ref().is_some_and(|s| !s.over()));
-    let whole = last.tone == Tone::Bad && !is_told && model.now.ms_since(last.at) < WHOLE_MS;
+    let is_told =
+        last.who == Who::Script || (last.who == Who::Lab && model.shared.script.as_ref().is_some_and(|s| !s.over()));
+    let whole = last.tone == Tone::Bad && !is_told && model.shared.now.ms_since(last.at) < WHOLE_MS;
     if screen.place(Panel::Journal).is_some_and(|place| !whole || super::journal::has_room(place.area, last)) {
         return None;
     }
     if !whole && is_told_elsewhere(&last.text, screen, model) {
         return None;
     }
-    let asks = model.script.as_ref().is_some_and(Script::asks);
+    let asks = model.shared.script.as_ref().is_some_and(Script::asks);
     let text = if asks { without_outlook(&last.text) } else { last.text.clone() };
     Some(Message { text, tone: last.tone, whole })
 }
 
 /// Whether the line above says the same, or the panel of the commits that wait.
-fn is_told_elsewhere(text: &str, screen: &Screen, model: &Model) -> bool {
+fn is_told_elsewhere(text: &str, screen: &Screen, model: Model) -> bool {
     let same = |fault: &Fault| node_badge::fault(fault).split_once(' ').is_some_and(|(_, told)| told == text);
     let waits = ["commit waits", "commits wait"].iter().any(|words| text.contains(words));
-    let runs =
-        model.ops.values().filter_map(|op| op.command.as_ref()).any(|command| text.ends_with(&command.to_string()));
+    let runs = model
+        .shared
+        .ops
+        .values()
+        .filter_map(|op| op.command.as_ref())
+        .any(|command| text.ends_with(&command.to_string()));
     runs || model.faults().iter().any(same)
         || (waits && model.anybody_waits() && screen.place(Panel::Commits).is_some())
 }
 
 /// An answer or a refusal that the second line has no room for, over the panels; but not over what the lesson's text points at.
-pub(super) fn whole(buf: &mut Buffer, screen: &Screen, model: &Model, view: &View, marked: &[Rect]) {
-    let Some(message) = message(screen, model, view).filter(|message| message.whole && model.stage == Stage::Live)
+pub(super) fn whole(buf: &mut Buffer, screen: &Screen, model: Model, view: &View, marked: &[Rect]) {
+    let Some(message) =
+        message(screen, model, view).filter(|message| message.whole && model.shared.stage == Stage::Live)
     else {
         return;
     };
@@ -220,7 +228,7 @@ pub(super) fn whole(buf: &mut Buffer, screen: &Screen, model: &Model, view: &Vie
         0 | 1 => message.width() <= width.saturating_sub(spans.iter().map(Span::width).sum()),
         rows => in_rows(&spans, Some(&message), screen.status.width, &view.theme).len() <= usize::from(rows),
     };
-    if model.engine_down.is_none() && fits {
+    if model.shared.engine_down.is_none() && fits {
         // A window may lie over the second row.
         if !view.windows.is_empty() {
             widgets::blank(buf, screen.status, &view.theme);
@@ -239,11 +247,11 @@ pub(super) fn whole(buf: &mut Buffer, screen: &Screen, model: &Model, view: &Vie
 }
 
 /// Low disk space, faults, and running commands.
-fn state(model: &Model, view: &View, width: usize) -> Vec<Span<'static>> {
+fn state(model: Model, view: &View, width: usize) -> Vec<Span<'static>> {
     let theme = &view.theme;
     let mut spans = vec![Span::raw(" ")];
-    if let Some(free) = model.disk_free.filter(|_| model.disk_low) {
-        let (free, floor) = (figures::bytes(free), figures::bytes(model.disk_floor));
+    if let Some(free) = model.shared.disk_free.filter(|_| model.shared.disk_low) {
+        let (free, floor) = (figures::bytes(free), figures::bytes(model.shared.disk_floor));
         let text = format!("▲ disk: {free} free, less than {floor}: the writer is held");
         spans.extend([badge(&text, theme.badge_bad), Span::raw(" ")]);
     }
@@ -252,7 +260,7 @@ fn state(model: &Model, view: &View, width: usize) -> Vec<Span<'static>> {
     }
     let left = width.saturating_sub(spans.iter().map(Span::width).sum());
     spans.extend(faults(model, view, width * 6 / 10, left));
-    if model.stage == Stage::Live {
+    if model.shared.stage == Stage::Live {
         // Without the heartbeat PostgreSQL's own delays show: the screen must say so.
         let (word, style) = if model.heartbeat { ("heartbeat  ", theme.dim) } else { ("heartbeat off  ", theme.warn) };
         spans.push(Span::styled(word, style));
@@ -263,12 +271,12 @@ fn state(model: &Model, view: &View, width: usize) -> Vec<Span<'static>> {
     // On a narrow screen the answer to the last key goes before running commands.
     let ops = if view.toast.is_some() && width < 120 { 0 } else { 2 };
     // A statement that a lesson repeats would flicker; the lesson's panel has it.
-    for op in model.ops.values().filter(|op| !op.again).take(ops) {
+    for op in model.shared.ops.values().filter(|op| !op.again).take(ops) {
         let what = op.command.as_ref().map_or_else(|| "starting".to_owned(), ToString::to_string);
         let text = if op.put_off {
             format!("{what} waits for a look")
         } else {
-            format!("{} {what} {}", spinner(model.now), figures::lasted(model.now.ms_since(op.since)))
+            format!("{} {what} {}", spinner(model.shared.now), figures::lasted(model.shared.now.ms_since(op.since)))
         };
         let most = if width < 120 { 24 } else { 40 };
         spans.extend([Span::styled(prose::clip(&text, most), theme.info), Span::raw("  ")]);
@@ -276,7 +284,7 @@ fn state(model: &Model, view: &View, width: usize) -> Vec<Span<'static>> {
     spans
 }
 
-fn split_brain(model: &Model) -> Option<String> {
+fn split_brain(model: Model) -> Option<String> {
     let all = model.split_brain()?;
     let (first, others) = all.split_first()?;
     let others = others.iter().map(|n| n.as_str()).collect::<Vec<_>>().join(", ");
@@ -284,7 +292,7 @@ fn split_brain(model: &Model) -> Option<String> {
     Some(format!("SPLIT BRAIN: {first} and {others} accept writes; the writer is on {writer}"))
 }
 
-fn election(model: &Model) -> Option<String> {
+fn election(model: Model) -> Option<String> {
     if let Some(h) = model.waiting_election() {
         return Some(format!("the election waits for {}", h.waits_for.join(", ")));
     }
@@ -295,13 +303,13 @@ fn election(model: &Model) -> Option<String> {
 }
 
 /// As many badges as fit into `room`; with the number of the others, they take at most `left` columns.
-fn faults(model: &Model, view: &View, room: usize, left: usize) -> Vec<Span<'static>> {
+fn faults(model: Model, view: &View, room: usize, left: usize) -> Vec<Span<'static>> {
     let faults = model.faults();
     if faults.is_empty() {
         // Another group may have faults.
         let whose = model.called.as_ref().map_or(String::new(), |group| format!(" in {group}"));
         let none = Span::styled(format!("no faults{whose}  "), view.theme.dim);
-        return if model.stage == Stage::Live { vec![none] } else { Vec::new() };
+        return if model.shared.stage == Stage::Live { vec![none] } else { Vec::new() };
     }
     let mut spans = Vec::new();
     let mut used = 0;

@@ -17,7 +17,7 @@ const DOUBLE: [(&str, &str); 8] =
 /// Where that is on the screen.
 pub(super) fn areas(screen: &Screen, lab: &Lab, view: &View) -> Vec<Rect> {
     let cluster = screen.place(Panel::Cluster).map(|place| place.area);
-    let spots = lab.script.as_ref().map_or(&[][..], Script::looks_at);
+    let spots = lab.shared.script.as_ref().map_or(&[][..], Script::looks_at);
     let area = |spot: &Spot| match spot {
         Spot::Node(name) => cluster.and_then(|area| topology::area_of(area, lab, view, name)),
         Spot::Part(part) => screen.place((*part).into()).map(|place| place.area),

@@ -13,9 +13,9 @@ use crate::ui::view::View;
 use crate::ui::{prose, widgets};
 
 /// The key with the last place (quit) is always shown, the others as far as they fit; on a narrow screen only those that can act.
-pub(super) fn render(buf: &mut Buffer, area: Rect, model: &Model, view: &View) {
+pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
-    let live = model.stage == Stage::Live;
+    let live = model.shared.stage == Stage::Live;
     let placed = TABLE.iter().map(|row| (row.place(model, view), row));
     let mut rows: Vec<(u8, &Row)> = placed.filter(|(place, _)| *place > 0).collect();
     rows.sort_by_key(|(place, _)| *place);
@@ -27,7 +27,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: &Model, view: &View) {
     for row in rest {
         let why = row.why_not(model, view);
         let lesson = row.hint == 1;
-        if (lesson && model.script.is_none())
+        if (lesson && model.shared.script.is_none())
             || (why.is_some() && (area.width < 120 || !live))
             || (!live && row.hint < 17)
         {

@@ -92,7 +92,7 @@ impl View {
     }
 
     /// Ctrl-C asks once; the second one quits.
-    fn interrupted(&mut self, model: &Model) -> Option<Intent> {
+    fn interrupted(&mut self, model: Model) -> Option<Intent> {
         if self.top::<ConfirmWindow>().is_some_and(|window| window.question == Question::Quit) {
             return Some(Intent::Quit(if self.keep { QuitHow::Keep } else { QuitHow::Destroy }));
         }

@@ -19,8 +19,8 @@ const BEFORE: u16 = 7 + 1 + 6 + 1 + 1 + 1;
 /// An entry's number, the entry, and its sentence line by line.
 pub(super) type Shown<'a> = (usize, &'a Entry, Vec<String>);
 
-pub(super) fn render(buf: &mut Buffer, inner: Rect, model: &Model, view: &View) {
-    if model.journal.written() == 0 {
+pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+    if model.shared.journal.written() == 0 {
         widgets::hollow(buf, inner, "Nothing has happened yet.", &view.theme);
         return;
     }
@@ -37,19 +37,19 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: &Model, view: &View) 
     }
 }
 
-fn cursor(model: &Model, view: &View) -> Option<usize> {
+fn cursor(model: Model, view: &View) -> Option<usize> {
     view.journal.and_then(|n| model.entry(n)).map(|(n, _)| n)
 }
 
 /// The entries that fit, the newest at the bottom; a cursor further back scrolls to its entry.
-pub(super) fn shown<'a>(inner: Rect, model: &'a Model, view: &View) -> Vec<Shown<'a>> {
+pub(super) fn shown<'a>(inner: Rect, model: Model<'a>, view: &View) -> Vec<Shown<'a>> {
     let rows = usize::from(inner.height);
-    let first = model.journal.written() - model.journal.entries().len();
-    let hidden = model.script.as_ref().map(Script::hidden_entries);
+    let first = model.shared.journal.written() - model.shared.journal.entries().len();
+    let hidden = model.shared.script.as_ref().map(Script::hidden_entries);
     let is_open = |(n, _): &(usize, &Entry)| !hidden.as_ref().is_some_and(|hidden| hidden.has(*n));
-    let numbered = || (first..).zip(model.journal.entries()).filter(is_open);
-    let last = model.journal.written();
-    let asks = model.script.as_ref().is_some_and(Script::asks);
+    let numbered = || (first..).zip(model.shared.journal.entries()).filter(is_open);
+    let last = model.shared.journal.written();
+    let asks = model.shared.script.as_ref().is_some_and(Script::asks);
     let laid = |(n, entry): (usize, &'a Entry)| {
         let text = if asks { Cow::Owned(without_outlook(&entry.text)) } else { Cow::Borrowed(entry.text.as_str()) };
         (n, entry, lines(&text, widths(entry, inner.width).0))
@@ -68,7 +68,7 @@ pub(super) fn shown<'a>(inner: Rect, model: &'a Model, view: &View) -> Vec<Shown
     };
     // There are as many numbers as entries, so that both can be walked from the newest back.
     let newest =
-        &mut model.journal.entries().rev().zip((first..last).rev()).map(|(entry, n)| (n, entry)).filter(is_open);
+        &mut model.shared.journal.entries().rev().zip((first..last).rev()).map(|(entry, n)| (n, entry)).filter(is_open);
     let mut shown = until_full(newest);
     shown.reverse();
     match cursor(model, view) {

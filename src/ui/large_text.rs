@@ -25,19 +25,19 @@ const LESSON: u16 = 12;
 const QUARTERS: [&str; 16] = [" ", "▘", "▝", "▀", "▖", "▌", "▞", "▛", "▗", "▚", "▐", "▜", "▄", "▙", "▟", "█"];
 
 /// What matters most now, in a few words; in a lab of several groups with the name of the one shown.
-fn sentence(model: &Model, view: &View) -> (String, Style) {
+fn sentence(model: Model, view: &View) -> (String, Style) {
     let (text, style) = own_sentence(model, view);
-    let teaches = model.script.as_ref().is_some_and(|script| !script.over());
+    let teaches = model.shared.script.as_ref().is_some_and(|script| !script.over());
     let whose = model.called.as_ref().filter(|_| !teaches).map_or(String::new(), |group| format!("{group}: "));
     (whose + &text, style)
 }
 
-fn own_sentence(model: &Model, view: &View) -> (String, Style) {
+fn own_sentence(model: Model, view: &View) -> (String, Style) {
     let theme = &view.theme;
-    if model.engine_down.is_some() {
+    if model.shared.engine_down.is_some() {
         return ("The engine is silent".to_owned(), theme.bad);
     }
-    if let Some(step) = model.script.as_ref().filter(|script| !script.over()).and_then(Script::text_step) {
+    if let Some(step) = model.shared.script.as_ref().filter(|script| !script.over()).and_then(Script::text_step) {
         return lesson_sentence(model, step, view);
     }
     if let Some(all) = model.split_brain() {
@@ -67,9 +67,9 @@ fn lost_writes(lost: u64) -> String {
 }
 
 /// After an act the figure that counts. Else of a question the sentence that asks, of its answer the right choice, else the heading.
-fn lesson_sentence(model: &Model, step: &Step, view: &View) -> (String, Style) {
+fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
     let theme = &view.theme;
-    let was_verified = model.script.as_ref().is_some_and(verified);
+    let was_verified = model.shared.script.as_ref().is_some_and(verified);
     let found = model.verification.as_ref().filter(|verification| was_verified && verification.lost > 0);
     if let Some(found) = found {
         // A node that was not read may still have them.
@@ -89,8 +89,8 @@ fn verified(script: &Script) -> bool {
     !matches!(script.steps[at].kind, StepKind::Ask(_)) && acts.any(reads)
 }
 
-fn words_of(model: &Model, step: &Step) -> String {
-    let question = |of| model.script.as_ref().and_then(|script| script.question(of));
+fn words_of(model: Model, step: &Step) -> String {
+    let question = |of| model.shared.script.as_ref().and_then(|script| script.question(of));
     match &step.kind {
         StepKind::Reveal(of) => question(*of).and_then(|q| q.choices.get(q.answer).cloned()).unwrap_or_default(),
         StepKind::Ask(question) => {
@@ -103,8 +103,8 @@ fn words_of(model: &Model, step: &Step) -> String {
 }
 
 /// The choices of the question that is asked now, each with its digit.
-fn choices(model: &Model) -> Vec<String> {
-    let asked = model.script.as_ref().filter(|script| !script.over());
+fn choices(model: Model) -> Vec<String> {
+    let asked = model.shared.script.as_ref().filter(|script| !script.over());
     let question = asked.and_then(|script| script.question(script.text_at()?));
     let all = question.into_iter().flat_map(|question| &question.choices).enumerate();
     all.map(|(number, choice)| format!("{} {choice}", number + 1)).collect()
@@ -131,7 +131,7 @@ fn letter_lines(text: &str, area: Rect) -> Vec<String> {
     texts
 }
 
-pub(super) fn height(area: Rect, model: &Model, view: &View) -> u16 {
+pub(super) fn height(area: Rect, model: Model, view: &View) -> u16 {
     if view.glyphs != Glyphs::All {
         return 2;
     }
@@ -143,7 +143,7 @@ pub(super) fn height(area: Rect, model: &Model, view: &View) -> u16 {
 }
 
 /// As ordinary text where the terminal has no quarters of characters.
-pub(super) fn render(buf: &mut Buffer, area: Rect, model: &Model, view: &View) {
+pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let (text, style) = sentence(model, view);
     if view.glyphs != Glyphs::All || area.height < LETTER.1 {
         return widgets::lines(buf, area, [Line::styled(text.to_uppercase(), style)]);

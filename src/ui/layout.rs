@@ -51,7 +51,7 @@ impl Screen {
 }
 
 /// Divides the screen.
-pub(crate) fn screen(area: Rect, model: &Model, view: &View) -> Screen {
+pub(crate) fn screen(area: Rect, model: Model, view: &View) -> Screen {
     let line = |y| Rect { y: area.y + y, height: 1.min(area.height.saturating_sub(y)), ..area };
     let status = Rect { height: if area.height >= 24 { 2 } else { 1 }, ..line(1) };
     let timeline = view.past.as_ref().map(|_| line(area.height.saturating_sub(2)));
@@ -75,7 +75,7 @@ pub(crate) fn screen(area: Rect, model: &Model, view: &View) -> Screen {
 }
 
 /// The first line of the next page of the lesson's text; None where it ends on this one.
-pub(crate) fn next_page(model: &Model, view: &View) -> Option<usize> {
+pub(crate) fn next_page(model: Model, view: &View) -> Option<usize> {
     let screen = screen(Rect::new(0, 0, view.size.0, view.size.1), model, view);
     lesson::next_page(screen.place(Panel::Lesson)?.area, model, view)
 }
@@ -84,15 +84,15 @@ fn shown(panel: Panel, lesson: bool) -> Panel {
     if panel == Panel::Lesson && !lesson { Panel::Cluster } else { panel }
 }
 
-fn pointed_at(model: &Model) -> Vec<Panel> {
-    let spots = model.script.as_ref().map_or(&[][..], Script::looks_at);
+fn pointed_at(model: Model) -> Vec<Panel> {
+    let spots = model.shared.script.as_ref().map_or(&[][..], Script::looks_at);
     let part = |spot: &Spot| if let Spot::Part(part) = spot { Some(Panel::from(*part)) } else { None };
     spots.iter().filter_map(part).collect()
 }
 
 /// Panels that are there only because the user asked for them: they come first.
-fn asked(model: &Model) -> Vec<Panel> {
-    let all = [(Panel::Compared, !model.measured.is_empty()), (Panel::Reads, model.readers.plan.is_some())];
+fn asked(model: Model) -> Vec<Panel> {
+    let all = [(Panel::Compared, !model.shared.measured.is_empty()), (Panel::Reads, model.readers.plan.is_some())];
     all.into_iter().filter(|(_, is_there)| *is_there).map(|(panel, _)| panel).collect()
 }
 
@@ -105,7 +105,7 @@ struct Cut {
 }
 
 impl Cut {
-    fn new(rest: Rect, model: &Model) -> Self {
+    fn new(rest: Rect, model: Model) -> Self {
         Self { rest, places: Vec::new(), asked: asked(model), wanted: pointed_at(model) }
     }
 
@@ -145,7 +145,7 @@ fn split(area: Rect, left: u16) -> (Rect, Rect) {
     (Rect { width: left, ..area }, Rect { x: area.x + left, width: area.width - left, ..area })
 }
 
-fn wide(body: Rect, model: &Model, view: &View) -> Vec<Place> {
+fn wide(body: Rect, model: Model, view: &View) -> Vec<Place> {
     let lesson = view.has_lesson(model);
     let bottom = if lesson { (body.height * 38 / 100).clamp(13, 22) } else { (body.height / 5).clamp(7, 14) };
     // A line that the lesson's text leaves empty may be a standby's.
@@ -177,11 +177,15 @@ fn wide(body: Rect, model: &Model, view: &View) -> Vec<Place> {
 }
 
 /// The cluster panel is wider where it shows several groups.
-fn left_of(width: u16, model: &Model) -> u16 {
-    if model.group_names.is_empty() { (width * 38 / 100).clamp(46, 76) } else { (width * 47 / 100).clamp(46, 110) }
+fn left_of(width: u16, model: Model) -> u16 {
+    if model.shared.group_names.is_empty() {
+        (width * 38 / 100).clamp(46, 76)
+    } else {
+        (width * 47 / 100).clamp(46, 110)
+    }
 }
 
-fn wide_right(cut: &mut Cut, right: Rect, model: &Model, view: &View) {
+fn wide_right(cut: &mut Cut, right: Rect, model: Model, view: &View) {
     let (standbys, ways) = (model.nodes.len().saturating_sub(1) as u16, crate::ui::subscriptions::lines(model));
     // Without standbys there are only subscriptions, and no commit waits.
     let (rows, share) = if standbys == 0 && ways > 0 { (2, 70) } else { (standbys.max(1) * 2 + 4, 55) };
@@ -217,7 +221,7 @@ fn wide_right(cut: &mut Cut, right: Rect, model: &Model, view: &View) {
     }
 }
 
-fn medium(body: Rect, model: &Model, view: &View) -> Vec<Place> {
+fn medium(body: Rect, model: Model, view: &View) -> Vec<Place> {
     use Panel as P;
     let mut cut = Cut::new(body, model);
     if view.has_lesson(model) {
@@ -230,7 +234,7 @@ fn medium(body: Rect, model: &Model, view: &View) -> Vec<Place> {
         let page = Rect { height: body.height.saturating_sub(least), ..body };
         let free = body.height.saturating_sub(lesson::height(page, model, view));
         let shared = (model.nodes.len() as u16 * 2 + 1).clamp(5, least);
-        let top = cut.top(free.max(if model.group_names.is_empty() { shared } else { least }));
+        let top = cut.top(free.max(if model.shared.group_names.is_empty() { shared } else { least }));
         let (cluster, beside) = split(top, cluster_width(body.width, model));
         let rest = cut.rest;
         cut.put(P::Cluster, cluster);
@@ -254,11 +258,11 @@ fn medium(body: Rect, model: &Model, view: &View) -> Vec<Place> {
 }
 
 /// Boxes beside each other need more than a list; the subscriptions of several groups need the room beside it.
-fn cluster_width(width: u16, model: &Model) -> u16 {
-    width * if model.group_names.is_empty() { 45 } else { 43 } / 100
+fn cluster_width(width: u16, model: Model) -> u16 {
+    width * if model.shared.group_names.is_empty() { 45 } else { 43 } / 100
 }
 
-fn projector(body: Rect, model: &Model, view: &View) -> Vec<Place> {
+fn projector(body: Rect, model: Model, view: &View) -> Vec<Place> {
     let mut cut = Cut::new(body, model);
     let least = body.height.saturating_sub(PAGE).max(body.height * 45 / 100);
     let page = Rect { height: body.height - least, ..body };
@@ -269,11 +273,11 @@ fn projector(body: Rect, model: &Model, view: &View) -> Vec<Place> {
     cut.places
 }
 
-fn narrow(body: Rect, model: &Model, view: &View) -> Vec<Place> {
+fn narrow(body: Rect, model: Model, view: &View) -> Vec<Place> {
     use Panel as P;
     let mut cut = Cut::new(body, model);
-    let cluster =
-        cut.top((model.nodes.len() as u16 + model.group_names.len() as u16 + 2).clamp(3, body.height.max(6) / 2));
+    let cluster = cut
+        .top((model.nodes.len() as u16 + model.shared.group_names.len() as u16 + 2).clamp(3, body.height.max(6) / 2));
     let rest = cut.rest;
     cut.put(P::Cluster, cluster);
     let is_there = |panel: &P| *panel != P::Cluster && (*panel != P::Lesson || view.has_lesson(model));

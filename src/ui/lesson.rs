@@ -27,7 +27,7 @@ struct Page {
 }
 
 impl Page {
-    fn of(area: Rect, script: &Script, model: &Model, view: &View) -> Self {
+    fn of(area: Rect, script: &Script, model: Model, view: &View) -> Self {
         let inner = widgets::inset(area.inner(Margin::new(1, 1)), 2);
         let mut lines = markdown::render(&text::narration(script), usize::from(inner.width), &view.theme);
         let mut foot = foot(script, model, (inner.width, inner.height), &lines, view);
@@ -67,16 +67,16 @@ fn room_beside(text: &[Line<'_>], height: usize, taken: usize) -> usize {
 }
 
 /// Lines that the panel needs for its text and all below it, where it could have this area.
-pub(super) fn height(area: Rect, model: &Model, view: &View) -> u16 {
-    let Some(script) = &model.script else { return 0 };
+pub(super) fn height(area: Rect, model: Model, view: &View) -> u16 {
+    let Some(script) = &model.shared.script else { return 0 };
     let page = Page::of(area, script, model, view);
     // The frame, and the line between text and foot; a page has two lines of text at least.
     (page.lines.len().max(2) + page.foot.len()) as u16 + 3
 }
 
 /// The first line of the next page in this area; None where the text ends on this one.
-pub(super) fn next_page(area: Rect, model: &Model, view: &View) -> Option<usize> {
-    let page = Page::of(area, model.script.as_ref()?, model, view);
+pub(super) fn next_page(area: Rect, model: Model, view: &View) -> Option<usize> {
+    let page = Page::of(area, model.shared.script.as_ref()?, model, view);
     (page.hidden() > 0).then(|| page.first + page_of(usize::from(page.text.height)))
 }
 
@@ -86,15 +86,15 @@ fn page_of(height: usize) -> usize {
 }
 
 /// The first line shown in auto-play, where pages turn by themselves as the reading time passes.
-fn auto_page(script: &Script, model: &Model, lines: usize, height: usize) -> usize {
-    let Some((left, whole)) = script.goes_on_in(model.now).filter(|(_, whole)| *whole > 0) else { return 0 };
+fn auto_page(script: &Script, model: Model, lines: usize, height: usize) -> usize {
+    let Some((left, whole)) = script.goes_on_in(model.shared.now).filter(|(_, whole)| *whole > 0) else { return 0 };
     let pages = 1 + lines.saturating_sub(height).div_ceil(page_of(height)) as u64;
     (pages * (whole - left) / whole) as usize * page_of(height)
 }
 
-pub(super) fn render(buf: &mut Buffer, area: Rect, model: &Model, view: &View) {
+pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
-    let Some(script) = &model.script else { return };
+    let Some(script) = &model.shared.script else { return };
     let corner = corner(script, theme);
     let room = usize::from(area.width).saturating_sub(corner.width() + 8);
     let chapter = script.chapter_of(script.stands_at()).map(|(_, name)| name);
@@ -144,7 +144,7 @@ fn choices(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'static>> {
 }
 
 /// The figures that the text speaks of, as they are now. Of a goal: what is reached, and what is still to be done.
-fn figures_of(script: &Script, model: &Model, width: usize, view: &View) -> Vec<Line<'static>> {
+fn figures_of(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let goal = script.goal();
     // Those of a question belong to its answer.
@@ -174,7 +174,7 @@ fn figures_of(script: &Script, model: &Model, width: usize, view: &View) -> Vec<
 /// What stays on the screen however long the text is: figures, choices, the last check, and what happens now.
 fn foot(
     script: &Script,
-    model: &Model,
+    model: Model,
     (width, height): (u16, u16),
     text: &[Line<'_>],
     view: &View,
@@ -200,7 +200,7 @@ fn foot(
             prose::goes_on(last, width);
         }
     }
-    if script.tells_of_the_past(model.now) {
+    if script.tells_of_the_past(model.shared.now) {
         lines.push(Line::styled("▲ This is over now: the cluster has gone on.", theme.warn));
     }
     match (script.stopped_at(), script.reread) {

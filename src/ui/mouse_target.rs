@@ -46,7 +46,7 @@ fn tab_at(place: &Place, x: u16) -> Panel {
     place.panel
 }
 
-fn entry_at(area: Rect, model: &Model, view: &View, y: u16) -> Option<usize> {
+fn entry_at(area: Rect, model: Model, view: &View, y: u16) -> Option<usize> {
     let inner = Rect { width: area.width.saturating_sub(2), height: area.height.saturating_sub(2), ..area };
     let row = usize::from(y.checked_sub(area.y + 1)?);
     let shown = crate::ui::journal::shown(inner, model, view);

@@ -15,20 +15,20 @@ pub(super) struct Face {
     pub style: Style,
 }
 
-pub(super) fn of(model: &Model, node: &Node, theme: &Theme) -> Face {
+pub(super) fn of(model: Model, node: &Node, theme: &Theme) -> Face {
     let face = |glyph, word, style| Face { glyph, word, style };
     match node.state {
         NodeState::Frozen => face("❄", "frozen", theme.warn),
         NodeState::Exited(_) if node.phase.is_none() => face("✖", "down", theme.bad),
         NodeState::Unknown => face("?", "unknown", theme.dim),
-        _ if model.engine_down.is_some() => face("?", "last known", theme.dim),
+        _ if model.shared.engine_down.is_some() => face("?", "last known", theme.dim),
         NodeState::Running if model.is_starting(node) => face("◌", "starting", theme.dim),
         NodeState::Running if node.unreachable.is_some() && node.sample.is_some() => face("▲", "no answer", theme.bad),
         _ => running(model, node, theme),
     }
 }
 
-fn running(model: &Model, node: &Node, theme: &Theme) -> Face {
+fn running(model: Model, node: &Node, theme: &Theme) -> Face {
     let face = |glyph, word, style| Face { glyph, word, style };
     match &node.sample {
         None => face("◌", "starting", theme.dim),

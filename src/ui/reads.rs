@@ -15,12 +15,12 @@ use crate::ui::{figures, prose};
 const BARS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
 const WINDOW_US: u64 = 60_000_000;
 
-pub(super) fn title(model: &Model) -> String {
+pub(super) fn title(model: Model) -> String {
     let clients = model.readers.plan.as_ref().map_or(0, |plan| plan.clients);
     format!("Reads · {}", figures::plural(clients as usize, "client"))
 }
 
-pub(super) fn render(buf: &mut Buffer, inner: Rect, model: &Model, view: &View) {
+pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let Some(plan) = &model.readers.plan else {
         widgets::hollow(buf, inner, "No client reads. `readers 4 from standbys` starts four.", theme);
@@ -48,7 +48,7 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: &Model, view: &View) 
     let rows = table(buf, rest, model, view);
     let rest = widgets::below(rest, rows);
     if rest.height > 0 {
-        widgets::lines(buf, rest, [minute(&model.readers, model.now.0, width, theme)]);
+        widgets::lines(buf, rest, [minute(&model.readers, model.shared.now.0, width, theme)]);
     }
 }
 
@@ -58,7 +58,7 @@ const NAME: u16 = 5;
 const HEADS: [&str; 6] = ["reads", "stale", "lacks", "oldest", "back", "99% see it"];
 
 /// A row for each server below the heads of the columns; returns the rows used.
-fn table(buf: &mut Buffer, area: Rect, model: &Model, view: &View) -> u16 {
+fn table(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> u16 {
     let theme = &view.theme;
     if area.height == 0 {
         return 0;

@@ -28,7 +28,7 @@ const WHOLE: u16 = 6;
 
 const STEPS: [&str; 4] = ["sent", "write", "flush", "replay"];
 
-pub(super) fn render(buf: &mut Buffer, place: &Place, model: &Model, view: &View) {
+pub(super) fn render(buf: &mut Buffer, place: &Place, model: Model, view: &View) {
     let theme = &view.theme;
     let rungs = model.ladder();
     let inner = widgets::panel(buf, place.area, title(model, &rungs), view.focus == Panel::Replication, theme);
@@ -96,7 +96,7 @@ pub(super) fn render(buf: &mut Buffer, place: &Place, model: &Model, view: &View
 }
 
 /// What matters more than the lag: which end will give up on a silent link, and when; else that WAL which the standby needs may go.
-fn trouble_line(model: &Model, standby: &NodeName, width: u16, theme: &Theme) -> Option<Line<'static>> {
+fn trouble_line(model: Model, standby: &NodeName, width: u16, theme: &Theme) -> Option<Line<'static>> {
     let node = model.node(standby)?;
     let both: Vec<_> = model.sender_countdown(node).into_iter().chain(model.receiver_countdown(node)).collect();
     if !both.is_empty() {
@@ -125,7 +125,7 @@ fn slot_line(slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'static>> {
 }
 
 /// The upstreams: first the server that the clients write to, if it has standbys. The rows of the others' standbys name them again.
-fn title(model: &Model, rungs: &[Rung]) -> Line<'static> {
+fn title(model: Model, rungs: &[Rung]) -> Line<'static> {
     let upstreams = || rungs.iter().filter_map(|r| r.upstream.as_ref());
     let mut from: Vec<&str> = Vec::new();
     for upstream in model.serving().into_iter().filter(|n| upstreams().any(|u| u == *n)).chain(upstreams()) {
@@ -137,7 +137,7 @@ fn title(model: &Model, rungs: &[Rung]) -> Line<'static> {
 }
 
 /// The standby's name; with its upstream, which all figures compare it with, where that isn't the server that the clients write to.
-fn row_name(rung: &Rung, model: &Model) -> String {
+fn row_name(rung: &Rung, model: Model) -> String {
     match &rung.upstream {
         Some(up) if model.serving() != Some(up) => format!("{}←{up}", rung.name),
         _ => rung.name.to_string(),
@@ -171,7 +171,7 @@ struct Columns {
 }
 
 impl Columns {
-    fn of(width: u16, rungs: &[Rung], model: &Model) -> Self {
+    fn of(width: u16, rungs: &[Rung], model: Model) -> Self {
         let longest = rungs.iter().map(|r| prose::width(&row_name(r, model)) + 2).max().unwrap_or(9).min(14) as u16;
         let mut c = Self { name: longest.max(8), state: 17, sync: 9, bar: 0, behind: 8, lag: 0 };
         if width < c.used() {
@@ -219,7 +219,7 @@ impl Columns {
     }
 
     #[expect(clippy::too_many_arguments, reason = "one row's parts")]
-    fn rung(&self, buf: &mut Buffer, area: Rect, y: u16, rung: &Rung, span: u64, model: &Model, theme: &Theme) {
+    fn rung(&self, buf: &mut Buffer, area: Rect, y: u16, rung: &Rung, span: u64, model: Model, theme: &Theme) {
         let face = model.node(&rung.name).map(|n| node_badge::of(model, n, theme));
         let name = format!("{} {}", face.as_ref().map_or("?", |f| f.glyph), row_name(rung, model));
         let (state, style) = state(rung, self.state, theme);

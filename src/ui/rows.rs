@@ -16,8 +16,8 @@ pub(super) struct Spoken(BTreeSet<String>);
 
 impl Spoken {
     /// What the lesson speaks of now.
-    pub fn of(model: &Model) -> Self {
-        let Some(script) = &model.script else { return Self(BTreeSet::new()) };
+    pub fn of(model: Model) -> Self {
+        let Some(script) = &model.shared.script else { return Self(BTreeSet::new()) };
         let mut words = words_of(&text::text(script));
         // An article, and no group's name.
         words.remove("a");

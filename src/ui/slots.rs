@@ -16,7 +16,7 @@ use crate::ui::{figures, prose};
 
 const GAUGE_MIN: u16 = 6;
 
-pub(super) fn render(buf: &mut Buffer, inner: Rect, model: &Model, view: &View) {
+pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let slots = model.slots();
     let list = Rect { height: inner.height.saturating_sub(1), ..inner };
@@ -45,7 +45,7 @@ struct Columns {
 }
 
 impl Columns {
-    fn of(width: u16, slots: &[Slot], model: &Model) -> Self {
+    fn of(width: u16, slots: &[Slot], model: Model) -> Self {
         let name = slots.iter().map(|s| prose::width(&slot_name(s, model))).max().unwrap_or(2).clamp(2, 12) as u16;
         let mut columns = Self { name, status: 12, kept: 7, gauge: 0, limit: 0 };
         let rest = width.saturating_sub(columns.name + columns.status + columns.kept + 3);
@@ -87,7 +87,7 @@ impl Columns {
 }
 
 /// The slot's name, which is its standby's; and the server it is on, if that isn't the primary.
-fn slot_name(slot: &Slot, model: &Model) -> String {
+fn slot_name(slot: &Slot, model: Model) -> String {
     if model.primary.as_ref() == Some(&slot.on) {
         slot.row.name.clone()
     } else {
@@ -116,14 +116,16 @@ fn gauge(slot: &Slot, width: u16, style: Style, theme: &Theme) -> Line<'static> 
     ])
 }
 
-fn disk(model: &Model, width: usize, theme: &Theme) -> Line<'static> {
-    let free =
-        model.disk_free.map_or_else(|| "free room not known".to_owned(), |n| format!("{} free", figures::bytes(n)));
-    let floor = match model.disk_floor {
+fn disk(model: Model, width: usize, theme: &Theme) -> Line<'static> {
+    let free = model
+        .shared
+        .disk_free
+        .map_or_else(|| "free room not known".to_owned(), |n| format!("{} free", figures::bytes(n)));
+    let floor = match model.shared.disk_floor {
         0 => "no floor".to_owned(),
-        floor if model.disk_low => format!("writer held (floor {})", figures::bytes(floor)),
+        floor if model.shared.disk_low => format!("writer held (floor {})", figures::bytes(floor)),
         floor => format!("floor {}", figures::bytes(floor)),
     };
-    let style = if model.disk_low { theme.bad } else { theme.dim };
+    let style = if model.shared.disk_low { theme.bad } else { theme.dim };
     Line::styled(prose::clip(&format!("disk: {free}, {floor}"), width), style)
 }

@@ -7,7 +7,7 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use crate::keys::{Key, KeyInput};
-use crate::model::Model;
+use crate::model::Lab;
 use crate::model::lab::journal::Tone;
 use crate::ui::view::View;
 use crate::ui::widgets::{self, Cell};
@@ -146,7 +146,7 @@ pub fn render(frame: &mut Frame, menu: &StartMenu, view: &View) {
     crate::ui::canvas(buf, view, |buf| {
         draw(buf, menu, view);
         if let Some(window) = view.windows.last() {
-            window.draw(buf, &Model::default(), view);
+            window.draw(buf, Lab::default().first(), view);
         }
     });
 }

@@ -57,8 +57,8 @@ impl Way {
     }
 }
 
-pub(super) fn lines(model: &Model) -> u16 {
-    if model.subscription_status.is_empty() { 0 } else { 1 + model.subscription_status.len() as u16 }
+pub(super) fn lines(model: Model) -> u16 {
+    if model.shared.subscription_status.is_empty() { 0 } else { 1 + model.shared.subscription_status.len() as u16 }
 }
 
 fn cells<'a>(texts: &'a [(String, Style)], width: u16) -> Vec<Cell<'a>> {
@@ -75,7 +75,7 @@ fn cells<'a>(texts: &'a [(String, Style)], width: u16) -> Vec<Cell<'a>> {
 }
 
 /// A row for each subscription: `?` is a figure that isn't known, or not any more; `–` one that PostgreSQL doesn't count.
-pub(super) fn table(buf: &mut Buffer, area: Rect, model: &Model, theme: &Theme) {
+pub(super) fn table(buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
     let late = if area.width >= ROOMY { "not arrived" } else { "missing" };
     let way = if area.width < NARROW { "way" } else { "from → to" };
     let head =
@@ -84,7 +84,7 @@ pub(super) fn table(buf: &mut Buffer, area: Rect, model: &Model, theme: &Theme) 
     let own =
         |flow: &&SubscriptionStatus| [&flow.from, &flow.to].into_iter().any(|end| Some(end) == model.called.as_ref());
     let (mut all, others): (Vec<&SubscriptionStatus>, Vec<&SubscriptionStatus>) =
-        model.subscription_status.iter().partition(own);
+        model.shared.subscription_status.iter().partition(own);
     all.extend(others);
     let spoken = Spoken::of(model);
     let is_spoken_of = |flow: &&SubscriptionStatus| [&flow.from, &flow.to].iter().all(|end| spoken.has(end.as_str()));
@@ -92,7 +92,7 @@ pub(super) fn table(buf: &mut Buffer, area: Rect, model: &Model, theme: &Theme) 
     let (shown, left) = rows::fitting(&all, (body.height, 1), 0, is_spoken_of);
     rows::more(buf, body, left, theme);
     for (flow, y) in shown.into_iter().zip(body.y..body.bottom()) {
-        let way = Way::of(model, flow, theme);
+        let way = Way::of(model.shared, flow, theme);
         let marked = |n: u64, style: Style| (n.to_string(), if n > 0 { style } else { Style::new() });
         let unknown = || ("?".to_owned(), Style::new());
         let counted = |n: Option<u64>, style| n.map_or_else(|| ("–".to_owned(), Style::new()), |n| marked(n, style));
@@ -101,7 +101,7 @@ pub(super) fn table(buf: &mut Buffer, area: Rect, model: &Model, theme: &Theme) 
             (way.word, way.style),
             flow.age_us.map_or_else(unknown, |age| (figures::micros(age), Style::new())),
             match flow.missing {
-                Some((at, n)) if model.now.ms_since(at) < LIVE_MS => marked(n, theme.warn),
+                Some((at, n)) if model.shared.now.ms_since(at) < LIVE_MS => marked(n, theme.warn),
                 Some((at, n)) if area.width >= ROOMY => (format!("{n} at {}", at.clock()), theme.dim),
                 _ => unknown(),
             },

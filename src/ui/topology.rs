@@ -72,13 +72,13 @@ impl Drawing {
 }
 
 /// The last timelines that fit, with where each forked off: "tl 1→2 at 0/3000060 · "; where two histories parted: "1→2 at ..., 1→2 at ...".
-fn lineage(model: &Model, room: usize) -> String {
+fn lineage(model: Model, room: usize) -> String {
     let forks: Vec<&Timeline> = model.timelines.iter().filter(|t| t.parent.is_some()).collect();
     let texts = (0..forks.len()).map(|first| format!("tl {} · ", branches(model, &forks[first..])));
     texts.into_iter().find(|text| super::prose::width(text) <= room).unwrap_or_default()
 }
 
-fn branches(model: &Model, forks: &[&Timeline]) -> String {
+fn branches(model: Model, forks: &[&Timeline]) -> String {
     let mut text = String::new();
     let mut last: Option<&Timeline> = None;
     for fork in forks {
@@ -98,13 +98,13 @@ fn branches(model: &Model, forks: &[&Timeline]) -> String {
 }
 
 /// A timeline by its number; with the node that began it, where another timeline has that number too.
-fn timeline_name(model: &Model, timeline: &Timeline) -> String {
+fn timeline_name(model: Model, timeline: &Timeline) -> String {
     let alone = model.timelines.iter().filter(|t| t.id == timeline.id).count() == 1;
     if alone { timeline.id.to_string() } else { format!("{} of {}", timeline.id, timeline.node) }
 }
 
 /// Where the timeline that this primary began forked off, unless the panel's header shows it.
-fn fork_of(model: &Model, node: &Node, header: &str) -> Option<String> {
+fn fork_of(model: Model, node: &Node, header: &str) -> Option<String> {
     let timeline = node.sample.as_ref().filter(|s| s.role == Role::Primary)?.timeline;
     let began = model.timelines.iter().rev().find(|t| t.id == timeline && t.node == node.name)?;
     let fork = format!("fork {}", began.fork?);
@@ -131,7 +131,7 @@ fn places(area: Rect, lab: &Lab, view: &View) -> Vec<(usize, NodeName, Rect)> {
         width: area.width.saturating_sub(2),
         height: area.height.saturating_sub(2),
     };
-    let named = |model: &Model, tree: &Tree, found: Vec<(usize, Rect)>| {
+    let named = |model: Model, tree: &Tree, found: Vec<(usize, Rect)>| {
         let name = |at: usize| model.nodes[tree.branches[at].node].name.clone();
         found.into_iter().map(|(at, rect)| (model.number, name(at), rect)).collect::<Vec<_>>()
     };
@@ -155,7 +155,7 @@ fn places(area: Rect, lab: &Lab, view: &View) -> Vec<(usize, NodeName, Rect)> {
 
 /// The nodes in the panel's order, each with the number of its group: for moving from one to the next.
 pub(crate) fn order(lab: &Lab) -> Vec<(usize, NodeName)> {
-    let names = |model: &Model| {
+    let names = |model: Model| {
         let tree = Tree::of(model);
         tree.branches.iter().map(|b| (model.number, model.nodes[b.node].name.clone())).collect::<Vec<_>>()
     };
@@ -163,7 +163,7 @@ pub(crate) fn order(lab: &Lab) -> Vec<(usize, NodeName)> {
 }
 
 struct Branch {
-    /// Index in `Model::nodes`.
+    /// Index in `Group::nodes`.
     node: usize,
     /// Index in `Tree::branches`.
     parent: Option<usize>,
@@ -178,7 +178,7 @@ struct Tree {
 }
 
 impl Tree {
-    fn of(model: &Model) -> Self {
+    fn of(model: Model) -> Self {
         let mut tree = Self { branches: Vec::with_capacity(model.nodes.len()) };
         let mut taken = vec![false; model.nodes.len()];
         let first = model.nodes.iter().position(|n| Some(&n.name) == model.primary.as_ref());
@@ -192,7 +192,7 @@ impl Tree {
         tree
     }
 
-    fn grow(&mut self, model: &Model, node: usize, on: Option<usize>, taken: &mut [bool]) {
+    fn grow(&mut self, model: Model, node: usize, on: Option<usize>, taken: &mut [bool]) {
         if std::mem::replace(&mut taken[node], true) {
             return;
         }
@@ -222,7 +222,7 @@ impl Tree {
     }
 }
 
-fn parent(model: &Model, node: usize) -> Option<usize> {
+fn parent(model: Model, node: usize) -> Option<usize> {
     let node = &model.nodes[node];
     let upstream = node.upstream.as_ref().filter(|_| node.role() != Some(Role::Primary))?;
     model.nodes.iter().position(|n| n.name == *upstream)
@@ -259,7 +259,7 @@ impl Flow {
     }
 }
 
-fn flow(model: &Model, node: &Node, rung: &Rung) -> Flow {
+fn flow(model: Model, node: &Node, rung: &Rung) -> Flow {
     match (&rung.link, &node.upstream) {
         (_, Some(up)) if model.is_cut(up, &node.name) => Flow::Cut,
         (Link::Connected(_), _) => Flow::Live(!rung.idle && model.writer.pulse.commits > 0),
@@ -269,27 +269,28 @@ fn flow(model: &Model, node: &Node, rung: &Rung) -> Flow {
 }
 
 /// What is wrong with a link; else the distance, else its state.
-fn said(model: &Model, node: &Node, flow: Flow, room: usize) -> String {
+fn said(model: Model, node: &Node, flow: Flow, room: usize) -> String {
     let Some(up) = &node.upstream else { return flow.word().to_owned() };
     let (up, own) = (End::Node(up.clone()), End::Node(node.name.clone()));
     let fault = wrong(model, &up, &own, room);
-    let far = || model.places.away(&up, &own).filter(|_| matches!(flow, Flow::Live(_))).map(|away| away.to_string());
+    let far =
+        || model.shared.places.away(&up, &own).filter(|_| matches!(flow, Flow::Live(_))).map(|away| away.to_string());
     if fault.is_empty() { far().unwrap_or_else(|| flow.word().to_owned()) } else { fault }
 }
 
 /// What is wrong between the clients and a node; else the distance, where they write there.
-fn clients_way(model: &Model, node: &Node, room: usize) -> String {
+fn clients_way(model: Model, node: &Node, room: usize) -> String {
     let here = End::Node(node.name.clone());
     let fault = wrong(model, &End::Client, &here, room);
     let writes = model.writer.writes_to(&node.name);
-    let far = model.places.away(&End::Client, &here).filter(|_| fault.is_empty() && writes);
+    let far = model.shared.places.away(&End::Client, &here).filter(|_| fault.is_empty() && writes);
     far.map_or(fault, |away| away.to_string())
 }
 
 /// What is wrong with a link, worst first. A fault of one direction has an arrow: down from the upper end, or up to it. Beside a cut the
 /// others are shown only if all fit: they matter when the cut is healed.
-fn wrong(model: &Model, up: &End, below: &End, room: usize) -> String {
-    let (down, back) = (model.links.lane(up, below), model.links.lane(below, up));
+fn wrong(model: Model, up: &End, below: &End, room: usize) -> String {
+    let (down, back) = (model.shared.links.lane(up, below), model.shared.links.lane(below, up));
     let one = |harm: Harm, arrow: &str| format!("{}{arrow}", harm.word());
     let mut words: Vec<(Harm, String)> =
         down.harms().map(|h| (h, one(h, if back.has(h) { "" } else { "↓" }))).collect();
@@ -313,7 +314,7 @@ struct Card {
 }
 
 impl Card {
-    fn of(model: &Model, node: &Node, rung: Option<&Rung>, theme: &Theme) -> Self {
+    fn of(model: Model, node: &Node, rung: Option<&Rung>, theme: &Theme) -> Self {
         let sample = node.sample.as_ref();
         // The upstream's sample has both positions of one moment. By a sample of its own, a standby would seem to be ahead of its primary.
         let streams = rung.filter(|r| matches!(r.link, Link::Connected(_))).and_then(|r| r.steps[3]);
@@ -321,7 +322,7 @@ impl Card {
         let lsn = streams.or_else(|| sample.map(own));
         let waits = if model.serving() == Some(&node.name) { model.waits().len() } else { 0 };
         // A node that is named after its place needs no more.
-        let place = model.places.place(&node.name).filter(|place| **place != node.name);
+        let place = model.shared.places.place(&node.name).filter(|place| **place != node.name);
         let place = place.map_or(String::new(), |place| format!(" ({place})"));
         Self {
             name: format!("{}{place}", node.name),
@@ -330,13 +331,13 @@ impl Card {
             timeline: sample.map(|s| format!("tl {}", s.timeline)).unwrap_or_default(),
             began_by: model.began_by(node).map(|by| format!(" of {by}")).unwrap_or_default(),
             note: note(model, node, rung, waits),
-            stale: !node.answers() || model.engine_down.is_some(),
+            stale: !node.answers() || model.shared.engine_down.is_some(),
             stalled: waits > 0,
         }
     }
 }
 
-fn note(model: &Model, node: &Node, rung: Option<&Rung>, waits: usize) -> String {
+fn note(model: Model, node: &Node, rung: Option<&Rung>, waits: usize) -> String {
     let told = activity(model, node, rung, waits);
     match (model.has_diverged(node), told.as_str()) {
         // The text says so itself, or the node is shown as a second primary.
@@ -347,9 +348,9 @@ fn note(model: &Model, node: &Node, rung: Option<&Rung>, waits: usize) -> String
     }
 }
 
-fn activity(model: &Model, node: &Node, rung: Option<&Rung>, waits: usize) -> String {
+fn activity(model: Model, node: &Node, rung: Option<&Rung>, waits: usize) -> String {
     if let Some(phase) = &node.phase {
-        return format!("{} {phase}", spinner(model.now));
+        return format!("{} {phase}", spinner(model.shared.now));
     }
     if let (Some(ms), true) = (model.stale_ms(node), node.sample.is_some()) {
         return format!("seen {} ago", figures::lasted(ms));
@@ -359,7 +360,9 @@ fn activity(model: &Model, node: &Node, rung: Option<&Rung>, waits: usize) -> St
     match (node.role(), rung) {
         (Some(Role::Primary), _) if stranger => "another cluster".to_owned(),
         // Only the lab's own writes are counted: "0 writes/s" would be untrue beside a program that writes.
-        (Some(Role::Primary), _) if model.has_programs && model.writer.plan.paused && waits == 0 => String::new(),
+        (Some(Role::Primary), _) if model.shared.has_programs && model.writer.plan.paused && waits == 0 => {
+            String::new()
+        }
         (Some(Role::Primary), _) if model.writer.writes_to(&node.name) => {
             // "0 writes/s" alone would not say why.
             if waits > 0 && super::writes::rate(model) < 1.0 {

@@ -62,15 +62,15 @@ impl Panel {
     ];
 
     /// The panels that there are now, in the order of Tab.
-    pub(crate) fn all_of(model: &Model) -> Vec<Self> {
-        let lesson = model.script.is_some();
+    pub(crate) fn all_of(model: Model) -> Vec<Self> {
+        let lesson = model.shared.script.is_some();
         let mut all = Self::ALL;
         // The lesson, the last of them, comes first.
         all.rotate_right(1);
         let is_there = |panel: &Self| match panel {
             Self::Lesson => lesson,
             Self::Reads => model.readers.plan.is_some(),
-            Self::Compared => !model.measured.is_empty(),
+            Self::Compared => !model.shared.measured.is_empty(),
             _ => true,
         };
         all.into_iter().filter(is_there).collect()
@@ -140,10 +140,10 @@ pub trait Window: Any + Debug + Send {
     fn name(&self) -> &'static str;
 
     /// Draws the window.
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View);
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View);
 
     /// Takes a key. Meanwhile the window isn't among those of the view.
-    fn key(&mut self, key: Key, model: &Model, view: &mut View) -> Outcome;
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome;
 
     /// Gives the line that takes pasted text, if there is one.
     fn input(&mut self) -> Option<&mut InputLine> {
@@ -270,19 +270,19 @@ impl View {
     }
 
     /// The selected node: the one chosen, else the primary, else the first.
-    pub fn selected<'a>(&self, model: &'a Model) -> Option<&'a Node> {
-        let chosen = self.node.as_ref().and_then(|name| model.node(name));
-        chosen.or_else(|| model.primary_node()).or_else(|| model.nodes.first())
+    pub fn selected<'a>(&self, model: Model<'a>) -> Option<&'a Node> {
+        let chosen = self.node.as_ref().and_then(move |name| model.group.node(name));
+        chosen.or_else(move || model.group.primary_node()).or_else(move || model.group.nodes.first())
     }
 
     /// The selected node, if this is the group shown: the cluster panel draws the others, too.
-    pub(super) fn selected_in<'a>(&self, model: &'a Model) -> Option<&'a NodeName> {
+    pub(super) fn selected_in<'a>(&self, model: Model<'a>) -> Option<&'a NodeName> {
         self.selected(model).filter(|_| model.number == self.group).map(|node| &node.name)
     }
 
     /// Whether the lesson has a panel.
-    pub(super) fn has_lesson(&self, model: &Model) -> bool {
-        model.script.is_some() && self.medium != Medium::Page
+    pub(super) fn has_lesson(&self, model: Model) -> bool {
+        model.shared.script.is_some() && self.medium != Medium::Page
     }
 
     /// What covers the cluster and takes the keys, in words: a window, or the past.
@@ -326,11 +326,11 @@ impl View {
     /// Starts a new text of the lesson at its top, and reads the figures of all groups.
     pub fn turn_over(&mut self, lab: &Lab) {
         self.elsewhere = if lab.count() > 1 { lab.figures() } else { BTreeMap::new() };
-        let home = |condition: &Condition| lab.iter().find(|model| condition.figure().is_of(model));
-        let goal = lab.script.as_ref().map_or(&[][..], Script::goal).iter().filter(|_| lab.count() > 1);
+        let home = |condition: &Condition| lab.iter().find(|model| condition.figure().is_of(*model));
+        let goal = lab.shared.script.as_ref().map_or(&[][..], Script::goal).iter().filter(|_| lab.count() > 1);
         self.elsewhere.extend(goal.filter_map(|one| Some((one.text.clone(), one.as_goal(home(one)?)))));
         let model = lab.nth(self.group);
-        let text = model.script.as_ref().and_then(Script::text_at);
+        let text = model.shared.script.as_ref().and_then(Script::text_at);
         if std::mem::replace(&mut self.text, text) != text {
             self.scroll.remove(&Panel::Lesson);
             self.look_where_the_text_does(lab);
@@ -339,7 +339,7 @@ impl View {
 
     /// Shows the group that a new text speaks of, and the part that it points at, whatever was looked at before.
     fn look_where_the_text_does(&mut self, lab: &Lab) {
-        let Some(script) = &lab.script else { return };
+        let Some(script) = &lab.shared.script else { return };
         let marked = script.looks_at();
         let pointed = marked.iter().find_map(|spot| {
             let Spot::Node(name) = spot else { return None };
@@ -365,12 +365,12 @@ impl View {
     }
 
     /// What a figure says now, also one of a group that isn't shown.
-    pub fn told(&self, figure: &Figure, model: &Model) -> String {
+    pub fn told(&self, figure: &Figure, model: Model) -> String {
         self.elsewhere.get(&figure.to_string()).cloned().unwrap_or_else(|| figure.told(model))
     }
 
     /// What is to be reached of a goal, and how it stands.
-    pub fn goal(&self, condition: &Condition, model: &Model) -> String {
+    pub fn goal(&self, condition: &Condition, model: Model) -> String {
         self.elsewhere.get(&condition.text).cloned().unwrap_or_else(|| condition.as_goal(model))
     }
 

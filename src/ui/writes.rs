@@ -20,15 +20,15 @@ use crate::ui::{figures, prose};
 const QUIET_MS: u64 = 2_000;
 
 /// Commits per second by the writer's last report; 0 when that is old.
-pub(super) fn rate(model: &Model) -> f64 {
+pub(super) fn rate(model: Model) -> f64 {
     let pulse = &model.writer.pulse;
-    if pulse.interval_us == 0 || model.now.ms_since(model.writer.pulse_at) > QUIET_MS {
+    if pulse.interval_us == 0 || model.shared.now.ms_since(model.writer.pulse_at) > QUIET_MS {
         return 0.0;
     }
     pulse.commits as f64 * 1e6 / pulse.interval_us as f64
 }
 
-pub(super) fn render(buf: &mut Buffer, inner: Rect, model: &Model, view: &View) {
+pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let inner = widgets::inset(inner, 1);
     let width = usize::from(inner.width);
@@ -46,9 +46,9 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: &Model, view: &View) 
 }
 
 /// The connections of the user's own programs.
-fn programs(model: &Model) -> Option<String> {
+fn programs(model: Model) -> Option<String> {
     let here = |t: &&Traffic| t.programs && t.open > 0 && t.to.node().is_some_and(|node| model.node(node).is_some());
-    let all: Vec<&Traffic> = model.traffic.iter().filter(here).collect();
+    let all: Vec<&Traffic> = model.shared.traffic.iter().filter(here).collect();
     let sum = |of: fn(&Traffic) -> u64| all.iter().map(|t| of(t)).sum::<u64>();
     let (open, waiting, trips) = (sum(|t| t.open), sum(|t| t.waiting), sum(|t| t.round_trips));
     let connections = figures::plural(open as usize, "connection");
@@ -57,7 +57,7 @@ fn programs(model: &Model) -> Option<String> {
 }
 
 /// What holds the clients up: in our words first, then in the system's or the server's.
-fn trouble(model: &Model) -> Option<String> {
+fn trouble(model: Model) -> Option<String> {
     let why = model.writer.pulse.trouble.as_ref()?;
     let target = model.writer.plan.target.as_ref().filter(|_| model.writer.pulse.connected == 0);
     Some(match target {
@@ -67,17 +67,17 @@ fn trouble(model: &Model) -> Option<String> {
     })
 }
 
-pub(super) fn title(model: &Model) -> String {
+pub(super) fn title(model: Model) -> String {
     let writer = &model.writer;
     let here =
         writer.guests.map_or(0, |guests| guests.clients) + if writer.away.is_some() { 0 } else { writer.plan.clients };
     format!("Writes · {}", figures::plural(here as usize, "client"))
 }
 
-fn orders(model: &Model, width: usize, theme: &Theme) -> Vec<Span<'static>> {
+fn orders(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>> {
     let plan = &model.writer.plan;
     let wanted = match plan.rate {
-        _ if model.disk_low => "held: the disk is low".to_owned(),
+        _ if model.shared.disk_low => "held: the disk is low".to_owned(),
         _ if plan.paused => "paused".to_owned(),
         Rate::Max => "flat out".to_owned(),
         Rate::PerSecond(n) => format!("{}/s wanted", figures::count(n.into())),
@@ -98,7 +98,7 @@ fn orders(model: &Model, width: usize, theme: &Theme) -> Vec<Span<'static>> {
 }
 
 /// The numbers, in as many columns as fit; returns the rows used. Where a verdict needs the room, zeros go.
-fn figures_grid(buf: &mut Buffer, area: Rect, room: u16, model: &Model, theme: &Theme) -> u16 {
+fn figures_grid(buf: &mut Buffer, area: Rect, room: u16, model: Model, theme: &Theme) -> u16 {
     let c = model.ledger.counts();
     let mut cells = vec![
         ("tried", c.tried, Style::new()),
@@ -128,7 +128,7 @@ fn figures_grid(buf: &mut Buffer, area: Rect, room: u16, model: &Model, theme: &
 }
 
 /// Losses first, then whether a durability promise was broken.
-fn verdict(model: &Model, v: &Verification, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn verdict(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let (aside, losses): (Vec<_>, Vec<_>) =
         v.parts().into_iter().filter(|_| v.judged).partition(|(weight, _)| *weight == Weight::Aside);
     // The end may be cut off: where the verdict is out of date, its time comes first.
@@ -161,7 +161,7 @@ fn verdict(model: &Model, v: &Verification, width: usize, theme: &Theme) -> Vec<
 }
 
 /// What has made the verdict a matter of the past, if anything has.
-fn before(model: &Model, v: &Verification) -> Option<String> {
+fn before(model: Model, v: &Verification) -> Option<String> {
     let later = model.timelines.last().filter(|timeline| timeline.at > v.at);
     let fenced = !v.sides.is_empty() && model.rivals().next().is_none();
     let failover = later.map(|timeline| format!("before {} took over", timeline.node));

@@ -9,7 +9,7 @@ use replab::model::nodes::sample::{
     Look, NodeSettings, NodeState, Observation, ReceiverRow, Role, Sample, SenderRow, WaitingCommit,
 };
 use replab::model::nodes::topology::Topology;
-use replab::model::{self, Lsn, Model, NodeName, Stamp, update};
+use replab::model::{self, Group, Lsn, NodeName, Stamp, update};
 
 pub fn name(text: &str) -> NodeName {
     text.parse().unwrap()
@@ -25,13 +25,6 @@ pub fn brought_up(identifiers: impl IntoIterator<Item = u64>) -> Happened {
         others: all.collect(),
         platform: Platform::default(),
     }
-}
-
-/// Changes a lab of one group directly.
-pub fn change(lab: &mut model::Lab, change: impl FnOnce(&mut Model)) {
-    let mut model = lab.first().clone();
-    change(&mut model);
-    *lab = model::Lab::from(model);
 }
 
 pub struct Lab {
@@ -65,7 +58,7 @@ impl Lab {
 
     /// All its servers run, and it is up; nobody has been looked at.
     pub fn comes_up(&mut self) {
-        let names: Vec<String> = self.model.iter().flat_map(Model::names).map(ToString::to_string).collect();
+        let names: Vec<String> = self.model.groups.iter().flat_map(Group::names).map(ToString::to_string).collect();
         for node in &names {
             self.state(node, NodeState::Running);
         }
@@ -92,14 +85,14 @@ impl Lab {
 
     /// The last command's operation ends.
     pub fn ends(&mut self, happened: Happened) -> Vec<Effect> {
-        self.done(self.model.next_op - 1, Ok(happened))
+        self.done(self.model.shared.next_op - 1, Ok(happened))
     }
 
     /// Says it, and it ends well.
     pub fn act(&mut self, text: &str) {
-        let begun = self.model.next_op;
+        let begun = self.model.shared.next_op;
         self.say(text);
-        assert!(self.model.next_op > begun, "{text}: {}", self.last_words());
+        assert!(self.model.shared.next_op > begun, "{text}: {}", self.last_words());
         self.ends(Happened::Plain);
     }
 
@@ -112,11 +105,11 @@ impl Lab {
     }
 
     pub fn last_words(&self) -> String {
-        self.model.journal.entries().next_back().map(|e| e.text.clone()).unwrap_or_default()
+        self.model.shared.journal.entries().next_back().map(|e| e.text.clone()).unwrap_or_default()
     }
 
     pub fn times_said(&self, part: &str) -> usize {
-        self.model.journal.entries().filter(|e| e.text.contains(part)).count()
+        self.model.shared.journal.entries().filter(|e| e.text.contains(part)).count()
     }
 
     pub fn said(&self, part: &str) -> bool {

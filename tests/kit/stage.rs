@@ -154,14 +154,14 @@ impl<R: Runtime> Stage<R> {
             disk_floor: 0,
         };
         let mut stage = Self { session: Session::open(runtime, key, opening, recorder).unwrap(), house };
-        stage.until("the lab to live", |m| (m.stage != Life::Starting).then_some(())).await;
-        assert_eq!(stage.session.model.stage, Life::Live);
+        stage.until("the lab to live", |m| (m.shared.stage != Life::Starting).then_some(())).await;
+        assert_eq!(stage.session.model.shared.stage, Life::Live);
         assert!(stage.model().nodes.iter().all(|n| n.seen.is_some()), "it is live only when every node has been seen");
-        println!("up after {} ms", stage.model().bring_up_ms.unwrap_or_default());
+        println!("up after {} ms", stage.model().shared.bring_up_ms.unwrap_or_default());
         stage
     }
 
-    pub fn model(&self) -> &Model {
+    pub fn model(&self) -> Model<'_> {
         self.session.model.first()
     }
 
@@ -173,12 +173,21 @@ impl<R: Runtime> Stage<R> {
     /// `replab run` beside a lab that listens: this shell script finds the lab's servers.
     pub fn run(&self, script: &str) -> std::process::Command {
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_replab"));
-        command.envs(self.house.env()).args(["run", "--quiet", "--lab", &self.model().lab, "--", "sh", "-c", script]);
+        command.envs(self.house.env()).args([
+            "run",
+            "--quiet",
+            "--lab",
+            &self.model().shared.lab,
+            "--",
+            "sh",
+            "-c",
+            script,
+        ]);
         command
     }
 
     /// Takes in what happens until the model gives something.
-    pub async fn until<T>(&mut self, what: &str, look: impl Fn(&Model) -> Option<T>) -> T {
+    pub async fn until<T>(&mut self, what: &str, look: impl Fn(Model) -> Option<T>) -> T {
         let end = Instant::now() + DEADLINE;
         let mut clock = interval(TICK);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -195,12 +204,12 @@ impl<R: Runtime> Stage<R> {
     }
 
     /// The same for a condition.
-    pub async fn until_so(&mut self, what: &str, holds: impl Fn(&Model) -> bool) {
+    pub async fn until_so(&mut self, what: &str, holds: impl Fn(Model) -> bool) {
         self.until(what, |m| holds(m).then_some(())).await;
     }
 
     /// Lets the lab go on while something else is done, and looks at it all the while.
-    pub async fn during<T>(&mut self, work: impl Future<Output = T>, mut look: impl FnMut(&Model)) -> T {
+    pub async fn during<T>(&mut self, work: impl Future<Output = T>, mut look: impl FnMut(Model)) -> T {
         tokio::pin!(work);
         let mut clock = interval(TICK);
         loop {
@@ -226,11 +235,11 @@ impl<R: Runtime> Stage<R> {
         if self.session.model.count() == 1 {
             admit(self.model(), &command)?;
         }
-        let (first, began) = (self.model().next_op, Instant::now());
+        let (first, began) = (self.model().shared.next_op, Instant::now());
         self.session.ask(command, Origin::You);
-        let ids: Vec<OpId> = (first..self.model().next_op).map(OpId).collect();
-        self.until_so(text, |m| ids.iter().all(|id| !m.ops.contains_key(id))).await;
-        let failed = ids.iter().find_map(|id| self.model().ended.get(id).cloned().flatten());
+        let ids: Vec<OpId> = (first..self.model().shared.next_op).map(OpId).collect();
+        self.until_so(text, |m| ids.iter().all(|id| !m.shared.ops.contains_key(id))).await;
+        let failed = ids.iter().find_map(|id| self.model().shared.ended.get(id).cloned().flatten());
         println!("{text}: {} ms", began.elapsed().as_millis());
         failed.map_or(Ok(began.elapsed()), Err)
     }
@@ -265,7 +274,7 @@ impl<R: Runtime> Stage<R> {
     }
 
     /// The same, looking at the lab meanwhile.
-    pub async fn psql_while(&mut self, node: &str, sql: &str, look: impl FnMut(&Model)) -> Result<String, String> {
+    pub async fn psql_while(&mut self, node: &str, sql: &str, look: impl FnMut(Model)) -> Result<String, String> {
         // A separately initialised server (the tests call it x) has no database of the lab's.
         self.psql_in(if node == "x" { "postgres" } else { "lab" }, node, sql, look).await
     }
@@ -297,7 +306,7 @@ impl<R: Runtime> Stage<R> {
         database: &str,
         node: &str,
         sql: &str,
-        look: impl FnMut(&Model),
+        look: impl FnMut(Model),
     ) -> Result<String, String> {
         let mut psql = self.psql_for(database, node, sql).await?;
         let output = self.during(psql.output(), look).await.map_err(|e| e.to_string())?;
@@ -334,7 +343,7 @@ impl<R: Runtime> Stage<R> {
         if self.house.ground == Ground::Process {
             return rustix::process::kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
         }
-        let container = format!("replab-{}-{node}", self.session.model.lab);
+        let container = format!("replab-{}-{node}", self.session.model.shared.lab);
         let cmd = vec!["sh".to_owned(), "-c".to_owned(), format!("kill -9 {pid}")];
         let options = CreateExecOptions { cmd: Some(cmd), ..CreateExecOptions::default() };
         let engine = super::house::bare().await.expect("an engine");
@@ -363,7 +372,7 @@ impl<R: Runtime> Stage<R> {
             return None;
         }
         let engine = super::house::bare().await.expect("an engine");
-        let container = format!("replab-{}-{node}", self.session.model.lab);
+        let container = format!("replab-{}-{node}", self.session.model.shared.lab);
         let found = engine.inspect_container(&container, None).await.expect("its container");
         Some(serde_json::to_string(&found).unwrap())
     }
@@ -371,8 +380,8 @@ impl<R: Runtime> Stage<R> {
     /// The journal, for a test that failed.
     pub fn journal(&self) -> String {
         let line = |e: &replab::model::lab::journal::Entry| format!("  {:8.3} {}\n", e.at.0 as f64 / 1e6, e.text);
-        let told: String = self.model().journal.entries().map(line).collect();
-        let logs = self.model().nodes.iter().flat_map(|n| {
+        let told: String = self.model().shared.journal.entries().map(line).collect();
+        let logs = self.model().group.nodes.iter().flat_map(|n| {
             n.logs
                 .iter()
                 .rev()
@@ -385,7 +394,7 @@ impl<R: Runtime> Stage<R> {
 
     /// Plays on as `up --headless` does, until the run is over; its exit code. Nothing of the lab may be left then.
     pub async fn play_on(self) -> u8 {
-        let lab = self.session.model.lab.clone();
+        let lab = self.session.model.shared.lab.clone();
         let manner = Manner { quiet: true, headless: true, ..Manner::default() };
         let mut ended: signals::Ended = Box::pin(std::future::pending());
         let played = tokio::time::timeout(DEADLINE, plain::play(self.session, &manner, &mut ended)).await;
@@ -396,7 +405,7 @@ impl<R: Runtime> Stage<R> {
 
     /// Ends the lab; nothing of it may be left.
     pub async fn close(self) {
-        let lab = self.session.model.lab.clone();
+        let lab = self.session.model.shared.lab.clone();
         let began = Instant::now();
         self.session.close().await.unwrap();
         println!("closed in {} ms", began.elapsed().as_millis());

@@ -9,7 +9,7 @@ use replab::model::lessons::script::{Question, Script, Step, StepKind, StepResul
 use replab::model::nodes::sample::LogLine;
 use replab::model::work::history::Point;
 use replab::model::work::verdict::{Verdict, Verification};
-use replab::model::{Logged, Model, Stamp};
+use replab::model::{Lab, Logged, Stamp};
 use replab::report::chaos::{ActReport, ChaosReport, RoundReport};
 use replab::report::{ENDINGS, Form, Report};
 use roxmltree::{Document, Node, ParsingOptions};
@@ -23,7 +23,7 @@ fn result(ok: bool, ms: u64, detail: &str) -> StepResult {
 }
 
 /// A lesson that ended badly, with charts, a fault and logs; `text` stands wherever a server, a file or a person may put one.
-fn model(text: &str) -> Model {
+fn model(text: &str) -> Lab {
     let mut model = crate::kit::models::promoted();
     let steps = vec![
         step("say", StepKind::Say("# Read this".into())),
@@ -36,15 +36,15 @@ fn model(text: &str) -> Model {
     script.results =
         vec![result(true, 0, ""), result(true, 12, "acked > 0: is 48203"), result(false, 5_003, &evidence)];
     script.at = 4;
-    model.script = Some(script);
-    model.fault_log =
+    model.shared.script = Some(script);
+    model.groups[0].fault_log =
         vec![FaultSpan { kind: "down".into(), what: format!("p is down {text}"), from: Stamp(190_000_000), to: None }];
     let line = LogLine { severity: "LOG".into(), text: text.into() };
-    model.nodes[1].logs.push_back(Logged { at: Stamp(191_500_000), line });
+    model.groups[0].nodes[1].logs.push_back(Logged { at: Stamp(191_500_000), line });
     crate::kit::models::tell(&mut model, 191.0, Who::Lab, Tone::Bad, text, &[text, "p: SELECT 1"]);
     for n in 0..8 {
         let stopped = (n == 5).then_some(());
-        model.history.push(Point {
+        model.groups[0].history.push(Point {
             at: Stamp(184_000_000 + n * 1_000_000),
             commits_per_s: 20.0 * n as f64,
             p50_us: stopped.is_none().then_some(900),
@@ -57,12 +57,12 @@ fn model(text: &str) -> Model {
     model
 }
 
-fn report(model: &Model) -> Report {
-    Report { replab: "VERSION".into(), ..Report::of(model) }
+fn report(model: &Lab) -> Report {
+    Report { replab: "VERSION".into(), ..Report::of(model.first()) }
 }
 
-fn text(form: Form, model: &Model) -> String {
-    form.text(&report(model), &model.clone().into())
+fn text(form: Form, model: &Lab) -> String {
+    form.text(&report(model), model)
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn junit_tells_what_failed_and_why() {
 #[test]
 fn a_broken_promise_and_a_lab_that_did_not_start_fail_in_junit() {
     let mut broken = crate::kit::models::promoted();
-    broken.verification.as_mut().unwrap().verdict = Verdict::Broken(vec!["7 writes".into()]);
+    broken.groups[0].verification.as_mut().unwrap().verdict = Verdict::Broken(vec!["7 writes".into()]);
     let page = text(Form::Junit, &broken);
     let failure =
         parsed(&page).descendants().find(|n| n.has_tag_name("failure")).map(|n| attribute(n, "message").to_owned());
@@ -118,7 +118,7 @@ fn a_broken_promise_and_a_lab_that_did_not_start_fail_in_junit() {
 #[test]
 fn a_run_that_broke_off_is_told_as_that() {
     let mut model = crate::kit::models::promoted();
-    model.foreign_node = Some("p is another cluster now".into());
+    model.groups[0].foreign_node = Some("p is another cluster now".into());
     let page = text(Form::Junit, &model);
     let document = parsed(&page);
     let error = document.descendants().find(|n| n.has_tag_name("error")).unwrap();
@@ -131,7 +131,7 @@ fn a_run_that_broke_off_is_told_as_that() {
 /// The rows of the table of writes that speak of losses: what is in them, and whether they are marked as bad.
 fn told_of_losses(change: impl FnOnce(&mut Verification)) -> Vec<(String, bool)> {
     let mut model = crate::kit::models::split_brain();
-    change(model.verification.as_mut().unwrap());
+    change(model.groups[0].verification.as_mut().unwrap());
     let markdown = text(Form::Markdown, &model);
     let page = text(Form::Html, &model);
     let document = parsed(&page);
@@ -198,10 +198,10 @@ fn a_failed_round_of_chaos_is_in_every_form() {
     };
     let report = Report { chaos: Some(chaos), ..report(&model) };
     for (_, form) in ENDINGS {
-        let page = form.text(&report, &model.clone().into());
+        let page = form.text(&report, &model);
         assert!(page.contains("the verdict is broken") && page.contains("kill p"), "{form:?}\n{page}");
     }
-    let page = Form::Junit.text(&report, &model.into());
+    let page = Form::Junit.text(&report, &model);
     let document = parsed(&page);
     let failed: Vec<&str> = document
         .descendants()
@@ -254,10 +254,10 @@ const WHOLE: &str = r#"{
 fn people_read_what_became_of_the_promises() {
     let lossy = crate::kit::models::promoted();
     let mut well = lossy.clone();
-    well.verification =
+    well.groups[0].verification =
         Some(Verification { judged: true, primary: Some(crate::kit::models::name("s1")), ..Verification::default() });
     let mut unread = lossy.clone();
-    unread.verification = None;
+    unread.groups[0].verification = None;
     for (model, class, words) in [
         (&lossy, "verdict warn", "No promise was broken: no rule promised to keep the missing writes"),
         (&well, "verdict good", "No promise was broken"),
@@ -266,7 +266,7 @@ fn people_read_what_became_of_the_promises() {
         let page = text(Form::Html, model);
         assert!(page.contains(&format!("<p class=\"{class}\">{words}</p>")), "{words}\n{page}");
         assert!(text(Form::Markdown, model).contains(&format!("**{words}**")), "{words}");
-        assert_eq!(report(model).verdict, if model.verification.is_some() { "sound" } else { "unknown" });
+        assert_eq!(report(model).verdict, if model.groups[0].verification.is_some() { "sound" } else { "unknown" });
     }
 }
 
@@ -324,7 +324,7 @@ proptest! {
 fn a_lessons_own_prose_is_rendered() {
     let mut model = model("**no** `emphasis` here");
     let question = Question { text: "Q".into(), choices: vec!["a".into(), "b".into()], answer: 0, why: "W".into() };
-    if let Some(script) = &mut model.script {
+    if let Some(script) = &mut model.shared.script {
         script.summary = "What *one* sees".into();
         script.steps[0] = step("**s1** will be `killed` & <b>gone</b>", StepKind::Ask(question));
     }

@@ -168,7 +168,7 @@ fn the_shop_takes_only_hosts_of_the_lab_and_values_that_libpq_knows() {
         ("host=p target_session_attrs=rw", "read-write"),
     ] {
         let command = format!("exam cut {conninfo}").parse::<Command>().map_err(|why| why.to_string());
-        let answer = format!("{:?}", command.and_then(|command| admit(&model, &command)));
+        let answer = format!("{:?}", command.and_then(|command| admit(model.first(), &command)));
         assert!(answer.contains(told), "{conninfo}: {answer}");
     }
 }

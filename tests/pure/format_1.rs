@@ -105,10 +105,11 @@ fn they_end_as_they_did() {
         let (reel, end) = Reel::load(&film).unwrap();
         assert_eq!((&reel.damage, reel.header.replab_recording), (&None, FORMAT), "{name}");
         assert_eq!((reel.end(), end.first().ledger.counts().acked), (told.last, told.acked), "{name}");
-        let script = end.script.as_ref().unwrap();
+        let script = end.shared.script.as_ref().unwrap();
         assert!(script.results.len() == script.steps.len() && script.results.iter().all(|step| step.ok), "{name}");
         assert_eq!(end.first().verification.as_ref().map(|last| &last.verdict), Some(&Verdict::Sound), "{name}");
-        let acts: Vec<&str> = end.journal.since(0).filter(|e| e.who == Who::Script).map(|e| e.text.as_str()).collect();
+        let acts: Vec<&str> =
+            end.shared.journal.since(0).filter(|e| e.who == Who::Script).map(|e| e.text.as_str()).collect();
         assert_eq!(acts.len(), told.acts.len(), "{name}: {acts:#?}");
         for (act, was) in acts.iter().zip(told.acts) {
             assert!(act.starts_with(was), "{name}: {act}, where it was {was}");

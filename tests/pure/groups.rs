@@ -23,7 +23,7 @@ fn two() -> Lab {
         vec![plan("p", None, "a"), plan("s1", Some("p"), "a"), plan("q", None, "b"), plan("t1", Some("q"), "b")];
     let mut lab = Lab::of(Topology { nodes, ..Topology::default() }, None, 0);
     lab.comes_up();
-    assert_eq!(lab.model.stage, Stage::Live);
+    assert_eq!(lab.model.shared.stage, Stage::Live);
     look(&mut lab);
     lab
 }
@@ -36,8 +36,8 @@ fn look(lab: &mut Lab) {
     }
 }
 
-fn groups(lab: &Lab) -> [&Model; 2] {
-    let all: Vec<&Model> = lab.model.iter().collect();
+fn groups(lab: &Lab) -> [Model<'_>; 2] {
+    let all: Vec<Model> = lab.model.iter().collect();
     all.try_into().unwrap()
 }
 
@@ -158,7 +158,7 @@ fn the_screen_shows_one_group_and_g_the_next() {
     lab.msg(Msg::Of(1, Box::new(Msg::Tried(vec![ids(3)]))));
     for (group, label) in ["group_a_80x24", "group_b_80x24"].into_iter().enumerate() {
         let view = View { group, ..crate::screens::view() };
-        assert_snapshot!(label, crate::screens::picture_of(&lab.model, &view, (80, 24)));
+        assert_snapshot!(label, crate::screens::picture(&lab.model, &view, (80, 24)));
     }
     let mut view = crate::screens::view();
     let mut said = Vec::new();

@@ -111,7 +111,7 @@ impl Lab {
     }
 
     pub(super) fn script(&self) -> &Script {
-        self.model.script.as_ref().unwrap()
+        self.model.shared.script.as_ref().unwrap()
     }
 
     pub(super) fn details(&self) -> Vec<&str> {
@@ -309,9 +309,9 @@ fn a_lesson_whose_act_failed_stops_and_says_so() {
     assert_eq!((script.stopped_at(), script.text_at(), script.here()), (Some(2), Some(1), 2));
     assert_eq!(script.chapter_of(script.stands_at()), Some((1, "First")));
     assert_eq!(script.tally(), (0, 1), "what failed counts");
-    let said: Vec<String> = lab.model.journal.entries().map(|e| e.text.clone()).collect();
+    let said: Vec<String> = lab.model.shared.journal.entries().map(|e| e.text.clone()).collect();
     assert_eq!(said.last().unwrap(), "the lesson stops here, at step 3 of 5: what it has left to tell is not so");
-    let notes = replab::ui::notes::Notes::of(&lab.model).unwrap();
+    let notes = replab::ui::notes::Notes::of(&lab.model.shared).unwrap();
     assert_eq!((notes.step, notes.state.as_str(), &notes.next, &notes.coming), (2, "stopped: it failed", &None, &None));
     lab.key(Playback::Back);
     lab.key(Playback::Back);
@@ -418,12 +418,12 @@ fn a_lesson_that_was_left_is_come_back_to_where_it_was() {
     lab.key(Playback::Next);
     assert_eq!(lab.script().at, 2);
     lab.key(Playback::Leave);
-    assert!(lab.model.script.is_none() && !lab.closed, "its sessions stay open");
+    assert!(lab.model.shared.script.is_none() && !lab.closed, "its sessions stay open");
     lab.wait_ms(60_000);
     lab.key(Playback::Return);
     assert_eq!(lab.script().at, 2, "what it waits for has its whole time again");
     lab.wait_ms(4_000);
-    assert!(lab.script().at == 2 && lab.model.sessions[&name("a")].word() == "in_transaction");
+    assert!(lab.script().at == 2 && lab.model.shared.sessions[&name("a")].word() == "in_transaction");
     lab.wait_ms(2_000);
     assert!(lab.script().over() && !lab.script().results[2].ok);
     lab.key(Playback::Leave);

@@ -1,7 +1,7 @@
 //! model::Lab that get each other's writes: how each way stands, and what is said of it.
 
 use crate::kit::by_hand::{Lab, name, sample, standby};
-use crate::screens::{picture, picture_of, view};
+use crate::screens::{picture, view};
 use insta::assert_snapshot;
 use replab::keys::{Intent, Key, KeyInput};
 use replab::model::Stamp;
@@ -25,7 +25,7 @@ fn masters(count: usize, followers: usize) -> Lab {
 
 /// Each group's newest write that has arrived at each other is so old; so many changes could not be applied.
 pub fn look(lab: &mut Lab, age_ms: u64, errors: u64) {
-    let topology = lab.model.topology.clone();
+    let topology = lab.model.shared.topology.clone();
     let groups: Vec<String> = topology.groups().into_iter().flatten().map(|group| group.to_string()).collect();
     for (number, group) in groups.iter().enumerate() {
         lab.see(group, Sample { system_identifier: 7 + number as u64, ..sample(Role::Primary, 100) });
@@ -42,13 +42,13 @@ pub fn look(lab: &mut Lab, age_ms: u64, errors: u64) {
 }
 
 fn states(lab: &Lab) -> Vec<SubscriptionState> {
-    lab.model.subscription_status.iter().map(|flow| flow.state).collect()
+    lab.model.shared.subscription_status.iter().map(|flow| flow.state).collect()
 }
 
 #[test]
 fn everybody_gets_what_the_others_write() {
     let lab = masters(3, 1);
-    let topology = &lab.model.topology;
+    let topology = &lab.model.shared.topology;
     assert_eq!((topology.nodes.len(), topology.subscriptions.len(), topology.least()), (6, 6, Some(16)));
     assert_eq!(states(&lab), [SubscriptionState::Flows; 6]);
     let linked: Vec<&str> = lab.model.first().linked().iter().map(|node| node.as_str()).collect();
@@ -62,7 +62,7 @@ fn right_after_the_start_a_command_waits_for_the_first_look() {
     assert!(lab.say("diff a b").is_empty());
     assert!(!lab.said("does not answer"), "nobody has looked yet");
     look(&mut lab, 100, 0);
-    let under_way: Vec<bool> = lab.model.ops.values().map(|op| op.put_off).collect();
+    let under_way: Vec<bool> = lab.model.shared.ops.values().map(|op| op.put_off).collect();
     assert_eq!(under_way, [false], "it has begun");
 }
 
@@ -102,7 +102,7 @@ fn a_change_that_cannot_be_applied_holds_back_all_later_ones() {
 fn drawn(label: &str, lab: &Lab) {
     let view = View { group: 1, ..view() };
     for (width, height) in [(80, 24), (160, 45)] {
-        assert_snapshot!(format!("{label}_{width}x{height}"), picture_of(&lab.model, &view, (width, height)));
+        assert_snapshot!(format!("{label}_{width}x{height}"), picture(&lab.model, &view, (width, height)));
     }
 }
 
@@ -128,10 +128,10 @@ fn a_ring_looks_like_one() {
     lab.wait_ms(1_000);
     look(&mut lab, 100, 0);
     for size in [(80, 24), (120, 35)] {
-        assert_snapshot!(format!("ring_{}x{}", size.0, size.1), picture_of(&lab.model, &view(), size));
+        assert_snapshot!(format!("ring_{}x{}", size.0, size.1), picture(&lab.model, &view(), size));
     }
     lab.act("cut c a");
-    let drawn = picture_of(&lab.model, &view(), (80, 24));
+    let drawn = picture(&lab.model, &view(), (80, 24));
     let cluster: String = drawn.lines().skip(3).take(8).flat_map(|line| line.chars().take(34)).collect();
     assert_eq!(cluster.matches('╳').count(), 1, "{drawn}");
     assert_snapshot!("ring_cut_80x24", drawn);
@@ -149,7 +149,7 @@ fn arrow_keys_go_from_group_to_group() {
     assert_eq!(names, ["a of 0", "a1 of 0", "b of 1", "b1 of 1"]);
     let size = (160, 45);
     let mut view = View { size, ..view };
-    let picture = picture_of(&lab.model, &view, size);
+    let picture = picture(&lab.model, &view, size);
     let (y, line) = picture.lines().enumerate().find(|(_, line)| line.contains("◆ a ")).unwrap();
     let x = line.chars().position(|c| c == '◆').unwrap();
     view.key(&lab.model, KeyInput::Click(x as u16, y as u16));
@@ -161,9 +161,9 @@ fn the_way_between_masters_can_be_broken_and_healed() {
     let mut lab = masters(2, 1);
     lab.act("cut a b");
     assert!(lab.said("the link between a and b is cut, silently: neither side is told"));
-    assert!(lab.model.links.is_cut(&End::Node(name("a")), &End::Node(name("b"))));
+    assert!(lab.model.shared.links.is_cut(&End::Node(name("a")), &End::Node(name("b"))));
     lab.act("heal b a");
-    assert!(lab.model.links.is_healthy());
+    assert!(lab.model.shared.links.is_healthy());
     assert!(lab.say("cut a b1").is_empty());
     assert_eq!(lab.last_words(), "cut a b1: a and b1 are in different groups, and nothing links them");
 }
@@ -270,7 +270,7 @@ fn the_clients_of_a_dead_master_go_to_another_one_and_come_back() {
     lab.act("kill a");
     lab.state("a", NodeState::Exited(Some(137)));
     assert_eq!(lab.model.first().writer.away, None, "it may only have been restarted");
-    lab.model.pass_time(Stamp(lab.model.now.0 + 1_000_000));
+    lab.model.pass_time(Stamp(lab.model.shared.now.0 + 1_000_000));
     let orders = ordered(&lab.msg(Msg::Tick));
     assert_eq!(orders, [(0, 0, Rate::PerSecond(20)), (1, 8, Rate::PerSecond(40))]);
     assert_eq!(lab.last_words(), "a: no server of this group runs. The writes of 4 clients go to b now");
@@ -326,9 +326,13 @@ fn a_promoted_follower_takes_its_masters_place_among_the_groups() {
             lab.see(new.as_str(), Sample { timeline: 2, system_identifier: 7, ..sample(Role::Primary, 210) })
                 .is_empty()
         );
-        assert!(lab.model.subscription_status.iter().all(|flow| flow.publisher != new && flow.subscriber != new));
+        assert!(
+            lab.model.shared.subscription_status.iter().all(|flow| flow.publisher != new && flow.subscriber != new)
+        );
         lab.ends(Happened::Reconnected { led: placed, anew: vec![name("b")], missed: Vec::new() });
-        assert!(lab.model.subscription_status.iter().all(|flow| flow.publisher == new || flow.subscriber == new));
+        assert!(
+            lab.model.shared.subscription_status.iter().all(|flow| flow.publisher == new || flow.subscriber == new)
+        );
         assert!(lab.last_words().contains("so the lab made one"), "{}", lab.last_words());
     }
 }
@@ -365,7 +369,7 @@ fn a_lost_publisher_is_no_change_that_cannot_be_applied() {
     lab.msg(Msg::Observed(Observation::Node(name("b"), Look::Log(lines))));
     look(&mut lab, 50, 1);
     assert_eq!(
-        lab.model.subscription_status.iter().find(|flow| flow.to == name("b")).unwrap().state,
+        lab.model.shared.subscription_status.iter().find(|flow| flow.to == name("b")).unwrap().state,
         SubscriptionState::Flows
     );
     assert!(!lab.said("b can't apply"));
@@ -399,7 +403,7 @@ fn groups_may_settle_conflicts_by_themselves() {
     let [.., Effect::Run(_, Act::Settle { nodes, .. })] = &effects[..] else { panic!("{effects:?}") };
     assert_eq!(nodes, &[name("a"), name("b")], "a follower gets the triggers from its master");
     lab.ends(Happened::Plain);
-    assert_eq!(lab.model.settling, Settling::LastWriter);
+    assert_eq!(lab.model.shared.settling, Settling::LastWriter);
     lab.say("conflict update-update a b");
     let copies = DiffResult { apart: Vec::new(), differing: 0, alike: 4, ..swapped() };
     let left = Some((item("red", "b", "b 9", Some("a 7")), 1));
@@ -416,7 +420,7 @@ fn groups_may_settle_conflicts_by_themselves() {
                 committed. PostgreSQL before 18 counts no conflicts";
     assert_eq!(lab.last_words(), text);
     lab.act("reset");
-    assert_eq!(lab.model.settling, Settling::Off, "new servers have no triggers");
+    assert_eq!(lab.model.shared.settling, Settling::Off, "new servers have no triggers");
 }
 
 /// By key, as at the prompt: the first act compares, and what throws rows away is asked first.
@@ -434,7 +438,7 @@ fn a_key_leads_to_the_rows_that_groups_share() {
     assert!(press(Key::Char('y')).is_some());
     press(Key::Char('G'));
     for (width, height) in [(80, 24), (160, 45)] {
-        assert_snapshot!(format!("copies_{width}x{height}"), picture_of(&lab.model, &view, (width, height)));
+        assert_snapshot!(format!("copies_{width}x{height}"), picture(&lab.model, &view, (width, height)));
     }
 }
 
@@ -445,12 +449,12 @@ fn a_learner_goes_to_the_group_first() {
     let command = "sync first 1 (b1) in b".parse().unwrap();
     let act = Step { you: true, ..Step::new("do", StepKind::Do(vec![command])) };
     let steps = vec![Step::new("say", StepKind::Say("Wait for b1".into())), act];
-    let progress = Progress::Yours(lab.model.now);
+    let progress = Progress::Yours(lab.model.shared.now);
     let script = Script { steps, at: 1, progress, by_hand: true, ..Script::default() };
     let asks = |group| {
-        let mut model = lab.model.nth(group).clone();
-        model.script = Some(script.clone());
-        picture(&model, &view(), (160, 45))
+        let mut model = lab.model.clone();
+        model.shared.script = Some(script.clone());
+        picture(&model, &View { group, ..view() }, (160, 45))
     };
     let (elsewhere, there) = (asks(0), asks(1));
     assert!(elsewhere.contains("choose a server of b with the arrow keys, press s and choose it there"), "{elsewhere}");

@@ -69,7 +69,7 @@ fn export(names: impl Iterator<Item = &'static str> + Send) {
                 assert!(!page.contains(outside), "{name} has {outside}");
             }
             let words = read(&page);
-            for line in texts(end.script.as_ref().unwrap()).iter().flat_map(|text| text.lines()) {
+            for line in texts(end.shared.script.as_ref().unwrap()).iter().flat_map(|text| text.lines()) {
                 let line = line.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
                 assert!(words.contains(&letters(line)), "{name} lacks: {line}");
             }
@@ -114,7 +114,7 @@ fn renamed(lesson: &str, from: &str, to: &str) -> Vec<u8> {
 fn names_that_people_chose_stay_text() {
     let evil = "</script><script>alert(1)</script><img onerror=alert(2)>";
     let (end, page) = exported(&renamed("01", "greeting", evil));
-    assert!(end.answers.len() > 1, "its SQL was heard");
+    assert!(end.shared.answers.len() > 1, "its SQL was heard");
     assert!(page.contains("CREATE TABLE &lt;/script&gt;&lt;script&gt;alert(1)"), "the statement is there");
     assert!(!page.contains("<script>alert") && !page.contains("<img"));
     assert_eq!(page.matches("<script").count(), 2, "the film and the player");

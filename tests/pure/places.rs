@@ -1,7 +1,7 @@
 //! A lab over two places: the way is long and nothing is wrong with it.
 
 use crate::kit::by_hand::{Lab, name, sample, sender};
-use crate::screens::{picture, picture_of, view};
+use crate::screens::{picture, view};
 use insta::assert_snapshot;
 use replab::model::basics::terms::Stream;
 use replab::model::commands::Power;
@@ -54,19 +54,19 @@ fn far_is_not_silent() {
 fn heal_leaves_the_way_as_it_is() {
     let mut lab = abroad(80_000);
     look(&mut lab, 50);
-    assert!(lab.model.links.is_healthy() && lab.model.first().faults().is_empty());
-    let before = lab.model.places.clone();
+    assert!(lab.model.shared.links.is_healthy() && lab.model.first().faults().is_empty());
+    let before = lab.model.shared.places.clone();
     lab.act("slow p s2 100ms");
     lab.act("heal");
-    assert!(lab.model.links.is_healthy() && lab.model.places == before);
+    assert!(lab.model.shared.links.is_healthy() && lab.model.shared.places == before);
 }
 
 #[test]
 fn places_are_drawn() {
     let mut lab = abroad(80_000);
     look(&mut lab, 50);
-    assert_snapshot!("places_80x24", picture(lab.model.first(), &view(), (80, 24)));
-    assert_snapshot!("places_160x45", picture(lab.model.first(), &view(), (160, 45)));
+    assert_snapshot!("places_80x24", picture(&lab.model, &view(), (80, 24)));
+    assert_snapshot!("places_160x45", picture(&lab.model, &view(), (160, 45)));
 }
 
 /// Whole, and with one of them cut off; then what clients of each wait for.
@@ -78,7 +78,7 @@ fn three_regions_are_drawn() {
     crate::masters::look(&mut lab, 100, 0);
     let drawn = |label: &str, lab: &Lab| {
         for (width, height) in [(80, 24), (160, 45)] {
-            assert_snapshot!(format!("{label}_{width}x{height}"), picture_of(&lab.model, &view(), (width, height)));
+            assert_snapshot!(format!("{label}_{width}x{height}"), picture(&lab.model, &view(), (width, height)));
         }
     };
     drawn("regions", &lab);
@@ -86,7 +86,7 @@ fn three_regions_are_drawn() {
     assert!(lab.said("ap is cut off from all other places"));
     drawn("region_cut", &lab);
     lab.act("region heal ap");
-    assert!(lab.model.links.is_healthy());
+    assert!(lab.model.shared.links.is_healthy());
     lab.say("region cut af");
     assert_eq!(lab.last_words(), "region cut af: there is no place af; there are ap, eu, us");
 }
@@ -119,7 +119,7 @@ fn ways_are_compared_on_screen() {
         "compare statements. Time with a round trip of 80 ms: 8.3 s (100 INSERTs), 243 ms (COPY)"
     );
     for (width, height) in [(80, 24), (160, 45)] {
-        assert_snapshot!(format!("compared_{width}x{height}"), picture(lab.model.first(), &view(), (width, height)));
+        assert_snapshot!(format!("compared_{width}x{height}"), picture(&lab.model, &view(), (width, height)));
     }
 }
 

@@ -2,14 +2,14 @@
 
 use crate::kit::models::{self, name, tell};
 use crate::readable::SIZES;
-use crate::screens::{picture, picture_of, view};
+use crate::screens::{picture, view};
 use insta::assert_snapshot;
 use replab::keys::{Key, KeyInput};
+use replab::model::Lab;
 use replab::model::lab::journal::{Journal, Tone, Who};
 use replab::model::lab::messages::{Msg, Opening, Playback, WriterPlan};
 use replab::model::lessons::script::{Progress, Script, Step, StepKind};
 use replab::model::nodes::topology::Topology;
-use replab::model::{Lab, Model};
 use replab::ui::{Glyphs, View};
 
 /// A lesson with one text, which points at these.
@@ -19,8 +19,8 @@ fn text(words: &str, at: &[&str]) -> Script {
     Script { steps: vec![step], by_hand: true, progress: Progress::Reading(models::at(190.0)), ..Script::default() }
 }
 
-fn reads(mut model: Model, words: &str, at: &[&str]) -> Model {
-    model.script = Some(text(words, at));
+fn reads(mut model: Lab, words: &str, at: &[&str]) -> Lab {
+    model.shared.script = Some(text(words, at));
     model
 }
 
@@ -30,7 +30,7 @@ fn a_mark_hides_nothing() {
     let clusters = [models::frozen(), models::links(), models::promoted(), models::busy(), models::live(6, "")];
     for mut model in clusters {
         // A message may lie elsewhere where something is marked.
-        model.journal = Journal::default();
+        model.shared.journal = Journal::default();
         for spots in [&["s1"][..], &["p", "s2"], &["cluster"], &["replication"]] {
             for size in SIZES {
                 let [plain, marked] =
@@ -128,7 +128,7 @@ fn the_screen_shows_the_group_that_the_text_speaks_of() {
         keys.chars().for_each(|key| drop(view.key(lab, KeyInput::Key(Key::Char(key)))));
         view.turn_over(lab);
         let group = lab.nth(view.group).called.clone().unwrap();
-        let drawn = picture_of(lab, &view, (160, 45));
+        let drawn = picture(lab, &view, (160, 45));
         assert!(drawn.contains(&format!("Writes of {group}")), "{drawn}");
         group
     };
@@ -150,16 +150,16 @@ fn the_last_row_of_a_room_sees_what_counts() {
     let mut counts = look();
     counts.show = vec!["waiting".parse().unwrap()];
     let steps = vec![look(), act("kill p"), counts, act("verify"), look()];
-    let said = |model: &mut Model, at: usize| {
-        let progress = Progress::Reading(model.now);
-        model.script = Some(Script { at, progress, steps: steps.clone(), by_hand: true, ..Script::default() });
+    let said = |model: &mut Lab, at: usize| {
+        let progress = Progress::Reading(model.shared.now);
+        model.shared.script = Some(Script { at, progress, steps: steps.clone(), by_hand: true, ..Script::default() });
         let drawn = picture(model, &View { glyphs: Glyphs::Console, ..large() }, (120, 35));
         drawn.lines().nth(3).unwrap().trim().to_owned()
     };
     assert_eq!(said(&mut model, 0), "WHAT BECAME OF THE WRITES");
     assert_eq!(said(&mut model, 2), "COMMITS THAT WAIT: 0");
     assert_eq!(said(&mut model, 4), "7 ACKNOWLEDGED WRITES ARE MISSING", "p was not read");
-    model.verification.as_mut().unwrap().unread.clear();
+    model.groups[0].verification.as_mut().unwrap().unread.clear();
     assert_eq!(said(&mut model, 4), "7 ACKNOWLEDGED WRITES ARE LOST");
     for size in [(80, 24), (120, 35), (160, 45)] {
         assert_snapshot!(format!("room_asks_{}x{}", size.0, size.1), picture(&models::lesson_asks(), &large(), size));

@@ -2,7 +2,7 @@
 
 use crate::screens::{picture, view};
 use insta::assert_snapshot;
-use replab::model::Model;
+use replab::model::Lab;
 use replab::model::lessons::script::{Progress, Script, Step, StepKind, StepResult};
 use replab::model::network::links::{Harm, Which};
 use replab::scenario::{self, SHIPPED};
@@ -12,13 +12,13 @@ use replab::ui::windows::verdict::VerdictWindow;
 pub const SIZES: [(u16, u16); 5] = [(60, 20), (80, 24), (120, 35), (160, 45), (250, 70)];
 
 /// The frozen picture with this lesson, at one of its texts.
-fn reads(script: &Script, at: usize) -> Model {
+fn reads(script: &Script, at: usize) -> Lab {
     let mut model = crate::kit::models::frozen();
     // A task is read until its goal is reached.
     let goal = |from: usize| from + script.steps[from..].iter().position(|step| step.word() == "goal").unwrap();
     let at = if script.steps[at].word() == "task" { goal(at) } else { at };
     let asks = matches!(script.steps[at].kind, StepKind::Ask(_));
-    let progress = if asks { Progress::Asking(model.now) } else { Progress::Reading(model.now) };
+    let progress = if asks { Progress::Asking(model.shared.now) } else { Progress::Reading(model.shared.now) };
     let told = "commits that wait: 4, after 1255 ms".to_owned();
     let result = StepResult { ok: true, ms: 1_255, detail: told.clone(), told, after: 0 };
     let results = vec![result; at];
@@ -26,7 +26,7 @@ fn reads(script: &Script, at: usize) -> Model {
     let wrong = |of: usize| (of, usize::from(script.question(of).unwrap().answer == 0));
     let answers = script.steps[..at].iter().enumerate().filter(|(_, step)| matches!(step.kind, StepKind::Ask(_)));
     let answers = answers.map(|(of, _)| wrong(of)).collect();
-    model.script = Some(Script { at, progress, results, answers, by_hand: true, ..script.clone() });
+    model.shared.script = Some(Script { at, progress, results, answers, by_hand: true, ..script.clone() });
     model
 }
 
@@ -78,8 +78,8 @@ fn every_act_of_a_learner_is_explained() {
         let script = scenario::parse(name, text).unwrap().script;
         for (at, step) in script.steps.iter().enumerate().filter(|(_, step)| step.you) {
             let mut model = reads(&script, at);
-            let now = model.now;
-            model.script.as_mut().unwrap().progress = Progress::Yours(now);
+            let now = model.shared.now;
+            model.shared.script.as_mut().unwrap().progress = Progress::Yours(now);
             let drawn = picture(&model, &view(), (80, 24));
             let (said, asked) = (words(&drawn), step.commands()[0].to_string());
             let asked = asked.split_whitespace().take(2).collect::<Vec<_>>().join(" ");
@@ -102,8 +102,8 @@ fn an_act_that_is_refused_now_is_not_asked_for() {
     let script = scenario::parse(name, text).unwrap().script;
     let freezes = |step: &Step| step.you && step.commands()[0].to_string() == "freeze s1";
     let mut model = reads(&script, script.steps.iter().position(freezes).unwrap());
-    let now = model.now;
-    let script = model.script.as_mut().unwrap();
+    let now = model.shared.now;
+    let script = model.shared.script.as_mut().unwrap();
     (script.progress, script.meddled) = (Progress::Yours(now), Some("freeze s1".to_owned()));
     let said = words(&picture(&model, &view(), (80, 24)));
     assert!(said.contains("Your turn s1 is frozen") && said.contains("Or Space brings the cluster back"), "{said}");
@@ -120,7 +120,7 @@ fn a_failure_and_the_verdict_at_every_size() {
         assert_snapshot!(label("stops"), stopped);
         let model = crate::kit::models::promoted();
         let drawn = picture(&model, &verdict, size);
-        let said = model.verification.as_ref().unwrap().in_words();
+        let said = model.groups[0].verification.as_ref().unwrap().in_words();
         // On a wide screen other panels stand beside the window.
         let is_whole = size.0 > 80 || words(&drawn).to_lowercase().contains(&said.to_lowercase());
         assert!(is_whole, "{said}\n{drawn}");
@@ -144,13 +144,14 @@ fn a_lesson_at_every_size() {
 #[test]
 fn a_small_screen_has_the_drawing() {
     use crate::kit::models;
-    let reads = |mut model: Model, text: &str| {
+    let reads = |mut model: Lab, text: &str| {
         let steps = vec![Step::new("say", StepKind::Say(text.into()))];
-        model.script = Some(Script { steps, progress: Progress::Reading(model.now), ..Script::default() });
+        model.shared.script =
+            Some(Script { steps, progress: Progress::Reading(model.shared.now), ..Script::default() });
         picture(&model, &view(), (80, 24))
     };
     let three = models::live(3, "ANY 1 (s1, s2, s3)");
-    for (name, model) in [
+    let cases = vec![
         ("one", models::live(1, "")),
         ("loaded", models::loaded()),
         ("frozen", models::frozen()),
@@ -158,7 +159,8 @@ fn a_small_screen_has_the_drawing() {
         ("three", three),
         ("promoted", models::promoted()),
         ("split_brain", models::split_brain()),
-    ] {
+    ];
+    for (name, model) in cases {
         let long = "A text of seven lines.\n\nIt goes on.\n\nAnd on.\n\nAnd on.";
         let drawn = reads(model.clone(), long);
         assert!(drawn.contains('╭') && !drawn.contains(" lines more"), "{drawn}");
@@ -172,13 +174,14 @@ fn a_small_screen_has_the_drawing() {
 fn a_cut_leaves_the_position_on_the_screen() {
     let mut model = crate::kit::models::live(2, "");
     for link in ["p s1", "p s2"] {
-        let pairs = link.parse::<Which>().unwrap().pairs(model.names());
-        model.links.harm(pairs, Harm::Cut);
+        let pairs = link.parse::<Which>().unwrap().pairs(model.groups[0].names());
+        model.shared.links.harm(pairs, Harm::Cut);
     }
     let drawn = (1..20).map(|lines| {
         let steps = vec![Step::new("say", StepKind::Say("A line.\n\n".repeat(lines)))];
         let mut model = model.clone();
-        model.script = Some(Script { steps, progress: Progress::Reading(model.now), ..Script::default() });
+        model.shared.script =
+            Some(Script { steps, progress: Progress::Reading(model.shared.now), ..Script::default() });
         picture(&model, &view(), (80, 24))
     });
     let small: Vec<String> = drawn.filter(|drawn| drawn.contains("├◇ s2 standby")).collect();

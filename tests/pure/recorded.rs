@@ -72,14 +72,14 @@ fn play(name: &str, film: &[u8]) -> Played {
         report.runtime,
         report.faults.len(),
         report.timelines.len(),
-        end.now.0 / 1_000_000
+        end.shared.now.0 / 1_000_000
     );
     for act in acts {
         let _ = writeln!(told, "{act}");
     }
     let edition = Edition { major: major_of(&report.postgres).expect("a version"), way: 1 };
     let today = scenario::load_for(name, edition).unwrap().script.steps;
-    Played { told, script: end.script.take().expect("a lesson"), today }
+    Played { told, script: end.shared.script.take().expect("a lesson"), today }
 }
 
 #[test]

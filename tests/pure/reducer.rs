@@ -62,7 +62,7 @@ fn nothing_is_admitted_before_the_lab_is_up() {
     assert!(lab.say("kill p").is_empty());
     assert!(lab.last_words().contains("still starting"));
     lab.done(0, Err("no room on the disk".into()));
-    assert!(matches!(lab.model.stage, Stage::Failed(_)));
+    assert!(matches!(lab.model.shared.stage, Stage::Failed(_)));
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn a_rule_that_nobody_is_left_for_is_said_to_be_gone() {
         let mut lab = Lab::with(None);
         lab.see("p", primary(rule, &[("s1", "async", 100), ("s2", "sync", 100)], 0));
         lab.say("switchover s2");
-        let id = lab.model.next_op - 1;
+        let id = lab.model.shared.next_op - 1;
         lab.msg(Msg::Reached(OpId(id), Reached::Open(name("s2"))));
         let taken = Taken { timeline: 2, fork: None, names: names.into(), missed: vec![], followed: vec![] };
         lab.done(id, Ok(Happened::HandedOver(taken)));
@@ -130,7 +130,7 @@ fn an_answer_of_one_value_is_told() {
     ] {
         lab.say("sql s2 SELECT 41 + 1");
         let result = SqlResult { columns: vec!["n".into()], rows, tag: "SELECT n".into(), ..SqlResult::default() };
-        lab.done(lab.model.next_op - 1, Ok(Happened::Sql(result)));
+        lab.done(lab.model.shared.next_op - 1, Ok(Happened::Sql(result)));
         assert_eq!(lab.last_words(), told);
     }
 }
@@ -199,7 +199,7 @@ fn a_standby_that_is_ahead_of_its_new_upstream_is_called_out_once() {
         let line = LogLine { severity: "LOG".into(), text: text.into() };
         lab.msg(Msg::Observed(Observation::Node(name("s1"), Look::Log(vec![line]))));
     }
-    let told = lab.model.journal.entries().filter(|e| e.text.starts_with("s1 can't follow s2"));
+    let told = lab.model.shared.journal.entries().filter(|e| e.text.starts_with("s1 can't follow s2"));
     assert_eq!(told.count(), 1);
     // What its upstream says of it, again and again, is no following, and places in two histories can't be compared.
     lab.see("s2", primary("", &[("s1", "async", 60)], 0));
@@ -246,7 +246,7 @@ fn a_failed_start_says_what_the_server_said_of_itself() {
     let line = LogLine { severity: "LOG".into(), text: killed.into() };
     lab.msg(Msg::Observed(Observation::Node(name("p"), Look::Log(vec![line]))));
     assert!(lab.said("a server process of p was killed"));
-    let crash = lab.model.first().fault_log.last().unwrap();
+    let crash = lab.model.groups[0].fault_log.last().unwrap();
     assert_eq!((crash.kind.as_str(), crash.to), ("crash", Some(crash.from)));
 }
 
@@ -259,7 +259,7 @@ fn a_full_disk_is_told_as_the_reason_why_writes_fail() {
         let line = LogLine { severity: "ERROR".into(), text: full.into() };
         lab.msg(Msg::Observed(Observation::Node(name("p"), Look::Log(vec![line]))));
         let told = |entry: &&replab::model::lab::journal::Entry| entry.text.contains("the disk of p's data is full");
-        lab.model.journal.entries().filter(told).count()
+        lab.model.shared.journal.entries().filter(told).count()
     };
     assert_eq!((fills(&mut lab), fills(&mut lab)), (1, 1));
     assert!(lab.said("that is why writes fail there"), "{}", lab.last_words());
@@ -349,7 +349,7 @@ fn play(until_acked: bool) -> model::Lab {
 
 #[test]
 fn a_lesson_goes_through_its_steps() {
-    let script = play(true).script.clone().unwrap();
+    let script = play(true).shared.script.clone().unwrap();
     let results: Vec<bool> = script.results.iter().map(|r| r.ok).collect();
     assert_eq!(results, [true; 5], "{:?}", script.results);
     assert_eq!((script.over(), script.tally()), (true, (1, 0)));
@@ -357,7 +357,7 @@ fn a_lesson_goes_through_its_steps() {
 
 #[test]
 fn a_wait_that_runs_out_ends_the_lesson_and_says_what_it_saw() {
-    let script = play(false).script.clone().unwrap();
+    let script = play(false).shared.script.clone().unwrap();
     assert!(script.over());
     let last = script.results.last().unwrap();
     assert!(!last.ok && last.detail.contains("acked >= 1: it is 0"), "{last:?}");
@@ -428,7 +428,7 @@ fn one_step(step: &str, results: &[Result<Happened, String>]) -> bool {
         lab.done(id, result.clone());
     }
     lab.wait_ms(100);
-    let script = lab.model.script.clone().unwrap();
+    let script = lab.model.shared.script.clone().unwrap();
     assert!(script.over(), "{step}");
     script.results[0].ok
 }
@@ -455,13 +455,13 @@ fn present(ranges: &[(u64, u64)]) -> NodeReading {
 
 /// s1 takes over from p under this rule (its own, from then on), and holds what these rows are.
 fn taken_over(lab: &mut Lab, by: &str) {
-    let id = lab.model.next_op;
+    let id = lab.model.shared.next_op;
     lab.say(&format!("promote {by}"));
     lab.done(id, Ok(Happened::Promoted { timeline: 2, fork: None, names: String::new() }));
 }
 
 fn verdict(lab: &mut Lab, primary: &str, ranges: &[(u64, u64)]) -> &'static str {
-    let id = lab.model.next_op;
+    let id = lab.model.shared.next_op;
     lab.say("verify");
     lab.done(
         id,

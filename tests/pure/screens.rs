@@ -13,7 +13,7 @@ use replab::model::commands::Command;
 use replab::model::lab::journal::{Tone, Who};
 use replab::model::lessons::script::StepKind;
 use replab::model::work::readers::{ReadPulse, Tally};
-use replab::model::{self, Model, Stamp};
+use replab::model::{Lab, Stamp};
 use replab::ui::bindings::TABLE;
 use replab::ui::view::{Panel, View, Window};
 use replab::ui::windows::command::CommandWindow;
@@ -42,19 +42,10 @@ pub fn view() -> View {
     View::new(ColourMode::Full, Shade::Dark)
 }
 
-fn buffer(model: &Model, view: &View, size: (u16, u16)) -> Buffer {
-    drawn(&alone(model), view, size)
-}
-
-fn drawn(lab: &model::Lab, view: &View, (width, height): (u16, u16)) -> Buffer {
+fn buffer(lab: &Lab, view: &View, (width, height): (u16, u16)) -> Buffer {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
     terminal.draw(|frame| ui::render(frame, lab, view)).unwrap();
     terminal.backend().buffer().clone()
-}
-
-/// A lab of one group.
-fn alone(model: &Model) -> model::Lab {
-    model::Lab::from(model.clone())
 }
 
 fn text(buffer: &Buffer) -> String {
@@ -65,17 +56,12 @@ fn text(buffer: &Buffer) -> String {
     lines.join("\n")
 }
 
-pub fn picture(model: &Model, view: &View, size: (u16, u16)) -> String {
-    text(&buffer(model, view, size))
-}
-
-/// The same of a lab that may have several groups.
-pub fn picture_of(lab: &model::Lab, view: &View, size: (u16, u16)) -> String {
-    text(&drawn(lab, view, size))
+pub fn picture(lab: &Lab, view: &View, size: (u16, u16)) -> String {
+    text(&buffer(lab, view, size))
 }
 
 /// The model at both sizes.
-fn both(label: &str, model: &Model, view: &View) {
+fn both(label: &str, model: &Lab, view: &View) {
     assert_snapshot!(format!("{label}_80x24"), picture(model, view, (80, 24)));
     assert_snapshot!(format!("{label}_160x45"), picture(model, view, (160, 45)));
 }
@@ -92,8 +78,8 @@ fn nothing_that_a_terminal_acts_on_is_drawn() {
     let hostile = "red\x1b[31m \u{9b}2J turned\u{202e} round\u{2066} \u{200f}and\u{200b}\u{feff} \x07";
     let mut model = crate::kit::models::lesson();
     crate::kit::models::tell(&mut model, 9.0, Who::Lab, Tone::Bad, hostile, &[hostile]);
-    model.runtime = hostile.to_owned();
-    if let Some(script) = &mut model.script {
+    model.shared.runtime = hostile.to_owned();
+    if let Some(script) = &mut model.shared.script {
         script.title = hostile.to_owned();
         let (say, name) = (format!("# {hostile}\n\n`{hostile}`\n\n    {hostile}\n"), hostile.to_owned());
         let at = script.at;
@@ -115,16 +101,16 @@ fn nothing_that_a_terminal_acts_on_is_drawn() {
 #[test]
 fn an_unsafe_election_is_named_where_it_excuses_a_loss() {
     // The panel is as wide as the screen; its lines put together again.
-    let words = |model: &Model| {
+    let words = |model: &Lab| {
         let drawn = picture(model, &view(), (80, 24)).replace('│', " ");
         drawn.split_whitespace().collect::<Vec<_>>().join(" ")
     };
     let mut model = crate::kit::models::promoted();
-    model.verification.as_mut().unwrap().unread.clear();
+    model.groups[0].verification.as_mut().unwrap().unread.clear();
     let drawn = words(&model);
     assert!(drawn.contains("▲ No promise was broken No rule promised to keep the missing writes."), "{drawn}");
     assert!(!drawn.contains("✔ No"), "no green tick beside lost writes: {drawn}");
-    model.verification.as_mut().unwrap().uncovered = vec!["s2 is ahead of s1".into()];
+    model.groups[0].verification.as_mut().unwrap().uncovered = vec!["s2 is ahead of s1".into()];
     let drawn = words(&model);
     assert!(drawn.contains("▲ No promise was broken None covered that election (s2 is ahead of s1)."), "{drawn}");
     assert!(!drawn.contains("allowed"), "{drawn}");
@@ -134,12 +120,12 @@ fn an_unsafe_election_is_named_where_it_excuses_a_loss() {
 #[test]
 fn only_a_failed_check_is_told() {
     let mut model = crate::kit::models::lesson();
-    let script = model.script.as_mut().unwrap();
+    let script = model.shared.script.as_mut().unwrap();
     let condition = "verdict = sound".parse().unwrap();
     script.steps[2].kind = StepKind::Expect { condition, within_ms: 0, during_ms: 0 };
     script.results[2].detail = "writes are missing".into();
     assert!(!picture(&model, &view(), (160, 45)).contains("writes are missing"));
-    model.script.as_mut().unwrap().results[2].ok = false;
+    model.shared.script.as_mut().unwrap().results[2].ok = false;
     let drawn = picture(&model, &view(), (160, 45));
     assert!(drawn.contains("✖") && drawn.contains("writes are missing"), "{drawn}");
 }
@@ -153,10 +139,10 @@ fn a_running_lab() {
 }
 
 /// Clients read from two standbys, of which s1 shows everything late.
-fn read_from(mut model: Model) -> Model {
-    model.readers.ask(Some("4 at 200/s from standbys".parse().unwrap()));
-    model.readers.orders.nodes = vec![name("s1"), name("s2")];
-    let now = model.now;
+fn read_from(mut model: Lab) -> Lab {
+    model.groups[0].readers.ask(Some("4 at 200/s from standbys".parse().unwrap()));
+    model.groups[0].readers.orders.nodes = vec![name("s1"), name("s2")];
+    let now = model.shared.now;
     for second in (0..40).rev() {
         let (mut late, mut fresh) = (Tally::default(), Tally::default());
         for read in 0..100 {
@@ -165,14 +151,14 @@ fn read_from(mut model: Model) -> Model {
         }
         (late.own, late.back) = (31, 7);
         let pulse = ReadPulse {
-            asked: model.readers.asked,
+            asked: model.groups[0].readers.asked,
             interval_us: 1_000_000,
             nodes: vec![(name("s1"), late), (name("s2"), fresh)],
             p50_us: Some(410),
             p99_us: Some(1_900),
             trouble: None,
         };
-        model.readers.take(Stamp(now.0.saturating_sub(second * 1_000_000)), pulse);
+        model.groups[0].readers.take(Stamp(now.0.saturating_sub(second * 1_000_000)), pulse);
     }
     model
 }
@@ -184,8 +170,8 @@ fn reads() {
     at_reads.focus_on(Panel::Reads);
     both("reads_beside_a_lesson", &read_from(crate::kit::models::lesson()), &at_reads);
     let mut nobody = read_from(crate::kit::models::loaded());
-    nobody.readers.orders.nodes.clear();
-    nobody.readers.pulse.trouble = Some("s1: no answer to the log-in within 3 s".into());
+    nobody.groups[0].readers.orders.nodes.clear();
+    nobody.groups[0].readers.pulse.trouble = Some("s1: no answer to the log-in within 3 s".into());
     assert!(picture(&nobody, &view(), (160, 45)).contains("from nobody: no server answers"));
 }
 
@@ -232,8 +218,8 @@ fn beside_a_cut_the_rest_is_told_where_there_is_room() {
     for command in ["slow p s1 80ms", "cut p s1"] {
         let command: Command = command.parse().unwrap();
         let (harm, which) = command.harm().unwrap();
-        let pairs = which.pairs(model.names());
-        model.links.harm(pairs, harm);
+        let pairs = which.pairs(model.groups[0].names());
+        model.shared.links.harm(pairs, harm);
     }
     let drawn = |size| picture(&model, &view(), size);
     assert!(drawn((160, 45)).contains(" cut + slow 80ms "), "{}", drawn((160, 45)));
@@ -260,7 +246,7 @@ fn a_fork_is_told_at_every_size() {
 fn nothing_is_claimed_of_commits_on_a_server_that_does_not_answer() {
     let told = |change: fn(&mut replab::model::Node)| {
         let mut model = crate::kit::models::live(2, "");
-        change(&mut model.nodes[0]);
+        change(&mut model.groups[0].nodes[0]);
         in_a_row(&picture(&model, &view(), (160, 45)))
     };
     let flushes = "p flushes it ▸ answer";
@@ -279,16 +265,16 @@ fn nothing_is_claimed_of_commits_on_a_server_that_does_not_answer() {
 /// Who comes next in a FIRST rule may be as silent as the one that is given up on.
 #[test]
 fn what_comes_after_a_silent_standby_is_what_will_be() {
-    let told = |s2: fn(&mut Model)| {
+    let told = |s2: fn(&mut Lab)| {
         let mut model = crate::kit::models::frozen();
         s2(&mut model);
         in_a_row(&picture(&model, &view(), (160, 45)))
     };
     let drawn = told(|_| ());
     assert!(drawn.contains("then s2 takes over"), "{drawn}");
-    let drawn = told(|m| m.nodes[2].state = replab::model::nodes::sample::NodeState::Frozen);
+    let drawn = told(|m| m.groups[0].nodes[2].state = replab::model::nodes::sample::NodeState::Frozen);
     assert!(drawn.contains("and then commits still wait: s2 comes next and does not answer"), "{drawn}");
-    let drawn = told(|m| m.nodes[0].sample.as_mut().unwrap().senders.truncate(1));
+    let drawn = told(|m| m.groups[0].nodes[0].sample.as_mut().unwrap().senders.truncate(1));
     assert!(drawn.contains("and then commits still wait: too few standbys are left"), "{drawn}");
 }
 
@@ -298,8 +284,8 @@ fn what_is_wrong_between_clients_and_a_standby_is_told_there() {
     let mut model = crate::kit::models::live(2, "");
     let cut: Command = "cut client s1".parse().unwrap();
     let (harm, which) = cut.harm().unwrap();
-    let pairs = which.pairs(model.names());
-    model.links.harm(pairs, harm);
+    let pairs = which.pairs(model.groups[0].names());
+    model.shared.links.harm(pairs, harm);
     for size in [(120, 36), (160, 45)] {
         let drawn = picture(&model, &view(), size);
         let rows: Vec<Vec<char>> = drawn.lines().map(|line| line.chars().collect()).collect();
@@ -368,7 +354,7 @@ fn windows() -> Vec<Box<dyn Window>> {
         Box::new(CommandWindow { input: input.clone(), picked: Some(9) }),
         Box::new(ConfirmWindow { question: Question::Run(Command::RESET), choice: 1 }),
         Box::new(ConfirmWindow { question: Question::Quit, choice: 2 }),
-        Box::new(RuleWindow::new(&model)),
+        Box::new(RuleWindow::new(model.first())),
         Box::new(WriterWindow { line: 3 }),
         Box::new(FollowWindow { standby: name("s1"), choice: 7 }),
         Box::new(SqlWindow { input: input.clone(), scroll: 4, ..SqlWindow::new(name("s1")) }),
@@ -380,15 +366,15 @@ fn windows() -> Vec<Box<dyn Window>> {
     ]
 }
 
-fn all_models() -> &'static [Model] {
-    static ALL: LazyLock<Vec<Model>> = LazyLock::new(made_models);
+fn all_models() -> &'static [Lab] {
+    static ALL: LazyLock<Vec<Lab>> = LazyLock::new(made_models);
     &ALL
 }
 
-fn made_models() -> Vec<Model> {
+fn made_models() -> Vec<Lab> {
     use crate::kit::models as m;
     vec![
-        Model::default(),
+        Lab::default(),
         m::starting(),
         m::failed(),
         m::live(0, ""),
@@ -439,7 +425,7 @@ proptest! {
                 3..9 => KeyInput::Key([Key::Enter, Key::Esc, Key::Tab, Key::Backspace, Key::Left, Key::Down][n - 3]),
                 n => KeyInput::Key(keyboard()[n % keyboard().len()]),
             };
-            view.key(&alone(model), input);
+            view.key(model, input);
         }
         buffer(model, &view, (160, 45));
     }
@@ -449,12 +435,12 @@ fn keyboard() -> Vec<Key> {
     replab::ui::bindings::TABLE.iter().flat_map(|r| r.keys.iter().copied()).collect()
 }
 
-pub fn press(view: &mut View, model: &Model, key: Key) -> Vec<Intent> {
-    view.key(&alone(model), KeyInput::Key(key)).into_iter().collect()
+pub fn press(view: &mut View, model: &Lab, key: Key) -> Vec<Intent> {
+    view.key(model, KeyInput::Key(key)).into_iter().collect()
 }
 
 /// One command out of one key, with the node selected.
-fn command(model: &Model, node: &str, key: char) -> Option<String> {
+fn command(model: &Lab, node: &str, key: char) -> Option<String> {
     let mut view = View { node: Some(name(node)), ..view() };
     match press(&mut view, model, Key::Char(key)).pop() {
         Some(Intent::Command(command)) => Some(command.to_string()),
@@ -464,8 +450,8 @@ fn command(model: &Model, node: &str, key: char) -> Option<String> {
 
 #[test]
 fn whether_anybody_waits_is_as_the_list_says() {
-    let waits: Vec<bool> = all_models().iter().map(|model| !model.waits().is_empty()).collect();
-    assert_eq!(waits, all_models().iter().map(Model::anybody_waits).collect::<Vec<_>>());
+    let waits: Vec<bool> = all_models().iter().map(|model| !model.first().waits().is_empty()).collect();
+    assert_eq!(waits, all_models().iter().map(|lab| lab.first().anybody_waits()).collect::<Vec<_>>());
     assert!(waits.contains(&true) && waits.contains(&false));
 }
 

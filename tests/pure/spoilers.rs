@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::sync::Mutex;
 
-use crate::screens::{picture_of, view};
+use crate::screens::{picture, view};
 use replab::model::lab::messages::{Happened, Msg, Outcome, Playback};
 use replab::model::lessons::script::{Progress, Step, StepKind};
 use replab::model::{Lab, Stamp, update};
@@ -38,7 +38,7 @@ fn renewed(name: &str, film: &Film) -> Option<Film> {
 }
 
 fn at(lab: &Lab) -> usize {
-    lab.script.as_ref().map_or(0, |script| script.at)
+    lab.shared.script.as_ref().map_or(0, |script| script.at)
 }
 
 /// A recorded lesson that played by itself passes a text at once: the number of the message that did it, and the texts. None if it doesn't end.
@@ -50,12 +50,12 @@ fn texts(film: &Film) -> Option<Vec<(usize, Vec<usize>)>> {
         let before = at(&lab);
         update(&mut lab, *now, msg.clone());
         if at(&lab) > before {
-            let steps = &lab.script.as_ref()?.steps;
+            let steps = &lab.shared.script.as_ref()?.steps;
             let texts: Vec<usize> = (before..at(&lab)).filter(|step| is_read(&steps[*step])).collect();
             passed.extend((!texts.is_empty()).then_some((number, texts)));
         }
     }
-    lab.script.as_ref().is_some_and(|script| script.results.len() == script.steps.len()).then_some(passed)
+    lab.shared.script.as_ref().is_some_and(|script| script.results.len() == script.steps.len()).then_some(passed)
 }
 
 /// The lab at each text of a lesson, as a learner sees it who reads along.
@@ -69,11 +69,11 @@ fn read_along(name: &str) -> Vec<(usize, Lab)> {
     for (number, (now, msg)) in film.into_iter().enumerate() {
         if let Some((_, texts)) = next.next_if(|(at, _)| *at == number) {
             let mut read = lab.clone();
-            read.script.iter_mut().for_each(|script| script.by_hand = true);
+            read.shared.script.iter_mut().for_each(|script| script.by_hand = true);
             update(&mut read, now, msg.clone());
             for text in texts {
                 while at(&read) < text {
-                    let asks = matches!(read.script.as_ref().unwrap().progress, Progress::Asking(_));
+                    let asks = matches!(read.shared.script.as_ref().unwrap().progress, Progress::Asking(_));
                     let before = at(&read);
                     update(&mut read, now, Msg::Play(if asks { Playback::Answer(0) } else { Playback::Next }));
                     assert!(at(&read) > before, "{name} stands at step {before}, before the text of step {text}");
@@ -110,11 +110,11 @@ const HARMLESS: [(&str, &str, &str); 4] = [
 fn told(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
     let sizes = [(80, 24), (160, 45)];
     // Before anything has been done, a screen can't tell.
-    let blank = sizes.map(|size| words(&picture_of(&texts[0].1, &view(), size)));
+    let blank = sizes.map(|size| words(&picture(&texts[0].1, &view(), size)));
     let mut found = Vec::new();
     for (at, lab) in texts {
         let mut lab = lab.clone();
-        let script = lab.script.as_mut().unwrap();
+        let script = lab.shared.script.as_mut().unwrap();
         let chapter = script.chapter_of(*at).map_or(String::new(), |(_, name)| name.to_owned());
         let StepKind::Ask(question) = &mut script.steps[*at].kind else { continue };
         let right = question.choices[question.answer].clone();
@@ -130,7 +130,7 @@ fn told(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
         }
         lab.pass_time(Stamp(0));
         for (size, blank) in sizes.into_iter().zip(&blank) {
-            let drawn = picture_of(&lab, &view(), size);
+            let drawn = picture(&lab, &view(), size);
             let seen: BTreeSet<String> = words(&drawn).difference(blank).cloned().collect();
             let told: Vec<&String> = seen.intersection(&telling).collect();
             // The lesson's figures begin with this sign.
@@ -144,10 +144,10 @@ fn told(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
 
 /// Texts without the SQL that ran for them, and texts that it leaves no room.
 fn lack_sql(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
-    let runs_sql = |lab: &Lab| !lab.script.as_ref().unwrap().statements_of_text().is_empty();
+    let runs_sql = |lab: &Lab| !lab.shared.script.as_ref().unwrap().statements_of_text().is_empty();
     let mut found = Vec::new();
     for (at, lab) in texts.iter().filter(|(_, lab)| runs_sql(lab)) {
-        let drawn = picture_of(lab, &view(), (80, 24));
+        let drawn = picture(lab, &view(), (80, 24));
         let lines = drawn.lines().filter(|line| line.starts_with("│  ") && line.contains("→ ")).count();
         if !(1..=3).contains(&lines) || ["line more", "lines more"].iter().any(|more| drawn.contains(more)) {
             found.push(format!("{name}, step {}: {lines} answers\n{drawn}", at + 1));
@@ -183,7 +183,7 @@ fn the_journal_hides_what_was_done_for_a_question() {
     let mut lab = crate::lesson::Lab::live(&steps, true);
     lab.key(Playback::Next);
     let tells = |lab: &crate::lesson::Lab| {
-        let drawn = picture_of(&lab.model, &view(), (160, 45));
+        let drawn = picture(&lab.model, &view(), (160, 45));
         ["clients 2", "clients 3"].map(|act| drawn.contains(act))
     };
     assert_eq!(tells(&lab), [true, false]);

@@ -49,7 +49,7 @@ fn a_learner_has_all_the_time_and_takes_any_way() {
 fn what_broke_the_cluster_is_hidden_until_the_goal_is_reached() {
     let mut lab = Lab::live(TASK, true);
     let before = lab.script().journal_from();
-    let told = lab.model.journal.since(0).position(|entry| entry.text.starts_with("pause"));
+    let told = lab.model.shared.journal.since(0).position(|entry| entry.text.starts_with("pause"));
     assert!(told.is_some_and(|number| number < before), "{told:?} {before}");
     lab.frozen("s1");
     assert_eq!(lab.script().journal_from(), 0);

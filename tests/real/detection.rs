@@ -24,8 +24,8 @@ everywhere! { WriterPlan::default();
 /// Two looks (4 a second), and what a busy machine and a starting `psql` take.
 const SLACK: Duration = Duration::from_millis(900);
 
-fn s1(model: &Model) -> &Node {
-    model.node(&name("s1")).unwrap()
+fn s1(model: Model<'_>) -> &Node {
+    model.group.node(&name("s1")).unwrap()
 }
 
 /// p's sender for s1, and the receiver that a node has.
@@ -41,7 +41,7 @@ async fn noticed<R: Runtime>(stage: &mut Stage<R>, countdown: Countdown, rows: &
     let mut counting = BTreeSet::new();
     // What is meant goes on to five seconds; a shorter silence is a server that had its hands full.
     let really = |c: &Countdown| c.silent_ms > 2_000;
-    let mut look = |m: &Model| counting.extend(m.countdowns().into_iter().filter(really).map(|c| c.by.to_string()));
+    let mut look = |m: Model| counting.extend(m.countdowns().into_iter().filter(really).map(|c| c.by.to_string()));
     while stage.psql_while(countdown.by.as_str(), rows, &mut look).await.as_deref() != Ok("0") {
         assert!(began.elapsed() < DEADLINE, "{} doesn't give up\n{}", countdown.by, stage.journal());
     }
@@ -54,9 +54,9 @@ async fn noticed<R: Runtime>(stage: &mut Stage<R>, countdown: Countdown, rows: &
 /// The lab has seen it too: what it knew before may be of the connection that ended.
 async fn streams_again<R: Runtime>(stage: &mut Stage<R>) {
     stage.until_psql("s1", RECEIVER, "1").await;
-    let from = stage.model().now;
-    let streams = |m: &Model| m.rung(s1(m)).link == Link::Connected("streaming".into());
-    let looked = |m: &Model| m.node(&name("p")).unwrap().seen > Some(from);
+    let from = stage.model().shared.now;
+    let streams = |m: Model| m.rung(s1(m)).link == Link::Connected("streaming".into());
+    let looked = |m: Model| m.node(&name("p")).unwrap().seen > Some(from);
     stage.until_so("s1 to stream", |m| looked(m) && streams(m)).await;
     stage.until_so("nothing to count down", |m| m.countdowns().is_empty()).await;
 }
@@ -110,12 +110,12 @@ async fn a_cut_of_one_way_is_noticed_on_one_side<R: Runtime>(mut stage: Stage<R>
 /// What the failure detector says at some moment of its countdown, against the moment at which it does take the primary for dead.
 async fn the_detector_keeps_its_word<R: Runtime>(mut stage: Stage<R>, fault: &str, cause: Cause) {
     stage.command("auto-failover on timeout 3s no-fence").await;
-    let seen = |m: &Model| ["p", "s1", "s2"].iter().all(|n| m.detector.last_good(&name(n)).is_some());
+    let seen = |m: Model| ["p", "s1", "s2"].iter().all(|n| m.detector.last_good(&name(n)).is_some());
     stage.until_so("the first probes", seen).await;
     stage.until_so("acked writes", |m| m.ledger.counts().acked > 20).await;
     stage.until_so("nothing to count down", |m| m.fails_over_in().is_none()).await;
     stage.command(fault).await;
-    let (from, (said, left)) = stage.until("the countdown", |m| Some((m.now, m.fails_over_in()?))).await;
+    let (from, (said, left)) = stage.until("the countdown", |m| Some((m.shared.now, m.fails_over_in()?))).await;
     let detected = stage.until("the failover", |m| m.handovers.last()?.detected).await;
     let took = Duration::from_millis(detected.ms_since(from));
     println!("{fault}: after {took:?}; the countdown said {left} ms ({said:?})");

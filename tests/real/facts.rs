@@ -30,7 +30,7 @@ everywhere! { writer();
     what_goes_by_the_version
 }
 
-fn acked(m: &Model) -> u64 {
+fn acked(m: Model) -> u64 {
     m.ledger.counts().acked
 }
 
@@ -41,15 +41,15 @@ async fn all_wait<R: Runtime>(stage: &mut Stage<R>) {
     // The server's view and the clients' own books come by different ways: either may be the later one, and while commits flow
     // slowly all clients have one under way, too.
     stage.books_are_up_to_date().await;
-    let all = |m: &Model| m.waiting().len() == CLIENTS as usize && m.ledger.counts().pending == u64::from(CLIENTS);
+    let all = |m: Model| m.waiting().len() == CLIENTS as usize && m.ledger.counts().pending == u64::from(CLIENTS);
     stage.until_so("all clients to wait", all).await;
 }
 
 /// So long nothing may be acknowledged, and everybody waits at the end of it.
 async fn nobody_returns<R: Runtime>(stage: &mut Stage<R>, ms: u64, what: &str) {
     all_wait(stage).await;
-    let (since, before) = (stage.model().now, acked(stage.model()));
-    stage.until_so("time to pass", |m| m.now.ms_since(since) > ms).await;
+    let (since, before) = (stage.model().shared.now, acked(stage.model()));
+    stage.until_so("time to pass", |m| m.shared.now.ms_since(since) > ms).await;
     assert_eq!(acked(stage.model()), before, "{what}: a commit returned\n{}", stage.journal());
     assert_eq!(stage.model().waiting().len(), CLIENTS as usize, "{what}");
 }
@@ -91,7 +91,7 @@ impl Class {
         }
     }
 
-    fn ids(self, m: &Model) -> Ids {
+    fn ids(self, m: Model) -> Ids {
         match self {
             Self::Acked => m.ledger.acked.clone(),
             Self::Warned => m.ledger.warned.clone(),
@@ -157,7 +157,9 @@ async fn another_backend_dies<R: Runtime>(stage: &mut Stage<R>) {
     let after = stage.model().ledger.counts();
     assert_eq!((before.acked, before.acked_with_warning), (after.acked, after.acked_with_warning));
     stage
-        .until_so("the lab to say so", |m| m.journal.entries().any(|e| e.text.contains("a server process of p was")))
+        .until_so("the lab to say so", |m| {
+            m.shared.journal.entries().any(|e| e.text.contains("a server process of p was"))
+        })
         .await;
     stage.until_psql("p", "SELECT 1", "1").await;
     let unknown = stage.model().ledger.unknown.clone();
@@ -184,7 +186,7 @@ async fn a_timeout_in_a_procedure_fires<R: Runtime>(stage: &mut Stage<R>) {
 
 async fn timeouts_do_not_fire<R: Runtime>(stage: &mut Stage<R>) {
     let mut timeouts = vec!["statement_timeout"];
-    if major_of(&stage.model().postgres) >= Some(17) {
+    if major_of(&stage.model().shared.postgres) >= Some(17) {
         timeouts.push("transaction_timeout");
     }
     for timeout in timeouts {
@@ -359,7 +361,7 @@ async fn apply_delay<R: Runtime>(stage: &mut Stage<R>) {
 }
 
 /// PostgreSQL counts both standbys under the rule.
-fn both_count(m: &Model) -> bool {
+fn both_count(m: Model) -> bool {
     let counts = |s: &&SenderRow| s.state == Stream::Streaming && s.sync_state != SyncState::Async;
     let sample = m.node(&name("p")).and_then(|p| p.sample.as_ref());
     sample.is_some_and(|s| s.senders.iter().filter(counts).count() == 2)
@@ -429,7 +431,7 @@ const DEFAULTS: &[(&str, u32, &str, &str)] =
 
 /// docs/facts.md, "What goes by the version".
 async fn what_goes_by_the_version<R: Runtime>(mut stage: Stage<R>) {
-    let major = major_of(&stage.model().postgres).unwrap();
+    let major = major_of(&stage.model().shared.postgres).unwrap();
     assert_eq!(stage.psql("p", "SELECT current_setting('server_version_num')::int / 10000").await, major.to_string());
     for (what, versions) in THERE {
         let sql = match what.split_once('.') {

@@ -39,7 +39,7 @@ fn sender(standby: &str) -> String {
     format!("SELECT state FROM pg_stat_replication WHERE application_name = '{standby}'")
 }
 
-fn acked(m: &Model) -> u64 {
+fn acked(m: Model) -> u64 {
     m.ledger.counts().acked
 }
 
@@ -81,15 +81,15 @@ async fn is_standby_of<R: Runtime>(stage: &mut Stage<R>, standby: &str, upstream
 }
 
 async fn told<R: Runtime>(stage: &mut Stage<R>, part: &str) {
-    stage.until_so(part, |m| m.journal.entries().any(|e| e.text.contains(part))).await;
+    stage.until_so(part, |m| m.shared.journal.entries().any(|e| e.text.contains(part))).await;
 }
 
-fn last(m: &Model) -> &Handover {
-    m.handovers.last().unwrap()
+fn last(m: Model<'_>) -> &Handover {
+    m.group.handovers.last().unwrap()
 }
 
-fn how(m: &Model) -> &Rejoined {
-    &m.rejoins.last().unwrap().2
+fn how(m: Model<'_>) -> &Rejoined {
+    &m.group.rejoins.last().unwrap().2
 }
 
 /// All parts of the last handover are known, and add up.
@@ -126,11 +126,11 @@ async fn failover_by_hand_and_by_itself<R: Runtime>(mut stage: Stage<R>) {
     assert_ne!(first, name("p"));
     stage.command("rejoin p").await;
     stage.command("auto-failover on timeout 1s").await;
-    let fresh = |m: &Model| first_probe(m, first.as_str());
+    let fresh = |m: Model| first_probe(m, first.as_str());
     stage.until_so("the first probes", fresh).await;
     writes_go_on(&mut stage, 100).await;
     stage.command(&format!("kill {first}")).await;
-    let next = |m: &Model| m.handovers.len() == 2 && last(m).told;
+    let next = |m: Model| m.handovers.len() == 2 && last(m).told;
     stage.until_so("another primary", next).await;
     let rto = figures(&mut stage).await;
     assert!(last(stage.model()).exact);
@@ -147,7 +147,7 @@ async fn failover_by_hand_and_by_itself<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-fn first_probe(m: &Model, node: &str) -> bool {
+fn first_probe(m: Model, node: &str) -> bool {
     m.detector.last_good(&name(node)).is_some()
 }
 
@@ -201,7 +201,7 @@ async fn silent_and_cut_off_primaries<R: Runtime>(mut stage: Stage<R>) {
     let rto = figures(&mut stage).await;
     // Silence is counted from the last good answer, up to a probe (100 ms) before the fault.
     assert!((850.0..5_000.0).contains(&rto), "{rto}");
-    let down = |m: &Model| matches!(m.node(&name("p")).unwrap().state, NodeState::Exited(_));
+    let down = |m: Model| matches!(m.node(&name("p")).unwrap().state, NodeState::Exited(_));
     stage.until_so("p to be fenced", down).await;
     let now = stage.model().primary.clone().unwrap();
     let other = if now == name("s1") { "s2" } else { "s1" };
@@ -211,7 +211,7 @@ async fn silent_and_cut_off_primaries<R: Runtime>(mut stage: Stage<R>) {
     stage.command(&format!("cut {now} {other}")).await;
     stage.until_so("a third primary", |m| m.handovers.len() == 2 && last(m).told).await;
     figures(&mut stage).await;
-    let is_primary = |m: &Model| m.primary_node().is_some_and(|n| n.role() == Some(Role::Primary) && n.answers());
+    let is_primary = |m: Model| m.primary_node().is_some_and(|n| n.role() == Some(Role::Primary) && n.answers());
     stage.until_so("it to answer", is_primary).await;
     writes_go_on(&mut stage, 100).await;
     let lost = lost(&mut stage).await;
@@ -231,11 +231,11 @@ async fn a_timeline_is_known_when_the_stream_has_ended<R: Runtime>(mut stage: St
     let control = "SELECT timeline_id FROM pg_control_checkpoint()";
     let behind = stage.psql("s2", control).await;
     assert_eq!(behind, "1", "the fact that this test stands on");
-    let timeline = |m: &Model| m.node(&name("s2")).unwrap().sample.as_ref().unwrap().timeline;
+    let timeline = |m: Model| m.node(&name("s2")).unwrap().sample.as_ref().unwrap().timeline;
     stage.until_so("timeline 2", |m| timeline(m) == 2).await;
     stage.command("kill s1").await;
     stage.until_psql("s2", "SELECT count(*) FROM pg_stat_wal_receiver", "0").await;
-    let seen = |m: &Model| m.node(&name("s2")).unwrap().sample.as_ref().is_some_and(|s| s.receiver.is_none());
+    let seen = |m: Model| m.node(&name("s2")).unwrap().sample.as_ref().is_some_and(|s| s.receiver.is_none());
     stage.until_so("a look without a stream", seen).await;
     assert_eq!(timeline(stage.model()), 2, "{}", stage.journal());
     // Restarted it has nothing but its files to tell from.
@@ -325,8 +325,7 @@ async fn a_loss_that_is_allowed_is_taken<R: Runtime>(mut stage: Stage<R>) {
 /// One promised row is taken away behind the lab's back: that breaks the verdict, whatever election there was before.
 async fn a_later_promise_counts<R: Runtime>(stage: &mut Stage<R>, primary: &str) {
     writes_go_on(stage, 50).await;
-    let some =
-        |m: &Model| m.ledger.promised.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));
+    let some = |m: Model| m.ledger.promised.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));
     let (client, seq) = stage.until("a promised write", some).await;
     rests(stage).await;
     stage.psql(primary, &format!("DELETE FROM replab.writes WHERE client = {client} AND seq = {seq}")).await;

@@ -36,15 +36,15 @@ everywhere! { steady();
     reset_brings_back_the_first_state
 }
 
-fn acked(m: &Model) -> u64 {
+fn acked(m: Model) -> u64 {
     m.ledger.counts().acked
 }
 
-fn link(m: &Model, standby: &str) -> Link {
+fn link(m: Model, standby: &str) -> Link {
     m.rung(m.node(&name(standby)).unwrap()).link
 }
 
-fn silent(m: &Model, standby: &str) -> bool {
+fn silent(m: Model, standby: &str) -> bool {
     matches!(link(m, standby), Link::LastKnown { .. })
 }
 
@@ -72,7 +72,7 @@ SELECT current_setting('probe.age')";
 
 /// Behind by a known time, shown lag and a row probe agree within 10 % (or 2 ms); level, it is 0.
 async fn lag_is_what_a_row_probe_sees<R: Runtime>(mut stage: Stage<R>) {
-    let lag = |m: &Model| m.rung(m.node(&name("s1")).unwrap()).lag_us;
+    let lag = |m: Model| m.rung(m.node(&name("s1")).unwrap()).lag_us;
     // The heartbeat alone makes a lag too: the probe needs rows.
     stage.until_so("writes", |m| acked(m) > 100).await;
     stage.command("set recovery_min_apply_delay 400ms on s1").await;
@@ -118,13 +118,13 @@ async fn rest<R: Runtime>(stage: &mut Stage<R>) -> u64 {
 }
 
 /// Gives a command and waits for what it should bring; from asking to seeing.
-async fn seen_after<R: Runtime>(stage: &mut Stage<R>, command: &str, seen: impl Fn(&Model) -> bool) -> Duration {
+async fn seen_after<R: Runtime>(stage: &mut Stage<R>, command: &str, seen: impl Fn(Model) -> bool) -> Duration {
     let began = Instant::now();
     stage.session.ask(command.parse().unwrap(), Origin::You);
     stage.until_so(command, seen).await;
     let took = began.elapsed();
     println!("{command}: seen after {} ms", took.as_millis());
-    stage.until_so("its end", |m| m.ops.is_empty()).await;
+    stage.until_so("its end", |m| m.shared.ops.is_empty()).await;
     took
 }
 
@@ -149,7 +149,7 @@ async fn released_after<R: Runtime>(stage: &mut Stage<R>, command: &str) -> Dura
     stage.session.ask(command.parse().unwrap(), Origin::You);
     stage.until_so(command, |m| acked(m) >= waited + 4).await;
     let shown = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    stage.until_so("its end", |m| m.ops.is_empty()).await;
+    stage.until_so("its end", |m| m.shared.ops.is_empty()).await;
     // To a session that is new it tells when the server itself last read its files.
     let reload = stage.psql("p", "SELECT (1e6 * date_part('epoch', pg_conf_load_time()))::bigint").await;
     let took = shown.saturating_sub(Duration::from_micros(reload.parse().unwrap()));
@@ -287,7 +287,7 @@ async fn passwords_stay_secret<R: Runtime>(stage: &mut Stage<R>) {
         assert_eq!(way.contains("passfile="), node != "p", "{node}: {way}");
         told.push((format!("primary_conninfo of {node}"), way));
         if let Some(inspected) = stage.inspected(node).await {
-            assert!(inspected.contains(&stage.model().lab), "{inspected}");
+            assert!(inspected.contains(&stage.model().shared.lab), "{inspected}");
             told.push((format!("inspect {node}"), inspected));
         }
     }
@@ -301,7 +301,7 @@ async fn passwords_stay_secret<R: Runtime>(stage: &mut Stage<R>) {
 }
 
 async fn killed_and_promoted<R: Runtime>(stage: &mut Stage<R>) {
-    let down = |m: &Model| matches!(m.node(&name("s1")).unwrap().state, NodeState::Exited(_));
+    let down = |m: Model| matches!(m.node(&name("s1")).unwrap().state, NodeState::Exited(_));
     let (mut shown, limit) = (Duration::MAX, Duration::from_millis(250));
     // A slow moment of the machine doesn't decide: the best of a few.
     for _ in 0..6 {
@@ -386,7 +386,7 @@ async fn reset_brings_back_the_first_state<R: Runtime>(mut stage: Stage<R>) {
     }
     stage.command("promote s1").await;
     let spoiled = stage.command("reset").await;
-    let first = stage.model().bring_up_ms.unwrap();
+    let first = stage.model().shared.bring_up_ms.unwrap();
     let said = stage.journal();
     assert!(said.contains("back in its first state after"), "{said}");
     assert!(!said.contains("went down by itself"), "{said}");
@@ -409,7 +409,7 @@ async fn reset_brings_back_the_first_state<R: Runtime>(mut stage: Stage<R>) {
     assert_eq!(stage.model().verification.clone().unwrap().verdict.word(), "sound");
     // Everything goes and comes again: no more than what taking it up costs, as often. The machine's own pace is in both.
     let again = stage.command("reset").await;
-    let up = stage.model().bring_up_ms.unwrap();
+    let up = stage.model().shared.bring_up_ms.unwrap();
     println!("reset took {spoiled:?}, and {again:?} with nothing broken; {first} and {up} ms of that to come up again");
     let close = [(spoiled, first), (again, up)].iter().any(|(took, up)| *took < Duration::from_millis(up * 3));
     assert!(close, "reset took {spoiled:?}, and {again:?} again; coming up {first} and {up} ms");
@@ -424,8 +424,8 @@ async fn what_is_said_of_a_session_that_ended_is_what_its_server_said() {
     for session in ["a", "b"] {
         stage.command(&format!("sql p:{session} SELECT pg_backend_pid()")).await;
     }
-    let closed = |m: &Model, session: &str| m.sessions[&name(session)].standing == Standing::Closed;
-    let pid = stage.model().sessions[&name("a")].result.as_ref().unwrap().rows[0][0].clone().unwrap();
+    let closed = |m: Model, session: &str| m.shared.sessions[&name(session)].standing == Standing::Closed;
+    let pid = stage.model().shared.sessions[&name("a")].result.as_ref().unwrap().rows[0][0].clone().unwrap();
     stage.kill_process_of("p", pid.parse().unwrap()).await;
     stage.until_so("both to be over", |m| closed(m, "a") && closed(m, "b")).await;
     let told = stage.journal();

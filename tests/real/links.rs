@@ -59,7 +59,7 @@ beside! {
 /// Long enough for a row that can come to have come many times over.
 const LONG: Duration = Duration::from_millis(700);
 
-fn acked(m: &Model) -> u64 {
+fn acked(m: Model) -> u64 {
     m.ledger.counts().acked
 }
 
@@ -112,7 +112,7 @@ async fn arrives<R: Runtime>(stage: &mut Stage<R>, standbys: &[&str]) {
 }
 
 fn badges(stage: &Stage<impl Runtime>) -> String {
-    stage.model().links.faults().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    stage.model().shared.links.faults().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
 async fn cuts_both_ways_and_one_way<R: Runtime>(mut stage: Stage<R>) {
@@ -166,7 +166,7 @@ async fn refusals_isolation_and_groups<R: Runtime>(mut stage: Stage<R>) {
     arrives(&mut stage, &["s1"]).await;
 
     stage.command("isolate s1").await;
-    assert_eq!(stage.model().links.isolated(stage.model().names()), [End::from(name("s1"))]);
+    assert_eq!(stage.model().shared.links.isolated(stage.model().names()), [End::from(name("s1"))]);
     blocked(&mut stage, &["s1"]).await;
     arrives(&mut stage, &["s2"]).await;
     stage.command("heal s1").await;
@@ -267,7 +267,7 @@ async fn faults_outlast_restarts_and_new_links<R: Runtime>(mut stage: Stage<R>) 
 }
 
 /// How often a standby was turned away, as far as its log is kept.
-fn turned_away(m: &Model, standby: &str) -> usize {
+fn turned_away(m: Model, standby: &str) -> usize {
     let lines = m.node(&name(standby)).map(|n| n.logs.iter().map(|l| &l.line.text));
     lines.into_iter().flatten().filter(|text| text.contains("could not connect to the primary server")).count()
 }
@@ -293,7 +293,7 @@ async fn what_is_down_is_reached_by_nobody<R: Runtime>(mut stage: Stage<R>) {
 async fn who_is_started_from_outside_is_reached_where_it_is() {
     let Some(mut stage) = Stage::in_docker(17, Topology::primary_with(2), WriterPlan::default()).await else { return };
     let engine = crate::kit::house::bare().await.expect("an engine");
-    let lab = stage.model().lab.clone();
+    let lab = stage.model().shared.lab.clone();
     stage.command("stop s1").await;
     stage.command("kill p").await;
     for node in ["s1", "p"] {
@@ -331,7 +331,8 @@ async fn the_clients_way<R: Runtime>(mut stage: Stage<R>) {
     stage.command("slow client p 80ms").await;
     stage.until_so("slow writes", |m| m.writer.pulse.p50_us.is_some_and(|us| (160_000..260_000).contains(&us))).await;
     let way = (End::Client, End::from(name("p")));
-    let turns = |m: &Model| m.traffic.iter().find(|t| (&t.from, &t.to) == (&way.0, &way.1)).map(|t| t.round_trips);
+    let turns =
+        |m: Model| m.shared.traffic.iter().find(|t| (&t.from, &t.to) == (&way.0, &way.1)).map(|t| t.round_trips);
     let before = stage.until("counts", turns).await;
     stage.until_so("round trips", |m| turns(m).is_some_and(|n| n > before + 4)).await;
     stage.command("heal").await;
@@ -347,7 +348,7 @@ async fn the_clients_way<R: Runtime>(mut stage: Stage<R>) {
     stage.command("heartbeat off").await;
     arrives(&mut stage, &["s1"]).await;
     stage.command("isolate p").await;
-    assert_eq!(stage.model().links.isolated(stage.model().names()), [End::from(name("p"))]);
+    assert_eq!(stage.model().shared.links.isolated(stage.model().names()), [End::from(name("p"))]);
     stage.command("heal p").await;
     let healed = acked(stage.model());
     stage.until_so("writes at last", |m| acked(m) > healed + 20).await;
@@ -357,7 +358,7 @@ async fn the_clients_way<R: Runtime>(mut stage: Stage<R>) {
 }
 
 /// What the quantities of the clients' link to p say: bytes, messages, round trips.
-fn counted(m: &Model) -> Option<[u64; 3]> {
+fn counted(m: Model) -> Option<[u64; 3]> {
     let now = |quantity: &str| match format!("{quantity}(p) >= 0").parse::<Condition>().unwrap().check(m).1 {
         Value::Number(n) => Some(n as u64),
         _ => None,
@@ -365,8 +366,8 @@ fn counted(m: &Model) -> Option<[u64; 3]> {
     Some([now("client_bytes")?, now("client_messages")?, now("round_trips")?])
 }
 
-fn passed(m: &Model, from: End, to: End) -> Option<Traffic> {
-    m.traffic.iter().find(|t| (&t.from, &t.to) == (&from, &to)).cloned()
+fn passed(m: Model, from: End, to: End) -> Option<Traffic> {
+    m.shared.traffic.iter().find(|t| (&t.from, &t.to) == (&from, &to)).cloned()
 }
 
 async fn what_passes_is_counted<R: Runtime>(mut stage: Stage<R>) {
@@ -377,10 +378,10 @@ async fn what_passes_is_counted<R: Runtime>(mut stage: Stage<R>) {
     let mut done = acked(stage.model());
     stage.command("write 20").await;
     stage.until_so("their return", |m| acked(m) == done + 20).await;
-    let from = stage.model().now;
-    stage.until_so("the next count, twice a second", |m| m.now.ms_since(from) > 1_200).await;
+    let from = stage.model().shared.now;
+    stage.until_so("the next count, twice a second", |m| m.shared.now.ms_since(from) > 1_200).await;
     let before = stage.until("counts", counted).await;
-    let way = |m: &Model| passed(m, End::Client, End::from(name("p"))).unwrap();
+    let way = |m: Model| passed(m, End::Client, End::from(name("p"))).unwrap();
     let (began, mut writes) = (way(stage.model()), 0);
     while writes < 40 {
         (done, writes) = (acked(stage.model()), writes + 10);
@@ -388,7 +389,7 @@ async fn what_passes_is_counted<R: Runtime>(mut stage: Stage<R>) {
         stage.until_so("their return", |m| acked(m) == done + 10).await;
     }
     // A write is Bind, Execute and Sync; its answer BindComplete, CommandComplete and ReadyForQuery.
-    let more = |m: &Model, i: usize| counted(m).unwrap()[i] - before[i];
+    let more = |m: Model, i: usize| counted(m).unwrap()[i] - before[i];
     stage.until_so("40 round trips", |m| more(m, 1) >= 240 && more(m, 2) >= 40).await;
     assert_eq!([more(stage.model(), 1), more(stage.model(), 2)], [240, 40]);
     let (ended, bytes) = (way(stage.model()), more(stage.model(), 0));
@@ -399,7 +400,7 @@ async fn what_passes_is_counted<R: Runtime>(mut stage: Stage<R>) {
     assert!(bytes == up + down && up > down && down > 40 * 20, "{up} up, {down} down");
 
     // A standby connects to its upstream: up go its replies, down comes the WAL.
-    let link = |m: &Model| passed(m, End::from(name("s1")), End::from(name("p"))).unwrap();
+    let link = |m: Model| passed(m, End::from(name("s1")), End::from(name("p"))).unwrap();
     let began = link(stage.model());
     stage.psql("p", "SELECT pg_logical_emit_message(true, 'replab', repeat('x', 400000))").await;
     stage.until_so("the WAL", |m| link(m).down.bytes >= began.down.bytes + 400_000).await;

@@ -67,15 +67,15 @@ async fn run(major: u32, seed: u64) {
         let fault = dice.choice(FAULTS).unwrap();
         for command in fault {
             stage.command(command).await;
-            let past = stage.model().now;
-            stage.until_so("a while", |m| m.now.ms_since(past) > 700).await;
+            let past = stage.model().shared.now;
+            stage.until_so("a while", |m| m.shared.now.ms_since(past) > 700).await;
         }
     }
     for command in ["pause by a", "pause by b", "diff a b"] {
         stage.command(command).await;
     }
     stage.until_so("the last writes", |m| m.ledger.counts().pending == 0).await;
-    let copies = stage.model().copies.clone().expect("a comparison").1;
+    let copies = stage.model().shared.copies.clone().expect("a comparison").1;
     assert_eq!(copies.drained, [true; 2], "{}", stage.journal());
     stage.command("verify").await;
     for (number, node) in ["a", "b"].into_iter().enumerate() {
@@ -181,7 +181,7 @@ async fn any_table_is_compared() {
         stage.psql("b", &format!("ALTER DATABASE lab SET {setting}")).await;
     }
     stage.command("diff a b t").await;
-    let copies = |stage: &Stage<DockerRuntime>| stage.model().copies.clone().expect("a comparison").1;
+    let copies = |stage: &Stage<DockerRuntime>| stage.model().shared.copies.clone().expect("a comparison").1;
     let found = copies(&stage);
     assert_eq!((found.word(), found.alike), ("converged", 20_000), "{found:?}");
     for change in [
@@ -221,7 +221,7 @@ async fn any_table_is_compared() {
 async fn rows_are_mended_whole() {
     let quiet = WriterPlan { paused: true, ..WriterPlan::default() };
     let Some(mut stage) = Stage::in_docker(18, Topology::with_primaries(2, 0), quiet).await else { return };
-    let word = |stage: &Stage<DockerRuntime>| stage.model().copies.clone().expect("a comparison").1.word();
+    let word = |stage: &Stage<DockerRuntime>| stage.model().shared.copies.clone().expect("a comparison").1.word();
     let row = "SELECT value, note FROM replab.items WHERE id = 7";
     stage.command("ddl ALTER TABLE replab.items ADD COLUMN note text").await;
     stage.psql("a", "INSERT INTO replab.items (id, value, note) VALUES (7, 'x', E'two\\tparts')").await;
@@ -253,7 +253,7 @@ async fn rows_are_mended_whole() {
             .await;
     }
     stage.command("diff a b words").await;
-    assert_eq!(stage.model().copies.as_ref().map(|(_, found)| found.alike), Some(3_000));
+    assert_eq!(stage.model().shared.copies.as_ref().map(|(_, found)| found.alike), Some(3_000));
     stage.close().await;
 }
 
@@ -270,16 +270,20 @@ async fn a_row_that_another_server_wrote_last_is_no_lost_change() {
     stage.until_psql("a", "SELECT v FROM tea WHERE id = 1", "b").await;
     stage.psql("b", "DELETE FROM tea WHERE id = 2").await;
     let counted = |stage: &Stage<DockerRuntime>| {
-        let to_a = stage.model().subscription_status.iter().find(|flow| flow.to.as_str() == "a").unwrap();
+        let to_a = stage.model().shared.subscription_status.iter().find(|flow| flow.to.as_str() == "a").unwrap();
         [to_a.conflicts, to_a.no_row, to_a.origin_differs].map(Option::unwrap_or_default)
     };
-    stage.until_so("both counted", |m| m.subscription_status.iter().any(|flow| flow.origin_differs == Some(2))).await;
+    stage
+        .until_so("both counted", |m| m.shared.subscription_status.iter().any(|flow| flow.origin_differs == Some(2)))
+        .await;
     assert_eq!(counted(&stage), [2, 0, 2]);
     let by_hand = "SELECT confl_update_origin_differs, confl_delete_origin_differs, confl_update_missing FROM pg_stat_subscription_stats";
     assert_eq!(stage.psql("a", by_hand).await, "1|1|0");
     // One duplicate key is tried again and again.
     stage.command("conflict insert-insert a b").await;
-    stage.until_so("several attempts", |m| m.subscription_status.iter().any(|flow| flow.conflicts > Some(4))).await;
+    stage
+        .until_so("several attempts", |m| m.shared.subscription_status.iter().any(|flow| flow.conflicts > Some(4)))
+        .await;
     assert_eq!(counted(&stage)[1..], [0, 2]);
     stage.close().await;
 }
@@ -299,10 +303,12 @@ async fn parting_orders(stage: &mut Stage<DockerRuntime>, settling: &str) -> Vec
         }
         stage.command("heal").await;
         stage
-            .until_so("both to be joined again", |m| m.subscription_status.iter().all(|flow| flow.state.is_well()))
+            .until_so("both to be joined again", |m| {
+                m.shared.subscription_status.iter().all(|flow| flow.state.is_well())
+            })
             .await;
         stage.command("diff a b").await;
-        match stage.model().copies.as_ref().expect("a comparison").1.word() {
+        match stage.model().shared.copies.as_ref().expect("a comparison").1.word() {
             "converged" => {}
             "diverged" => {
                 parting.push(order);

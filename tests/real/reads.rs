@@ -33,7 +33,7 @@ fn newer(there: &BTreeMap<u32, Vec<u64>>, here: &BTreeMap<u32, Vec<u64>>) -> Vec
 /// Lets clients read for a while, and gives what they counted.
 async fn read<R: Runtime>(stage: &mut Stage<R>, from: &str) -> Tally {
     stage.command(&format!("readers 4 at 400/s from {from}")).await;
-    stage.until_so("reads", |m: &Model| m.readers.all().reads >= 400).await;
+    stage.until_so("reads", |m: Model| m.readers.all().reads >= 400).await;
     stage.model().readers.all()
 }
 
@@ -85,7 +85,7 @@ async fn a_read_lacks_what_psql_misses<R: Runtime>(mut stage: Stage<R>) {
     let now = stage.model().primary.clone().unwrap();
     let missing = newer(&all, &rows(&mut stage, now.as_str()).await);
     assert!(missing.iter().sum::<u64>() > 0, "{missing:?}");
-    let reads_there = |m: &Model| m.readers.nodes.get(&now).is_some_and(|tally| tally.judged() >= 400);
+    let reads_there = |m: Model| m.readers.nodes.get(&now).is_some_and(|tally| tally.judged() >= 400);
     stage.until_so("reads of the new primary", reads_there).await;
     let (there, pairs) = (stage.model().readers.nodes[&now].clone(), 4 * missing.len() as u64);
     assert!(there.stale == 0 && (1..=pairs).contains(&there.back), "{there:?}");

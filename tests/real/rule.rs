@@ -38,7 +38,7 @@ async fn a_rule_is_in_force_once_the_checkpointer_has_read_it() {
     stage.command("pause").await;
     stage.command("freeze s1").await;
     let checkpointer = stop_a_checkpoint(&mut stage).await;
-    let sync = stage.model().next_op;
+    let sync = stage.model().shared.next_op;
     stage.session.ask("sync first 1 (s1)".parse().unwrap(), Origin::You);
     stage.until_psql("p", SHOWN, "t").await;
     assert_eq!(
@@ -46,7 +46,7 @@ async fn a_rule_is_in_force_once_the_checkpointer_has_read_it() {
         Some(""),
         "it waits for nobody yet"
     );
-    let runs = |m: &replab::model::Model| m.ops.contains_key(&replab::model::basics::ids::OpId(sync));
+    let runs = |m: replab::model::Model| m.shared.ops.contains_key(&replab::model::basics::ids::OpId(sync));
     assert!(runs(stage.model()), "the lab doesn't say that the rule is in force\n{}", stage.journal());
     kill_process(checkpointer, Signal::CONT).unwrap();
     stage.until_so("the rule to be in force", |m| !runs(m)).await;

@@ -34,7 +34,7 @@ async fn the_table_has_every_setting<R: Runtime>(mut stage: Stage<R>) {
     if std::env::var_os("SETTINGS").is_some_and(|what| what == "write") {
         std::fs::write(&file, &after).unwrap();
     } else {
-        lacks_nothing(&before, &after, &stage.model().postgres);
+        lacks_nothing(&before, &after, &stage.model().shared.postgres);
     }
     stage.close().await;
 }

@@ -49,7 +49,7 @@ async fn each_setting_that_is_too_low_is_told_and_mended<R: Runtime>(mut stage: 
             stage.until_psql(standby, PAUSED, "paused").await;
             let why = format!("{setting} {old} < {new} on p");
             let told = format!("{standby} has stopped replaying: {why}");
-            stage.until_so(&told, |m| m.journal.entries().any(|e| e.text.starts_with(&told))).await;
+            stage.until_so(&told, |m| m.shared.journal.entries().any(|e| e.text.starts_with(&told))).await;
             let fault = Fault::ReplayStopped(name(standby), why.clone());
             assert!(stage.model().faults().contains(&fault), "{:?}", stage.model().faults());
             assert!(stage.try_command(&format!("promote {standby}")).await.unwrap_err().contains(&why));

@@ -23,11 +23,11 @@ everywhere! { WriterPlan::default();
     a_low_disk_holds_the_writer
 }
 
-fn s1(model: &Model) -> &Node {
-    model.node(&name("s1")).unwrap()
+fn s1(model: Model<'_>) -> &Node {
+    model.group.node(&name("s1")).unwrap()
 }
 
-fn slot(model: &Model) -> Option<Slot> {
+fn slot(model: Model) -> Option<Slot> {
     model.slot_of(s1(model))
 }
 
@@ -81,7 +81,7 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut stage: Stage<R>) {
         "the slot s4 on p is lost{why}: nobody can use it any more, and no standby of p streams by it. `{drop}`"
     );
     // The server ends one slot after the other, and a look may come in between.
-    stage.until_so("s4's end", |m| m.journal.entries().any(|e| e.text.contains(&told))).await;
+    stage.until_so("s4's end", |m| m.shared.journal.entries().any(|e| e.text.contains(&told))).await;
     stage.command(drop).await;
     assert_eq!(stage.psql("p", "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 's4'").await, "0");
     rebuilt(&mut stage).await;
@@ -159,12 +159,12 @@ async fn a_failover_slot_outlives_two_handovers() {
     stage.close().await;
 }
 
-fn major(model: &Model) -> u32 {
-    replab::runtime::versions::major_of(&model.postgres).unwrap()
+fn major(model: Model) -> u32 {
+    replab::runtime::versions::major_of(&model.shared.postgres).unwrap()
 }
 
 /// A lost slot is refused in other words since 18 (docs/facts.md, "Slots").
-fn refusal(model: &Model) -> &'static str {
+fn refusal(model: Model) -> &'static str {
     if major(model) >= 18 { "can no longer access replication slot \"s1\"" } else { "has already been removed" }
 }
 
@@ -224,26 +224,26 @@ fn df() -> u64 {
 }
 
 async fn a_low_disk_holds_the_writer<R: Runtime>(mut stage: Stage<R>) {
-    let free = stage.until("a look at the disk", |m| m.disk_free).await;
+    let free = stage.until("a look at the disk", |m| m.shared.disk_free).await;
     println!("free: {free}, by df: {}", df());
     assert!(free.abs_diff(df()) < 4 << 30, "others write here too, but not that much");
     // Writes asked for beside the plan are held, too.
     stage.command("write 200000").await;
     stage.until_so("acked writes", |m| m.ledger.counts().acked > 10).await;
     // More than any disk has.
-    stage.session.model.disk_floor = 1 << 60;
-    stage.until_so("the writer to be held", |m| m.disk_low).await;
+    stage.session.model.shared.disk_floor = 1 << 60;
+    stage.until_so("the writer to be held", |m| m.shared.disk_low).await;
     stage.until_so("nothing under way", |m| m.ledger.counts().pending == 0 && m.writer.pulse.commits == 0).await;
     let rows = stage.psql("p", "SELECT count(*) FROM replab.writes").await;
     assert!(stage.try_command("write 3").await.unwrap_err().contains("make room first"));
     stage.command("rate max").await;
-    let seen = stage.model().now;
-    stage.until_so("a second", |m| m.now.ms_since(seen) > 1_000).await;
+    let seen = stage.model().shared.now;
+    stage.until_so("a second", |m| m.shared.now.ms_since(seen) > 1_000).await;
     assert_eq!(stage.psql("p", "SELECT count(*) FROM replab.writes").await, rows, "it writes nothing");
-    stage.session.model.disk_floor = 1 << 20;
+    stage.session.model.shared.disk_floor = 1 << 20;
     let acked = stage.model().ledger.counts().acked;
     stage.until_so("acked writes again", |m| m.ledger.counts().acked > acked + 10).await;
-    let told: Vec<&Entry> = stage.model().journal.entries().filter(|e| e.text.contains("free")).collect();
+    let told: Vec<&Entry> = stage.model().shared.journal.entries().filter(|e| e.text.contains("free")).collect();
     assert_eq!(told.len(), 2, "{told:#?}");
     stage.close().await;
 }
@@ -272,7 +272,7 @@ async fn an_unreserved_slot_can_go_back<R: Runtime>(mut stage: Stage<R>) {
 async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     let topology = Topology::primary_with(2);
     let Some(mut stage) = Stage::of_processes(topology, WriterPlan::default()).await else { return };
-    let promised = |m: &Model| count(&m.ledger.promised);
+    let promised = |m: Model| count(&m.ledger.promised);
     stage.command("sync any 1 (s1, s2)").await;
     stage.until_so("promises", |m| promised(m) > 20).await;
     let (mut receiver, _folder) = receivewal(&stage, "s1").await;
@@ -318,7 +318,7 @@ async fn a_receiver_that_is_no_node_confirms_commits() {
     let (mut receiver, _folder) = receivewal(&stage, "recv").await;
     // Connected is not enough: PostgreSQL counts a receiver only once it has flushed something.
     let confirms = |row: &SenderRow| row.name == "recv" && row.state == Stream::Streaming && row.flush.is_some();
-    let senders = |m: &Model| m.primary_node().and_then(|p| p.sample.clone()).map_or(Vec::new(), |s| s.senders);
+    let senders = |m: Model| m.primary_node().and_then(|p| p.sample.clone()).map_or(Vec::new(), |s| s.senders);
     stage.until_so("the receiver to confirm", |m| senders(m).iter().any(confirms)).await;
     stage.command("sync first 1 (recv)").await;
     assert!(!stage.journal().contains("no standby is called"), "{}", stage.journal());

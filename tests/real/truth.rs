@@ -54,7 +54,7 @@ fn acked_ids(report: &str) -> HashSet<Id> {
     ids
 }
 
-fn unknown_ids(model: &Model) -> HashSet<Id> {
+fn unknown_ids(model: Model) -> HashSet<Id> {
     let ids = |(client, set): (&u32, &Ranges)| {
         let client = *client;
         set.as_slice().iter().flat_map(move |(first, last)| (*first..=*last).map(move |seq| (client, seq))).collect()
@@ -72,7 +72,7 @@ async fn rows<R: Runtime>(stage: &mut Stage<R>, node: &str) -> HashSet<Id> {
     text.lines().map(|line| row(line).unwrap_or_else(|| panic!("{line:?} is no row"))).collect()
 }
 
-fn acked(model: &Model) -> u64 {
+fn acked(model: Model) -> u64 {
     model.ledger.counts().acked
 }
 
@@ -207,8 +207,7 @@ async fn a_synchronous_rule_loses_nothing<R: Runtime>(mut stage: Stage<R>) {
 /// A row that was promised is taken away behind the lab's back, which no rule can prevent: the lab has to see that it promised it.
 async fn a_promised_write_that_goes_missing_breaks_the_verdict<R: Runtime>(mut stage: Stage<R>) {
     stage.command("sync first 1 (s1)").await;
-    let some =
-        |m: &Model| m.ledger.promised.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));
+    let some = |m: Model| m.ledger.promised.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));
     // Of what was acknowledged before two looks had found the rule nobody can say so.
     let (client, seq) = stage.until("a promised write", some).await;
     stage.rest().await;
@@ -293,9 +292,11 @@ async fn a_crash_alone_loses_what_was_not_flushed<R: Runtime>(mut stage: Stage<R
 
 /// The lesson is played to its end; what its report says is lost, `psql` misses too.
 async fn what_lesson_07_says<R: Runtime>(mut stage: Stage<R>) {
-    stage.session.model.script = Some(replab::scenario::load("07").unwrap().script);
+    stage.session.model.shared.script = Some(replab::scenario::load("07").unwrap().script);
     stage
-        .until_so("the lesson's end", |m| m.script.as_ref().is_some_and(replab::model::lessons::script::Script::over))
+        .until_so("the lesson's end", |m| {
+            m.shared.script.as_ref().is_some_and(replab::model::lessons::script::Script::over)
+        })
         .await;
     let report = Report::of(stage.model());
     assert!(report.steps.iter().all(|s| s.ok), "{:#?}", report.steps);
@@ -324,7 +325,7 @@ async fn a_data_directory_made_anew_ends_the_run() {
     lab.runtime.put(&p, &conf::fresh_files(&p, &lab.passwords, &[], &[])).await.unwrap();
     drop(lab);
     stage.command("start p").await;
-    let told = |m: &Model| m.journal.entries().filter(|e| e.text.contains("p is another cluster now")).count();
+    let told = |m: Model| m.shared.journal.entries().filter(|e| e.text.contains("p is another cluster now")).count();
     stage.until_so("the lab to say so", |m| told(m) > 0).await;
     stage.command("verify").await;
     assert_eq!(told(stage.model()), 1, "{}", stage.journal());

@@ -20,12 +20,12 @@ async fn lab() -> Option<Stage<ProcessRuntime>> {
     Some(stage)
 }
 
-fn link(model: &Model, node: &str) -> Link {
+fn link(model: Model, node: &str) -> Link {
     model.rung(model.node(&name(node)).unwrap()).link
 }
 
-fn picture(model: &Model, width: u16, height: u16) -> String {
-    let lab = Lab::from(model.clone());
+fn picture(model: Model, width: u16, height: u16) -> String {
+    let lab = Lab { shared: model.shared.clone(), groups: vec![model.group.clone()] };
     let mut terminal = ratatui::Terminal::new(ratatui::backend::TestBackend::new(width, height)).unwrap();
     terminal.draw(|frame| ui::render(frame, &lab, &View::new(ColourMode::Full, Shade::Dark))).unwrap();
     terminal.backend().buffer().content.iter().map(ratatui::buffer::Cell::symbol).collect()
@@ -41,8 +41,8 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     }
     stage.until_so("all clients to wait", |m| m.waits().iter().filter(|w| w.listed).count() == 4).await;
     stage.command("promote s1").await;
-    let from = stage.model().now;
-    let looked = |m: &Model| ["p", "s1", "s2"].iter().all(|n| m.node(&name(n)).unwrap().seen > Some(from));
+    let from = stage.model().shared.now;
+    let looked = |m: Model| ["p", "s1", "s2"].iter().all(|n| m.node(&name(n)).unwrap().seen > Some(from));
     stage.until_so("a look at each", looked).await;
     stage.until_so("silence to be known", |m| matches!(link(m, "s2"), Link::LastKnown { ms, .. } if ms > 1_500)).await;
     let model = stage.model();
@@ -59,8 +59,8 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     assert_eq!(stage.psql("p", WAITING).await, "4");
     assert_eq!(stage.psql("s1", WAITING).await, "0");
     // The heart beats for s1 alone now: for as long as p's own sender would believe it, nobody is said to stream from p.
-    let until = stage.model().now.0 + 3_000_000;
-    stage.until_so("three seconds more", |m| m.now.0 > until).await;
+    let until = stage.model().shared.now.0 + 3_000_000;
+    stage.until_so("three seconds more", |m| m.shared.now.0 > until).await;
     assert!(matches!(link(stage.model(), "s2"), Link::LastKnown { .. }));
     assert!(!stage.journal().contains("s2 streams from p"), "{}", stage.journal());
     // The panel's key acts on what the panel tells.
@@ -81,7 +81,7 @@ async fn commits_that_a_healthy_standby_confirms_are_not_said_to_wait() {
     }
     let (before, listed, looks) = (stage.model().ledger.counts().acked, Cell::new(0_usize), Cell::new(0_usize));
     // What a busy machine really makes wait is long; everything else is not to be shown.
-    let judge = |m: &Model| {
+    let judge = |m: Model| {
         // A machine that stands still for half a second makes s1 silent: then commits are held.
         if matches!(link(m, "s1"), Link::Connected(_)) {
             assert_eq!((m.needs().in_words(), m.needs().held), ("s1".to_owned(), false));

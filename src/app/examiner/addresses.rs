@@ -8,7 +8,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::cluster::Cluster;
 use crate::app::client_programs::{add_password, of_node, variables_and_journal};
 use crate::model::nodes::sample::NodeState;
-use crate::model::{Lab, Model, Node, NodeName, Stage};
+use crate::model::{Group, Lab, Node, NodeName, Stage};
 use crate::pg::sql::{DATABASE, LESSON_ROLE};
 use crate::relay::tap::{PRIMARY, STANDBY, Wire};
 
@@ -24,12 +24,12 @@ impl Addresses {
     /// Waits for the lab to come up, and opens the taps.
     pub(super) async fn open(cluster: &Cluster, functions: &[String]) -> Result<Self, String> {
         let (mut variables, _) =
-            variables_and_journal(Some(&cluster.lab().lab)).await.map_err(|why| why.to_string())?;
-        let answer = |lab: &Lab| lab.iter().flat_map(|group| &group.nodes).all(Node::answers);
-        cluster.until("its servers", |lab| lab.stage == Stage::Live && answer(lab)).await?;
+            variables_and_journal(Some(&cluster.lab().shared.lab)).await.map_err(|why| why.to_string())?;
+        let answer = |lab: &Lab| lab.iter().flat_map(|group| &group.group.nodes).all(Node::answers);
+        cluster.until("its servers", |lab| lab.shared.stage == Stage::Live && answer(lab)).await?;
         let (lab, wire) = (cluster.lab(), Arc::new(Wire::new(functions.to_vec())));
         let nodes: Vec<_> =
-            lab.iter().flat_map(Model::names).map(|name| (of_node(name.as_str()), name.clone())).collect();
+            lab.groups.iter().flat_map(Group::names).map(|name| (of_node(name.as_str()), name.clone())).collect();
         let address = |variable: &str| variables.iter().find(|(name, _)| name == variable)?.1.parse().ok();
         wire.network.send_modify(|network| {
             network.nodes =
@@ -74,7 +74,7 @@ impl Addresses {
 
     /// New connections to the address of the primary go to this node, and those of the standby to its first standby, or to itself.
     pub(super) fn point_to(&self, lab: &Lab, primary: &NodeName) {
-        let standby = lab.iter().flat_map(|group| group.followers_of(primary)).find(|node| node.answers());
+        let standby = lab.iter().flat_map(|group| group.group.followers_of(primary)).find(|node| node.answers());
         let routes = [(PRIMARY, primary), (STANDBY, standby.map_or(primary, |node| &node.name))];
         self.wire
             .network
@@ -93,7 +93,7 @@ impl Addresses {
 async fn refuse_while_down(mut cluster: Cluster, wire: Arc<Wire>) {
     while cluster.states.changed().await.is_ok() {
         let lab = cluster.lab();
-        let nodes = lab.iter().flat_map(|group| &group.nodes);
+        let nodes = lab.iter().flat_map(|group| &group.group.nodes);
         let down =
             nodes.filter(|node| matches!(node.state, NodeState::Exited(_))).map(|node| node.name.clone()).collect();
         wire.network.send_if_modified(|network| std::mem::replace(&mut network.down, down) != network.down);

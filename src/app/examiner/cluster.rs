@@ -31,10 +31,10 @@ impl Cluster {
 
     /// Runs a command to its end. The next state shows what it did.
     pub(super) async fn ask(&self, command: &str) -> Result<(), String> {
-        let reply = socket_client::ask(Some(&self.lab().lab), command).await.map_err(|why| why.to_string())?;
+        let reply = socket_client::ask(Some(&self.lab().shared.lab), command).await.map_err(|why| why.to_string())?;
         reply.error.map_or(Ok(()), Err)?;
-        let done = self.lab().now;
-        self.until("the next tick", |lab| lab.now > done).await
+        let done = self.lab().shared.now;
+        self.until("the next tick", |lab| lab.shared.now > done).await
     }
 
     /// The same, with the command in the error.
@@ -50,9 +50,9 @@ impl Cluster {
 
     /// Waits until a standby has all that its primary has written by now.
     pub(super) async fn until_replicated(&self, primary: &NodeName, standby: &NodeName) -> Result<(), String> {
-        let asked = self.lab().now;
-        self.until("the next tick", |lab| lab.now > asked).await?;
-        let asked = Some(self.lab().now);
+        let asked = self.lab().shared.now;
+        self.until("the next tick", |lab| lab.shared.now > asked).await?;
+        let asked = Some(self.lab().shared.now);
         self.until("a look at the primary", |lab| node(lab, primary).and_then(Node::look_began) >= asked).await?;
         let position = |lab: &Lab, name| Some(node(lab, name)?.sample.as_ref()?.wal);
         let written = position(&self.lab(), primary);
@@ -66,5 +66,5 @@ impl Cluster {
 }
 
 pub(super) fn node<'a>(lab: &'a Lab, name: &NodeName) -> Option<&'a Node> {
-    lab.iter().find_map(|group| group.node(name))
+    lab.iter().find_map(|group| group.group.node(name))
 }

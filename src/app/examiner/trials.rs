@@ -32,11 +32,11 @@ impl Cast {
     /// `read` is a standby that the program reads from. The error says why the trial can't be made.
     pub(super) fn of(trial: Trial, lab: &Lab, old: NodeName, read: Option<&NodeName>) -> Result<Self, String> {
         let standbys: Vec<&NodeName> =
-            lab.iter().flat_map(|group| group.followers_of(&old)).map(|node| &node.name).collect();
-        let other = lab.iter().filter_map(|group| group.primary.as_ref()).find(|primary| **primary != old);
+            lab.iter().flat_map(|group| group.group.followers_of(&old)).map(|node| &node.name).collect();
+        let other = lab.iter().filter_map(|group| group.group.primary.as_ref()).find(|primary| **primary != old);
         // The last one: a program that takes the first host which answers must not pass by luck.
         let last = standbys.last().copied();
-        let new = match (trial, &lab.platform.no_freezer, &lab.platform.direct_links) {
+        let new = match (trial, &lab.shared.platform.no_freezer, &lab.shared.platform.direct_links) {
             (Trial::Frozen, Some(why), _) => return Err(format!("Nodes can't be frozen here: {why}")),
             (Trial::Cut, _, Some(why)) => return Err(format!("Links can't be cut here: {why}")),
             (Trial::Cut, ..) if !cfg!(target_os = "linux") => Err("Only Linux lets replab drop packets."),
@@ -136,7 +136,7 @@ impl Examiner<'_> {
         if cast.is_standby {
             self.cluster.order(&format!("promote {}", cast.new)).await?;
             let lab = self.cluster.lab();
-            let others: Vec<_> = lab.iter().flat_map(|group| group.followers_of(&cast.old)).collect();
+            let others: Vec<_> = lab.iter().flat_map(|group| group.group.followers_of(&cast.old)).collect();
             for other in others {
                 // One that was ahead can't follow. It still answers reads, and `mend` brings it back.
                 drop(self.cluster.ask(&format!("follow {} {}", other.name, cast.new)).await);
@@ -156,12 +156,12 @@ impl Examiner<'_> {
             cluster.order("heal").await?;
         }
         network.send_modify(|network| network.cut = None);
-        let is_left = |group: &Model, node: &Node| {
+        let is_left = |group: Model, node: &Node| {
             let upstream = node.upstream.as_ref().and_then(|upstream| group.node(upstream));
             !upstream.is_some_and(is_up) || group.rung(node).link == Link::Forked
         };
         while !is_whole(&cluster.lab()) {
-            let is_due = |lab: &Lab| is_whole(lab) || (lab.ops.is_empty() && !standbys(lab, is_left).is_empty());
+            let is_due = |lab: &Lab| is_whole(lab) || (lab.shared.ops.is_empty() && !standbys(lab, is_left).is_empty());
             cluster.until("all standbys to stream", is_due).await?;
             for name in standbys(&cluster.lab(), is_left) {
                 cluster.order(&format!("rejoin {name}")).await?;
@@ -174,14 +174,14 @@ impl Examiner<'_> {
 }
 
 /// The nodes that aren't the primary of their group, and are so.
-fn standbys(lab: &Lab, is: impl Fn(&Model, &Node) -> bool) -> Vec<NodeName> {
-    let all = lab.iter().flat_map(|group| group.nodes.iter().map(move |node| (group, node)));
-    let found = all.filter(|(group, node)| group.primary.as_ref() != Some(&node.name) && is(group, node));
+fn standbys(lab: &Lab, is: impl Fn(Model, &Node) -> bool) -> Vec<NodeName> {
+    let all = lab.iter().flat_map(|group| group.group.nodes.iter().map(move |node| (group, node)));
+    let found = all.filter(|(group, node)| group.primary.as_ref() != Some(&node.name) && is(*group, node));
     found.map(|(_, node)| node.name.clone()).collect()
 }
 
 pub(super) fn is_whole(lab: &Lab) -> bool {
     let is_away =
-        |group: &Model, node: &Node| !node.answers() || group.rung(node).link != Link::Connected(Stream::Streaming);
-    lab.ops.is_empty() && standbys(lab, is_away).is_empty()
+        |group: Model, node: &Node| !node.answers() || group.rung(node).link != Link::Connected(Stream::Streaming);
+    lab.shared.ops.is_empty() && standbys(lab, is_away).is_empty()
 }

@@ -48,13 +48,13 @@ pub(super) struct Audience {
 
 impl Audience {
     pub(super) fn follow(&mut self, lab: &Lab) {
-        if self.lab != lab.lab {
+        if self.lab != lab.shared.lab {
             let texts =
-                lab.lesson().into_iter().flat_map(|script| (0..script.steps.len()).map(|at| script.page_of(at)));
+                lab.shared.lesson().into_iter().flat_map(|script| (0..script.steps.len()).map(|at| script.page_of(at)));
             let pairs = std::mem::take(&mut self.pairs);
-            *self = Self { lab: lab.lab.clone(), texts: texts.collect(), pairs, ..Self::default() };
+            *self = Self { lab: lab.shared.lab.clone(), texts: texts.collect(), pairs, ..Self::default() };
         }
-        let asking = lab.script.as_ref().filter(|script| script.asks());
+        let asking = lab.shared.script.as_ref().filter(|script| script.asks());
         self.asked = asking.and_then(|script| Some((script.at, script.question(script.at)?.choices.len())));
     }
 

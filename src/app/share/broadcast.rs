@@ -72,28 +72,28 @@ impl Broadcast {
 
     /// Adds the next event, if one is due.
     pub(super) fn send(&mut self, lab: &Lab, marks: &[Mark], secrets: &[&Secret], events: &Events) {
-        let is_new = self.sent.lab != lab.lab;
+        let is_new = self.sent.lab != lab.shared.lab;
         let beat = |at: Stamp| at.0 / 1_000 / FRAME_MS;
-        if !is_new && beat(lab.now) == beat(self.sent.at) {
+        if !is_new && beat(lab.shared.now) == beat(self.sent.at) {
             return;
         }
         let (is_whole, mut event) = (is_new || events.is_full(), Event::default());
         if is_whole {
             self.labs += usize::from(is_new);
-            self.sent = Sent { lab: lab.lab.clone(), marks: marks.len(), ..Sent::default() };
+            self.sent = Sent { lab: lab.shared.lab.clone(), marks: marks.len(), ..Sent::default() };
             self.film.forget();
-            let title = lab.lesson().map_or("replab", |script| &script.title);
+            let title = lab.shared.lesson().map_or("replab", |script| &script.title);
             event.lab =
                 Some(json!({"number": self.labs, "title": title, "cols": SIZE.0, "rows": SIZE.1, "ms": FRAME_MS}));
         }
-        self.sent.at = lab.now;
+        self.sent.at = lab.shared.now;
         let is_secret = |text: &str| has_password(text, secrets);
         let lab = lab.without(is_secret);
         self.picture(&lab, &mut event);
         self.text(&lab, &mut event);
         // A lesson's own acts are no marks here: they could give an incident's cause away.
         let new = marks.iter().skip(std::mem::replace(&mut self.sent.marks, marks.len()));
-        let told = new.filter(|mark| (mark.is_chapter || lab.script.is_none()) && !is_secret(&mark.text));
+        let told = new.filter(|mark| (mark.is_chapter || lab.shared.script.is_none()) && !is_secret(&mark.text));
         event.marks = told.map(|mark| (mark.text.as_str(), mark.is_chapter)).collect();
         events.add(&json!(event).to_string(), is_whole);
     }
@@ -109,7 +109,7 @@ impl Broadcast {
     }
 
     fn text(&mut self, lab: &Lab, event: &mut Event<'_>) {
-        let script = lab.script.as_ref().filter(|script| !script.skims());
+        let script = lab.shared.script.as_ref().filter(|script| !script.skims());
         let Some((step, mut words)) = script.and_then(Script::text_at).zip(words(lab)) else { return };
         event.asks = script.filter(|script| script.asks()).map(|script| script.at);
         event.figures = std::mem::take(&mut words.figures);

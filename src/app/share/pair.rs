@@ -52,10 +52,10 @@ impl Reporter {
     }
 
     pub(super) fn follow(&mut self, lab: &Lab) {
-        let Some(script) = lab.lesson() else { return };
+        let Some(script) = lab.shared.lesson() else { return };
         let mut now = self.pair.borrow().clone();
-        if self.lab != lab.lab || script.jump.is_some() {
-            self.lab.clone_from(&lab.lab);
+        if self.lab != lab.shared.lab || script.jump.is_some() {
+            self.lab.clone_from(&lab.shared.lab);
             now = Pair { lesson: script.stem().to_owned(), ..Pair::default() };
         }
         let goals = |steps: &[Step]| steps.iter().filter(|step| matches!(step.kind, StepKind::Goal { .. })).count();

@@ -11,7 +11,7 @@ use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, Happened};
 use crate::model::replication::status::Link;
 use crate::model::work::comparison::{self, Bench, Case, Comparison, Subject};
-use crate::model::{Model, Node, NodeName};
+use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// Measures all ways of this subject in turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,28 +44,29 @@ impl fmt::Display for CompareCommand {
 }
 
 impl Handler for C {
-    fn judge(&self, model: &Model) -> Admission {
+    fn judge(&self, model: Model) -> Admission {
         nothing_else(model)?;
         // In any group: both would use the same table, and the same machine.
-        let other = model.ops.values().filter_map(|op| op.command.as_ref()).find(|c| matches!(c, Command::Compare(_)));
+        let other =
+            model.shared.ops.values().filter_map(|op| op.command.as_ref()).find(|c| matches!(c, Command::Compare(_)));
         if let Some(other) = other {
             return Err(format!("`{other}` is under way"));
         }
         subscriptions_are_free(model)?;
         answers(model.primary_node())?;
         let by_links = matches!(self.0, Subject::Reads | Subject::Rules | Subject::Regions);
-        if by_links && !model.links.is_healthy() {
+        if by_links && !model.shared.links.is_healthy() {
             return Err("a link has a fault: `heal` first".to_owned());
         }
         let needs_standby =
-            self.0 == Subject::Reads || (self.0 == Subject::Rules && model.subscription_status.is_empty());
+            self.0 == Subject::Reads || (self.0 == Subject::Rules && model.shared.subscription_status.is_empty());
         if needs_standby && standbys(model).next().is_none() {
             return Err("no standby streams from the primary and replays, so there is nothing to compare".to_owned());
         }
-        if self.0 == Subject::Regions && model.places.all().len() < 2 {
+        if self.0 == Subject::Regions && model.shared.places.all().len() < 2 {
             return Err("all servers of this lab are in one place. `replab up --topology abroad` opens a lab with three regions".to_owned());
         }
-        match &model.platform.direct_links {
+        match &model.shared.platform.direct_links {
             Some(why) if self.0 == Subject::Rules => Err(format!(
                 "`compare rules` must cut the standbys off from the primary. Here it can't, the links are direct: {why}"
             )),
@@ -73,37 +74,40 @@ impl Handler for C {
         }
     }
 
-    fn begin(&self, model: &mut Model, _: Origin) -> Result<Begun, String> {
+    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
         let primary = model.primary.clone().ok_or("there is no primary")?;
         let rule = model.serving_rule_text().unwrap_or_default().to_owned();
-        Ok(Begun::Work(Act::Compare(self.0, Bench { primary, standbys: standbys(model).cloned().collect(), rule })))
+        Ok(Begun::Work(Act::Compare(
+            self.0,
+            Bench { primary, standbys: standbys(model.view()).cloned().collect(), rule },
+        )))
     }
 
     /// The screen would show an empty table as still being measured.
-    fn fail(&self, model: &mut Model) {
-        model.measured.retain(|table| table.subject != self.0 || !table.cases.is_empty());
+    fn fail(&self, model: &mut ModelMut) {
+        model.shared.measured.retain(|table| table.subject != self.0 || !table.cases.is_empty());
     }
 
-    fn end(&self, model: &mut Model, ended: &Ended<'_>) -> Vec<Effect> {
+    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
         if let Happened::Compared(table) = ended.happened {
-            comparison::replace_table(&mut model.measured, table.clone());
+            comparison::replace_table(&mut model.shared.measured, table.clone());
         }
         Vec::new()
     }
 
-    fn tell(&self, _: &Model, ended: &Ended<'_>) -> (Tone, String) {
+    fn tell(&self, _: Model, ended: &Ended<'_>) -> (Tone, String) {
         let Happened::Compared(table) = ended.happened else { return (Tone::Plain, format!("{self}: done")) };
         (Tone::Good, format!("{self}. {}", in_short(table)))
     }
 }
 
-fn standbys(model: &Model) -> impl Iterator<Item = &NodeName> {
+fn standbys(model: Model<'_>) -> impl Iterator<Item = &NodeName> {
     let replays = |node: &Node| node.sample.as_ref().is_some_and(|sample| !sample.replay_paused);
-    let streams = |node: &Node| matches!(model.rung(node).link, Link::Connected(_));
+    let streams = move |node: &Node| matches!(model.rung(node).link, Link::Connected(_));
     let follows = move |node: &&Node| {
         node.upstream.is_some() && node.upstream == model.primary && node.answers() && replays(node) && streams(node)
     };
-    model.nodes.iter().filter(follows).map(|node| &node.name)
+    model.group.nodes.iter().filter(follows).map(|node| &node.name)
 }
 
 /// The cases with the highest and the lowest first figure.

@@ -43,7 +43,7 @@ impl Command {
 
     /// The command that undoes this one, if a single one does; `model` is as it was before.
     #[expect(clippy::wildcard_enum_match_arm, reason = "no single command undoes any other")]
-    pub fn undone_by(&self, model: &Model) -> Option<Self> {
+    pub fn undone_by(&self, model: Model) -> Option<Self> {
         let power = |power: Power, node: &NodeName| Some(power.of(node.clone()));
         match self.aim().1 {
             Self::Node(NodeCommand::Power(done, node)) => match done {

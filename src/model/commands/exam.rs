@@ -8,7 +8,7 @@ use crate::model::commands::handler::{Admission, Begun, Handler};
 use crate::model::commands::{Command, Origin, Spelling};
 use crate::model::lab::messages::Effect;
 use crate::model::work::exam::{Grade, Trial};
-use crate::model::{Model, NodeName};
+use crate::model::{Model, ModelMut, NodeName};
 
 /// The host that follows the primary as a name in DNS does.
 pub const PRIMARY_HOST: &str = "primary";
@@ -75,13 +75,13 @@ impl fmt::Display for ExamCommand {
 }
 
 impl Handler for ExamCommand {
-    fn judge(&self, model: &Model) -> Admission {
+    fn judge(&self, model: Model) -> Admission {
         self.1.iter().try_for_each(|(keyword, value)| check(keyword, value))?;
         let known: Vec<&str> = model.names().map(NodeName::as_str).chain([PRIMARY_HOST]).collect();
         if let Some(host) = self.hosts().find(|host| !known.contains(host)) {
             return Err(format!("there is no host `{host}`. There are {}", known.join(", ")));
         }
-        if let Some((trial, Grade::Running, _)) = model.exam {
+        if let Some((trial, Grade::Running, _)) = model.shared.exam {
             return Err(format!("`exam {trial}` is under way"));
         }
         if !model.faults().is_empty() {
@@ -91,8 +91,8 @@ impl Handler for ExamCommand {
         answers(model.primary_node()).map(drop)
     }
 
-    fn begin(&self, model: &mut Model, _: Origin) -> Result<Begun, String> {
-        model.exam = Some((self.0, Grade::Running, "the shop starts".to_owned()));
+    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
+        model.shared.exam = Some((self.0, Grade::Running, "the shop starts".to_owned()));
         Ok(Begun::AtOnce(self.to_string(), vec![Effect::Exam(self.0, self.1.clone())]))
     }
 }

@@ -52,7 +52,7 @@ impl Command {
     }
 
     /// Whether it is for another group than this one: it names that group, or a node of it.
-    pub fn is_for_another(&self, model: &Model) -> bool {
+    pub fn is_for_another(&self, model: Model) -> bool {
         let (group, command) = self.aim();
         let here = command.facts().names.iter().all(|name| model.node(name).is_some());
         model.called.is_some() && (group.is_some_and(|name| model.called.as_ref() != Some(name)) || !here)

@@ -4,7 +4,7 @@ use crate::model::commands::act::Act;
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, Happened};
-use crate::model::{Model, Op, OpId};
+use crate::model::{Model, ModelMut, Op, OpId};
 
 /// Whether something is allowed; the error is a sentence that says why not and what would help.
 pub type Admission = Result<(), String>;
@@ -34,31 +34,31 @@ pub struct Ended<'a> {
 /// A family of commands.
 pub trait Handler {
     /// Whether it may run by the latest samples.
-    fn judge(&self, model: &Model) -> Admission;
+    fn judge(&self, model: Model) -> Admission;
 
     /// What a person should know before confirming it.
-    fn warn(&self, _model: &Model) -> String {
+    fn warn(&self, _model: Model) -> String {
         "This can't be undone.".to_owned()
     }
 
     /// Changes what is wanted from now on, and says what work that takes.
-    fn begin(&self, model: &mut Model, origin: Origin) -> Result<Begun, String>;
+    fn begin(&self, model: &mut ModelMut, origin: Origin) -> Result<Begun, String>;
 
     /// The operation is about to begin: notes what `op` must remember, warns the person, and returns effects that go before the work.
-    fn book(&self, _model: &mut Model, _id: OpId, _op: &mut Op) -> Vec<Effect> {
+    fn book(&self, _model: &mut ModelMut, _id: OpId, _op: &mut Op) -> Vec<Effect> {
         Vec::new()
     }
 
     /// The operation failed: takes back what was changed for it.
-    fn fail(&self, _model: &mut Model) {}
+    fn fail(&self, _model: &mut ModelMut) {}
 
     /// The operation succeeded: updates the model.
-    fn end(&self, _model: &mut Model, _ended: &Ended<'_>) -> Vec<Effect> {
+    fn end(&self, _model: &mut ModelMut, _ended: &Ended<'_>) -> Vec<Effect> {
         Vec::new()
     }
 
     /// The sentence after that: what happened, why, and what to look at. The tone rates the effect, not the call: damage is never good news.
-    fn tell(&self, _model: &Model, _ended: &Ended<'_>) -> (Tone, String) {
+    fn tell(&self, _model: Model, _ended: &Ended<'_>) -> (Tone, String) {
         (Tone::Plain, "done".to_owned())
     }
 }

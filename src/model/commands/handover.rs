@@ -18,7 +18,7 @@ use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::{Effect, Happened, Taken};
 use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::replication::status::{Link, Rung};
-use crate::model::{Lsn, Model, Node, NodeName, Op, OpId};
+use crate::model::{Lsn, Model, ModelMut, Node, NodeName, Op, OpId};
 
 /// A command about which node is the primary.
 #[derive(Clone, Debug, PartialEq)]
@@ -109,7 +109,7 @@ fn auto_failover(a: &str) -> Option<Command> {
 }
 
 impl Handler for C {
-    fn judge(&self, model: &Model) -> Admission {
+    fn judge(&self, model: Model) -> Admission {
         match self {
             Self::Promote(n) => promotable_by_hand(model, n),
             Self::Switchover(n) => switchable(model, n),
@@ -122,7 +122,7 @@ impl Handler for C {
         }
     }
 
-    fn warn(&self, model: &Model) -> String {
+    fn warn(&self, model: Model) -> String {
         match self {
             Self::Promote(n) => match model.ahead_in_words(n, size) {
                 Some(ahead) => format!("{ahead} {n} can still be promoted."),
@@ -135,16 +135,16 @@ impl Handler for C {
         }
     }
 
-    fn begin(&self, model: &mut Model, origin: Origin) -> Result<Begun, String> {
+    fn begin(&self, model: &mut ModelMut, origin: Origin) -> Result<Begun, String> {
         Ok(match self {
             Self::Promote(node) => Begun::Work(Act::Promote(node.clone())),
             Self::Switchover(node) => {
                 let old = model.primary.clone().ok_or("there is no primary")?;
-                Begun::Work(poll_standbys::switchover(model, old, node.clone()))
+                Begun::Work(poll_standbys::switchover(model.view(), old, node.clone()))
             }
             Self::Failover { allow_loss } => {
                 let waiting = if *allow_loss { poll_standbys::makes_do(model, origin) } else { None };
-                waiting.map_or_else(|| Begun::Work(poll_standbys::poll_act(model, 0)), Begun::TakenIn)
+                waiting.map_or_else(|| Begun::Work(poll_standbys::poll_act(model.view(), 0)), Begun::TakenIn)
             }
             Self::AutoFailover(auto) => {
                 let effect = poll_standbys::set_detector(model, auto.clone());
@@ -154,14 +154,14 @@ impl Handler for C {
         })
     }
 
-    fn book(&self, model: &mut Model, id: OpId, op: &mut Op) -> Vec<Effect> {
+    fn book(&self, model: &mut ModelMut, id: OpId, op: &mut Op) -> Vec<Effect> {
         match self {
             // A standby that is behind another may be promoted; the journal warns.
             Self::Promote(node) => {
                 if let Some(ahead) = model.ahead_in_words(node, |bytes| format!("{bytes} bytes")) {
                     model.say(Who::Lab, Tone::Warn, ahead);
                 }
-                op.unsafe_election = election_doubt(model, node);
+                op.unsafe_election = election_doubt(model.view(), node);
             }
             Self::Switchover(_) => poll_standbys::by_order(model, id, Kind::Switchover),
             Self::Failover { .. } => poll_standbys::by_order(model, id, Kind::Failover(Cause::Ordered)),
@@ -170,7 +170,7 @@ impl Handler for C {
         Vec::new()
     }
 
-    fn end(&self, model: &mut Model, ended: &Ended<'_>) -> Vec<Effect> {
+    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
         match (self, ended.happened) {
             // Before `become_primary`: that forgets the node's upstream, and so the history that the new timeline came from.
             (Self::Promote(node), happened) => {
@@ -191,7 +191,7 @@ impl Handler for C {
         Vec::new()
     }
 
-    fn tell(&self, model: &Model, ended: &Ended<'_>) -> (Tone, String) {
+    fn tell(&self, model: Model, ended: &Ended<'_>) -> (Tone, String) {
         match (self, ended.happened) {
             (Self::Promote(n), Happened::Promoted { timeline, fork, names }) => {
                 promoted(model, n, *timeline, *fork, names)
@@ -214,14 +214,14 @@ impl C {
 }
 
 /// A promotion by hand ends an election that waits. Any other handover forbids it: that makes a primary of its own.
-fn promotable_by_hand(model: &Model, name: &NodeName) -> Admission {
+fn promotable_by_hand(model: Model, name: &NodeName) -> Admission {
     if model.waiting_election().is_none() {
         none_under_way(model, |c| c.facts().part == Part::Moves && c.promotes().is_none())?;
     }
     promotable(model, name)
 }
 
-fn switchable(model: &Model, name: &NodeName) -> Admission {
+fn switchable(model: Model, name: &NodeName) -> Admission {
     nothing_else(model)?;
     promotable(model, name)?;
     let primary = model.primary_node().ok_or("there is no primary to hand over; `promote` makes one")?;
@@ -243,7 +243,7 @@ fn switchable(model: &Model, name: &NodeName) -> Admission {
     }
 }
 
-fn how_to_stream(model: &Model, node: &Node, from: &NodeName) -> String {
+fn how_to_stream(model: Model, node: &Node, from: &NodeName) -> String {
     let name = &node.name;
     if model.is_cut(from, name) {
         return format!("`heal {from} {name}` first");
@@ -255,7 +255,7 @@ fn how_to_stream(model: &Model, node: &Node, from: &NodeName) -> String {
 }
 
 /// A shutdown waits until each connected standby has confirmed everything. One behind a cut can't, noticed yet or not.
-fn is_silent(model: &Model, standby: &Rung) -> bool {
+fn is_silent(model: Model, standby: &Rung) -> bool {
     let cut = |up: &NodeName| model.is_cut(up, &standby.name);
     match standby.link {
         Link::LastKnown { .. } => true,
@@ -264,7 +264,7 @@ fn is_silent(model: &Model, standby: &Rung) -> bool {
     }
 }
 
-fn failable(model: &Model, allow_loss: bool) -> Admission {
+fn failable(model: Model, allow_loss: bool) -> Admission {
     // The election that waits goes on with the answers that it has.
     if allow_loss && model.waiting_election().is_some() {
         return Ok(());
@@ -301,7 +301,7 @@ fn start_or_thaw(node: &Node) -> Option<String> {
     }
 }
 
-fn fenceable(model: &Model, name: &NodeName) -> Admission {
+fn fenceable(model: Model, name: &NodeName) -> Admission {
     up(model, name)?;
     let others = |n: &&Node| n.state == NodeState::Running && n.role() == Some(Role::Primary) && n.name != *name;
     let ours = |n: &&Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
@@ -316,7 +316,7 @@ fn fenceable(model: &Model, name: &NodeName) -> Admission {
 }
 
 /// Why the durability promise doesn't cover a promotion by hand, if so (see `election`).
-fn election_doubt(model: &Model, chosen: &NodeName) -> Option<String> {
+fn election_doubt(model: Model, chosen: &NodeName) -> Option<String> {
     let rule = model.rule_at_work();
     if let (Some(node), Some(primary)) = (model.node(chosen).filter(|n| model.has_diverged(n)), &model.primary) {
         return Some(format!("{} is on another history than {primary}", node.name));
@@ -335,7 +335,7 @@ fn election_doubt(model: &Model, chosen: &NodeName) -> Option<String> {
 }
 
 /// If the fenced node was the lab's primary, the other primary takes its place.
-fn fenced(model: &mut Model, name: &NodeName) -> Vec<Effect> {
+fn fenced(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
     let other = model.nodes.iter().find(|n| {
         n.name != *name
             && n.state == NodeState::Running
@@ -351,7 +351,7 @@ fn fenced(model: &mut Model, name: &NodeName) -> Vec<Effect> {
     }
 }
 
-fn promoted(model: &Model, node: &NodeName, timeline: u32, fork: Option<Lsn>, names: &str) -> (Tone, String) {
+fn promoted(model: Model, node: &NodeName, timeline: u32, fork: Option<Lsn>, names: &str) -> (Tone, String) {
     let fork = fork.map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
     let twin = same_timeline_number(model, node).map_or(String::new(), |other| {
         format!(" ({other} began another timeline {timeline}: two histories with one number)")
@@ -365,13 +365,14 @@ fn promoted(model: &Model, node: &NodeName, timeline: u32, fork: Option<Lsn>, na
 }
 
 /// Another node that began a timeline with the same number as this node's.
-fn same_timeline_number<'a>(model: &'a Model, node: &NodeName) -> Option<&'a NodeName> {
+fn same_timeline_number<'a>(model: Model<'a>, node: &NodeName) -> Option<&'a NodeName> {
     let own = model.node(node)?.history?;
-    let others = model.timelines.iter().enumerate().filter(|(at, t)| *at != own && t.id == model.timelines[own].id);
+    let others =
+        model.group.timelines.iter().enumerate().filter(|(at, t)| *at != own && t.id == model.timelines[own].id);
     others.map(|(_, t)| &t.node).next_back()
 }
 
-fn taken_over(model: &Model, taken: &Taken) -> (Tone, String) {
+fn taken_over(model: Model, taken: &Taken) -> (Tone, String) {
     let name = model.primary.as_ref().map_or("nobody", NodeName::as_str);
     let fork = taken.fork.map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
     let (tone, rule) = match (taken.names.as_str(), rule_before(model)) {
@@ -385,13 +386,13 @@ fn taken_over(model: &Model, taken: &Taken) -> (Tone, String) {
 }
 
 /// The rule of the primary before the last handover, by its last sample.
-fn rule_before(model: &Model) -> Option<String> {
+fn rule_before(model: Model) -> Option<String> {
     let old = model.handovers.last()?.old.as_ref()?;
     let names = &model.node(old)?.sample.as_ref()?.settings.synchronous_standby_names;
     Some(names.trim().to_owned()).filter(|names| !names.is_empty())
 }
 
-fn only_one_left(model: &Model, name: &NodeName) -> String {
+fn only_one_left(model: Model, name: &NodeName) -> String {
     let runs = |n: &&Node| n.state == NodeState::Running && n.role() == Some(Role::Primary) && n.name != *name;
     let primary = model.primary_node().filter(runs).into_iter();
     let left: Vec<&str> = primary.chain(model.rivals().filter(runs)).map(|n| n.name.as_str()).collect();
@@ -404,9 +405,9 @@ fn only_one_left(model: &Model, name: &NodeName) -> String {
     }
 }
 
-impl Model {
+impl Model<'_> {
     /// Whether a standby is being promoted by hand.
-    pub fn is_promoting(&self) -> bool {
+    pub fn is_promoting(self) -> bool {
         self.begun().any(|command| command.promotes().is_some())
     }
 }

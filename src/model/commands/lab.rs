@@ -20,7 +20,7 @@ use crate::model::primaries::row_changes;
 use crate::model::work::ledger::{Ids, count, listed, or};
 use crate::model::work::node_rows::Reading;
 use crate::model::work::verdict::{self, Case, Side, Verdict as Judgment, Verification};
-use crate::model::{Model, NodeName, Op, OpId, Stage};
+use crate::model::{Model, ModelMut, NodeName, Op, OpId, Stage};
 
 /// SQL for a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,63 +108,65 @@ fn sql(a: &str) -> Option<Command> {
 }
 
 impl Handler for C {
-    fn judge(&self, model: &Model) -> Admission {
+    fn judge(&self, model: Model) -> Admission {
         match self {
             Self::Heartbeat(on) if *on == model.heartbeat => {
                 Err(format!("the heartbeat is {} already", if *on { "on" } else { "off" }))
             }
             Self::Sql(Sql { node, session, .. }) => {
                 exists(model, node)?;
-                session.as_ref().map_or(Ok(()), |name| model.may_ask(name, node))
+                session.as_ref().map_or(Ok(()), |name| model.shared.may_ask(name, node))
             }
             Self::Heartbeat(_) | Self::Verify | Self::Reset => Ok(()),
         }
     }
 
-    fn warn(&self, _: &Model) -> String {
+    fn warn(&self, _: Model) -> String {
         "Every node is thrown away and the first cluster is made again. Writes, timelines and added nodes are gone."
             .to_owned()
     }
 
-    fn begin(&self, model: &mut Model, origin: Origin) -> Result<Begun, String> {
+    fn begin(&self, model: &mut ModelMut, origin: Origin) -> Result<Begun, String> {
         Ok(Begun::Work(match self.clone() {
             Self::Heartbeat(on) => return Ok(heartbeat(model, on)),
             Self::Verify => Act::Verify(model.names().cloned().collect()),
-            Self::Reset => Act::Reset(model.topology.clone()),
+            Self::Reset => Act::Reset(model.shared.topology.clone()),
             Self::Sql(sql) => {
-                let opens = sql.session.as_ref().is_some_and(|name| !model.has_session(name));
+                let opens = sql.session.as_ref().is_some_and(|name| !model.shared.has_session(name));
                 Act::Sql { sql, opens, lesson: origin == Origin::Script }
             }
         }))
     }
 
-    fn book(&self, model: &mut Model, id: OpId, op: &mut Op) -> Vec<Effect> {
+    fn book(&self, model: &mut ModelMut, id: OpId, op: &mut Op) -> Vec<Effect> {
         match self {
             Self::Verify => op.ledger = Some(model.ledger.clone()),
             Self::Reset => {
                 model.writer.plan.target = None;
                 return vec![Effect::Heartbeat(None), Effect::Writer(model.writer.plan.clone())];
             }
-            Self::Sql(Sql { node, session: Some(session), .. }) => model.session_begins(session, node, id, op.origin),
+            Self::Sql(Sql { node, session: Some(session), .. }) => {
+                model.shared.session_begins(session, node, id, op.origin);
+            }
             Self::Sql(_) | Self::Heartbeat(_) => {}
         }
         Vec::new()
     }
 
     /// `outcomes` fills in the reason.
-    fn fail(&self, model: &mut Model) {
+    fn fail(&self, model: &mut ModelMut) {
         if *self == Self::Reset {
-            model.stage = Stage::Failed(String::new());
+            model.shared.stage = Stage::Failed(String::new());
         }
     }
 
-    fn end(&self, model: &mut Model, ended: &Ended<'_>) -> Vec<Effect> {
+    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
         match (self, ended.happened) {
             (Self::Verify, Happened::Verified(reading)) => verified(model, reading, ended.op),
             (Self::Sql(sql), Happened::Sql(result)) => {
-                model.sql = Some((sql.node.clone(), result.clone()));
+                model.shared.sql = Some((sql.node.clone(), result.clone()));
                 if ended.op.origin != Origin::Script {
-                    model.own_sql = model.sql.clone();
+                    model.shared.own_sql.clone_from(&model.shared.sql);
                 }
             }
             (Self::Reset, happened) => return model.begin_anew(happened),
@@ -173,7 +175,7 @@ impl Handler for C {
         Vec::new()
     }
 
-    fn tell(&self, model: &Model, ended: &Ended<'_>) -> (Tone, String) {
+    fn tell(&self, model: Model, ended: &Ended<'_>) -> (Tone, String) {
         match (self, ended.happened) {
             (Self::Verify, _) => verdict_in_words(model),
             (Self::Sql(Sql { node, .. }), Happened::Sql(result)) => match &result.error {
@@ -181,7 +183,7 @@ impl Handler for C {
                 None => (Tone::Plain, format!("{node} answers: {}", answer(result))),
             },
             (Self::Reset, _) => {
-                let seconds = model.now.ms_since(ended.op.since) as f64 / 1e3;
+                let seconds = model.shared.now.ms_since(ended.op.since) as f64 / 1e3;
                 (Tone::Good, format!("the lab is back in its first state after {seconds:.1} s"))
             }
             (Self::Sql(_) | Self::Heartbeat(_), _) => (Tone::Plain, format!("{self}: done")),
@@ -189,9 +191,9 @@ impl Handler for C {
     }
 }
 
-fn heartbeat(model: &mut Model, on: bool) -> Begun {
+fn heartbeat(model: &mut ModelMut, on: bool) -> Begun {
     model.heartbeat = on;
-    model.heart_since = model.now;
+    model.heart_since = model.shared.now;
     let sentence = if on {
         "heartbeat on: a small write every 100 ms keeps standbys answering"
     } else {
@@ -200,28 +202,28 @@ fn heartbeat(model: &mut Model, on: bool) -> Begun {
     Begun::AtOnce(sentence.to_owned(), vec![Effect::Heartbeat(model.primary.clone().filter(|_| on))])
 }
 
-fn verified(model: &mut Model, reading: &Reading, op: &Op) {
-    let (mut reading, meshed) = (reading.clone(), !model.subscription_status.is_empty());
+fn verified(model: &mut ModelMut, reading: &Reading, op: &Op) {
+    let (mut reading, meshed) = (reading.clone(), !model.shared.subscription_status.is_empty());
     let foreign = if meshed { reading.part(&model.clients(), model.primary.as_ref()) } else { Ids::default() };
     let ledger = op.ledger.clone().unwrap_or_else(|| model.ledger.clone());
     let rivals: Vec<NodeName> = model.rivals().map(|n| n.name.clone()).collect();
     let mut verification = verdict::judge(&Case {
-        at: model.now,
+        at: model.shared.now,
         ledger: &ledger,
         now: &model.ledger,
         reading: &reading,
         primary: model.primary.as_ref(),
         system_identifier: model.system_identifier,
-        marker: &marker(&model.lab, model.called.as_ref()),
+        marker: &marker(&model.shared.lab, model.called.as_ref()),
         rivals: &rivals,
     });
     verification.asked = op.since;
-    verification.missing_wal = model.missing_wal().filter(|_| model.has_programs);
+    verification.missing_wal = model.missing_wal().filter(|_| model.shared.has_programs);
     if meshed {
         (verification.acked, verification.foreign) = (or(&ledger.acked, &ledger.warned), foreign);
     }
     // Until a promotion is complete nobody can say which history counts.
-    if model.is_promoting() || model.handover().is_some() {
+    if model.view().is_promoting() || model.view().handover().is_some() {
         let why = "a promotion is under way".to_owned();
         verification =
             Verification { judged: false, lost: 0, stranded: 0, verdict: Judgment::Unknown(why), ..verification };
@@ -235,7 +237,7 @@ fn answer(result: &SqlResult) -> String {
     if result.rows.is_empty() || rows.is_empty() { result.tag.clone() } else { rows }
 }
 
-fn verdict_in_words(model: &Model) -> (Tone, String) {
+fn verdict_in_words(model: Model) -> (Tone, String) {
     let Some(v) = &model.verification else { return (Tone::Bad, "nothing was read".to_owned()) };
     let tone = match v.verdict {
         Judgment::Sound if v.is_well() => Tone::Good,

@@ -12,7 +12,7 @@ use crate::model::commands::{Command, Origin, Spelling};
 use crate::model::lab::journal::Tone;
 use crate::model::network::links::{self, End, Harm, Lane, Which};
 use crate::model::nodes::sample::NodeState;
-use crate::model::{Model, Node, NodeName};
+use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// A command about links.
 #[derive(Clone, Debug, PartialEq)]
@@ -101,7 +101,7 @@ fn throttle(a: &str) -> Option<Command> {
 }
 
 impl Handler for C {
-    fn judge(&self, model: &Model) -> Admission {
+    fn judge(&self, model: Model) -> Admission {
         match self {
             Self::Harm(harm, which) => harmable(model, *harm, which),
             Self::Heal(which) => healable(model, which),
@@ -109,30 +109,30 @@ impl Handler for C {
         }
     }
 
-    fn begin(&self, model: &mut Model, _: Origin) -> Result<Begun, String> {
-        let pairs = |model: &Model, which: &Which| which.pairs(model.linked().into_iter());
+    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
+        let pairs = |model: Model, which: &Which| which.pairs(model.linked().into_iter());
         match self {
             Self::Harm(harm, which) => {
-                let pairs = pairs(model, which);
-                model.links.harm(pairs, *harm);
+                let pairs = pairs(model.view(), which);
+                model.shared.links.harm(pairs, *harm);
             }
             Self::Heal(which) => {
-                let pairs = pairs(model, which);
-                model.links.heal(&pairs);
+                let pairs = pairs(model.view(), which);
+                model.shared.links.heal(&pairs);
             }
             Self::HealAll => {}
         }
-        Ok(Begun::Work(Act::Links(model.links.clone())))
+        Ok(Begun::Work(Act::Links(model.shared.links.clone())))
     }
 
     /// Only a relay for the clients can fail to be made, so only the clients' faults are taken back.
-    fn fail(&self, model: &mut Model) {
+    fn fail(&self, model: &mut ModelMut) {
         if let Self::Harm(..) = self {
-            model.links.spare_clients();
+            model.shared.links.spare_clients();
         }
     }
 
-    fn tell(&self, model: &Model, _: &Ended<'_>) -> (Tone, String) {
+    fn tell(&self, model: Model, _: &Ended<'_>) -> (Tone, String) {
         match self {
             Self::Harm(harm, which) if !model.has_link(which) => (Tone::Warn, describe_future_fault(*harm, which)),
             Self::Harm(harm, which) => (Tone::Warn, describe_fault(model, *harm, which)),
@@ -142,10 +142,11 @@ impl Handler for C {
     }
 }
 
-fn harmable(model: &Model, harm: Harm, which: &Which) -> Admission {
+fn harmable(model: Model, harm: Harm, which: &Which) -> Admission {
     check_ends(model, which)?;
     let pairs = which.pairs(model.linked().into_iter());
-    if let (Some(why), true) = (&model.platform.direct_links, which.is_between_nodes(model.linked().into_iter())) {
+    if let (Some(why), true) = (&model.shared.platform.direct_links, which.is_between_nodes(model.linked().into_iter()))
+    {
         return Err(format!("links between nodes can't be faulted here, they are direct: {why}"));
     }
     if let (Harm::Refuse, Which::Toward(a, b)) = (harm, which)
@@ -153,14 +154,14 @@ fn harmable(model: &Model, harm: Harm, which: &Which) -> Admission {
     {
         return Err(format!("{a} opens no connection to {b}; {b} connects to {a}: `refuse {b} -> {a}`"));
     }
-    if pairs.iter().all(|(a, b)| model.links.lane(a, b).has(harm)) {
+    if pairs.iter().all(|(a, b)| model.shared.links.lane(a, b).has(harm)) {
         return Err(format!("{} is {} already", which.in_words(), harm.word()));
     }
     Ok(())
 }
 
 /// All ends exist, and no link leads back to its own end.
-fn check_ends(model: &Model, which: &Which) -> Admission {
+fn check_ends(model: Model, which: &Which) -> Admission {
     for end in which.ends() {
         let Some(node) = end.node().filter(|node| !model.linked().contains(node)) else { continue };
         exists(model, node)?;
@@ -171,9 +172,9 @@ fn check_ends(model: &Model, which: &Which) -> Admission {
     }
 }
 
-fn healable(model: &Model, which: &Which) -> Admission {
+fn healable(model: Model, which: &Which) -> Admission {
     check_ends(model, which)?;
-    if which.pairs(model.linked().into_iter()).iter().any(|(a, b)| model.links.lane(a, b) != Lane::default()) {
+    if which.pairs(model.linked().into_iter()).iter().any(|(a, b)| model.shared.links.lane(a, b) != Lane::default()) {
         return Ok(());
     }
     let frozen = |n: &&Node| n.state == NodeState::Frozen;
@@ -184,11 +185,11 @@ fn healable(model: &Model, which: &Which) -> Admission {
     Err(format!("nothing is wrong with {what}{hint}"))
 }
 
-fn describe_fault(model: &Model, harm: Harm, which: &Which) -> String {
+fn describe_fault(model: Model, harm: Harm, which: &Which) -> String {
     let what = which.in_words();
     match (harm, which) {
         (Harm::Cut, Which::Of(end)) => format!("{end} is isolated: {what} is cut, silently; nobody is told"),
-        (Harm::Cut, Which::Toward(a, b)) if model.links.lane(b, a).cut => {
+        (Harm::Cut, Which::Toward(a, b)) if model.shared.links.lane(b, a).cut => {
             format!("{what} is cut, silently: neither side is told")
         }
         (Harm::Cut, Which::Toward(a, b)) if [a, b].iter().all(|end| can_receive(model, end)) => {
@@ -215,7 +216,7 @@ fn describe_fault(model: &Model, harm: Harm, which: &Which) -> String {
 }
 
 /// The links that exist among these, each once, beginning with the end that connects.
-fn links(model: &Model, which: &Which) -> Vec<(End, End)> {
+fn links(model: Model, which: &Which) -> Vec<(End, End)> {
     let mut found: Vec<(End, End)> = Vec::new();
     for (a, b) in which.pairs(model.linked().into_iter()) {
         let link = if model.connects(&a, &b) { (a, b) } else { (b, a) };
@@ -231,9 +232,9 @@ fn listed(links: &[&(End, End)]) -> String {
 }
 
 /// When a delay or limit will show, if some of the links are cut.
-fn once_healed(model: &Model, which: &Which) -> String {
+fn once_healed(model: Model, which: &Which) -> String {
     let all = links(model, which);
-    let cut: Vec<&(End, End)> = all.iter().filter(|(a, b)| model.links.is_cut(a, b)).collect();
+    let cut: Vec<&(End, End)> = all.iter().filter(|(a, b)| model.shared.links.is_cut(a, b)).collect();
     match cut.len() {
         0 => String::new(),
         n if n == all.len() => ", once the cut is healed".to_owned(),
@@ -242,7 +243,7 @@ fn once_healed(model: &Model, which: &Which) -> String {
 }
 
 /// What happens to open connections that are refused from now on, and which nodes notice: cut links and frozen nodes differ.
-fn describe_resets(model: &Model, which: &Which) -> String {
+fn describe_resets(model: Model, which: &Which) -> String {
     let all = links(model, which);
     // The nodes at these links for which `so` holds.
     let named = |so: &dyn Fn(&End) -> bool, links: &[&(End, End)]| {
@@ -251,7 +252,7 @@ fn describe_resets(model: &Model, which: &Which) -> String {
         ends.map(|end| end.to_string()).collect::<Vec<_>>()
     };
     let (gone, there): (Vec<_>, Vec<_>) = all.iter().partition(|(a, b)| is_down(model, a) || is_down(model, b));
-    let (cut, open): (Vec<_>, Vec<_>) = there.into_iter().partition(|(a, b)| model.links.is_cut(a, b));
+    let (cut, open): (Vec<_>, Vec<_>) = there.into_iter().partition(|(a, b)| model.shared.links.is_cut(a, b));
     match (open.is_empty(), cut.is_empty()) {
         (true, true) => {
             let down = named(&|end: &End| is_down(model, end), &gone);
@@ -286,14 +287,14 @@ fn describe_future_fault(harm: Harm, which: &Which) -> String {
     format!("nothing goes over {what} now; from its first connection on it is {fault}")
 }
 
-fn is_frozen(model: &Model, end: &End) -> bool {
+fn is_frozen(model: Model, end: &End) -> bool {
     end.node().and_then(|n| model.node(n)).is_some_and(|n| n.state == NodeState::Frozen)
 }
 
-fn is_down(model: &Model, end: &End) -> bool {
+fn is_down(model: Model, end: &End) -> bool {
     end.node().and_then(|n| model.node(n)).is_some_and(|n| matches!(n.state, NodeState::Exited(_) | NodeState::Created))
 }
 
-fn can_receive(model: &Model, end: &End) -> bool {
+fn can_receive(model: Model, end: &End) -> bool {
     end.node().is_none_or(|n| model.node(n).is_some_and(|n| n.state == NodeState::Running))
 }

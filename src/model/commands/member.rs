@@ -17,7 +17,7 @@ use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::{Effect, Happened};
 use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::work::ledger::{Ids, and, count, listed, or};
-use crate::model::{Model, Node, NodeName, Op, OpId, Stamp};
+use crate::model::{Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
 
 /// How a node that has left the cluster's history comes back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,7 +131,7 @@ fn add(a: &str) -> Option<Command> {
 }
 
 impl Handler for C {
-    fn judge(&self, model: &Model) -> Admission {
+    fn judge(&self, model: Model) -> Admission {
         match self {
             Self::Follow { standby, upstream } => followable(model, standby, upstream),
             Self::FollowAll(upstream) => followable_by_all(model, upstream),
@@ -142,7 +142,7 @@ impl Handler for C {
         }
     }
 
-    fn warn(&self, model: &Model) -> String {
+    fn warn(&self, model: Model) -> String {
         match self {
             Self::Rejoin { node, .. } => format!(
                 "{}{node} becomes a standby. The lab counts the writer's rows that only {node} has, where they can be read. Then everything that \
@@ -155,13 +155,15 @@ impl Handler for C {
         }
     }
 
-    fn begin(&self, model: &mut Model, _: Origin) -> Result<Begun, String> {
+    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
         let primary = || model.primary.clone().ok_or("there is no primary");
         Ok(Begun::Work(match self.clone() {
             Self::Follow { standby, upstream } => Act::Follow { standby, upstream },
-            Self::FollowAll(upstream) => Act::FollowAll { standbys: all_that_can_follow(model, &upstream), upstream },
+            Self::FollowAll(upstream) => {
+                Act::FollowAll { standbys: all_that_can_follow(model.view(), &upstream), upstream }
+            }
             Self::Rejoin { node, way } => {
-                let source = primary_to_follow(model).map(|n| n.name.clone()).ok_or("there is no primary")?;
+                let source = primary_to_follow(model.view()).map(|n| n.name.clone()).ok_or("there is no primary")?;
                 Act::Rejoin { histories: model.pair(&node, &source), clients: model.clients(), node, source, way }
             }
             Self::Add { name, from } => Act::Add { name, upstream: from.map_or_else(primary, Ok)? },
@@ -170,9 +172,9 @@ impl Handler for C {
         }))
     }
 
-    fn book(&self, model: &mut Model, _: OpId, op: &mut Op) -> Vec<Effect> {
+    fn book(&self, model: &mut ModelMut, _: OpId, op: &mut Op) -> Vec<Effect> {
         match self {
-            Self::FollowAll(upstream) => op.targets = all_that_can_follow(model, upstream),
+            Self::FollowAll(upstream) => op.targets = all_that_can_follow(model.view(), upstream),
             Self::Rejoin { node, .. } => {
                 let effects = adopt_running_primary(model);
                 warn_of_one_number(model, node);
@@ -185,13 +187,13 @@ impl Handler for C {
         Vec::new()
     }
 
-    fn fail(&self, model: &mut Model) {
+    fn fail(&self, model: &mut ModelMut) {
         if let Self::Add { name, .. } | Self::AddFresh(name) = self {
             model.nodes.retain(|n| n.name != *name || n.sample.is_some());
         }
     }
 
-    fn end(&self, model: &mut Model, ended: &Ended<'_>) -> Vec<Effect> {
+    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
         match self {
             Self::Follow { standby, upstream } => follow(model, standby, upstream),
             Self::FollowAll(upstream) => followed_all(model, upstream, ended.happened, ended.op),
@@ -207,7 +209,7 @@ impl Handler for C {
         Vec::new()
     }
 
-    fn tell(&self, model: &Model, ended: &Ended<'_>) -> (Tone, String) {
+    fn tell(&self, model: Model, ended: &Ended<'_>) -> (Tone, String) {
         match (self, ended.happened) {
             (Self::Follow { standby, upstream }, _) => (Tone::Plain, format!("{standby} is told to follow {upstream}")),
             (Self::FollowAll(upstream), Happened::Followed { missed }) if !missed.is_empty() => {
@@ -231,7 +233,7 @@ impl Handler for C {
     }
 }
 
-fn followable(model: &Model, standby: &NodeName, upstream: &NodeName) -> Admission {
+fn followable(model: Model, standby: &NodeName, upstream: &NodeName) -> Admission {
     exists(model, upstream)?;
     if standby == upstream {
         return Err(format!("{standby} can't follow itself"));
@@ -261,12 +263,12 @@ fn followable(model: &Model, standby: &NodeName, upstream: &NodeName) -> Admissi
     }
 }
 
-fn parted(model: &Model, node: &NodeName, from: &NodeName) -> bool {
+fn parted(model: Model, node: &NodeName, from: &NodeName) -> bool {
     model.node(node).zip(model.node(from)).is_some_and(|(node, from)| model.has_parted(node, from))
 }
 
 /// Directly or through other nodes.
-fn follows_already(model: &Model, node: &NodeName, other: &NodeName) -> bool {
+fn follows_already(model: Model, node: &NodeName, other: &NodeName) -> bool {
     let mut at = model.node(node);
     for _ in 0..model.nodes.len() {
         match at.filter(|n| n.role() != Some(Role::Primary)).and_then(|n| n.upstream.as_ref()) {
@@ -278,12 +280,12 @@ fn follows_already(model: &Model, node: &NodeName, other: &NodeName) -> bool {
     false
 }
 
-fn unused(model: &Model, name: &NodeName) -> Admission {
+fn unused(model: Model, name: &NodeName) -> Admission {
     let being_made = model.begun().any(|c| c.facts().makes.as_ref() == Some(name));
     if model.node(name).is_some() || being_made { Err(format!("there is a node {name} already")) } else { Ok(()) }
 }
 
-fn addable(model: &Model, name: &NodeName, from: Option<&NodeName>) -> Admission {
+fn addable(model: Model, name: &NodeName, from: Option<&NodeName>) -> Admission {
     unused(model, name)?;
     match from {
         Some(from) => running(model, from),
@@ -291,7 +293,7 @@ fn addable(model: &Model, name: &NodeName, from: Option<&NodeName>) -> Admission
     }
 }
 
-fn removable(model: &Model, name: &NodeName) -> Admission {
+fn removable(model: Model, name: &NodeName) -> Admission {
     exists(model, name)?;
     if model.primary.as_ref() == Some(name) {
         Err(format!("{name} is the primary; promote a standby first, or `reset`"))
@@ -300,7 +302,7 @@ fn removable(model: &Model, name: &NodeName) -> Admission {
     }
 }
 
-fn followable_by_all(model: &Model, upstream: &NodeName) -> Admission {
+fn followable_by_all(model: Model, upstream: &NodeName) -> Admission {
     running(model, upstream)?;
     let can = |n: &Node| {
         n.name != *upstream && n.upstream.as_ref() != Some(upstream) && followable(model, &n.name, upstream).is_ok()
@@ -309,10 +311,10 @@ fn followable_by_all(model: &Model, upstream: &NodeName) -> Admission {
 }
 
 /// The primary that a returning server will follow: the lab's primary. If that is down and exactly one other primary runs, the other one.
-fn primary_to_follow(model: &Model) -> Option<&Node> {
-    let primary = model.primary_node();
+fn primary_to_follow(model: Model<'_>) -> Option<&Node> {
+    let primary = model.group.primary_node();
     let is_down = |node: &Node| matches!(node.state, NodeState::Exited(_)) && model.return_of(&node.name).is_none();
-    let mut others = model.rivals();
+    let mut others = model.group.rivals();
     match (others.next(), others.next()) {
         (Some(other), None) if primary.is_some_and(is_down) => Some(other),
         _ => primary,
@@ -320,19 +322,19 @@ fn primary_to_follow(model: &Model) -> Option<&Node> {
 }
 
 /// The lab's primary and the one that takes its place, if a returning server follows another one.
-fn change_of_primary(model: &Model) -> Option<(NodeName, NodeName)> {
+fn change_of_primary(model: Model) -> Option<(NodeName, NodeName)> {
     let new = &primary_to_follow(model)?.name;
     model.primary.clone().filter(|old| old != new).map(|old| (old, new.clone()))
 }
 
-fn adopt_running_primary(model: &mut Model) -> Vec<Effect> {
-    let Some((old, new)) = change_of_primary(model) else { return Vec::new() };
+fn adopt_running_primary(model: &mut ModelMut) -> Vec<Effect> {
+    let Some((old, new)) = change_of_primary(model.view()) else { return Vec::new() };
     model.say(Who::Lab, Tone::Warn, format!("{old} is down: {new} becomes the lab's primary"));
     promotion::become_primary(model, &new, Some(format!("{old} was down, and {new} was kept")))
 }
 
 /// Several nodes may rejoin at once, each on its own, to the same primary.
-fn rejoinable(model: &Model, name: &NodeName, way: Option<Way>) -> Admission {
+fn rejoinable(model: Model, name: &NodeName, way: Option<Way>) -> Admission {
     nobody_moves(model)?;
     let node = exists(model, name)?;
     not_returning(model, name)?;
@@ -386,7 +388,7 @@ fn rejoinable(model: &Model, name: &NodeName, way: Option<Way>) -> Admission {
 }
 
 /// The standbys that `follow all` repoints: all that run, but for those that follow `upstream` already and those that it follows itself.
-fn all_that_can_follow(model: &Model, upstream: &NodeName) -> Vec<NodeName> {
+fn all_that_can_follow(model: Model, upstream: &NodeName) -> Vec<NodeName> {
     let can = |n: &&Node| {
         let running = n.state == NodeState::Running;
         n.upstream.as_ref() != Some(upstream) && running && followable(model, &n.name, upstream).is_ok()
@@ -395,10 +397,10 @@ fn all_that_can_follow(model: &Model, upstream: &NodeName) -> Vec<NodeName> {
 }
 
 /// The screen shows a node while it is being made.
-fn add_to_model(model: &mut Model, name: &NodeName, upstream: Option<NodeName>) {
+fn add_to_model(model: &mut ModelMut, name: &NodeName, upstream: Option<NodeName>) {
     if model.node(name).is_none() {
         if let Some(upstream) = &upstream {
-            model.places.join(name, upstream);
+            model.shared.places.join(name, upstream);
         }
         let history = upstream.as_ref().and_then(|u| model.node(u)).and_then(|n| n.history);
         model.nodes.push(Node { history, ..Node::new(name.clone(), upstream) });
@@ -406,7 +408,7 @@ fn add_to_model(model: &mut Model, name: &NodeName, upstream: Option<NodeName>) 
 }
 
 /// Warns before the rejoin begins if a timeline that only the node has shares its number with one of the primary's.
-fn warn_of_one_number(model: &mut Model, node: &NodeName) {
+fn warn_of_one_number(model: &mut ModelMut, node: &NodeName) {
     let Some(source) = model.primary.clone() else { return };
     if let Some(why) = model.pair(node, &source).one_number() {
         let text = format!(
@@ -417,16 +419,16 @@ fn warn_of_one_number(model: &mut Model, node: &NodeName) {
     }
 }
 
-fn followed_all(model: &mut Model, upstream: &NodeName, happened: &Happened, op: &Op) {
+fn followed_all(model: &mut ModelMut, upstream: &NodeName, happened: &Happened, op: &Op) {
     let Happened::Followed { missed } = happened else { return };
-    for standby in all_that_can_follow(model, upstream) {
+    for standby in all_that_can_follow(model.view(), upstream) {
         if op.targets.contains(&standby) && !missed.iter().any(|(n, _)| *n == standby) {
             follow(model, &standby, upstream);
         }
     }
 }
 
-fn has_rejoined(model: &mut Model, name: &NodeName, happened: &Happened) {
+fn has_rejoined(model: &mut ModelMut, name: &NodeName, happened: &Happened) {
     let Happened::Rejoined(how) = happened else { return };
     let served = model.serving().cloned();
     follow(model, name, &how.source);
@@ -441,52 +443,52 @@ fn has_rejoined(model: &mut Model, name: &NodeName, happened: &Happened) {
         }
     }
     model.leave_waiting_behind(served.as_ref());
-    let at = model.now;
+    let at = model.shared.now;
     model.rejoins.push((at, name.clone(), how.clone()));
     drop_from_verification(model, name);
 }
 
 /// The rows that only this node had are gone: the last verification must not report them any more.
-fn drop_from_verification(model: &mut Model, name: &NodeName) {
+fn drop_from_verification(model: &mut ModelMut, name: &NodeName) {
     let read = model.verification.take();
     model.verification = read.and_then(|v| v.without(name, model.primary.as_ref()));
 }
 
-fn follow(model: &mut Model, standby: &NodeName, upstream: &NodeName) {
+fn follow(model: &mut ModelMut, standby: &NodeName, upstream: &NodeName) {
     if let Some(node) = model.node_mut(standby) {
         node.forked_told = false;
         node.upstream = Some(upstream.clone());
     }
 }
 
-fn removed(model: &mut Model, name: &NodeName) -> Vec<Effect> {
+fn removed(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
     if model.serving() == Some(name) {
         // The commits that waited there went with it.
         model.waiting_told = 0;
     }
     model.nodes.retain(|n| n.name != *name);
-    model.links.forget(name);
-    model.places.forget(name);
+    model.shared.links.forget(name);
+    model.shared.places.forget(name);
     drop_from_verification(model, name);
     if model.writer.plan.target.as_ref() != Some(name) {
         return Vec::new();
     }
     model.writer.follows = true;
-    model.writer.plan.target.clone_from(&model.primary);
+    model.group.writer.plan.target.clone_from(&model.group.primary);
     model.say(Who::Lab, Tone::Plain, "the writer follows the primary again: its target is gone");
     vec![Effect::Writer(model.writer.plan.clone())]
 }
 
 /// Reports the rows that only the returning node has, before they are thrown away.
-pub fn counted(model: &mut Model, id: OpId, only: &Ids) {
-    let command = model.ops.get(&id).and_then(|op| op.command.as_ref());
+pub fn counted(model: &mut ModelMut, id: OpId, only: &Ids) {
+    let command = model.shared.ops.get(&id).and_then(|op| op.command.as_ref());
     let Some(Command::Member(C::Rejoin { node, .. })) = command.filter(|_| !only.is_empty()) else { return };
     let node = node.clone();
-    let text = stranded(model, &node, only);
+    let text = stranded(model.view(), &node, only);
     model.say(Who::Lab, Tone::Warn, text);
 }
 
-fn stranded(model: &Model, node: &NodeName, only: &Ids) -> String {
+fn stranded(model: Model, node: &NodeName, only: &Ids) -> String {
     let (rows, acked) = (count(only), acknowledged(model, only));
     format!(
         "{} of the writer {} only on {node}: stranded ({}), {acked} of them acknowledged",
@@ -496,11 +498,11 @@ fn stranded(model: &Model, node: &NodeName, only: &Ids) -> String {
     )
 }
 
-fn acknowledged(model: &Model, ids: &Ids) -> u64 {
+fn acknowledged(model: Model, ids: &Ids) -> u64 {
     count(&and(ids, &or(&model.ledger.acked, &model.ledger.warned)))
 }
 
-fn describe_rejoin(model: &Model, node: &NodeName, how: &Rejoined, since: Stamp) -> (Tone, String) {
+fn describe_rejoin(model: Model, node: &NodeName, how: &Rejoined, since: Stamp) -> (Tone, String) {
     let way = match how.road {
         Road::Straight => format!("{node} had nothing that {} lacks", how.source),
         Road::Rewound => format!("pg_rewind took {node} back"),
@@ -530,10 +532,10 @@ fn describe_rejoin(model: &Model, node: &NodeName, how: &Rejoined, since: Stamp)
             )
         }
     };
-    let may_hold_more = beyond.is_some() && model.has_programs;
+    let may_hold_more = beyond.is_some() && model.shared.has_programs;
     let others = if may_hold_more { "; whatever other programs committed there is thrown away, too" } else { "" };
     let nothing = how.only.as_ref().is_ok_and(Ids::is_empty) && !may_hold_more;
-    let seconds = model.now.ms_since(since) as f64 / 1e3;
+    let seconds = model.shared.now.ms_since(since) as f64 / 1e3;
     let tone = if nothing { Tone::Good } else { Tone::Warn };
     (tone, format!("{node} follows {} after {seconds:.1} s: {way}{detour}{fork}{rows}{others}", how.source))
 }

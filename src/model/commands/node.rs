@@ -13,7 +13,7 @@ use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, Happened};
 use crate::model::nodes::sample::{NodeState, Role, SenderRow};
 use crate::model::replication::wal_senders::{Feed, is_called, senders};
-use crate::model::{Model, Node, NodeName};
+use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// What is done to all processes of a node at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -255,7 +255,7 @@ fn assignment(line: &str) -> Option<(&str, &str)> {
 }
 
 impl Handler for C {
-    fn judge(&self, model: &Model) -> Admission {
+    fn judge(&self, model: Model) -> Admission {
         match self {
             Self::Power(power, n) => match power {
                 Power::Kill => up(model, n),
@@ -276,7 +276,7 @@ impl Handler for C {
         }
     }
 
-    fn begin(&self, model: &mut Model, _: Origin) -> Result<Begun, String> {
+    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
         Ok(Begun::Work(match self.clone() {
             Self::Power(power, node) => Act::Power(power, node),
             Self::Raise(node) => {
@@ -294,20 +294,20 @@ impl Handler for C {
         }))
     }
 
-    fn end(&self, model: &mut Model, ended: &Ended<'_>) -> Vec<Effect> {
+    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
         match self {
             Self::Power(Power::Kill, n) => model.set_state(n, NodeState::Exited(Some(137))),
             Self::Power(Power::Stop, n) => model.set_state(n, NodeState::Exited(Some(0))),
             Self::Power(Power::Freeze, n) => model.set_state(n, NodeState::Frozen),
             Self::Power(Power::Start | Power::Restart | Power::Thaw, n) | Self::Raise(n) => {
                 model.set_state(n, NodeState::Running);
-                model.heart_since = model.now;
+                model.heart_since = model.shared.now;
             }
             Self::PauseReplay(n) => set_replay_paused(model, n, true),
             Self::ResumeReplay(n) => set_replay_paused(model, n, false),
             Self::Set { node, .. } => record_setting(model, node.as_ref(), &Command::from(self.clone())),
             Self::Files(n) => {
-                let now = model.now;
+                let now = model.shared.now;
                 if let (Some(node), Happened::Files(result)) = (model.node_mut(n), ended.happened) {
                     node.files = Some((now, result.clone()));
                 }
@@ -317,7 +317,7 @@ impl Handler for C {
         Vec::new()
     }
 
-    fn tell(&self, model: &Model, ended: &Ended<'_>) -> (Tone, String) {
+    fn tell(&self, model: Model, ended: &Ended<'_>) -> (Tone, String) {
         match self {
             Self::Power(Power::Kill, n) => (Tone::Warn, killed(model, n)),
             Self::Power(Power::Stop, n) => (Tone::Warn, stopped(model, n)),
@@ -354,23 +354,23 @@ impl Handler for C {
 }
 
 /// On one node, or on all of the group.
-fn record_setting(model: &mut Model, node: Option<&NodeName>, command: &Command) {
+fn record_setting(model: &mut ModelMut, node: Option<&NodeName>, command: &Command) {
     let Some((name, value, _)) = command.setting() else { return };
     for server in model.nodes.iter_mut().filter(|server| node.is_none_or(|node| server.name == *node)) {
         server.changed.insert(name.to_owned(), value.to_owned());
     }
 }
 
-fn freezable(model: &Model, name: &NodeName) -> Admission {
+fn freezable(model: Model, name: &NodeName) -> Admission {
     running(model, name)?;
-    model.platform.no_freezer.as_ref().map_or(Ok(()), |why| Err(format!("nodes can't be frozen here: {why}")))
+    model.shared.platform.no_freezer.as_ref().map_or(Ok(()), |why| Err(format!("nodes can't be frozen here: {why}")))
 }
 
-fn thawable(model: &Model, name: &NodeName) -> Admission {
+fn thawable(model: Model, name: &NodeName) -> Admission {
     if exists(model, name)?.state == NodeState::Frozen { Ok(()) } else { Err(format!("{name} is not frozen")) }
 }
 
-fn check_replay(model: &Model, name: &NodeName, paused: bool) -> Admission {
+fn check_replay(model: Model, name: &NodeName, paused: bool) -> Admission {
     running(model, name)?;
     let node = exists(model, name)?;
     if node.role() == Some(Role::Primary) {
@@ -389,7 +389,7 @@ fn check_replay(model: &Model, name: &NodeName, paused: bool) -> Admission {
 }
 
 /// A node that is down may be raised, too: started as it is, it would shut down again.
-fn raisable(model: &Model, name: &NodeName) -> Admission {
+fn raisable(model: Model, name: &NodeName) -> Admission {
     let node = exists(model, name)?;
     not_returning(model, name)?;
     match node.state {
@@ -403,7 +403,7 @@ fn raisable(model: &Model, name: &NodeName) -> Admission {
     Ok(())
 }
 
-fn set_replay_paused(model: &mut Model, name: &NodeName, paused: bool) {
+fn set_replay_paused(model: &mut ModelMut, name: &NodeName, paused: bool) {
     if let Some(node) = model.node_mut(name) {
         node.paused_by_hand = paused;
         // `heal` needs this before the next sample.
@@ -413,12 +413,12 @@ fn set_replay_paused(model: &mut Model, name: &NodeName, paused: bool) {
     }
 }
 
-fn killed(model: &Model, name: &NodeName) -> String {
+fn killed(model: Model, name: &NodeName) -> String {
     let others: Vec<&str> = model.rivals().filter(|n| n.name != *name).map(|n| n.name.as_str()).collect();
     if model.primary.as_ref() == Some(name) {
         // Primaries of other groups go on.
         let none = match &model.called {
-            Some(group) if model.group_names.len() > 1 => format!("no server of group {group} accepts writes"),
+            Some(group) if model.shared.group_names.len() > 1 => format!("no server of group {group} accepts writes"),
             _ => "no server accepts writes".to_owned(),
         };
         return match (others.as_slice(), model.nodes.iter().any(|n| n.role() == Some(Role::Standby))) {
@@ -437,16 +437,16 @@ fn killed(model: &Model, name: &NodeName) -> String {
 }
 
 /// By the server's last sample. A connection that only bears the standby's name doesn't count; a server that is down has none.
-fn has_standby(model: &Model, server: &Node, standby: &Node) -> bool {
+fn has_standby(model: Model, server: &Node, standby: &Node) -> bool {
     !matches!(server.state, NodeState::Exited(_)) && model.feed(server, standby) != Feed::None
 }
 
 /// The upstream learns of the closed connection over the link from the standby: a cut, delay or limit there holds that back.
-fn whether_its_upstream_knows(model: &Model, node: &Node) -> String {
+fn whether_its_upstream_knows(model: Model, node: &Node) -> String {
     let Some(upstream) = node.upstream.as_ref().and_then(|up| model.node(up)) else { return String::new() };
     let up = &upstream.name;
     let connected = has_standby(model, upstream, node);
-    let back = model.links.between(&node.name, up);
+    let back = model.shared.links.between(&node.name, up);
     match upstream.state {
         NodeState::Running if !connected => String::new(),
         NodeState::Running if back.cut => {
@@ -470,7 +470,7 @@ fn whether_its_upstream_knows(model: &Model, node: &Node) -> String {
 }
 
 /// A primary that shuts down waits for each connected standby; on one behind a cut it gives up at last.
-fn stopped(model: &Model, name: &NodeName) -> String {
+fn stopped(model: Model, name: &NodeName) -> String {
     let is = format!("{name} is shut down cleanly");
     let Some(node) = model.node(name).filter(|n| n.role() == Some(Role::Primary)) else { return is };
     // It is down by now: its last sample tells which standbys were connected.
@@ -488,7 +488,7 @@ fn stopped(model: &Model, name: &NodeName) -> String {
     }
 }
 
-fn frozen(model: &Model, name: &NodeName) -> String {
+fn frozen(model: Model, name: &NodeName) -> String {
     let Some(node) = model.node(name) else { return format!("{name} is frozen") };
     let upstream = node.upstream.as_ref().and_then(|up| model.node(up));
     let gone = |row: &SenderRow| {

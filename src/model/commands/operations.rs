@@ -7,7 +7,7 @@ use crate::model::commands::{Command, Facts, NodeScope, Origin, Part};
 use crate::model::failover::handover::Handover;
 use crate::model::nodes::sample::NodeState;
 use crate::model::work::ledger::Ledger;
-use crate::model::{Model, Node, NodeName, OpId, Shared, Stamp};
+use crate::model::{Group, Model, ModelMut, Node, NodeName, OpId, Shared, Stamp};
 
 /// An operation that has not ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -68,10 +68,25 @@ impl Shared {
     }
 }
 
-impl Model {
+impl Group {
+    /// The nodes that `whose` means for a command with these facts.
+    pub(in crate::model) fn nodes_in_scope(&self, facts: &Facts, scope: NodeScope) -> Vec<NodeName> {
+        let its = facts.fate.as_ref().map(|(_, node)| node);
+        let upstream = || self.node(its?)?.upstream.as_ref();
+        match scope {
+            NodeScope::Nobody => Vec::new(),
+            NodeScope::Named => facts.names.clone(),
+            NodeScope::ItsAndUpstreams => its.into_iter().chain(upstream()).cloned().collect(),
+            NodeScope::ItsAndPrimarys => its.into_iter().chain(&self.primary).cloned().collect(),
+            NodeScope::Everybody => self.names().cloned().collect(),
+        }
+    }
+}
+
+impl<'a> Model<'a> {
     /// A new operation of this group, not registered yet.
-    pub(in crate::model) fn op(&self, command: Option<Command>, origin: Origin) -> Op {
-        let (since, group) = (self.now, self.number);
+    pub(in crate::model) fn op(self, command: Option<Command>, origin: Origin) -> Op {
+        let (since, group) = (self.shared.now, self.number);
         Op {
             command,
             origin,
@@ -87,65 +102,54 @@ impl Model {
         }
     }
 
-    /// Registers an operation that the lab itself begins.
-    pub(in crate::model) fn book(&mut self, command: Option<Command>, origin: Origin) -> OpId {
-        let id = self.number();
-        let op = self.op(command, origin);
-        self.ops.insert(id, op);
-        id
-    }
-
-    /// The nodes that `whose` means for a command with these facts.
-    pub(in crate::model) fn nodes_in_scope(&self, facts: &Facts, scope: NodeScope) -> Vec<NodeName> {
-        let its = facts.fate.as_ref().map(|(_, node)| node);
-        let upstream = || self.node(its?)?.upstream.as_ref();
-        match scope {
-            NodeScope::Nobody => Vec::new(),
-            NodeScope::Named => facts.names.clone(),
-            NodeScope::ItsAndUpstreams => its.into_iter().chain(upstream()).cloned().collect(),
-            NodeScope::ItsAndPrimarys => its.into_iter().chain(&self.primary).cloned().collect(),
-            NodeScope::Everybody => self.names().cloned().collect(),
-        }
-    }
-
     /// The commands of operations that have begun and not ended, oldest first.
-    pub fn begun(&self) -> impl Iterator<Item = &Command> {
-        let here = |op: &&Op| !op.put_off && (op.group == self.number || op.command == Some(Command::RESET));
-        self.ops.values().filter(here).filter_map(|op| op.command.as_ref())
+    pub fn begun(self) -> impl Iterator<Item = &'a Command> {
+        let here = move |op: &&Op| !op.put_off && (op.group == self.number || op.command == Some(Command::RESET));
+        self.shared.ops.values().filter(here).filter_map(|op| op.command.as_ref())
     }
 
     /// Whether `compare rules` is under way: it cuts standbys off for moments, and samples show that.
-    pub fn is_trying_rules(&self) -> bool {
+    pub fn is_trying_rules(self) -> bool {
         self.begun().any(|command| command.facts().severs)
     }
 
     /// The command under way that makes this node, starts it or brings it back.
-    pub fn return_of(&self, name: &NodeName) -> Option<&Command> {
+    pub fn return_of(self, name: &NodeName) -> Option<&'a Command> {
         self.begun().find(|command| command.facts().brings(name))
     }
 
     /// Whether a server that doesn't answer is only starting: it was started a moment ago, or a command under way starts it.
-    pub fn is_starting(&self, node: &Node) -> bool {
+    pub fn is_starting(self, node: &Node) -> bool {
         let Some((_, why)) = node.unreachable.as_ref().filter(|_| node.state == NodeState::Running) else {
             return false;
         };
-        let lately = node.seen < Some(node.state_since) && self.now.ms_since(node.state_since) < STARTS_MS;
+        let lately = node.seen < Some(node.state_since) && self.shared.now.ms_since(node.state_since) < STARTS_MS;
         // One that was frozen gives no answer; one that starts refuses connections or closes them.
         (lately && !why.contains("no answer")) || self.return_of(&node.name).is_some()
     }
 
     /// Whether a command under way may take the primary away, or bring up another one.
-    pub(in crate::model) fn is_unsettled(&self) -> bool {
+    pub(in crate::model) fn is_unsettled(self) -> bool {
         self.begun().any(|command| command.facts().part != Part::Stays)
     }
 
     /// The handover under way.
-    pub fn handover(&self) -> Option<&Handover> {
-        self.handovers.last().filter(|h| self.ops.contains_key(&h.op))
+    pub fn handover(self) -> Option<&'a Handover> {
+        self.group.handovers.last().filter(|h| self.shared.ops.contains_key(&h.op))
     }
 
     /// The handover whose election waits for more answers.
-    pub fn waiting_election(&self) -> Option<&Handover> {
+    pub fn waiting_election(self) -> Option<&'a Handover> {
         self.handover().filter(|h| !h.waits_for.is_empty())
+    }
+}
+
+impl ModelMut<'_> {
+    /// Registers an operation that the lab itself begins.
+    pub(in crate::model) fn book(&mut self, command: Option<Command>, origin: Origin) -> OpId {
+        let id = self.shared.number();
+        let op = self.view().op(command, origin);
+        self.shared.ops.insert(id, op);
+        id
     }
 }

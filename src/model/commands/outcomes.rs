@@ -8,20 +8,20 @@ use crate::model::lab::first_state;
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::{Effect, Happened, Outcome};
 use crate::model::nodes::sample::NodeState;
-use crate::model::{ExactStep, Model, NodeName, Op, OpId, Stage};
+use crate::model::{ExactStep, Model, ModelMut, NodeName, Op, OpId, Stage};
 
 /// Handles the end of an operation.
-pub fn done(model: &mut Model, id: OpId, outcome: Outcome) -> Vec<Effect> {
-    let Some(op) = model.ops.remove(&id) else { return Vec::new() };
+pub fn done(model: &mut ModelMut, id: OpId, outcome: Outcome) -> Vec<Effect> {
+    let Some(op) = model.shared.ops.remove(&id) else { return Vec::new() };
     let outcome = match outcome {
         Outcome { result: Ok(Happened::StandbysPolled(answers)), steps } => {
             if let Some(why) = poll_standbys::called_off(model, id) {
-                model.remember(id, Some(why.clone()));
+                model.shared.remember(id, Some(why.clone()));
                 return promotion::broke_off(model, id, &why);
             }
             match poll_standbys::polled(model, id, &op, &answers, steps.clone()) {
                 Ok(effects) => {
-                    model.ops.insert(id, op);
+                    model.shared.ops.insert(id, op);
                     return effects;
                 }
                 Err(why) => Outcome { result: Err(why), steps },
@@ -29,78 +29,78 @@ pub fn done(model: &mut Model, id: OpId, outcome: Outcome) -> Vec<Effect> {
         }
         outcome => outcome,
     };
-    model.remember(id, outcome.result.as_ref().err().cloned());
+    model.shared.remember(id, outcome.result.as_ref().err().cloned());
     sql_answered(model, id, &outcome);
     if let Some(command) = &op.command {
         let facts = command.facts();
-        let (now, touched) = (model.now, model.nodes_in_scope(&facts, facts.shows_on));
+        let (now, touched) = (model.shared.now, model.nodes_in_scope(&facts, facts.shows_on));
         model.nodes.iter_mut().filter(|n| touched.contains(&n.name)).for_each(|n| n.acted = Some(now));
     }
     match (&op.command, &outcome.result) {
         (_, Err(why)) => {
             failed(model, &op, &why.clone(), outcome.steps.clone());
-            model.journal.came_of(op.entry);
+            model.shared.journal.came_of(op.entry);
             promotion::broke_off(model, id, why)
         }
         (None, Ok(happened)) => started(model, happened, outcome.steps.clone()),
         (Some(command), Ok(happened)) => {
             let (handler, ended) = (handler::handler_of(command), Ended { id, op: &op, happened });
             let effects = handler.end(model, &ended);
-            if let (Happened::Sql(got), Some(script)) = (happened, &model.script)
-                && script.is_to_ask_again(id, got, model.now)
+            if let (Happened::Sql(got), Some(script)) = (happened, &model.shared.script)
+                && script.is_to_ask_again(id, got, model.shared.now)
             {
                 return effects;
             }
-            let (tone, sentence) = handler.tell(model, &ended);
+            let (tone, sentence) = handler.tell(model.view(), &ended);
             model.note_of(command, Who::Lab, tone, sentence, outcome.steps.clone());
-            model.journal.came_of(op.entry);
+            model.shared.journal.came_of(op.entry);
             effects
         }
     }
 }
 
-fn sql_answered(model: &mut Model, id: OpId, outcome: &Outcome) {
+fn sql_answered(model: &mut ModelMut, id: OpId, outcome: &Outcome) {
     match &outcome.result {
         Ok(Happened::Sql(result) | Happened::Files(result)) => {
-            model.session_ended(id, Some(result));
-            model.answers.insert(id, result.clone());
-            while model.answers.len() > ENDED {
-                model.answers.pop_first();
+            model.shared.session_ended(id, Some(result));
+            model.shared.answers.insert(id, result.clone());
+            while model.shared.answers.len() > ENDED {
+                model.shared.answers.pop_first();
             }
         }
-        Err(_) => model.session_ended(id, None),
+        Err(_) => model.shared.session_ended(id, None),
         Ok(_) => {}
     }
 }
 
 /// Reports that an idle session ended. If its server is down, that is reported already.
-pub fn session_lost(model: &mut Model, name: &NodeName, said: &str) -> Vec<Effect> {
-    if let Some(node) = model.session_lost(name) {
-        let text = crate::model::lab::wording::session_lost(model, name, &node, said);
+pub fn session_lost(model: &mut ModelMut, name: &NodeName, said: &str) -> Vec<Effect> {
+    if let Some(node) = model.shared.session_lost(name) {
+        let text = crate::model::lab::wording::session_lost(model.view(), name, &node, said);
         model.say(Who::Lab, Tone::Warn, text);
     }
     Vec::new()
 }
 
-fn failed(model: &mut Model, op: &Op, why: &str, steps: Vec<ExactStep>) {
+fn failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
     match &op.command {
-        None => model.stage = Stage::Failed(why.to_owned()),
+        None => model.shared.stage = Stage::Failed(why.to_owned()),
         Some(command) => handler::handler_of(command).fail(model),
     }
     let what = op.command.as_ref().map_or_else(|| "bring-up".to_owned(), ToString::to_string);
-    let why = &last_error(model, op).map_or_else(|| why.to_owned(), |last| format!("{why} ({last})"));
-    if let Stage::Failed(told) = &mut model.stage {
+    let why = &last_error(model.view(), op).map_or_else(|| why.to_owned(), |last| format!("{why} ({last})"));
+    if let Stage::Failed(told) = &mut model.shared.stage {
         told.clone_from(why);
     }
     let text = format!("{what} failed: {why}");
     match &op.command {
         Some(command) => model.note_of(command, Who::Lab, Tone::Bad, text, steps),
-        None => model.announce(Who::Lab, Tone::Bad, text, steps),
+        None => model.shared.announce(Who::Lab, Tone::Bad, text, steps),
     }
 }
 
 /// The FATAL or PANIC of a server that ended during the operation, and what mends it.
-fn last_error(model: &Model, op: &Op) -> Option<String> {
+fn last_error(model: Model, op: &Op) -> Option<String> {
     let dead = model.nodes.iter().filter(|n| matches!(n.state, NodeState::Exited(_)) && n.state_since >= op.since);
     let mut said = dead.flat_map(|n| n.logs.iter().rev().map(move |l| (&n.name, l)));
     let (name, last) = said.find(|(_, l)| {
@@ -125,18 +125,18 @@ fn last_error(model: &Model, op: &Op) -> Option<String> {
     Some(format!("{name}: {}{}{cure}", wrong.unwrap_or_default(), last.line.text))
 }
 
-fn started(model: &mut Model, happened: &Happened, steps: Vec<ExactStep>) -> Vec<Effect> {
+fn started(model: &mut ModelMut, happened: &Happened, steps: Vec<ExactStep>) -> Vec<Effect> {
     let effects = first_state::go_live(model, happened);
-    let count = model.topology.nodes.len() as u64;
-    let ms = model.bring_up_ms.unwrap_or_default();
+    let count = model.shared.topology.nodes.len() as u64;
+    let ms = model.shared.bring_up_ms.unwrap_or_default();
     let text = format!(
         "{} {} up after {:.1} s: PostgreSQL {} ({})",
         plural(count, "node"),
         one_or(count, "is", "are"),
         ms as f64 / 1e3,
-        model.postgres,
-        model.runtime
+        model.shared.postgres,
+        model.shared.runtime
     );
-    model.announce(Who::Lab, Tone::Good, text, steps);
+    model.shared.announce(Who::Lab, Tone::Good, text, steps);
     effects
 }

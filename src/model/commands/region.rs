@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use crate::model::Model;
 use crate::model::basics::units::{self, TIMES, exact};
 use crate::model::commands::act::Act;
 use crate::model::commands::facts::{Facts, NodeScope, Reach};
@@ -13,6 +12,7 @@ use crate::model::lab::journal::Tone;
 use crate::model::network::links::Harm;
 use crate::model::network::places::Places;
 use crate::model::nodes::topology::PlaceName;
+use crate::model::{Model, ModelMut};
 
 /// The longest round trip, in microseconds: by satellite it takes 600 ms.
 pub const LONGEST_US: u64 = 2_000_000;
@@ -95,19 +95,19 @@ fn distance(a: &str) -> Option<Command> {
 }
 
 impl Handler for C {
-    fn judge(&self, model: &Model) -> Admission {
+    fn judge(&self, model: Model) -> Admission {
         match self {
             Self::Region(what, place) => {
                 there_is(model, place)?;
-                let crossing = model.places.crossing(place);
+                let crossing = model.shared.places.crossing(place);
                 if crossing.is_empty() {
                     return Err(format!("all servers and clients are in {place}"));
                 }
-                let cut = crossing.iter().all(|(a, b)| model.links.lane(a, b).cut);
-                match (what, &model.platform.direct_links) {
+                let cut = crossing.iter().all(|(a, b)| model.shared.links.lane(a, b).cut);
+                match (what, &model.shared.platform.direct_links) {
                     (What::Cut, Some(why)) => Err(format!("links can't be cut here, they are direct: {why}")),
                     (What::Cut, None) if cut => Err(format!("{place} is cut off already")),
-                    (What::Heal, _) if !crossing.iter().any(|(a, b)| model.links.touches(a, b)) => {
+                    (What::Heal, _) if !crossing.iter().any(|(a, b)| model.shared.links.touches(a, b)) => {
                         Err(format!("no link between {place} and another place has a fault"))
                     }
                     _ => Ok(()),
@@ -121,26 +121,26 @@ impl Handler for C {
         }
     }
 
-    fn begin(&self, model: &mut Model, _: Origin) -> Result<Begun, String> {
+    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
         match self {
             Self::Region(What::Cut, place) => {
-                let crossing = model.places.crossing(place);
-                model.links.harm(crossing, Harm::Cut);
+                let crossing = model.shared.places.crossing(place);
+                model.shared.links.harm(crossing, Harm::Cut);
             }
             Self::Region(What::Heal, place) => {
-                let crossing = model.places.crossing(place);
-                model.links.heal(&crossing);
+                let crossing = model.shared.places.crossing(place);
+                model.shared.links.heal(&crossing);
             }
             Self::Region(What::Down | What::Up, place) => return Err(format!("{place} has no server")),
             Self::Distance { between, round_trip_us } => {
-                model.places.move_apart(between, *round_trip_us);
-                return Ok(Begun::Work(Act::Places(model.places.clone())));
+                model.shared.places.move_apart(between, *round_trip_us);
+                return Ok(Begun::Work(Act::Places(model.shared.places.clone())));
             }
         }
-        Ok(Begun::Work(Act::Links(model.links.clone())))
+        Ok(Begun::Work(Act::Links(model.shared.links.clone())))
     }
 
-    fn tell(&self, _: &Model, _: &Ended<'_>) -> (Tone, String) {
+    fn tell(&self, _: Model, _: &Ended<'_>) -> (Tone, String) {
         match self {
             Self::Region(What::Heal, place) => (Tone::Good, format!("{place} reaches all other places again")),
             Self::Region(_, place) => {
@@ -154,8 +154,8 @@ impl Handler for C {
     }
 }
 
-pub(super) fn there_is(model: &Model, place: &PlaceName) -> Admission {
-    let all = model.places.all();
+pub(super) fn there_is(model: Model, place: &PlaceName) -> Admission {
+    let all = model.shared.places.all();
     if all.contains(&place) {
         return Ok(());
     }

@@ -10,13 +10,13 @@ use crate::model::lab::messages::Effect;
 use crate::model::lessons::script::Script;
 use crate::model::network::links::Links;
 use crate::model::nodes::sample::NodeState;
-use crate::model::{Fault, Model, NodeName, Op, OpId};
+use crate::model::{Fault, Group, Model, ModelMut, NodeName, Op, OpId};
 
 /// What a command began: the operations to wait for (none if it is done already), and the effects.
 pub type Taken = (Vec<OpId>, Vec<Effect>);
 
 /// Runs a command of the lab itself, and reports a refusal.
-pub fn order(model: &mut Model, command: Command) -> Vec<Effect> {
+pub fn order(model: &mut ModelMut, command: Command) -> Vec<Effect> {
     match request(model, command.clone(), Origin::Lab) {
         Ok((_, effects)) => effects,
         Err(why) => {
@@ -27,12 +27,12 @@ pub fn order(model: &mut Model, command: Command) -> Vec<Effect> {
 }
 
 /// Begins a command, or lets it wait for a new sample; the error says why it is refused.
-pub fn request(model: &mut Model, command: Command, origin: Origin) -> Result<Taken, String> {
-    let verdict = admit_now(model, &command);
-    if must_wait(model, &command, &verdict) {
-        let id = model.number();
-        let op = Op { put_off: true, ..model.op(Some(command), origin) };
-        model.ops.insert(id, op);
+pub fn request(model: &mut ModelMut, command: Command, origin: Origin) -> Result<Taken, String> {
+    let verdict = admit_now(model.view(), &command);
+    if must_wait(model.view(), &command, &verdict) {
+        let id = model.shared.number();
+        let op = Op { put_off: true, ..model.view().op(Some(command), origin) };
+        model.shared.ops.insert(id, op);
         return Ok((vec![id], Vec::new()));
     }
     verdict?;
@@ -40,21 +40,21 @@ pub fn request(model: &mut Model, command: Command, origin: Origin) -> Result<Ta
 }
 
 /// A node that rejoins loses what only it has: `rejoin` never relies on an outdated sample, not even on one that allows it.
-fn must_wait(model: &Model, command: &Command, verdict: &Admission) -> bool {
+fn must_wait(model: Model, command: &Command, verdict: &Admission) -> bool {
     (verdict.is_err() || command.facts().is_return()) && look_is_due(model, command)
 }
 
 /// Begins or refuses the waiting commands whose sample has arrived.
-pub fn take_up(model: &mut Model) -> Vec<Effect> {
+pub fn take_up(model: &mut ModelMut) -> Vec<Effect> {
     let waiting: Vec<OpId> =
-        model.ops.iter().filter(|(_, op)| op.put_off && op.group == model.number).map(|(id, _)| *id).collect();
+        model.shared.ops.iter().filter(|(_, op)| op.put_off && op.group == model.number).map(|(id, _)| *id).collect();
     let mut effects = Vec::new();
     for id in waiting {
-        let Some(op) = model.ops.remove(&id) else { continue };
+        let Some(op) = model.shared.ops.remove(&id) else { continue };
         let Some(command) = op.command.clone() else { continue };
-        let verdict = admit_now(model, &command);
-        if must_wait(model, &command, &verdict) {
-            model.ops.insert(id, op);
+        let verdict = admit_now(model.view(), &command);
+        if must_wait(model.view(), &command, &verdict) {
+            model.shared.ops.insert(id, op);
             continue;
         }
         match verdict.and_then(|()| begin_command(model, Some(id), command.clone(), op.origin)) {
@@ -64,7 +64,7 @@ pub fn take_up(model: &mut Model) -> Vec<Effect> {
                 if op.origin != Origin::Script {
                     model.say(op.origin.into(), Tone::Bad, format!("{command}: {why}"));
                 }
-                model.remember(id, Some(why));
+                model.shared.remember(id, Some(why));
             }
         }
     }
@@ -72,7 +72,12 @@ pub fn take_up(model: &mut Model) -> Vec<Effect> {
 }
 
 /// `waited`: the number under which the command waited, if it did.
-fn begin_command(model: &mut Model, waited: Option<OpId>, command: Command, origin: Origin) -> Result<Taken, String> {
+fn begin_command(
+    model: &mut ModelMut,
+    waited: Option<OpId>,
+    command: Command,
+    origin: Origin,
+) -> Result<Taken, String> {
     let handler = handler::handler_of(&command);
     let act = match handler.begin(model, origin)? {
         Begun::AtOnce(sentence, effects) => {
@@ -82,30 +87,31 @@ fn begin_command(model: &mut Model, waited: Option<OpId>, command: Command, orig
         Begun::TakenIn(id) => return Ok((vec![id], Vec::new())),
         Begun::Work(act) => act,
     };
-    let id = waited.unwrap_or_else(|| model.number());
+    let id = waited.unwrap_or_else(|| model.shared.number());
     // Of a statement that a lesson repeats, the journal has the first try and the last answer.
-    let again = origin == Origin::Script && model.script.as_ref().is_some_and(Script::asks_again);
+    let again = origin == Origin::Script && model.shared.script.as_ref().is_some_and(Script::asks_again);
     let entry = if again {
-        model.journal.last_with(&command.to_string())
+        model.shared.journal.last_with(&command.to_string())
     } else {
         model.note_of(&command, origin.into(), Tone::Plain, command.to_string(), Vec::new());
-        model.journal.written().checked_sub(1)
+        model.shared.journal.written().checked_sub(1)
     };
     // Of several faults that take a node out of service the first counts, until it is well again (see `downtime`).
     if let Some(node) = command.facts().victim() {
-        let now = model.now;
+        let now = model.shared.now;
         model.fault_at.entry(node.clone()).or_insert(now);
     }
-    let mut op = Op { entry, again, ..model.op(Some(command.clone()), origin) };
+    let mut op = Op { entry, again, ..model.view().op(Some(command.clone()), origin) };
     let mut effects = handler.book(model, id, &mut op);
-    model.ops.insert(id, op);
+    model.shared.ops.insert(id, op);
     effects.push(Effect::Run(id, act));
     Ok((vec![id], effects))
 }
 
 /// `heal`: each fault by its own command. A former primary that is down stays down: started, it would be a second one.
-fn heal_all(model: &mut Model, origin: Origin) -> Result<Taken, String> {
+fn heal_all(model: &mut ModelMut, origin: Origin) -> Result<Taken, String> {
     let cures: Vec<Command> = model
+        .view()
         .faults()
         .into_iter()
         .filter_map(|fault| match fault {
@@ -115,7 +121,7 @@ fn heal_all(model: &mut Model, origin: Origin) -> Result<Taken, String> {
             Fault::ReplayPaused(n) if model.has_low_setting(&n) => Some(NodeCommand::Raise(n).into()),
             Fault::ReplayPaused(n) => Some(NodeCommand::ResumeReplay(n).into()),
             Fault::Link(_) | Fault::Isolated(_) | Fault::CutOff(_) | Fault::Rival(_) => None,
-            Fault::Down(n) if model.return_of(&n).is_some() => None,
+            Fault::Down(n) if model.view().return_of(&n).is_some() => None,
             Fault::Down(n) if model.rejoins_by_itself(&n) && model.has_low_setting(&n) => {
                 Some(NodeCommand::Raise(n).into())
             }
@@ -125,17 +131,17 @@ fn heal_all(model: &mut Model, origin: Origin) -> Result<Taken, String> {
         })
         .collect();
     model.say(origin.into(), Tone::Plain, "heal");
-    let entry = model.journal.written().checked_sub(1);
+    let entry = model.shared.journal.written().checked_sub(1);
     call_out_orphans(model);
     call_out_former_primaries(model);
-    if model.faults().is_empty() {
+    if model.view().faults().is_empty() {
         model.say(Who::Lab, Tone::Plain, "there is no fault to heal");
     }
     let (mut ids, mut effects, mut refused) = (Vec::new(), Vec::new(), None);
-    if !model.links.is_healthy() {
-        model.links = Links::default();
+    if !model.shared.links.is_healthy() {
+        model.shared.links = Links::default();
         ids.push(model.book(Some(Command::HEAL), Origin::Lab));
-        if let Some(op) = model.ops.get_mut(&ids[0]) {
+        if let Some(op) = model.shared.ops.get_mut(&ids[0]) {
             op.entry = entry;
         }
         effects.push(Effect::Run(ids[0], Act::Links(Links::default())));
@@ -157,10 +163,10 @@ fn heal_all(model: &mut Model, origin: Origin) -> Result<Taken, String> {
 }
 
 /// Says why `heal` leaves each former primary as it is.
-fn call_out_former_primaries(model: &mut Model) {
-    for fault in model.faults() {
+fn call_out_former_primaries(model: &mut ModelMut) {
+    for fault in model.view().faults() {
         let (Fault::Down(n) | Fault::Rival(n)) = &fault else { continue };
-        if model.return_of(n).is_some() {
+        if model.view().return_of(n).is_some() {
             continue;
         }
         let text = if matches!(fault, Fault::Rival(_)) {
@@ -177,16 +183,16 @@ fn call_out_former_primaries(model: &mut Model) {
 }
 
 /// Says how a standby whose upstream is down for good gets to the present primary.
-fn call_out_orphans(model: &mut Model) {
+fn call_out_orphans(model: &mut ModelMut) {
     let Some(primary) = model.primary.clone() else { return };
     let fallen = |name: &NodeName| {
         *name != primary
-            && model.return_of(name).is_none()
+            && model.view().return_of(name).is_none()
             && model
                 .node(name)
                 .is_some_and(|n| matches!(n.state, NodeState::Exited(_)) && !model.rejoins_by_itself(name))
     };
-    let comes_back = |name: &NodeName| model.return_of(name).is_some();
+    let comes_back = |name: &NodeName| model.view().return_of(name).is_some();
     let orphans =
         model.nodes.iter().filter(|n| n.answers() && !comes_back(&n.name) && n.upstream.as_ref().is_some_and(fallen));
     let told: Vec<String> = orphans
@@ -199,7 +205,7 @@ fn call_out_orphans(model: &mut Model) {
     }
 }
 
-impl Model {
+impl Group {
     fn has_low_setting(&self, name: &NodeName) -> bool {
         self.node(name).is_some_and(|n| !self.shortfalls(n).is_empty())
     }

@@ -14,7 +14,7 @@ use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::{Effect, Happened};
 use crate::model::network::links::End;
 use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Model, NodeName, Op, OpId};
+use crate::model::{Model, ModelMut, NodeName, Op, OpId};
 
 /// A command about the synchronous rule.
 #[derive(Clone, Debug, PartialEq)]
@@ -53,14 +53,14 @@ impl fmt::Display for C {
 }
 
 impl Handler for C {
-    fn judge(&self, model: &Model) -> Admission {
+    fn judge(&self, model: Model) -> Admission {
         if model.is_trying_rules() {
             return Err("`compare rules` is under way, and tries rules of its own".to_owned());
         }
         answers(model.serving_node())
     }
 
-    fn begin(&self, model: &mut Model, _: Origin) -> Result<Begun, String> {
+    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
         let node = model.serving().cloned().ok_or("there is no primary")?;
         Ok(Begun::Work(match self {
             Self::Sync(rule) => Act::ApplyRule { node, rule: rule.clone(), nudge: model.heartbeat },
@@ -69,7 +69,7 @@ impl Handler for C {
         }))
     }
 
-    fn book(&self, model: &mut Model, _: OpId, _: &mut Op) -> Vec<Effect> {
+    fn book(&self, model: &mut ModelMut, _: OpId, _: &mut Op) -> Vec<Effect> {
         if let Self::Sync(rule) = self {
             model.rule_seen = None;
             warn_of_unknown_names(model, rule);
@@ -77,14 +77,14 @@ impl Handler for C {
         Vec::new()
     }
 
-    fn end(&self, model: &mut Model, ended: &Ended<'_>) -> Vec<Effect> {
+    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
         if let Happened::Rule { names } = ended.happened {
             rule_applied(model, names);
         }
         Vec::new()
     }
 
-    fn tell(&self, model: &Model, ended: &Ended<'_>) -> (Tone, String) {
+    fn tell(&self, model: Model, ended: &Ended<'_>) -> (Tone, String) {
         let sessions = if let Happened::Sessions(n) = ended.happened { *n } else { 0 };
         match self {
             Self::Sync(rule) if rule.is_on() => {
@@ -104,8 +104,8 @@ impl Handler for C {
 }
 
 /// PostgreSQL accepts names that no standby has, and says nothing.
-fn warn_of_unknown_names(model: &mut Model, rule: &SyncRule) {
-    let (effective, candidates) = (model.effective_rule(rule), model.sync_candidates(rule));
+fn warn_of_unknown_names(model: &mut ModelMut, rule: &SyncRule) {
+    let (effective, candidates) = (model.effective_rule(rule), model.view().sync_candidates(rule));
     let there = candidates.iter().filter(|c| c.standing.is_some()).count();
     let enough = effective.names().iter().any(|n| n == "*") || there >= rule.needed() as usize;
     let server = model.serving().filter(|_| effective.names().len() < rule.names().len());
@@ -129,7 +129,7 @@ fn warn_of_unknown_names(model: &mut Model, rule: &SyncRule) {
     }
 }
 
-fn rule_applied(model: &mut Model, names: &str) {
+fn rule_applied(model: &mut ModelMut, names: &str) {
     model.rule_seen = None;
     model.ledger.ruled |= !names.is_empty();
     let server = model.serving().cloned();
@@ -143,9 +143,9 @@ fn rule_applied(model: &mut Model, names: &str) {
 }
 
 /// The server answers the clients whose waits were cancelled, but a cut link keeps the answer back.
-fn cancelled(model: &Model, waits: u64) -> String {
+fn cancelled(model: Model, waits: u64) -> String {
     let server = model.serving();
-    let cut = server.is_some_and(|s| model.links.lane(&End::Node(s.clone()), &End::Client).cut);
+    let cut = server.is_some_and(|s| model.shared.links.lane(&End::Node(s.clone()), &End::Client).cut);
     let but = match (cut, waits) {
         (false, _) => "",
         (true, 1) => ", which the cut keeps from the client",

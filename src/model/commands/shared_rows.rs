@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use crate::model::Model;
 use crate::model::commands::act::Act;
 use crate::model::commands::checks::subscriptions_are_free;
 use crate::model::commands::facts::{Facts, Reach};
@@ -17,6 +16,7 @@ use crate::model::primaries::shared_rows::{
     ConflictKind, ConflictOutcome, DiffResult, OtherRowDifference, Pair, Settling,
 };
 use crate::model::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
+use crate::model::{Model, ModelMut};
 
 /// A command about the copies of two groups.
 #[derive(Clone, Debug, PartialEq)]
@@ -129,7 +129,7 @@ fn resolve(a: &str) -> Option<Command> {
 }
 
 impl Handler for C {
-    fn judge(&self, model: &Model) -> Admission {
+    fn judge(&self, model: Model) -> Admission {
         subscriptions_are_free(model)?;
         let [a, b] = self.sides();
         let (there, back) = subscriptions_between(model, a, b)?;
@@ -139,6 +139,7 @@ impl Handler for C {
         match self {
             Self::Rehearse(_)
                 if model
+                    .shared
                     .subscription_status
                     .iter()
                     .any(|flow| [a, b].contains(&&flow.from) && ![a, b].contains(&&flow.to)) =>
@@ -153,7 +154,7 @@ impl Handler for C {
                 "the link between {a} and {b} is cut already: `heal` first, the conflict makes a cut of its own"
             )),
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => {
-                match (&model.platform.direct_links, [there, back].into_iter().find(|f| !f.state.is_well())) {
+                match (&model.shared.platform.direct_links, [there, back].into_iter().find(|f| !f.state.is_well())) {
                     (Some(why), _) => {
                         Err(format!("a conflict needs a moment without a link, and links are direct here: {why}"))
                     }
@@ -167,16 +168,16 @@ impl Handler for C {
         }
     }
 
-    fn warn(&self, _: &Model) -> String {
+    fn warn(&self, _: Model) -> String {
         let [a, b] = self.sides();
         let keep = if let Self::Resolve { keep, .. } = self { keep } else { a };
         let other = if keep == a { b } else { a };
         format!("Where rows of {} differ between {a} and {b}, what {other} has is thrown away.", self.table())
     }
 
-    fn begin(&self, model: &mut Model, _: Origin) -> Result<Begun, String> {
+    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
         let [a, b] = self.sides();
-        let (there, back) = subscriptions_between(model, a, b)?;
+        let (there, back) = subscriptions_between(model.view(), a, b)?;
         let nodes = [there.publisher.clone(), there.subscriber.clone()];
         let pair = Pair { nodes, gets: [back.name(), there.name()] };
         Ok(Begun::Work(match self {
@@ -184,9 +185,9 @@ impl Handler for C {
             Self::Diff { table, .. } => Act::Diff(pair, table.clone()),
             Self::Contend(_) => Act::Contend(pair),
             Self::Rehearse(_) => Act::Rehearse {
-                nodes: crate::model::commands::subscriptions::sharing(model),
+                nodes: crate::model::commands::subscriptions::sharing(model.view()),
                 pair,
-                settling: model.settling,
+                settling: model.shared.settling,
             },
             Self::Resolve { keep, table, .. } => Act::Resolve {
                 pair,
@@ -196,9 +197,10 @@ impl Handler for C {
         }))
     }
 
-    fn end(&self, model: &mut Model, ended: &Ended<'_>) -> Vec<crate::model::lab::messages::Effect> {
+    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<crate::model::lab::messages::Effect> {
         let mut compared = |copies: &DiffResult| {
-            (model.copies, model.compared_at) = (Some((self.sides().clone(), copies.clone())), model.now);
+            (model.shared.copies, model.shared.compared_at) =
+                (Some((self.sides().clone(), copies.clone())), model.shared.now);
         };
         if let Happened::ConflictMade(outcome) = ended.happened {
             compared(&outcome.copies);
@@ -212,19 +214,19 @@ impl Handler for C {
         if let Happened::Diffed(DiffResult { strange, .. }) = ended.happened
             && !strange.is_empty()
         {
-            model.answers.insert(ended.id, differing_rows(strange, self.sides()));
+            model.shared.answers.insert(ended.id, differing_rows(strange, self.sides()));
         }
         if let Happened::Rehearsed { clashes, contests } = ended.happened {
             let [a, b] = self.sides();
             let mut table = table(clashes, [a, b]);
             let busy = contests.iter().map(|(_, contest)| Some(contest.in_short()));
             table.rows.push(std::iter::once(Some("many updates".to_owned())).chain(busy).collect());
-            model.answers.insert(ended.id, table);
+            model.shared.answers.insert(ended.id, table);
         }
         Vec::new()
     }
 
-    fn tell(&self, _: &Model, ended: &Ended<'_>) -> (Tone, String) {
+    fn tell(&self, _: Model, ended: &Ended<'_>) -> (Tone, String) {
         let [a, b] = self.sides();
         match (self, ended.happened) {
             (Self::Conflict(clash, _), Happened::ConflictMade(clashed)) => {
@@ -289,18 +291,18 @@ fn table(all: &[(Settling, ConflictKind, ConflictOutcome)], sides: [&GroupName; 
     SqlResult { columns: heads.map(str::to_owned).collect(), rows, ..SqlResult::default() }
 }
 
-fn is_cut(model: &Model, flow: &SubscriptionStatus) -> bool {
+fn is_cut(model: Model, flow: &SubscriptionStatus) -> bool {
     model.is_cut(&flow.publisher, &flow.subscriber)
 }
 
 /// The subscriptions from `a` to `b`, and from `b` to `a`.
 fn subscriptions_between<'a>(
-    model: &'a Model,
+    model: Model<'a>,
     a: &GroupName,
     b: &GroupName,
 ) -> Result<(&'a SubscriptionStatus, &'a SubscriptionStatus), String> {
-    if let Some(stranger) = [a, b].into_iter().find(|name| !model.group_names.contains(name)) {
-        let names: Vec<&str> = model.group_names.iter().map(GroupName::as_str).collect();
+    if let Some(stranger) = [a, b].into_iter().find(|name| !model.shared.group_names.contains(name)) {
+        let names: Vec<&str> = model.shared.group_names.iter().map(GroupName::as_str).collect();
         return Err(match names.as_slice() {
             [] => "this lab has one group; `replab up --masters 2` opens one with two that get each other's writes"
                 .to_owned(),
@@ -311,7 +313,7 @@ fn subscriptions_between<'a>(
         return Err(format!("{a} has one copy; name two groups"));
     }
     let flow = |from: &GroupName, to: &GroupName| {
-        let found = model.subscription_status.iter().find(|flow| flow.from == *from && flow.to == *to);
+        let found = model.shared.subscription_status.iter().find(|flow| flow.from == *from && flow.to == *to);
         found.ok_or_else(|| {
             format!("{to} does not subscribe to {from}: only groups that get each other's writes share rows")
         })

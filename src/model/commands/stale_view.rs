@@ -10,7 +10,7 @@ use crate::model::{Model, Node};
 const PATIENCE_MS: u64 = 2_000;
 
 /// Whether the next sample may change what is decided about this command.
-pub(in crate::model) fn look_is_due(model: &Model, command: &Command) -> bool {
+pub(in crate::model) fn look_is_due(model: Model, command: &Command) -> bool {
     let facts = command.facts();
     // No sample is needed to know that another command is under way.
     if !facts.is_return() && nothing_else(model).is_err() {
@@ -22,25 +22,26 @@ pub(in crate::model) fn look_is_due(model: &Model, command: &Command) -> bool {
 }
 
 /// Whether a subscription was just made, and no sample shows it yet.
-fn is_new(model: &Model) -> bool {
+fn is_new(model: Model) -> bool {
     model
+        .shared
         .subscription_status
         .iter()
-        .any(|flow| flow.state == SubscriptionState::Unseen && model.now.ms_since(flow.since) < PATIENCE_MS)
+        .any(|flow| flow.state == SubscriptionState::Unseen && model.shared.now.ms_since(flow.since) < PATIENCE_MS)
 }
 
 /// Whether no sample shows yet what the last act on this node did.
-fn unsettled(model: &Model, node: &Node) -> bool {
+fn unsettled(model: Model, node: &Node) -> bool {
     let unseen = node.acted.is_some_and(|acted| node.look_began().is_none_or(|began| began < acted));
     unseen && node.state == NodeState::Running && just_now(model, node)
 }
 
-fn just_now(model: &Model, node: &Node) -> bool {
-    node.acted.is_some_and(|acted| model.now.ms_since(acted) < PATIENCE_MS)
+fn just_now(model: Model, node: &Node) -> bool {
+    node.acted.is_some_and(|acted| model.shared.now.ms_since(acted) < PATIENCE_MS)
 }
 
 /// Whether the next primary was just told to follow the present one, and doesn't stream yet.
-fn is_on_its_way(model: &Model, command: &Command) -> bool {
+fn is_on_its_way(model: Model, command: &Command) -> bool {
     let Command::Handover(HandoverCommand::Switchover(name)) = command else { return false };
     let follows = |n: &&Node| n.state == NodeState::Running && n.upstream == model.primary && just_now(model, n);
     model.node(name).filter(follows).is_some_and(|n| !streams(model, n))

@@ -13,7 +13,7 @@ use crate::model::lab::messages::{Effect, Happened};
 use crate::model::nodes::topology::{GroupName, Subscription};
 use crate::model::primaries::shared_rows::Settling;
 use crate::model::primaries::subscriptions::{PlacedSubscription, SubscriptionState, SubscriptionStatus};
-use crate::model::{Model, NodeName};
+use crate::model::{Model, ModelMut, NodeName};
 
 /// A command about subscriptions.
 #[derive(Clone, Debug, PartialEq)]
@@ -92,7 +92,7 @@ fn join(a: &str) -> Option<Command> {
 }
 
 impl Handler for C {
-    fn judge(&self, model: &Model) -> Admission {
+    fn judge(&self, model: Model) -> Admission {
         subscriptions_are_free(model)?;
         match self {
             Self::Reconnect => {
@@ -114,8 +114,9 @@ impl Handler for C {
                 })
             }
             Self::Leave(_) => self.subscriptions_to_change(model).map(drop),
-            Self::Ddl(_) if !model.subscription_status.is_empty() => {
+            Self::Ddl(_) if !model.shared.subscription_status.is_empty() => {
                 let stopped = model
+                    .shared
                     .subscription_status
                     .iter()
                     .find(|flow| !flow.state.is_well() && flow.state != SubscriptionState::Unseen);
@@ -126,14 +127,14 @@ impl Handler for C {
                     ))
                 })
             }
-            Self::Settle(_) | Self::Ddl(_) | Self::DisableOnError(_) if model.subscription_status.is_empty() => {
+            Self::Settle(_) | Self::Ddl(_) | Self::DisableOnError(_) if model.shared.subscription_status.is_empty() => {
                 Err("no groups share rows here; `replab up --masters 2` opens a lab with two that do".to_owned())
             }
             Self::Settle(_) | Self::Ddl(_) | Self::DisableOnError(_) => Ok(()),
         }
     }
 
-    fn warn(&self, _: &Model) -> String {
+    fn warn(&self, _: Model) -> String {
         match self {
             Self::Reconnect | Self::Settle(_) | Self::Join { .. } | Self::Ddl(_) | Self::DisableOnError(_) => {
                 String::new()
@@ -149,48 +150,48 @@ impl Handler for C {
         }
     }
 
-    fn begin(&self, model: &mut Model, origin: Origin) -> Result<Begun, String> {
+    fn begin(&self, model: &mut ModelMut, origin: Origin) -> Result<Begun, String> {
         Ok(Begun::Work(match self {
             Self::Reconnect => {
                 let node = model.primary.clone().ok_or("there is no primary")?;
-                Act::Reconnect { node, placed: model.placed() }
+                Act::Reconnect { node, placed: model.view().placed() }
             }
-            Self::Join { .. } => Act::Join(self.subscriptions_to_change(model)?, model.settling),
-            Self::Leave(_) => Act::Leave(self.subscriptions_to_change(model)?),
-            Self::DisableOnError(on) => Act::DisableOnError(all_subscriptions(model)?, *on),
+            Self::Join { .. } => Act::Join(self.subscriptions_to_change(model.view())?, model.shared.settling),
+            Self::Leave(_) => Act::Leave(self.subscriptions_to_change(model.view())?),
+            Self::DisableOnError(on) => Act::DisableOnError(all_subscriptions(model.view())?, *on),
             Self::Ddl(text) => Act::Ddl {
                 text: text.clone(),
-                nodes: sharing(model),
-                placed: all_subscriptions(model)?,
+                nodes: sharing(model.view()),
+                placed: all_subscriptions(model.view())?,
                 lesson: origin == Origin::Script,
             },
-            Self::Settle(settling) => Act::Settle { nodes: sharing(model), settling: *settling },
+            Self::Settle(settling) => Act::Settle { nodes: sharing(model.view()), settling: *settling },
             Self::Skip { from, to } => {
-                let (flow, end) = stuck(model, from, to)?;
+                let (flow, end) = stuck(model.view(), from, to)?;
                 Act::Skip { subscription: flow.name(), node: flow.subscriber.clone(), end }
             }
         }))
     }
 
-    fn end(&self, model: &mut Model, ended: &Ended<'_>) -> Vec<Effect> {
+    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
         if let Self::Settle(settling) = self {
-            model.settling = *settling;
+            model.shared.settling = *settling;
         }
         let missed = if let Happened::Reconnected { missed, .. } = ended.happened { missed.as_slice() } else { &[] };
-        if let Ok(mut placed) = self.subscriptions_to_change(model) {
+        if let Ok(mut placed) = self.subscriptions_to_change(model.view()) {
             placed.retain(|subscription| !missed.iter().any(|(name, _)| *name == subscription.plan.name()));
             let names: Vec<String> = placed.iter().map(|subscription| subscription.plan.name()).collect();
-            model.subscriptions.retain(|plan| !names.contains(&plan.name()));
+            model.shared.subscriptions.retain(|plan| !names.contains(&plan.name()));
             if let Self::Join { .. } = self {
-                model.subscriptions.extend(placed.into_iter().map(|subscription| subscription.plan));
+                model.shared.subscriptions.extend(placed.into_iter().map(|subscription| subscription.plan));
             } else {
-                model.subscription_status.retain(|flow| !names.contains(&flow.name()));
+                model.shared.subscription_status.retain(|flow| !names.contains(&flow.name()));
             }
         }
         let Happened::Reconnected { led, .. } = ended.happened else { return Vec::new() };
         for subscription in led {
             if let Some(flow) =
-                model.subscription_status.iter_mut().find(|flow| flow.name() == subscription.plan.name())
+                model.shared.subscription_status.iter_mut().find(|flow| flow.name() == subscription.plan.name())
             {
                 flow.publisher.clone_from(&subscription.publisher);
                 flow.subscriber.clone_from(&subscription.subscriber);
@@ -199,7 +200,7 @@ impl Handler for C {
         Vec::new()
     }
 
-    fn tell(&self, model: &Model, ended: &Ended<'_>) -> (Tone, String) {
+    fn tell(&self, model: Model, ended: &Ended<'_>) -> (Tone, String) {
         match (self, ended.happened) {
             (Self::Reconnect, Happened::Reconnected { anew, missed, .. }) => describe_reconnect(model, anew, missed),
             (Self::Skip { from, to }, _) => {
@@ -242,8 +243,8 @@ impl Handler for C {
 
 impl C {
     /// For `join` and `leave`; an error for every other command.
-    fn subscriptions_to_change(&self, model: &Model) -> Result<Vec<PlacedSubscription>, String> {
-        let has = |plan: &Subscription| model.subscriptions.iter().any(|there| there.name() == plan.name());
+    fn subscriptions_to_change(&self, model: Model) -> Result<Vec<PlacedSubscription>, String> {
+        let has = |plan: &Subscription| model.shared.subscriptions.iter().any(|there| there.name() == plan.name());
         let plans: Vec<Subscription> = match self {
             Self::Join { sides: [a, b], one_way, forwards } => {
                 different([a, b])?;
@@ -262,7 +263,7 @@ impl C {
             Self::Leave(group) => {
                 group_exists(model, group)?;
                 let own = |plan: &&Subscription| [&plan.from, &plan.to].contains(&group);
-                let own: Vec<Subscription> = model.subscriptions.iter().filter(own).cloned().collect();
+                let own: Vec<Subscription> = model.shared.subscriptions.iter().filter(own).cloned().collect();
                 if own.is_empty() {
                     return Err(format!("{group} sends nothing to others and gets nothing from them"));
                 }
@@ -276,13 +277,14 @@ impl C {
     }
 }
 
-fn all_subscriptions(model: &Model) -> Result<Vec<PlacedSubscription>, String> {
-    let is_there = |plan: &&Subscription| model.subscription_status.iter().any(|flow| flow.name() == plan.name());
-    model.subscriptions.iter().filter(is_there).map(|plan| place_subscription(model, plan.clone())).collect()
+fn all_subscriptions(model: Model) -> Result<Vec<PlacedSubscription>, String> {
+    let is_there =
+        |plan: &&Subscription| model.shared.subscription_status.iter().any(|flow| flow.name() == plan.name());
+    model.shared.subscriptions.iter().filter(is_there).map(|plan| place_subscription(model, plan.clone())).collect()
 }
 
 /// Between the servers that are primaries now.
-fn place_subscription(model: &Model, plan: Subscription) -> Result<PlacedSubscription, String> {
+fn place_subscription(model: Model, plan: Subscription) -> Result<PlacedSubscription, String> {
     let (publisher, subscriber) = (primary_of(model, &plan.from)?, primary_of(model, &plan.to)?);
     Ok(PlacedSubscription { plan, publisher, subscriber })
 }
@@ -291,18 +293,18 @@ fn different([a, b]: [&GroupName; 2]) -> Admission {
     if a == b { Err(format!("{a} can't join itself")) } else { Ok(()) }
 }
 
-fn group_exists(model: &Model, group: &GroupName) -> Admission {
-    let names: Vec<&str> = model.group_names.iter().map(GroupName::as_str).collect();
+fn group_exists(model: Model, group: &GroupName) -> Admission {
+    let names: Vec<&str> = model.shared.group_names.iter().map(GroupName::as_str).collect();
     match names.as_slice() {
-        _ if model.group_names.contains(group) => Ok(()),
+        _ if model.shared.group_names.contains(group) => Ok(()),
         [] => Err("this lab has one group; `replab up --masters 2` opens one with two".to_owned()),
         names => Err(format!("there is no group {group}; there are {}", names.join(", "))),
     }
 }
 
 /// `origin = none` came with PostgreSQL 16: without it two servers would send each other's changes back for ever.
-fn joinable(model: &Model) -> Admission {
-    let major = model.postgres.split('.').next().and_then(|major| major.parse::<u32>().ok());
+fn joinable(model: Model) -> Admission {
+    let major = model.shared.postgres.split('.').next().and_then(|major| major.parse::<u32>().ok());
     match major {
         Some(major @ ..16) => {
             Err(format!("groups of PostgreSQL {major} can't get each other's writes: that needs 16 or newer"))
@@ -311,21 +313,23 @@ fn joinable(model: &Model) -> Admission {
     }
 }
 
-fn primary_of(model: &Model, group: &GroupName) -> Result<NodeName, String> {
+fn primary_of(model: Model, group: &GroupName) -> Result<NodeName, String> {
     group_exists(model, group)?;
-    model.heads.get(group).cloned().ok_or_else(|| format!("{group} has no primary"))
+    model.shared.heads.get(group).cloned().ok_or_else(|| format!("{group} has no primary"))
 }
 
-impl Model {
+impl Model<'_> {
     /// The subscriptions from and to this group, between the servers that are primaries now.
-    pub(in crate::model) fn placed(&self) -> Vec<PlacedSubscription> {
+    pub(in crate::model) fn placed(self) -> Vec<PlacedSubscription> {
         let Some(own) = self.called.as_ref() else { return Vec::new() };
         let subscription = |flow: &SubscriptionStatus| {
-            let plan = self.subscriptions.iter().find(|plan| plan.name() == flow.name())?.clone();
-            let (publisher, subscriber) = (self.heads.get(&plan.from)?.clone(), self.heads.get(&plan.to)?.clone());
+            let plan = self.shared.subscriptions.iter().find(|plan| plan.name() == flow.name())?.clone();
+            let (publisher, subscriber) =
+                (self.shared.heads.get(&plan.from)?.clone(), self.shared.heads.get(&plan.to)?.clone());
             Some(PlacedSubscription { plan, publisher, subscriber })
         };
-        self.subscription_status
+        self.shared
+            .subscription_status
             .iter()
             .filter(|flow| [&flow.from, &flow.to].contains(&own))
             .filter_map(subscription)
@@ -335,11 +339,11 @@ impl Model {
 
 /// The subscription that can't apply a change, and where the transaction with that change ends.
 fn stuck<'a>(
-    model: &'a Model,
+    model: Model<'a>,
     from: &GroupName,
     to: &GroupName,
 ) -> Result<(&'a SubscriptionStatus, crate::model::Lsn), String> {
-    let flow = model.subscription_status.iter().find(|flow| flow.from == *from && flow.to == *to);
+    let flow = model.shared.subscription_status.iter().find(|flow| flow.from == *from && flow.to == *to);
     let flow = flow.ok_or_else(|| format!("{to} does not subscribe to {from}"))?;
     match (flow.state, flow.stuck_at) {
         (SubscriptionState::Fails | SubscriptionState::Disabled, Some(end)) => Ok((flow, end)),
@@ -351,10 +355,10 @@ fn stuck<'a>(
 }
 
 /// The primaries of all groups that subscribe to others or are subscribed to.
-pub(super) fn sharing(model: &Model) -> Vec<NodeName> {
+pub(super) fn sharing(model: Model) -> Vec<NodeName> {
     let shares =
-        |group: &GroupName| model.subscription_status.iter().any(|flow| [&flow.from, &flow.to].contains(&group));
-    model.heads.iter().filter(|(group, _)| shares(group)).map(|(_, node)| node.clone()).collect()
+        |group: &GroupName| model.shared.subscription_status.iter().any(|flow| [&flow.from, &flow.to].contains(&group));
+    model.shared.heads.iter().filter(|(group, _)| shares(group)).map(|(_, node)| node.clone()).collect()
 }
 
 fn describe_settling(settling: Settling, servers: usize) -> &'static str {
@@ -376,7 +380,7 @@ fn describe_settling(settling: Settling, servers: usize) -> &'static str {
     }
 }
 
-fn describe_reconnect(model: &Model, anew: &[GroupName], missed: &[(String, String)]) -> (Tone, String) {
+fn describe_reconnect(model: Model, anew: &[GroupName], missed: &[(String, String)]) -> (Tone, String) {
     let node = model.primary.as_ref().map_or("?", |n| n.as_str());
     let own = model.called.as_ref().map_or("the group", |n| n.as_str());
     if !missed.is_empty() {

@@ -14,7 +14,7 @@ use crate::model::commands::{Command, Origin, Spelling, region};
 use crate::model::lab::messages::Effect;
 use crate::model::primaries::row_changes::Mix;
 use crate::model::work::readers::{ReaderPlan, Route};
-use crate::model::{Model, Node, NodeName};
+use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// How fast the clients try to write.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -101,7 +101,7 @@ fn rate(a: &str) -> Option<Command> {
 }
 
 impl Handler for C {
-    fn judge(&self, model: &Model) -> Admission {
+    fn judge(&self, model: Model) -> Admission {
         match self {
             Self::Target(Some(n)) => exists(model, n).map(drop),
             Self::Readers(Some(ReaderPlan { route, place, .. })) => {
@@ -120,8 +120,8 @@ impl Handler for C {
         }
     }
 
-    fn begin(&self, model: &mut Model, _: Origin) -> Result<Begun, String> {
-        let (served, plan) = (model.serving().cloned(), &mut model.writer.plan);
+    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
+        let (served, plan) = (model.serving().cloned(), &mut model.group.writer.plan);
         match self {
             Self::Commit(level) => {
                 plan.level = *level;
@@ -134,29 +134,29 @@ impl Handler for C {
             Self::Resume => plan.paused = false,
             Self::Readers(plan) => {
                 model.readers.ask(plan.clone());
-                return Ok(Begun::AtOnce(describe_order(model, self), Vec::new()));
+                return Ok(Begun::AtOnce(describe_order(model.view(), self), Vec::new()));
             }
-            Self::Write(n) => return Ok(Begun::AtOnce(describe_order(model, self), vec![Effect::Burst(*n)])),
+            Self::Write(n) => return Ok(Begun::AtOnce(describe_order(model.view(), self), vec![Effect::Burst(*n)])),
             Self::Target(node) => {
-                model.writer.follows = node.is_none();
-                plan.target = node.clone().or_else(|| model.primary.clone());
+                model.group.writer.follows = node.is_none();
+                plan.target = node.clone().or_else(|| model.group.primary.clone());
                 model.leave_waiting_behind(served.as_ref());
             }
         }
-        Ok(Begun::AtOnce(describe_order(model, self), vec![Effect::Writer(model.writer.plan.clone())]))
+        Ok(Begun::AtOnce(describe_order(model.view(), self), vec![Effect::Writer(model.writer.plan.clone())]))
     }
 }
 
-fn room_to_write(model: &Model) -> Admission {
-    let Some(free) = model.disk_free.filter(|_| model.disk_low) else { return Ok(()) };
+fn room_to_write(model: Model) -> Admission {
+    let Some(free) = model.shared.disk_free.filter(|_| model.shared.disk_low) else { return Ok(()) };
     Err(format!(
         "the disk of the nodes' data has only {} free, and the floor is {}: make room first, or begin anew with a lower `--disk-floor`",
         size(free),
-        size(model.disk_floor)
+        size(model.shared.disk_floor)
     ))
 }
 
-fn describe_order(model: &Model, command: &C) -> String {
+fn describe_order(model: Model, command: &C) -> String {
     let plan = &model.writer.plan;
     let rate = match plan.rate {
         Rate::Max => "flat out".to_owned(),

@@ -10,31 +10,31 @@ use crate::model::network::links::End;
 use crate::model::nodes::sample::NodeState;
 use crate::model::nodes::topology::GroupName;
 use crate::model::primaries::subscriptions::SubscriptionStatus;
-use crate::model::{Guests, Model, Node, Stage};
+use crate::model::{Guests, Model, ModelMut, Node, Stage};
 
 /// A server that is back sooner was only restarted.
 const GIVE_UP_MS: u64 = 1_000;
 
 /// Updates where each group's clients write, and reports what has changed.
 pub fn move_clients(lab: &mut Lab) -> Vec<Effect> {
-    if lab.subscriptions.is_empty() || lab.stage != Stage::Live || lab.is_resetting() {
+    if lab.shared.subscriptions.is_empty() || lab.shared.stage != Stage::Live || lab.shared.is_resetting() {
         return Vec::new();
     }
     let wanted: Vec<Option<GroupName>> = lab.iter().map(|group| find_host(lab, group)).collect();
     for (number, to) in wanted.into_iter().enumerate() {
-        lab.on(number, |group| send_clients(group, to));
+        send_clients(&mut lab.nth_mut(number), to);
     }
     let guests: Vec<Option<Guests>> = lab.iter().map(|host| guests(lab, host)).collect();
     let has_changed = lab.iter().zip(&guests).any(|(group, guests)| group.writer.guests != *guests);
     for (number, guests) in guests.into_iter().enumerate().filter(|_| has_changed) {
-        lab.on(number, |group| group.writer.guests = guests);
+        lab.groups[number].writer.guests = guests;
     }
     lab.each(|group| if has_changed { vec![Effect::Writer(group.writer.plan.clone())] } else { Vec::new() })
 }
 
-fn guests(lab: &Lab, host: &Model) -> Option<Guests> {
+fn guests(lab: &Lab, host: Model) -> Option<Guests> {
     let guests = lab.iter().filter(|guest| guest.writer.away.is_some() && guest.writer.away == host.called);
-    let plans = guests.map(|guest| &guest.writer.plan).filter(|plan| !plan.paused && plan.clients > 0);
+    let plans = guests.map(|guest| &guest.group.writer.plan).filter(|plan| !plan.paused && plan.clients > 0);
     plans
         .map(|plan| Guests { clients: plan.clients, rate: plan.rate })
         .reduce(|a, b| Guests { clients: a.clients + b.clients, rate: add_rates(a.rate, b.rate) })
@@ -47,14 +47,14 @@ fn add_rates(a: Rate, b: Rate) -> Rate {
     }
 }
 
-fn send_clients(group: &mut Model, to: Option<GroupName>) {
+fn send_clients(group: &mut ModelMut, to: Option<GroupName>) {
     if group.writer.away == to {
         return;
     }
     let clients = plural(group.writer.plan.clients.into(), "client");
     let (tone, text) = match &to {
         Some(host) => (Tone::Warn, format!("no server of this group runs. The writes of {clients} go to {host} now")),
-        None if takes_writes(group) => (Tone::Good, format!("the primary takes the writes of {clients} again")),
+        None if takes_writes(group.view()) => (Tone::Good, format!("the primary takes the writes of {clients} again")),
         None => (Tone::Warn, format!("no group takes the writes of {clients} now")),
     };
     group.say(Who::Lab, tone, text);
@@ -62,7 +62,7 @@ fn send_clients(group: &mut Model, to: Option<GroupName>) {
 }
 
 /// The group to which the clients of this one go; None if they have a server of their own, or may soon have one.
-fn find_host(lab: &Lab, group: &Model) -> Option<GroupName> {
+fn find_host(lab: &Lab, group: Model) -> Option<GroupName> {
     let node = group.primary_node().filter(|_| group.writer.follows)?;
     let is_open = |to: &GroupName| lab.named(to).is_some_and(|host| takes_writes(lab.nth(host)));
     if takes_writes(group) {
@@ -71,18 +71,19 @@ fn find_host(lab: &Lab, group: &Model) -> Option<GroupName> {
     if let Some(host) = group.writer.away.as_ref().filter(|host| is_open(host)) {
         return Some(host.clone());
     }
-    let gone = matches!(node.state, NodeState::Exited(_)) && lab.now.ms_since(node.state_since) >= GIVE_UP_MS;
+    let gone = matches!(node.state, NodeState::Exited(_)) && lab.shared.now.ms_since(node.state_since) >= GIVE_UP_MS;
     if !gone || group.nodes.iter().any(Node::answers) {
         return None;
     }
     let own = group.called.as_ref()?;
     let both = |flow: &&SubscriptionStatus| {
-        flow.from == *own && lab.subscription_status.iter().any(|back| back.from == flow.to && back.to == *own)
+        flow.from == *own && lab.shared.subscription_status.iter().any(|back| back.from == flow.to && back.to == *own)
     };
     let distance_us = |flow: &&SubscriptionStatus| {
-        lab.places.round_trip_us(&End::Node(node.name.clone()), &End::Node(flow.subscriber.clone()))
+        lab.shared.places.round_trip_us(&End::Node(node.name.clone()), &End::Node(flow.subscriber.clone()))
     };
-    lab.subscription_status
+    lab.shared
+        .subscription_status
         .iter()
         .filter(both)
         .filter(|flow| is_open(&flow.to))
@@ -90,7 +91,7 @@ fn find_host(lab: &Lab, group: &Model) -> Option<GroupName> {
         .map(|flow| flow.to.clone())
 }
 
-fn takes_writes(group: &Model) -> bool {
+fn takes_writes(group: Model) -> bool {
     group.primary_node().is_some_and(|node| node.answers() && node.is_primary_now())
 }
 

@@ -7,7 +7,7 @@ use crate::model::failover::detector::Cause;
 use crate::model::failover::handover::Handover;
 use crate::model::network::links::End;
 use crate::model::nodes::sample::NodeState;
-use crate::model::{Model, NodeName, Stamp};
+use crate::model::{Group, Model, ModelMut, NodeName, Stamp};
 
 /// Since when links of the primary are cut or refused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,10 +19,10 @@ pub struct BrokenLinks {
 }
 
 /// Updates since when faults last, and whether the writer is idle during a handover.
-pub(in crate::model) fn update_downtime(model: &mut Model) {
-    let now = model.now;
+pub(in crate::model) fn update_downtime(model: &mut ModelMut) {
+    let now = model.shared.now;
     let since = |before: Option<Stamp>, is_so: bool| is_so.then(|| before.unwrap_or(now));
-    let (clients, standbys) = primary_cut_off(model);
+    let (clients, standbys) = primary_cut_off(model.view());
     let before = model.broken_links;
     model.broken_links =
         BrokenLinks { clients: since(before.clients, clients), standbys: since(before.standbys, standbys) };
@@ -34,37 +34,40 @@ pub(in crate::model) fn update_downtime(model: &mut Model) {
 }
 
 /// Whether the primary is cut off from its clients, and from all of its standbys.
-fn primary_cut_off(model: &Model) -> (bool, bool) {
+fn primary_cut_off(model: Model) -> (bool, bool) {
     // This runs at every message, and mostly no link is broken.
-    let Some(primary) = model.primary.as_ref().filter(|_| !model.links.is_healthy()) else { return (false, false) };
+    let Some(primary) = model.primary.as_ref().filter(|_| !model.shared.links.is_healthy()) else {
+        return (false, false);
+    };
     let here = End::from(primary.clone());
-    let broken =
-        |end: &End| [model.links.lane(&here, end), model.links.lane(end, &here)].iter().any(|l| l.cut || l.refuse);
+    let broken = |end: &End| {
+        [model.shared.links.lane(&here, end), model.shared.links.lane(end, &here)].iter().any(|l| l.cut || l.refuse)
+    };
     let standbys = model.witnesses(primary);
     let all = !standbys.is_empty() && standbys.into_iter().all(|n| broken(&End::from(n)));
     (broken(&End::Client), all)
 }
 
 /// A node that runs, with no command under way to end it, is healthy: what happens to it next begins then.
-fn forget_past_faults(model: &mut Model) {
+fn forget_past_faults(model: &mut ModelMut) {
     let mut at = std::mem::take(&mut model.fault_at);
     at.retain(|name, _| {
         let runs = model.node(name).is_none_or(|n| n.state == NodeState::Running);
-        !runs || model.begun().any(|command| command.facts().victim() == Some(name))
+        !runs || model.view().begun().any(|command| command.facts().victim() == Some(name))
     });
     model.fault_at = at;
 }
 
 /// Whether a command under way ends this node's processes, or may do so: then their end is no news.
-pub(in crate::model) fn ends(model: &Model, command: &Command, node: &NodeName) -> bool {
+pub(in crate::model) fn ends(model: Model, command: &Command, node: &NodeName) -> bool {
     let replaced = |h: &Handover| {
-        let its = model.ops.get(&h.op).and_then(|op| op.command.as_ref());
+        let its = model.shared.ops.get(&h.op).and_then(|op| op.command.as_ref());
         its == Some(command) && h.old.as_ref() == Some(node)
     };
     *command == Command::RESET || command.facts().ends(node) || model.handover().is_some_and(replaced)
 }
 
-impl Model {
+impl Group {
     /// When the fault began for which the primary is replaced, if it is one of the lab's own. A primary without standbys
     /// still serves its clients: that counts only if it is the reason, not if the primary died of something else later.
     pub(in crate::model) fn fault_behind(&self, cause: Cause) -> Option<Stamp> {

@@ -18,7 +18,7 @@ pub struct Timeline {
     pub node: NodeName,
     /// When the lab learned of it.
     pub at: Stamp,
-    /// Index in `Model::timelines` of the one it forked off, as two may have one number; None if unknown.
+    /// Index in `Group::timelines` of the one it forked off, as two may have one number; None if unknown.
     #[serde(default)]
     pub off: Option<usize>,
 }

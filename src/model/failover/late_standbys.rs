@@ -3,10 +3,10 @@
 use crate::model::commands::{Command, Fate, MemberCommand, Part};
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::nodes::sample::{NodeState, Role};
-use crate::model::{Model, Node, NodeName};
+use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// Remembers and reports standbys that still follow the old primary. `missed`: those that couldn't be repointed or didn't follow in time, and why.
-pub fn left_behind(model: &mut Model, old: &NodeName, new: &NodeName, missed: &[(NodeName, String)]) {
+pub fn left_behind(model: &mut ModelMut, old: &NodeName, new: &NodeName, missed: &[(NodeName, String)]) {
     let behind: Vec<NodeName> = model.followers_of(old).map(|n| n.name.clone()).filter(|n| n != new).collect();
     for name in behind {
         let why = match missed.iter().find(|(n, _)| *n == name) {
@@ -28,11 +28,11 @@ fn reason_missed(state: &NodeState) -> &'static str {
 }
 
 /// The commands for late standbys that are back. If a user has given one another upstream meanwhile, that holds.
-pub fn call_in(model: &mut Model) -> Vec<Command> {
+pub fn call_in(model: &mut ModelMut) -> Vec<Command> {
     if model.late_standbys.is_empty() {
         return Vec::new();
     }
-    let moving = model.begun().any(moves_primary);
+    let moving = model.view().begun().any(moves_primary);
     let Some(primary) = model.primary_node().filter(|n| n.answers() && !moving).map(|n| n.name.clone()) else {
         return Vec::new();
     };
@@ -42,7 +42,7 @@ pub fn call_in(model: &mut Model) -> Vec<Command> {
         let Some(node) = model.node(&name).filter(|n| n.upstream.as_ref() == Some(&old) && old != primary) else {
             continue;
         };
-        if !is_back(model, node) {
+        if !is_back(model.view(), node) {
             model.late_standbys.insert(name, old);
         } else if node.role() == Some(Role::Standby) {
             let text = format!(
@@ -56,7 +56,7 @@ pub fn call_in(model: &mut Model) -> Vec<Command> {
 }
 
 /// Whether it has answered since it runs again: right after its start the last good sample is older. One being started or thawed is left alone.
-fn is_back(model: &Model, node: &Node) -> bool {
+fn is_back(model: Model, node: &Node) -> bool {
     let coming = |c: &Command| [Some(Fate::Starts), Some(Fate::Thaws)].contains(&c.facts().fate_of(&node.name));
     let busy = model.begun().any(coming);
     node.answers() && !busy && node.look_began().is_some_and(|began| began >= node.state_since)

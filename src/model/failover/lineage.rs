@@ -1,6 +1,6 @@
 //! Which history a server's data belongs to. A timeline's number doesn't tell: two standbys that are promoted off one timeline give
 //! theirs the same number, and PostgreSQL compares numbers alone. The lab saw which node was promoted and when: each entry of
-//! `Model::timelines` is a history of its own, and each node's data belongs to one of them, or to one that the lab didn't see begin.
+//! `Group::timelines` is a history of its own, and each node's data belongs to one of them, or to one that the lab didn't see begin.
 
 use std::fmt;
 
@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::nodes::sample::Role;
 use crate::model::work::ledger::Ids;
-use crate::model::{Lsn, Model, Node, NodeName};
+use crate::model::{Group, Lsn, Node, NodeName};
 
 /// One timeline of a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Era {
-    /// Its index in `Model::timelines`, which tells it from others.
+    /// Its index in `Group::timelines`, which tells it from others.
     pub no: usize,
     /// Its number.
     pub id: u32,
@@ -111,7 +111,7 @@ fn check_end(line: &[Era], timeline: u32) -> Result<(), String> {
     }
 }
 
-impl Model {
+impl Group {
     /// The history of a node's data, from the first timeline on; empty if the lab doesn't know it.
     pub fn line_of(&self, node: &Node) -> Vec<Era> {
         let line = node.history.map(|at| self.line(at)).unwrap_or_default();

@@ -4,24 +4,24 @@ use crate::model::failover::handover::{Handover, Timeline};
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::{Effect, Reached, Taken, WriterPlan};
 use crate::model::nodes::sample::Role;
-use crate::model::{Lsn, Model, NodeName, OpId};
+use crate::model::{Lsn, Model, ModelMut, NodeName, OpId};
 
 /// Why an election doesn't cover durability promises of an earlier rule (see `durability_promise`).
 const RULE_CHANGED: &str = "the rule had just changed";
 
-pub(in crate::model) fn handover(model: &mut Model, id: OpId) -> Option<&mut Handover> {
+pub(in crate::model) fn handover<'a>(model: &'a mut ModelMut, id: OpId) -> Option<&'a mut Handover> {
     model.handovers.iter_mut().rev().find(|h| h.op == id)
 }
 
 /// The writer logs in to the next primary, and holds back until that accepts writes: a login takes longer than promoting a small server.
-pub(in crate::model) fn get_ready(model: &Model, next: &NodeName) -> Vec<Effect> {
+pub(in crate::model) fn get_ready(model: Model, next: &NodeName) -> Vec<Effect> {
     let plan = WriterPlan { target: Some(next.clone()), paused: true, ..model.writer.plan.clone() };
     if model.writer.follows { vec![Effect::Writer(plan)] } else { Vec::new() }
 }
 
 /// Records how far a handover has come, and starts what follows.
-pub fn reached(model: &mut Model, id: OpId, reached: Reached) -> Vec<Effect> {
-    let now = model.now;
+pub fn reached(model: &mut ModelMut, id: OpId, reached: Reached) -> Vec<Effect> {
+    let now = model.shared.now;
     let Some(h) = handover(model, id) else { return Vec::new() };
     match reached {
         Reached::Stopped => h.detected = Some(now),
@@ -30,7 +30,7 @@ pub fn reached(model: &mut Model, id: OpId, reached: Reached) -> Vec<Effect> {
             if let Some(old) = h.old.clone() {
                 model.is_of_one_with(&node, &old);
             }
-            return get_ready(model, &node);
+            return get_ready(model.view(), &node);
         }
         Reached::Followed => h.repointed = Some(now),
         Reached::Counted(_) | Reached::Compared(_) => {}
@@ -45,7 +45,7 @@ pub fn reached(model: &mut Model, id: OpId, reached: Reached) -> Vec<Effect> {
 
 /// What becomes of durability promises when another node becomes the primary. `doubt` says why it may lack promised writes,
 /// and ends all promises, also those that no sample had confirmed yet. If the rule had just changed, the earlier promises end.
-fn carry_promises(model: &mut Model, doubt: Option<String>) {
+fn carry_promises(model: &mut ModelMut, doubt: Option<String>) {
     if !model.rule_coverage.moved() && doubt.is_none() {
         model.ledger.end_promises(RULE_CHANGED);
     }
@@ -57,7 +57,7 @@ fn carry_promises(model: &mut Model, doubt: Option<String>) {
 }
 
 /// Makes a node the primary: the writer and the heartbeat move there. `doubt`: why it may lack writes under a durability promise, if so.
-pub fn become_primary(model: &mut Model, name: &NodeName, doubt: Option<String>) -> Vec<Effect> {
+pub fn become_primary(model: &mut ModelMut, name: &NodeName, doubt: Option<String>) -> Vec<Effect> {
     model.rule_seen = None;
     carry_promises(model, doubt);
     let served = model.serving().cloned();
@@ -71,7 +71,7 @@ pub fn become_primary(model: &mut Model, name: &NodeName, doubt: Option<String>)
             sample.waiting.clear();
         }
     }
-    let now = model.now;
+    let now = model.shared.now;
     model.detector.begin_anew(now);
     let mut effects = Vec::new();
     if model.writer.follows {
@@ -88,9 +88,9 @@ pub fn become_primary(model: &mut Model, name: &NodeName, doubt: Option<String>)
 
 /// A node began a timeline while it was on the one before, whether a sample had shown it there or not. Two standbys promoted
 /// off one timeline use the same number, and one node may begin several of one number, if it was brought back in between.
-pub fn begins(model: &mut Model, name: &NodeName, timeline: u32, before: Option<u32>, fork: Option<Lsn>) {
-    let on = |model: &Model| model.node(name).and_then(|n| n.history);
-    let known = on(model).and_then(|at| model.timelines.get_mut(at));
+pub fn begins(model: &mut ModelMut, name: &NodeName, timeline: u32, before: Option<u32>, fork: Option<Lsn>) {
+    let on = |model: Model| model.node(name).and_then(|n| n.history);
+    let known = on(model.view()).and_then(|at| model.timelines.get_mut(at));
     if let Some(known) = known.filter(|t| t.id == timeline && t.node == *name) {
         known.fork = known.fork.or(fork);
         return;
@@ -99,7 +99,7 @@ pub fn begins(model: &mut Model, name: &NodeName, timeline: u32, before: Option<
     if model.node(name).is_some_and(|n| !n.forked_told) {
         model.came_to(name, timeline.saturating_sub(1));
     }
-    let (at, off) = (model.now, on(model));
+    let (at, off) = (model.shared.now, on(model.view()));
     let of_off = off.and_then(|at| model.timelines.get(at)).map(|t| t.id);
     let older = || model.timelines.iter().map(|t| t.id).filter(|id| *id < timeline).max();
     let parent = of_off.or(before).filter(|id| *id < timeline).or_else(older);
@@ -109,7 +109,7 @@ pub fn begins(model: &mut Model, name: &NodeName, timeline: u32, before: Option<
 }
 
 /// Records the timeline and the rule of a new primary.
-pub fn settle_in(model: &mut Model, name: &NodeName, timeline: u32, fork: Option<Lsn>, names: &str) {
+pub fn settle_in(model: &mut ModelMut, name: &NodeName, timeline: u32, fork: Option<Lsn>, names: &str) {
     let before = model.node(name).and_then(|n| n.sample.as_ref()).map(|s| s.timeline);
     begins(model, name, timeline, before, fork);
     if let Some(sample) = model.node_mut(name).and_then(|n| n.sample.as_mut()) {
@@ -119,8 +119,8 @@ pub fn settle_in(model: &mut Model, name: &NodeName, timeline: u32, fork: Option
 }
 
 /// A failover or switchover has succeeded.
-pub fn handed_over(model: &mut Model, id: OpId, taken: &Taken) {
-    let now = model.now;
+pub fn handed_over(model: &mut ModelMut, id: OpId, taken: &Taken) {
+    let now = model.shared.now;
     let Some(h) = handover(model, id) else { return };
     h.alone = taken.followed.is_empty() && taken.missed.is_empty();
     h.repointed = h.repointed.or(Some(now)).filter(|_| !h.alone);
@@ -145,19 +145,19 @@ pub fn handed_over(model: &mut Model, id: OpId, taken: &Taken) {
 }
 
 /// The writer's first write was acknowledged on this node.
-pub fn first_ack(model: &mut Model, node: &NodeName) {
-    let now = model.now;
+pub fn first_ack(model: &mut ModelMut, node: &NodeName) {
+    let now = model.shared.now;
     let wanted = |h: &&mut Handover| h.new.as_ref() == Some(node) && h.promoted.is_some() && h.acked.is_none();
     if let Some(h) = model.handovers.last_mut().filter(wanted) {
         h.acked = Some(now);
         // Whether other standbys follow is known only at the end of the handover.
-        if model.handover().is_none() {
+        if model.view().handover().is_none() {
             report_figures(model);
         }
     }
 }
 
-fn report_figures(model: &mut Model) {
+fn report_figures(model: &mut ModelMut) {
     let Some(h) = model.handovers.last_mut().filter(|h| !h.told && h.failed.is_none()) else { return };
     if let Some(sentence) = h.sentence() {
         h.told = true;
@@ -166,7 +166,7 @@ fn report_figures(model: &mut Model) {
 }
 
 /// A handover has failed: the writer goes back to where it was.
-pub fn broke_off(model: &mut Model, id: OpId, why: &str) -> Vec<Effect> {
+pub fn broke_off(model: &mut ModelMut, id: OpId, why: &str) -> Vec<Effect> {
     let Some(h) = handover(model, id) else { return Vec::new() };
     h.failed = Some(why.to_owned());
     h.waits_for.clear();

@@ -1,9 +1,9 @@
 //! Which servers are ahead of a standby that is to be promoted, as far as that is sure: what it lacks is lost, or stays with another primary.
 
 use crate::model::nodes::sample::{NodeState, Role};
-use crate::model::{Lsn, Model, Node, NodeName, Stamp};
+use crate::model::{Group, Lsn, Node, NodeName, Stamp};
 
-impl Model {
+impl Group {
     /// Standbys and running primaries that are surely ahead of this standby, and by how many bytes (the greatest
     /// of received and replayed counts). WAL grows all the time, so only a sample from before this standby's own
     /// sample began proves that: if the other server's last sample is later, the one before it counts.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::WalStatus;
-use crate::model::{Fault, Model, NodeName, Stage, Stamp};
+use crate::model::{Fault, Model, ModelMut, NodeName, Stage, Stamp};
 
 /// Spans kept; a chaos run has hundreds.
 const SPANS: usize = 10_000;
@@ -22,13 +22,13 @@ pub struct FaultSpan {
 }
 
 /// Notes which faults have begun or ended since the last call.
-pub(in crate::model) fn record_faults(model: &mut Model) {
-    if model.stage != Stage::Live {
+pub(in crate::model) fn record_faults(model: &mut ModelMut) {
+    if model.shared.stage != Stage::Live {
         return;
     }
     // What `reset` does to nodes is no fault.
-    let now = if model.is_resetting() { Vec::new() } else { in_force(model) };
-    let at = model.now;
+    let now = if model.shared.is_resetting() { Vec::new() } else { in_force(model.view()) };
+    let at = model.shared.now;
     for span in model.fault_log.iter_mut().filter(|s| s.to.is_none()) {
         if !now.iter().any(|(_, what)| *what == span.what) {
             span.to = Some(at);
@@ -44,14 +44,14 @@ pub(in crate::model) fn record_faults(model: &mut Model) {
 }
 
 /// Logs a server process that died and ended all sessions: that fault is over at once.
-pub(in crate::model) fn crashed(model: &mut Model, node: &NodeName) {
-    let (at, what) = (model.now, format!("a process of {node} died"));
+pub(in crate::model) fn crashed(model: &mut ModelMut, node: &NodeName) {
+    let (at, what) = (model.shared.now, format!("a process of {node} died"));
     model.fault_log.push(FaultSpan { kind: "crash".to_owned(), what, from: at, to: Some(at) });
 }
 
 /// The faults that `heal` knows, and those that it can't repair.
-fn in_force(model: &Model) -> Vec<(&'static str, String)> {
-    let engine = model.engine_down.iter().map(|_| ("engine-lost", "the engine doesn't answer".to_owned()));
+fn in_force(model: Model) -> Vec<(&'static str, String)> {
+    let engine = model.shared.engine_down.iter().map(|_| ("engine-lost", "the engine doesn't answer".to_owned()));
     let slots =
         model.nodes.iter().flat_map(|n| n.sample.iter().flat_map(|s| &s.slots).map(move |slot| (&n.name, slot)));
     let lost = slots.filter(|(_, slot)| slot.wal_status == Some(WalStatus::Lost));

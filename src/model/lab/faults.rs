@@ -4,7 +4,7 @@ use crate::model::network::links::{End, Harm, LinkFault};
 use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::nodes::standby_settings::Pause;
 use crate::model::nodes::topology::PlaceName;
-use crate::model::{Model, Node, NodeName};
+use crate::model::{Group, Model, Node, NodeName};
 
 /// A fault in force.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,46 +27,7 @@ pub enum Fault {
     Rival(NodeName),
 }
 
-impl Model {
-    /// Faults of links; a node or a place that is cut off from all others is one fault.
-    fn link_faults(&self) -> Vec<Fault> {
-        // This runs at every message, and mostly no link has a fault.
-        if self.links.is_healthy() {
-            return Vec::new();
-        }
-        let regions = self.places.cut_off(&self.links);
-        let by_region = |a: &End, b: &End| regions.iter().any(|(_, all)| all.iter().any(|(c, d)| (a, b) == (c, d)));
-        let mut alone = self.links.isolated(self.linked().into_iter());
-        if !regions.is_empty() {
-            alone.clear();
-        }
-        let is_covered = |f: &LinkFault| {
-            let whole = by_region(&f.from, &f.to) || alone.contains(&f.from) || alone.contains(&f.to);
-            f.both && f.harm == Harm::Cut && whole
-        };
-        let rest = self.links.faults().into_iter().filter(|f| !is_covered(f)).map(Fault::Link).collect::<Vec<_>>();
-        let regions =
-            regions.iter().map(|(places, _)| Fault::CutOff(places.iter().map(|place| (*place).clone()).collect()));
-        regions.chain(alone.iter().cloned().map(Fault::Isolated)).chain(rest).collect()
-    }
-
-    /// All faults in force.
-    pub fn faults(&self) -> Vec<Fault> {
-        let states = self.nodes.iter().filter_map(|n| match n.state {
-            NodeState::Frozen => Some(Fault::Frozen(n.name.clone())),
-            NodeState::Exited(_) => Some(Fault::Down(n.name.clone())),
-            NodeState::Created | NodeState::Running | NodeState::Unknown if self.is_rival(n) => {
-                Some(Fault::Rival(n.name.clone()))
-            }
-            NodeState::Created | NodeState::Running | NodeState::Unknown => match self.pause_of(n)? {
-                Pause::Person => Some(Fault::ReplayPaused(n.name.clone())),
-                Pause::Postgres(low) => Some(Fault::ReplayStopped(n.name.clone(), low.to_string())),
-                Pause::Unknown => None,
-            },
-        });
-        self.link_faults().into_iter().chain(states).collect()
-    }
-
+impl Group {
     fn is_rival(&self, node: &Node) -> bool {
         let same = node.sample.as_ref().is_some_and(|s| Some(s.system_identifier) == self.system_identifier);
         same && node.is_primary_now() && self.primary.as_ref().is_some_and(|p| *p != node.name)
@@ -83,5 +44,47 @@ impl Model {
         let all: Vec<&NodeName> =
             self.primary_node().filter(runs).into_iter().chain(self.rivals()).map(|n| &n.name).collect();
         (all.len() > 1).then_some(all)
+    }
+}
+
+impl Model<'_> {
+    /// Faults of links; a node or a place that is cut off from all others is one fault.
+    fn link_faults(self) -> Vec<Fault> {
+        // This runs at every message, and mostly no link has a fault.
+        if self.shared.links.is_healthy() {
+            return Vec::new();
+        }
+        let regions = self.shared.places.cut_off(&self.shared.links);
+        let by_region = |a: &End, b: &End| regions.iter().any(|(_, all)| all.iter().any(|(c, d)| (a, b) == (c, d)));
+        let mut alone = self.shared.links.isolated(self.linked().into_iter());
+        if !regions.is_empty() {
+            alone.clear();
+        }
+        let is_covered = |f: &LinkFault| {
+            let whole = by_region(&f.from, &f.to) || alone.contains(&f.from) || alone.contains(&f.to);
+            f.both && f.harm == Harm::Cut && whole
+        };
+        let rest =
+            self.shared.links.faults().into_iter().filter(|f| !is_covered(f)).map(Fault::Link).collect::<Vec<_>>();
+        let regions =
+            regions.iter().map(|(places, _)| Fault::CutOff(places.iter().map(|place| (*place).clone()).collect()));
+        regions.chain(alone.iter().cloned().map(Fault::Isolated)).chain(rest).collect()
+    }
+
+    /// All faults in force.
+    pub fn faults(self) -> Vec<Fault> {
+        let states = self.nodes.iter().filter_map(|n| match n.state {
+            NodeState::Frozen => Some(Fault::Frozen(n.name.clone())),
+            NodeState::Exited(_) => Some(Fault::Down(n.name.clone())),
+            NodeState::Created | NodeState::Running | NodeState::Unknown if self.is_rival(n) => {
+                Some(Fault::Rival(n.name.clone()))
+            }
+            NodeState::Created | NodeState::Running | NodeState::Unknown => match self.pause_of(n)? {
+                Pause::Person => Some(Fault::ReplayPaused(n.name.clone())),
+                Pause::Postgres(low) => Some(Fault::ReplayStopped(n.name.clone(), low.to_string())),
+                Pause::Unknown => None,
+            },
+        });
+        self.link_faults().into_iter().chain(states).collect()
     }
 }

@@ -13,18 +13,18 @@ use crate::model::primaries::shared_rows::Settling;
 use crate::model::work::client_log::ClientLog;
 use crate::model::work::durability_promise::RuleCoverage;
 use crate::model::work::ledger::Ledger;
-use crate::model::{Lab, Model, Node, Stage, Writer};
+use crate::model::{Lab, ModelMut, Node, Stage, Writer};
 
 /// Sets up the groups and begins bring-up.
 pub fn open(lab: &mut Lab, opening: Opening) -> Vec<Effect> {
     lab.found(opening.topology.groups());
-    lab.lab = opening.lab;
-    lab.runtime = opening.runtime;
-    lab.source = opening.source;
-    lab.read_only = opening.read_only;
-    lab.script = opening.script;
-    lab.disk_floor = opening.disk_floor;
-    lab.topology = opening.topology;
+    lab.shared.lab = opening.lab;
+    lab.shared.runtime = opening.runtime;
+    lab.shared.source = opening.source;
+    lab.shared.read_only = opening.read_only;
+    lab.shared.script = opening.script;
+    lab.shared.disk_floor = opening.disk_floor;
+    lab.shared.topology = opening.topology;
     let writer = Writer { first: opening.writer.clone(), plan: opening.writer, follows: true, ..Writer::default() };
     lab.each(|model| {
         model.heartbeat = true;
@@ -32,26 +32,26 @@ pub fn open(lab: &mut Lab, opening: Opening) -> Vec<Effect> {
         model.reset_to_topology();
         Vec::new()
     });
-    let id = lab.on(0, |model| model.book(None, Origin::Lab));
-    vec![Effect::Run(id, Act::BringUp(lab.topology.clone()))]
+    let id = lab.nth_mut(0).book(None, Origin::Lab);
+    vec![Effect::Run(id, Act::BringUp(lab.shared.topology.clone()))]
 }
 
-impl Model {
+impl ModelMut<'_> {
     fn reset_to_topology(&mut self) {
-        let topology = self.topology.clone();
+        let topology = self.shared.topology.clone();
         let here = |plan: &&NodePlan| self.called.is_none() || plan.group == self.called;
         let plans: Vec<&NodePlan> = topology.nodes.iter().filter(here).collect();
         self.nodes = plans.iter().map(|n| Node::new(n.name.clone(), n.upstream.clone())).collect();
         self.primary = plans.iter().find(|n| n.upstream.is_none()).map(|n| n.name.clone());
-        self.links = Links::default();
-        self.places = Places::of(&topology);
-        self.subscriptions = topology.subscriptions;
+        self.shared.links = Links::default();
+        self.shared.places = Places::of(&topology);
+        self.shared.subscriptions = topology.subscriptions;
     }
 
     /// Forgets everything that happened before a `reset`.
     pub(in crate::model) fn begin_anew(&mut self, happened: &Happened) -> Vec<Effect> {
         self.reset_to_topology();
-        self.writer.plan.clone_from(&self.writer.first);
+        self.group.writer.plan.clone_from(&self.group.writer.first);
         self.readers.ask(None);
         self.heartbeat = true;
         self.waiting_told = 0;
@@ -59,11 +59,11 @@ impl Model {
         self.late_standbys.clear();
         self.timelines.clear();
         self.rejoins.clear();
-        (self.copies, self.exam) = (None, None);
-        self.measured.clear();
+        (self.shared.copies, self.shared.exam) = (None, None);
+        self.shared.measured.clear();
         (self.writer.away, self.writer.guests) = (None, None);
-        self.subscription_status.clear();
-        self.settling = Settling::Off;
+        self.shared.subscription_status.clear();
+        self.shared.settling = Settling::Off;
         for node in &mut self.nodes {
             node.state = crate::model::nodes::sample::NodeState::Running;
         }
@@ -72,24 +72,24 @@ impl Model {
 }
 
 /// Makes the lab live after bring-up or `reset`: the writer and the heartbeat begin.
-pub fn go_live(model: &mut Model, happened: &Happened) -> Vec<Effect> {
+pub fn go_live(model: &mut ModelMut, happened: &Happened) -> Vec<Effect> {
     let Happened::BroughtUp { ms, postgres, system_identifier, others, platform } = happened else { return Vec::new() };
-    model.stage = Stage::Live;
-    model.bring_up_ms = Some(*ms);
-    let now = model.now;
-    model.subscription_status.iter_mut().for_each(|flow| flow.since = now);
-    model.postgres.clone_from(postgres);
+    model.shared.stage = Stage::Live;
+    model.shared.bring_up_ms = Some(*ms);
+    let now = model.shared.now;
+    model.shared.subscription_status.iter_mut().for_each(|flow| flow.since = now);
+    model.shared.postgres.clone_from(postgres);
     let identifiers: Vec<u64> = std::iter::once(*system_identifier).chain(others.iter().copied()).collect();
     model.system_identifier = identifiers.get(model.number).copied();
     model.foreign_node = None;
-    model.platform.clone_from(platform);
-    model.phase.clear();
+    model.shared.platform.clone_from(platform);
+    model.shared.phase.clear();
     if model.number == 0 {
         let frozen = platform.no_freezer.iter().map(|why| format!("nodes can't be frozen here: {why}"));
         let direct = platform.direct_links.iter();
         let direct = direct.map(|why| format!("links between nodes are direct and can't be faulted: {why}"));
         for text in frozen.chain(direct) {
-            model.announce(Who::Lab, Tone::Warn, text, Vec::new());
+            model.shared.announce(Who::Lab, Tone::Warn, text, Vec::new());
         }
         if let Some(why) = &platform.relays_beside {
             model.say(
@@ -105,13 +105,13 @@ pub fn go_live(model: &mut Model, happened: &Happened) -> Vec<Effect> {
     model.unsafe_election = None;
     model.rule_coverage = RuleCoverage::default();
     model.rule_seen = None;
-    (model.sql, model.own_sql) = (None, None);
-    model.answers.clear();
-    model.sessions.clear();
+    (model.shared.sql, model.shared.own_sql) = (None, None);
+    model.shared.answers.clear();
+    model.shared.sessions.clear();
     model.writer.follows = true;
-    model.writer.plan.target.clone_from(&model.primary);
+    model.group.writer.plan.target.clone_from(&model.group.primary);
     // No earlier target has writes left to answer.
-    model.writer.arrived.clone_from(&model.primary);
+    model.group.writer.arrived.clone_from(&model.group.primary);
     for node in &mut model.nodes {
         node.phase = None;
     }
@@ -119,10 +119,10 @@ pub fn go_live(model: &mut Model, happened: &Happened) -> Vec<Effect> {
         node.history = Some(0);
     }
     if let Some(node) = model.primary.clone() {
-        model.timelines = vec![Timeline { id: 1, parent: None, fork: None, node, at: model.now, off: None }];
+        model.timelines = vec![Timeline { id: 1, parent: None, fork: None, node, at: model.shared.now, off: None }];
     }
     model.detector = Detector::default();
     let beat = model.primary.clone().filter(|_| model.heartbeat);
-    model.heart_since = model.now;
+    model.heart_since = model.shared.now;
     vec![Effect::Writer(model.writer.plan.clone()), Effect::Heartbeat(beat), Effect::Probe(None)]
 }

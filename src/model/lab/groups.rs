@@ -2,11 +2,9 @@
 //! clients and a ledger.
 
 use std::collections::BTreeMap;
-use std::mem::swap;
 use std::ops::{Deref, DerefMut, RangeInclusive};
-use std::sync::{Arc, LazyLock};
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::Effect;
@@ -14,10 +12,7 @@ use crate::model::lessons::condition::{Condition, Figure, Value};
 use crate::model::lessons::script::{Progress, Script, Step};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::GroupName;
-use crate::model::{Model, NodeName, Shared, Stamp};
-
-/// What groups have in place of [`Shared`] while the lab changes.
-static EMPTY_SHARED: LazyLock<Arc<Shared>> = LazyLock::new(Arc::default);
+use crate::model::{Group, NodeName, Shared, Stamp};
 
 /// How many client numbers each group has.
 pub const CLIENTS_EACH: u32 = 1_000_000;
@@ -28,46 +23,78 @@ pub fn clients_of(group: usize) -> RangeInclusive<u32> {
     before + 1..=before + CLIENTS_EACH
 }
 
-impl Model {
+impl Group {
     /// The numbers of this group's clients; in a lab of one group, all numbers.
     pub fn clients(&self) -> RangeInclusive<u32> {
         if self.called.is_some() { clients_of(self.number) } else { 0..=u32::MAX }
     }
 }
 
-/// A lab: what all its groups have in common, and the groups, at least one. It dereferences to [`Shared`].
-#[derive(Clone, Debug, PartialEq)]
+/// A lab: what all its groups have in common, and the groups.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Lab {
-    shared: Arc<Shared>,
-    groups: Vec<Model>,
+    /// Time, engine, links, operations, journal and lesson.
+    pub shared: Shared,
+    /// At least one, in the topology's order.
+    pub groups: Vec<Group>,
+}
+
+/// A reference to one group, together with what the groups share. Most questions about a cluster need both.
+#[derive(Clone, Copy, Debug)]
+pub struct Model<'a> {
+    /// What all groups have in common.
+    pub shared: &'a Shared,
+    /// The group.
+    pub group: &'a Group,
+}
+
+/// The same two references, to change what they refer to.
+#[derive(Debug)]
+pub struct ModelMut<'a> {
+    /// What all groups have in common.
+    pub shared: &'a mut Shared,
+    /// The group.
+    pub group: &'a mut Group,
+}
+
+impl ModelMut<'_> {
+    /// The same group, to read.
+    pub fn view(&self) -> Model<'_> {
+        Model { shared: self.shared, group: self.group }
+    }
 }
 
 impl Default for Lab {
     fn default() -> Self {
-        Model::default().into()
+        Group::default().into()
     }
 }
 
-impl From<Model> for Lab {
-    fn from(model: Model) -> Self {
-        Self { shared: model.shared.clone(), groups: vec![model] }
+impl From<Group> for Lab {
+    fn from(group: Group) -> Self {
+        Self { shared: Shared::default(), groups: vec![group] }
     }
 }
 
 impl Lab {
     /// All groups, in the topology's order.
-    pub fn iter(&self) -> impl Iterator<Item = &Model> {
-        self.groups.iter()
+    pub fn iter(&self) -> impl Iterator<Item = Model<'_>> {
+        self.groups.iter().map(|group| Model { shared: &self.shared, group })
     }
 
     /// The first group; the only one of most labs.
-    pub fn first(&self) -> &Model {
-        &self.groups[0]
+    pub fn first(&self) -> Model<'_> {
+        self.nth(0)
     }
 
     /// The group with this number, or the first if there is none.
-    pub fn nth(&self, number: usize) -> &Model {
-        self.groups.get(number).unwrap_or(self.first())
+    pub fn nth(&self, number: usize) -> Model<'_> {
+        Model { shared: &self.shared, group: self.groups.get(number).unwrap_or(&self.groups[0]) }
+    }
+
+    /// The group with this number, to change it.
+    pub(in crate::model) fn nth_mut(&mut self, number: usize) -> ModelMut<'_> {
+        ModelMut { shared: &mut self.shared, group: &mut self.groups[number] }
     }
 
     /// The number of groups.
@@ -94,18 +121,18 @@ impl Lab {
     }
 
     /// Whether a condition holds in its group, and its value.
-    pub(in crate::model) fn check(&mut self, condition: &Condition) -> (bool, Value) {
+    pub(in crate::model) fn check(&self, condition: &Condition) -> (bool, Value) {
         let group = self.group_of(condition);
-        group.map_or((false, Value::Unknown), |number| self.on(number, |group| condition.check(group)))
+        group.map_or((false, Value::Unknown), |number| condition.check(self.nth(number)))
     }
 
     /// The value of each figure that the lesson's step shows or waits for, by the figure's text.
     pub fn figures(&self) -> BTreeMap<String, String> {
-        let script = self.script.as_ref();
+        let script = self.shared.script.as_ref();
         let shown = script.and_then(Script::text_step).map_or(&[][..], |step| &step.show);
         let watched = script.and_then(Script::step).map_or(&[][..], Step::conditions).iter().map(Condition::figure);
         let value_of = |figure: &Figure| {
-            let home = self.iter().find(|group| figure.is_of(group)).unwrap_or(self.first());
+            let home = self.iter().find(|group| figure.is_of(*group)).unwrap_or(self.first());
             (figure.to_string(), figure.told(home))
         };
         shown.iter().chain(watched).map(value_of).collect()
@@ -114,8 +141,8 @@ impl Lab {
     /// Sets up groups with these names; a lab of one group needs no name.
     pub(in crate::model) fn found(&mut self, names: Vec<Option<GroupName>>) {
         let alone = names.len() < 2;
-        self.group_names = names.iter().flatten().filter(|_| !alone).cloned().collect();
-        self.groups.resize_with(names.len().max(1), Model::default);
+        self.shared.group_names = names.iter().flatten().filter(|_| !alone).cloned().collect();
+        self.groups.resize_with(names.len().max(1), Group::default);
         for (number, (group, name)) in self.groups.iter_mut().zip(names).enumerate() {
             (group.number, group.called) = (number, name.filter(|_| !alone));
         }
@@ -123,24 +150,21 @@ impl Lab {
 
     /// Advances the clock and changes nothing else.
     pub fn pass_time(&mut self, to: Stamp) {
-        self.change(|lab| lab.now = lab.now.max(to));
+        self.shared.now = self.shared.now.max(to);
     }
 
     /// The lab as a learner sees it who reads this text of the lesson now, also if nobody read it.
     #[must_use]
     pub fn with_text(&self, step: usize) -> Self {
         let mut lab = self.clone();
-        lab.change(|lab| {
-            let now = lab.now;
-            let Some(script) = &mut lab.script else { return };
-            let asks = script.question(step).is_some();
-            // If nobody read it, the next acts have begun already. They could be the answer.
-            let was_passed = script.at > step;
-            (script.at, script.reread, script.by_hand, script.hints) = (step, None, true, 0);
-            script.results.truncate(step);
-            script.progress = if asks { Progress::Asking(now) } else { Progress::Reading(now) };
-            lab.ops.retain(|_, op| !was_passed || op.since < now);
-        });
+        let Shared { now, script: Some(script), ops, .. } = &mut lab.shared else { return lab };
+        let asks = script.question(step).is_some();
+        // If nobody read it, the next acts have begun already. They could be the answer.
+        let was_passed = script.at > step;
+        (script.at, script.reread, script.by_hand, script.hints) = (step, None, true, 0);
+        script.results.truncate(step);
+        script.progress = if asks { Progress::Asking(*now) } else { Progress::Reading(*now) };
+        ops.retain(|_, op| !was_passed || op.since < *now);
         lab
     }
 
@@ -148,56 +172,34 @@ impl Lab {
     #[must_use]
     pub fn without(&self, is_secret: impl Fn(&str) -> bool) -> Self {
         let mut lab = self.clone();
-        lab.change(|lab| {
-            let shows = |result: &SqlResult| {
-                let error = result.error.iter().map(|(_, text)| text);
-                result.rows.iter().flatten().flatten().chain(error).any(|text| is_secret(text))
-            };
-            lab.journal.leave_out(&is_secret);
-            lab.ops.retain(|_, op| op.command.as_ref().is_none_or(|command| !is_secret(&command.to_string())));
-            lab.answers.retain(|_, result| !shows(result));
-            lab.sql.take_if(|(_, result)| shows(result));
-        });
+        let Shared { journal, ops, answers, sql, .. } = &mut lab.shared;
+        let shows = |result: &SqlResult| {
+            let error = result.error.iter().map(|(_, text)| text);
+            result.rows.iter().flatten().flatten().chain(error).any(|text| is_secret(text))
+        };
+        journal.leave_out(&is_secret);
+        ops.retain(|_, op| op.command.as_ref().is_none_or(|command| !is_secret(&command.to_string())));
+        answers.retain(|_, result| !shows(result));
+        sql.take_if(|(_, result)| shows(result));
         lab
     }
 
     /// Writes a sentence about no particular group into the journal.
     pub(in crate::model) fn say(&mut self, who: Who, tone: Tone, text: impl Into<String>) {
-        self.announce(who, tone, text, Vec::new());
+        self.shared.announce(who, tone, text, Vec::new());
     }
 
-    /// Changes the lab. Within `act` only the lab has [`Shared`], and a group inside [`Lab::on`]; afterwards all groups see it.
-    pub(in crate::model) fn change<T>(&mut self, act: impl FnOnce(&mut Self) -> T) -> T {
-        self.show_all(&EMPTY_SHARED);
-        let done = act(self);
-        self.show_all(&self.shared.clone());
-        done
-    }
-
-    fn show_all(&mut self, shared: &Arc<Shared>) {
-        self.groups.iter_mut().for_each(|group| group.shared.clone_from(shared));
-    }
-
-    /// Runs `act` on one group, which has [`Shared`] meanwhile.
-    pub(in crate::model) fn on<T>(&mut self, group: usize, act: impl FnOnce(&mut Model) -> T) -> T {
-        let group = &mut self.groups[group];
-        swap(&mut self.shared, &mut group.shared);
-        let done = act(group);
-        swap(&mut self.shared, &mut group.shared);
-        done
-    }
-
-    /// The same for an act with effects: they are addressed to this group.
+    /// Changes one group, and addresses the effects to it.
     pub(in crate::model) fn follow(
         &mut self,
         group: usize,
-        act: impl FnOnce(&mut Model) -> Vec<Effect>,
+        act: impl FnOnce(&mut ModelMut) -> Vec<Effect>,
     ) -> Vec<Effect> {
-        addressed(group, self.on(group, act))
+        addressed(group, act(&mut self.nth_mut(group)))
     }
 
     /// The same on each group in turn.
-    pub(in crate::model) fn each(&mut self, mut act: impl FnMut(&mut Model) -> Vec<Effect>) -> Vec<Effect> {
+    pub(in crate::model) fn each(&mut self, mut act: impl FnMut(&mut ModelMut) -> Vec<Effect>) -> Vec<Effect> {
         (0..self.count()).flat_map(|group| self.follow(group, &mut act)).collect()
     }
 }
@@ -211,31 +213,24 @@ pub(in crate::model) fn addressed(group: usize, effects: Vec<Effect>) -> Vec<Eff
     effects.into_iter().map(to).collect()
 }
 
-impl Deref for Lab {
-    type Target = Shared;
+impl Deref for Model<'_> {
+    type Target = Group;
 
-    fn deref(&self) -> &Shared {
-        &self.shared
+    fn deref(&self) -> &Group {
+        self.group
     }
 }
 
-impl DerefMut for Lab {
-    fn deref_mut(&mut self) -> &mut Shared {
-        Arc::make_mut(&mut self.shared)
+impl Deref for ModelMut<'_> {
+    type Target = Group;
+
+    fn deref(&self) -> &Group {
+        self.group
     }
 }
 
-impl Serialize for Lab {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        (&*self.shared, &self.groups).serialize(to)
-    }
-}
-
-impl<'de> Deserialize<'de> for Lab {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let (shared, groups) = <(Shared, Vec<Model>)>::deserialize(from)?;
-        let mut lab = Self { shared: Arc::new(shared), groups };
-        lab.show_all(&lab.shared.clone());
-        Ok(lab)
+impl DerefMut for ModelMut<'_> {
+    fn deref_mut(&mut self) -> &mut Group {
+        self.group
     }
 }

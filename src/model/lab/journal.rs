@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use serde::{Deserialize, Serialize};
 
 use crate::model::commands::{Command, Reach};
-use crate::model::{ExactStep, Stamp};
+use crate::model::{ExactStep, Model, ModelMut, Stamp};
 
 const ENTRIES: usize = 2_000;
 
@@ -141,15 +141,17 @@ impl Journal {
     }
 }
 
-impl crate::model::Model {
+impl<'a> Model<'a> {
     /// Entry `n`, or the nearest one that may be seen: a lesson's task or question may hide what was done for it.
-    pub fn entry(&self, n: usize) -> Option<(usize, &Entry)> {
-        let Some(script) = &self.script else { return self.journal.numbered(n) };
+    pub fn entry(self, n: usize) -> Option<(usize, &'a Entry)> {
+        let Some(script) = &self.shared.script else { return self.shared.journal.numbered(n) };
         let hidden = script.hidden_entries();
-        let (n, _) = self.journal.numbered(n)?;
-        self.journal.numbered(hidden.nearest(n)).filter(|(n, _)| !hidden.has(*n))
+        let (n, _) = self.shared.journal.numbered(n)?;
+        self.shared.journal.numbered(hidden.nearest(n)).filter(|(n, _)| !hidden.has(*n))
     }
+}
 
+impl ModelMut<'_> {
     /// Writes a sentence about this group into the journal.
     pub(in crate::model) fn say(&mut self, who: Who, tone: Tone, text: impl Into<String>) {
         self.note(who, tone, text, Vec::new());
@@ -159,7 +161,7 @@ impl crate::model::Model {
     pub(in crate::model) fn note(&mut self, who: Who, tone: Tone, text: impl Into<String>, steps: Vec<ExactStep>) {
         let text = text.into();
         let text = self.called.as_ref().map_or_else(|| text.clone(), |name| format!("{name}: {text}"));
-        self.announce(who, tone, text, steps);
+        self.shared.announce(who, tone, text, steps);
     }
 
     /// The same about a command. It leaves out the group's name where the command concerns several groups.
@@ -173,7 +175,7 @@ impl crate::model::Model {
     ) {
         let facts = command.facts();
         if facts.reach == Reach::Lab || facts.names.iter().any(|name| self.node(name).is_none()) {
-            self.announce(who, tone, text, steps);
+            self.shared.announce(who, tone, text, steps);
         } else {
             self.note(who, tone, text, steps);
         }

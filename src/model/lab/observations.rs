@@ -9,7 +9,7 @@ use crate::model::nodes::sample::{Locked, LogLine, Look, NodeState, Observation,
 use crate::model::nodes::standby_settings::Shortfall;
 use crate::model::replication::status::Link;
 use crate::model::work::write_results;
-use crate::model::{Logged, Model, Node, NodeName, Stage, Stamp};
+use crate::model::{Logged, Model, ModelMut, Node, NodeName, Stage, Stamp};
 
 const LOG_LINES: usize = 500;
 
@@ -18,15 +18,15 @@ const LOOK_INTERVAL_MS: u64 = 250;
 const REPORT_UNREACHABLE_AFTER_MS: u64 = 500;
 
 /// Takes in a look at a node or at what all nodes share.
-pub fn observed(model: &mut Model, observation: Observation) -> Vec<Effect> {
+pub fn observed(model: &mut ModelMut, observation: Observation) -> Vec<Effect> {
     match observation {
         // `disk::note_free_space` handles it for the whole lab.
         Observation::Disk(_) => {}
         Observation::Engine(why) => note_engine(model, why),
         Observation::Relays(why) => note_relays(model, why),
         Observation::Traffic(traffic) => {
-            model.has_programs |= traffic.iter().any(|passed| passed.programs);
-            model.traffic = traffic;
+            model.shared.has_programs |= traffic.iter().any(|passed| passed.programs);
+            model.shared.traffic = traffic;
         }
         Observation::Node(name, Look::Sample(sample)) => sampled(model, &name, *sample),
         Observation::Node(name, Look::Unreachable(why)) => unreachable(model, &name, why),
@@ -46,7 +46,7 @@ pub fn observed(model: &mut Model, observation: Observation) -> Vec<Effect> {
             model.say(Who::Lab, Tone::Good, format!("connections of {name} reach this host again"));
         }
         Observation::Node(name, Look::Subscriptions(found)) => {
-            let now = model.now;
+            let now = model.shared.now;
             if let Some(node) = model.node_mut(&name) {
                 node.subscribed = Some((now, found));
             }
@@ -57,7 +57,7 @@ pub fn observed(model: &mut Model, observation: Observation) -> Vec<Effect> {
             tell_crash(model, &name, &lines);
             tell_shortfall(model, &name, &lines);
             crate::model::nodes::disk::tell_full(model, &name, &lines);
-            let at = model.now;
+            let at = model.shared.now;
             if let Some(node) = model.node_mut(&name) {
                 node.logs.extend(lines.into_iter().map(|line| Logged { at, line }));
                 let over = node.logs.len().saturating_sub(LOG_LINES);
@@ -69,22 +69,22 @@ pub fn observed(model: &mut Model, observation: Observation) -> Vec<Effect> {
 }
 
 /// A standby that is ahead of its upstream's fork only repeats a line in its log (facts, "Electing safely").
-fn tell_fork(model: &mut Model, name: &NodeName, lines: &[LogLine]) {
+fn tell_fork(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     let forked = |l: &LogLine| l.text.contains("forked off current database system timeline");
     let Some(node) = model.node_mut(name).filter(|n| !n.forked_told && lines.iter().any(forked)) else { return };
     node.forked_told = true;
-    let text = crate::model::lab::wording::too_far_ahead(model, name);
+    let text = crate::model::lab::wording::too_far_ahead(model.view(), name);
     model.say(Who::Lab, Tone::Bad, text);
 }
 
 /// The standby's log may say nothing: with equal timeline numbers PostgreSQL may stream for good, though the standby is no copy.
-fn tell_parted(model: &mut Model, name: &NodeName) {
+fn tell_parted(model: &mut ModelMut, name: &NodeName) {
     let Some(node) = model.node(name).filter(|n| !n.forked_told && n.role() == Some(Role::Standby)) else { return };
     let Some(upstream) = node.upstream.as_ref().and_then(|u| model.node(u)) else { return };
-    if model.return_of(name).is_some() || !model.has_parted(node, upstream) {
+    if model.view().return_of(name).is_some() || !model.has_parted(node, upstream) {
         return;
     }
-    let text = crate::model::lab::wording::parted(model, name, &upstream.name);
+    let text = crate::model::lab::wording::parted(model.view(), name, &upstream.name);
     if let Some(node) = model.node_mut(name) {
         node.forked_told = true;
     }
@@ -92,7 +92,7 @@ fn tell_parted(model: &mut Model, name: &NodeName) {
 }
 
 /// A server process killed by a signal ends all sessions, and only the log says so. With the startup process the whole server ends.
-fn tell_crash(model: &mut Model, name: &NodeName, lines: &[LogLine]) {
+fn tell_crash(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     let crash = |l: &LogLine| l.text.contains(") was terminated by signal ") && !l.text.starts_with("startup process");
     if !lines.iter().any(crash) {
         return;
@@ -106,7 +106,7 @@ fn tell_crash(model: &mut Model, name: &NodeName, lines: &[LogLine]) {
 }
 
 /// PostgreSQL finds a setting lower than the primary's: it pauses replay, or ends. The severity of the log line before shows which.
-fn tell_shortfall(model: &mut Model, name: &NodeName, lines: &[LogLine]) {
+fn tell_shortfall(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     let Some(node) = model.node(name) else { return };
     let mut before = node.logs.back().map(|l| l.line.severity.clone());
     let mut logged_shortfalls = Vec::new();
@@ -143,7 +143,7 @@ fn tell_shortfall(model: &mut Model, name: &NodeName, lines: &[LogLine]) {
 
 /// Notes whether a person paused replay: two looks saw the pause, one at the primary came between, and no setting is too low.
 /// A pause by PostgreSQL comes with a line in the log.
-fn note_pause(model: &mut Model, name: &NodeName, before: bool) {
+fn note_pause(model: &mut ModelMut, name: &NodeName, before: bool) {
     let Some(node) = model.node(name) else { return };
     let Some(sample) = &node.sample else { return };
     let over = node.shortfall.as_ref().is_some_and(|low| low.is_over(sample));
@@ -160,23 +160,23 @@ fn note_pause(model: &mut Model, name: &NodeName, before: bool) {
     }
 }
 
-fn note_engine(model: &mut Model, why: Option<String>) {
-    match (why, model.engine_down.take()) {
+fn note_engine(model: &mut ModelMut, why: Option<String>) {
+    match (why, model.shared.engine_down.take()) {
         (Some(why), None) => {
             let text = format!("the engine stopped answering: {why}; what is shown is the last known");
-            model.announce(Who::Lab, Tone::Bad, text, Vec::new());
-            model.engine_down = Some((model.now, why));
+            model.shared.announce(Who::Lab, Tone::Bad, text, Vec::new());
+            model.shared.engine_down = Some((model.shared.now, why));
         }
-        (Some(why), Some((since, _))) => model.engine_down = Some((since, why)),
+        (Some(why), Some((since, _))) => model.shared.engine_down = Some((since, why)),
         (None, Some((since, _))) => {
-            let text = format!("the engine answers again after {:.1} s", model.now.ms_since(since) as f64 / 1e3);
-            model.announce(Who::Lab, Tone::Good, text, Vec::new());
+            let text = format!("the engine answers again after {:.1} s", model.shared.now.ms_since(since) as f64 / 1e3);
+            model.shared.announce(Who::Lab, Tone::Good, text, Vec::new());
         }
         (None, None) => {}
     }
 }
 
-fn note_relays(model: &mut Model, why: Option<String>) {
+fn note_relays(model: &mut ModelMut, why: Option<String>) {
     let (tone, text) = match why {
         Some(why) => {
             let text = "the container that carries the links has ended; nothing passes between nodes until replab has started another one";
@@ -184,12 +184,12 @@ fn note_relays(model: &mut Model, why: Option<String>) {
         }
         None => (Tone::Good, "a new container carries the links; their faults are as before".to_owned()),
     };
-    model.announce(Who::Lab, tone, text, Vec::new());
+    model.shared.announce(Who::Lab, tone, text, Vec::new());
 }
 
-fn sampled(model: &mut Model, name: &NodeName, sample: Sample) {
-    let now = model.now;
-    let was_ours = is_ours(model, name);
+fn sampled(model: &mut ModelMut, name: &NodeName, sample: Sample) {
+    let now = model.shared.now;
+    let was_ours = is_ours(model.view(), name);
     let Some(node) = model.node_mut(name) else { return };
     let before = node.sample.as_ref().map(|s| (s.role, s.timeline));
     let was_paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
@@ -207,11 +207,11 @@ fn sampled(model: &mut Model, name: &NodeName, sample: Sample) {
     node.sample = Some(sample);
     let was_reported = std::mem::take(&mut node.unreachable_told);
     note_pause(model, name, was_paused);
-    if model.is_resetting() {
+    if model.shared.is_resetting() {
         return;
     }
     model.ledger.ruled |= ruled;
-    if was_ours && !is_ours(model, name) {
+    if was_ours && !is_ours(model.view(), name) {
         tell_estranged(model, name);
     }
     if let Some((since, _)) = silent.filter(|_| was_reported) {
@@ -222,7 +222,7 @@ fn sampled(model: &mut Model, name: &NodeName, sample: Sample) {
         tell_role(model, name, before, after);
     }
     // A promotion always begins a new timeline.
-    if after.0 == Role::Primary && before.is_some_and(|b| b.1 < after.1) && is_ours(model, name) {
+    if after.0 == Role::Primary && before.is_some_and(|b| b.1 < after.1) && is_ours(model.view(), name) {
         promotion::begins(model, name, after.1, before.map(|b| b.1), None);
     }
     model.seen_on(name, after.1);
@@ -249,7 +249,7 @@ fn growth(node: &Node, now: Stamp, sample: &Sample) -> u64 {
 }
 
 /// A server may silently initialise an empty data directory and go on as if nothing had happened (facts, "What a failover loses").
-fn tell_estranged(model: &mut Model, name: &NodeName) {
+fn tell_estranged(model: &mut ModelMut, name: &NodeName) {
     let text = format!(
         "{name} is another cluster now: its system identifier has changed, so its data directory was made anew behind \
          the lab's back. What becomes of the writes can't be judged any more; `reset` begins anew"
@@ -259,8 +259,8 @@ fn tell_estranged(model: &mut Model, name: &NodeName) {
 }
 
 /// Reports a second primary once; not during a handover, when the last look may be outdated.
-fn tell_rival(model: &mut Model, name: &NodeName) {
-    let moving = model.is_unsettled();
+fn tell_rival(model: &mut ModelMut, name: &NodeName) {
+    let moving = model.view().is_unsettled();
     let rival = model.split_brain().is_some_and(|all| all.contains(&name) && model.primary.as_ref() != Some(name));
     let Some(node) = model.node_mut(name).filter(|_| !moving) else { return };
     if std::mem::replace(&mut node.rival_told, rival) || !rival {
@@ -274,21 +274,21 @@ fn tell_rival(model: &mut Model, name: &NodeName) {
     model.say(Who::Lab, Tone::Bad, text);
 }
 
-fn tell_slots(model: &mut Model, name: &NodeName) {
+fn tell_slots(model: &mut ModelMut, name: &NodeName) {
     let rows: Vec<SlotRow> = model.slots().into_iter().filter(|s| s.on == *name).map(|s| s.row).collect();
     for row in rows {
         let (Some(node), Some(status)) = (model.node_mut(name), row.wal_status) else { continue };
         let before = node.slots_told.insert(row.name.clone(), status);
         if before.is_some_and(|b| b != status) || (before.is_none() && status != WalStatus::Reserved) {
-            let (tone, text) = crate::model::lab::wording::slot(model, name, &row);
+            let (tone, text) = crate::model::lab::wording::slot(model.view(), name, &row);
             model.say(Who::Lab, tone, text);
         }
     }
 }
 
 /// Reports once which connections the rule counts though they are not, or may not be, standbys of the lab.
-fn tell_impostors(model: &mut Model) {
-    let now = model.impostors_in_words();
+fn tell_impostors(model: &mut ModelMut) {
+    let now = model.view().impostors_in_words();
     let before = std::mem::replace(&mut model.impostors_told, now.clone());
     for text in now.iter().filter(|text| !before.contains(text)) {
         model.say(Who::Lab, Tone::Warn, text.clone());
@@ -299,12 +299,12 @@ fn tell_impostors(model: &mut Model) {
     }
 }
 
-fn is_ours(model: &Model, name: &NodeName) -> bool {
+fn is_ours(model: Model, name: &NodeName) -> bool {
     let sample = model.node(name).and_then(|n| n.sample.as_ref());
     sample.is_some_and(|s| Some(s.system_identifier) == model.system_identifier)
 }
 
-fn tell_role(model: &mut Model, name: &NodeName, before: (Role, u32), after: (Role, u32)) {
+fn tell_role(model: &mut ModelMut, name: &NodeName, before: (Role, u32), after: (Role, u32)) {
     let text = match (before, after) {
         ((Role::Standby, _), (Role::Primary, tl)) => format!("{name} says that it is a primary now, on timeline {tl}"),
         ((Role::Primary, _), (Role::Standby, tl)) => format!("{name} says that it is a standby now, on timeline {tl}"),
@@ -313,14 +313,14 @@ fn tell_role(model: &mut Model, name: &NodeName, before: (Role, u32), after: (Ro
     model.say(Who::Lab, Tone::Plain, text);
 }
 
-fn tell_waiting(model: &mut Model) {
-    let waiting = model.waits().iter().filter(|w| w.listed).count();
+fn tell_waiting(model: &mut ModelMut) {
+    let waiting = model.view().waits().iter().filter(|w| w.listed).count();
     // Without a rule PostgreSQL is just releasing them.
     let ruled = model.serving_rule_text().is_some_and(|text| !text.trim().is_empty());
-    let own = model.comes_to_itself() || model.is_trying_rules();
+    let own = model.view().comes_to_itself() || model.view().is_trying_rules();
     match (model.waiting_told, waiting) {
         (0, 1..) if ruled && !own => {
-            let whom = model.needs().in_words();
+            let whom = model.view().needs().in_words();
             let server = model.serving().map_or("the primary", NodeName::as_str);
             let (commits, wait) = (plural(waiting as u64, "commit"), one_or(waiting as u64, "waits", "wait"));
             let text =
@@ -336,7 +336,7 @@ fn tell_waiting(model: &mut Model) {
     }
 }
 
-fn tell_locked(model: &mut Model, name: &NodeName, locked: Option<Locked>) {
+fn tell_locked(model: &mut ModelMut, name: &NodeName, locked: Option<Locked>) {
     let Some(node) = model.node_mut(name) else { return };
     let before = std::mem::replace(&mut node.holds_up, locked.as_ref().map(|locked| locked.pid));
     match locked {
@@ -352,12 +352,12 @@ fn tell_locked(model: &mut Model, name: &NodeName, locked: Option<Locked>) {
 }
 
 /// Reports once when the state of a standby's link changes: of links that a look at `seen` can show, or of all.
-fn tell_links(model: &mut Model, seen: Option<&NodeName>) {
-    if model.is_resetting() || model.is_trying_rules() {
+fn tell_links(model: &mut ModelMut, seen: Option<&NodeName>) {
+    if model.shared.is_resetting() || model.view().is_trying_rules() {
         return;
     }
     let concerns = |n: &Node| seen.is_none_or(|seen| n.name == *seen || n.upstream.as_ref() == Some(seen));
-    for rung in model.ladder_of(concerns) {
+    for rung in model.view().ladder_of(concerns) {
         let word = match &rung.link {
             Link::Connected(state) => state.to_string(),
             Link::LastKnown { .. } => "last known".to_owned(),
@@ -370,8 +370,8 @@ fn tell_links(model: &mut Model, seen: Option<&NodeName>) {
         let upstream_answers = rung.upstream.as_ref().and_then(|u| model.node(u)).is_some_and(Node::answers);
         // Links that broke while replab stood still recover by themselves; those that don't are reported later.
         let lost = matches!(rung.link, Link::LastKnown { .. } | Link::Disconnected);
-        let own = lost && model.comes_to_itself();
-        let cut = rung.upstream.as_ref().is_some_and(|up| model.links.between(up, &rung.name).cut);
+        let own = lost && model.view().comes_to_itself();
+        let cut = rung.upstream.as_ref().is_some_and(|up| model.shared.links.between(up, &rung.name).cut);
         let Some(node) = model.node_mut(&rung.name) else { continue };
         let frozen = node.state == NodeState::Frozen;
         let receives =
@@ -410,52 +410,52 @@ fn tell_links(model: &mut Model, seen: Option<&NodeName>) {
     }
 }
 
-fn unreachable(model: &mut Model, name: &NodeName, why: String) {
-    let (now, resetting) = (model.now, model.is_resetting());
+fn unreachable(model: &mut ModelMut, name: &NodeName, why: String) {
+    let (now, resetting) = (model.shared.now, model.shared.is_resetting());
     let Some(node) = model.node_mut(name) else { return };
     let since = node.unreachable.as_ref().map_or(now, |(since, _)| *since);
     node.unreachable = Some((since, why.clone()));
     // One missed look only means a busy machine, and a node that is down or frozen was reported already.
     let new = !node.unreachable_told && node.sample.is_some() && node.state == NodeState::Running;
     let lasts = now.ms_since(since) >= REPORT_UNREACHABLE_AFTER_MS;
-    if new && lasts && !resetting && !model.node(name).is_some_and(|node| model.is_starting(node)) {
+    if new && lasts && !resetting && !model.node(name).is_some_and(|node| model.view().is_starting(node)) {
         model.node_mut(name).iter_mut().for_each(|node| node.unreachable_told = true);
         model.say(Who::Lab, Tone::Warn, crate::model::lab::wording::unreachable(name, &why));
     }
     tell_links(model, Some(name));
 }
 
-fn changed_state(model: &mut Model, name: &NodeName, state: NodeState) {
-    let now = model.now;
+fn changed_state(model: &mut ModelMut, name: &NodeName, state: NodeState) {
+    let now = model.shared.now;
     let Some(node) = model.node_mut(name) else { return };
     if node.state == state || (matches!((&node.state, &state), (NodeState::Exited(_), NodeState::Exited(_)))) {
         return;
     }
-    let expected = model.begun().any(|c| downtime::ends(model, c, name));
+    let expected = model.view().begun().any(|c| downtime::ends(model.view(), c, name));
     let Some(node) = model.node_mut(name) else { return };
     node.state = state.clone();
     node.state_since = now;
     let NodeState::Exited(code) = state else { return };
-    if model.stage == Stage::Live && !expected {
+    if model.shared.stage == Stage::Live && !expected {
         let how = code.map_or(String::new(), |c| format!(" (exit code {c})"));
         model.say(Who::Lab, Tone::Bad, format!("{name} went down by itself{how}"));
     }
 }
 
 /// Notes the phase that a slow operation has reached.
-pub fn phase(model: &mut Model, node: Option<&NodeName>, text: String) -> Vec<Effect> {
+pub fn phase(model: &mut ModelMut, node: Option<&NodeName>, text: String) -> Vec<Effect> {
     match node.and_then(|name| model.node_mut(name)) {
         Some(node) => node.phase = (!text.is_empty()).then_some(text),
-        None => model.phase = text,
+        None => model.shared.phase = text,
     }
     Vec::new()
 }
 
 /// replab itself stood still: it looked at no server and its relays carried nothing, so no silence of that time counts.
-pub fn stood_still(model: &mut Model, ms: u64) -> Vec<Effect> {
-    let now = model.now;
+pub fn stood_still(model: &mut ModelMut, ms: u64) -> Vec<Effect> {
+    let now = model.shared.now;
     // The heartbeat stood still, too.
-    (model.stood_still, model.heart_since) = (Some(now), now);
+    (model.shared.stood_still, model.heart_since) = (Some(now), now);
     model.detector.forgive_silence(now);
     let lasted = if ms < 10_000 { format!("{:.1} s", ms as f64 / 1e3) } else { format!("{} s", ms / 1_000) };
     let text = format!(
@@ -463,14 +463,14 @@ pub fn stood_still(model: &mut Model, ms: u64) -> Vec<Effect> {
          node is to blame for that silence"
     );
     if model.number == 0 {
-        model.announce(Who::Lab, Tone::Warn, text, Vec::new());
+        model.shared.announce(Who::Lab, Tone::Warn, text, Vec::new());
     }
     Vec::new()
 }
 
 /// Checks what time alone changes: silent links, slow stops, the failure detector and late standbys.
-pub fn tick(model: &mut Model) -> Vec<Effect> {
-    if model.stage == Stage::Live {
+pub fn tick(model: &mut ModelMut) -> Vec<Effect> {
+    if model.shared.stage == Stage::Live {
         tell_links(model, None);
         crate::model::nodes::clean_stop::explain_slow_stops(model);
         let mut effects = poll_standbys::watch(model);

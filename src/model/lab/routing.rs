@@ -6,19 +6,19 @@ use crate::model::lab::groups::addressed;
 use crate::model::lab::messages::Msg;
 use crate::model::nodes::sample::Observation;
 use crate::model::nodes::topology::GroupName;
-use crate::model::{Lab, Model, NodeName, OpId};
+use crate::model::{Group, Lab, NodeName, OpId};
 
 /// The groups that a message concerns.
 pub fn concerned(lab: &Lab, msg: &Msg) -> Vec<usize> {
     let of_node = |name: &NodeName| vec![lab.home(name).unwrap_or(0)];
-    let of_op = |id: &OpId| vec![lab.ops.get(id).map_or(0, |op| op.group)];
+    let of_op = |id: &OpId| vec![lab.shared.ops.get(id).map_or(0, |op| op.group)];
     match msg {
         Msg::Observed(Observation::Node(name, _))
         | Msg::Phase(Some(name), _)
         | Msg::Probed(name, _)
         | Msg::OtherSlots(name, _)
         | Msg::FirstAck(name) => of_node(name),
-        Msg::SessionEnded(name, _) => lab.sessions.get(name).map_or(vec![0], |session| of_node(&session.node)),
+        Msg::SessionEnded(name, _) => lab.shared.sessions.get(name).map_or(vec![0], |session| of_node(&session.node)),
         Msg::Reached(id, _) | Msg::Done(id, _) => of_op(id),
         Msg::Observed(Observation::Engine(_) | Observation::Traffic(_) | Observation::Disk(_))
         | Msg::Tick
@@ -58,12 +58,12 @@ fn group_of_nodes(lab: &Lab, facts: &Facts) -> Result<Option<usize>, String> {
     let mut found: Option<(usize, &NodeName)> = None;
     for name in &facts.names {
         let home = lab.home(name).ok_or_else(|| {
-            let names: Vec<&str> = lab.iter().flat_map(Model::names).map(NodeName::as_str).collect();
+            let names: Vec<&str> = lab.groups.iter().flat_map(Group::names).map(NodeName::as_str).collect();
             format!("there is no node {name}; there are {}", names.join(", "))
         })?;
         match found {
             Some((other, first)) if other != home => {
-                if facts.crosses && lab.subscription_status.iter().any(|flow| flow.links(first, name)) {
+                if facts.crosses && lab.shared.subscription_status.iter().any(|flow| flow.links(first, name)) {
                     continue;
                 }
                 return Err(format!("{first} and {name} are in different groups, and nothing links them"));
@@ -75,7 +75,7 @@ fn group_of_nodes(lab: &Lab, facts: &Facts) -> Result<Option<usize>, String> {
 }
 
 fn no_group(lab: &Lab, name: &GroupName) -> String {
-    let names: Vec<&str> = lab.group_names.iter().map(GroupName::as_str).collect();
+    let names: Vec<&str> = lab.shared.group_names.iter().map(GroupName::as_str).collect();
     if names.is_empty() {
         return format!("this lab has one group, and it has no name: leave `{name}` out");
     }
@@ -84,18 +84,18 @@ fn no_group(lab: &Lab, name: &GroupName) -> String {
 
 fn ask_for_group(lab: &Lab, command: &Command) -> String {
     let word = command.aims_by().unwrap_or("in");
-    let choices: Vec<String> = lab.group_names.iter().map(|name| format!("`{command} {word} {name}`")).collect();
+    let choices: Vec<String> = lab.shared.group_names.iter().map(|name| format!("`{command} {word} {name}`")).collect();
     format!("in which group? {}", choices.join(" or "))
 }
 
 /// Begins a command; the error says why it is refused. If one group refuses it and another accepts it, it has begun.
 pub fn request(lab: &mut Lab, command: Command, origin: Origin) -> Result<Taken, String> {
-    if let Some(parts) = command.in_parts(&lab.places).filter(|parts| !parts.is_empty()) {
+    if let Some(parts) = command.in_parts(&lab.shared.places).filter(|parts| !parts.is_empty()) {
         return combine_results(parts.into_iter().map(|part| request(lab, part, origin)));
     }
     let (groups, command) = target_groups(lab, &command)?;
     let mut ask = |group| {
-        let taken = lab.on(group, |model| requests::request(model, command.clone(), origin));
+        let taken = requests::request(&mut lab.nth_mut(group), command.clone(), origin);
         taken.map(|(ids, effects)| (ids, addressed(group, effects)))
     };
     combine_results(groups.into_iter().map(&mut ask))

@@ -10,71 +10,69 @@ use crate::model::nodes::disk;
 use crate::model::nodes::sample::Observation;
 use crate::model::primaries::subscription_status;
 use crate::model::work::{client_limit, comparison, read_routing, write_results};
-use crate::model::{Lab, Model, Stamp};
+use crate::model::{Lab, ModelMut, Stamp};
 
 /// Applies what happened at `at`, and returns the work that follows.
 pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
-    lab.change(|lab| {
-        lab.now = lab.now.max(at);
-        let writes = matches!(msg, Msg::Tried(_) | Msg::Wrote(_) | Msg::Of(..));
-        let mut effects = match msg {
-            Msg::Open(opening) => first_state::open(lab, *opening),
-            Msg::Command(command, origin) => requested(lab, command, origin),
-            Msg::Play(key) => playing::key(lab, key),
-            Msg::Observed(Observation::Disk(free)) => disk::note_free_space(lab, free),
-            Msg::Of(group, msg) if group < lab.count() => lab.follow(group, |model| apply_to_group(model, *msg)),
-            Msg::Done(id, Outcome { result: Ok(up @ Happened::BroughtUp { .. }), steps }) => {
-                let outcome = Outcome { result: Ok(up.clone()), steps };
-                let first = lab.follow(0, |model| outcomes::done(model, id, outcome));
-                let others = (1..lab.count()).flat_map(|group| lab.follow(group, |model| model.begin_anew(&up)));
-                first.into_iter().chain(others.collect::<Vec<_>>()).collect()
-            }
-            msg @ (Msg::Observed(_)
-            | Msg::Tried(_)
-            | Msg::Wrote(_)
-            | Msg::Pulse(_)
-            | Msg::Reads(_)
-            | Msg::Phase(..)
-            | Msg::Reached(..)
-            | Msg::Probed(..)
-            | Msg::FirstAck(_)
-            | Msg::SessionEnded(..)
-            | Msg::OtherSlots(..)
-            | Msg::Graded(..)
-            | Msg::Done(..)
-            | Msg::Of(..)
-            | Msg::Tick
-            | Msg::StoodStill(_)) => {
-                let groups = routing::concerned(lab, &msg);
-                // The last group takes the message itself, so a lab of one group copies nothing.
-                let copies = std::iter::repeat_n(msg, groups.len());
-                let by_group = groups.into_iter().zip(copies);
-                by_group.flat_map(|(group, msg)| lab.follow(group, |model| apply_to_group(model, msg))).collect()
-            }
-        };
-        if !writes {
-            effects.extend(subscription_status::refresh_subscriptions(lab));
-            effects.extend(client_failover::move_clients(lab));
-            effects.extend(client_limit::limit_clients(lab));
-            effects.extend(lab.each(read_routing::route_reads));
+    lab.shared.now = lab.shared.now.max(at);
+    let writes = matches!(msg, Msg::Tried(_) | Msg::Wrote(_) | Msg::Of(..));
+    let mut effects = match msg {
+        Msg::Open(opening) => first_state::open(lab, *opening),
+        Msg::Command(command, origin) => requested(lab, command, origin),
+        Msg::Play(key) => playing::key(lab, key),
+        Msg::Observed(Observation::Disk(free)) => disk::note_free_space(lab, free),
+        Msg::Of(group, msg) if group < lab.count() => lab.follow(group, |model| apply_to_group(model, *msg)),
+        Msg::Done(id, Outcome { result: Ok(up @ Happened::BroughtUp { .. }), steps }) => {
+            let outcome = Outcome { result: Ok(up.clone()), steps };
+            let first = lab.follow(0, |model| outcomes::done(model, id, outcome));
+            let others = (1..lab.count()).flat_map(|group| lab.follow(group, |model| model.begin_anew(&up)));
+            first.into_iter().chain(others.collect::<Vec<_>>()).collect()
         }
-        lab.close_dead_sessions();
-        effects.extend(lab.each(requests::take_up));
-        effects.extend(playing::advance(lab));
-        lab.each(|model| {
-            crate::model::lab::fault_log::record_faults(model);
-            crate::model::failover::downtime::update_downtime(model);
-            Vec::new()
-        });
-        client_failover::direct(lab, &mut effects);
-        disk::hold_writer(lab, &mut effects);
-        effects
-    })
+        msg @ (Msg::Observed(_)
+        | Msg::Tried(_)
+        | Msg::Wrote(_)
+        | Msg::Pulse(_)
+        | Msg::Reads(_)
+        | Msg::Phase(..)
+        | Msg::Reached(..)
+        | Msg::Probed(..)
+        | Msg::FirstAck(_)
+        | Msg::SessionEnded(..)
+        | Msg::OtherSlots(..)
+        | Msg::Graded(..)
+        | Msg::Done(..)
+        | Msg::Of(..)
+        | Msg::Tick
+        | Msg::StoodStill(_)) => {
+            let groups = routing::concerned(lab, &msg);
+            // The last group takes the message itself, so a lab of one group copies nothing.
+            let copies = std::iter::repeat_n(msg, groups.len());
+            let by_group = groups.into_iter().zip(copies);
+            by_group.flat_map(|(group, msg)| lab.follow(group, |model| apply_to_group(model, msg))).collect()
+        }
+    };
+    if !writes {
+        effects.extend(subscription_status::refresh_subscriptions(lab));
+        effects.extend(client_failover::move_clients(lab));
+        effects.extend(client_limit::limit_clients(lab));
+        effects.extend(lab.each(read_routing::route_reads));
+    }
+    lab.close_dead_sessions();
+    effects.extend(lab.each(requests::take_up));
+    effects.extend(playing::advance(lab));
+    lab.each(|model| {
+        crate::model::lab::fault_log::record_faults(model);
+        crate::model::failover::downtime::update_downtime(model);
+        Vec::new()
+    });
+    client_failover::direct(lab, &mut effects);
+    disk::hold_writer(lab, &mut effects);
+    effects
 }
 
 /// Begins a command, or writes into the journal why it is refused.
 fn requested(lab: &mut Lab, command: Command, origin: Origin) -> Vec<Effect> {
-    let is_examiners = lab.is_examiners(origin);
+    let is_examiners = lab.shared.is_examiners(origin);
     let undo = command.undone_by(lab.first());
     let (answer, mut effects) = match routing::request(lab, command.clone(), origin) {
         Ok((ops, effects)) => {
@@ -94,14 +92,14 @@ fn requested(lab: &mut Lab, command: Command, origin: Origin) -> Vec<Effect> {
     effects
 }
 
-fn apply_to_group(model: &mut Model, msg: Msg) -> Vec<Effect> {
+fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
     match msg {
         Msg::Observed(observation) => observations::observed(model, observation),
         Msg::Tried(ranges) => write_results::tried(model, &ranges),
         Msg::Wrote(answers) => write_results::wrote(model, &answers),
         Msg::Pulse(pulse) => write_results::pulse(model, pulse),
         Msg::Reads(pulse) => {
-            let now = model.now;
+            let now = model.shared.now;
             model.readers.take(now, pulse);
             Vec::new()
         }
@@ -111,7 +109,7 @@ fn apply_to_group(model: &mut Model, msg: Msg) -> Vec<Effect> {
             Vec::new()
         }
         Msg::Reached(_, Reached::Compared(table)) => {
-            comparison::replace_table(&mut model.measured, table);
+            comparison::replace_table(&mut model.shared.measured, table);
             Vec::new()
         }
         Msg::Reached(id, reached) => promotion::reached(model, id, reached),
@@ -129,8 +127,8 @@ fn apply_to_group(model: &mut Model, msg: Msg) -> Vec<Effect> {
         }
         Msg::Done(id, outcome) => outcomes::done(model, id, outcome),
         Msg::Graded(trial, grade, why) => {
-            model.exam = Some((trial, grade, why.clone()));
-            model.announce(Who::Lab, grade.tone(), format!("exam {trial} {}: {why}", grade.word()), Vec::new());
+            model.shared.exam = Some((trial, grade, why.clone()));
+            model.shared.announce(Who::Lab, grade.tone(), format!("exam {trial} {}: {why}", grade.word()), Vec::new());
             Vec::new()
         }
         Msg::Tick => observations::tick(model),

@@ -37,7 +37,7 @@ pub fn locked(name: &NodeName, locked: &Locked) -> String {
 }
 
 /// For a standby whose log says that its upstream's timeline forked off before the standby's own position.
-pub fn too_far_ahead(model: &Model, name: &NodeName) -> String {
+pub fn too_far_ahead(model: Model, name: &NodeName) -> String {
     let upstream = model.node(name).and_then(|n| n.upstream.clone());
     let Some(upstream) = upstream else {
         return format!("{name} can't follow its upstream: their histories have parted");
@@ -53,7 +53,7 @@ pub fn too_far_ahead(model: &Model, name: &NodeName) -> String {
 }
 
 /// For a standby whose history differs from its upstream's.
-pub fn parted(model: &Model, name: &NodeName, upstream: &NodeName) -> String {
+pub fn parted(model: Model, name: &NodeName, upstream: &NodeName) -> String {
     let pair = model.pair(name, upstream);
     let on = |line: &[Era]| line.last().map_or_else(|| "a history of its own".to_owned(), ToString::to_string);
     let why = pair.one_number().map_or_else(
@@ -64,7 +64,7 @@ pub fn parted(model: &Model, name: &NodeName, upstream: &NodeName) -> String {
 }
 
 /// For a session that ended by itself. A server says why it ends a session; a killed server process says nothing.
-pub fn session_lost(model: &Model, session: &NodeName, node: &NodeName, said: &str) -> String {
+pub fn session_lost(model: Model, session: &NodeName, node: &NodeName, said: &str) -> String {
     let during = model.begun().find(|command| downtime::ends(model, command, node));
     match (said, during) {
         ("", Some(command)) => {
@@ -79,11 +79,11 @@ pub fn session_lost(model: &Model, session: &NodeName, node: &NodeName, said: &s
 
 /// For a slot whose `wal_status` has changed; if it is lost, with PostgreSQL's reason where it gives one.
 /// A slot that no standby of this node uses may belong to a former standby, another program or a person.
-pub fn slot(model: &Model, on: &NodeName, row: &SlotRow) -> (Tone, String) {
+pub fn slot(model: Model, on: &NodeName, row: &SlotRow) -> (Tone, String) {
     let (slot, status) = (&row.name, row.wal_status.unwrap_or(WalStatus::Unknown));
     let is_its = |n: &Node| n.name.as_str() == slot && n.upstream.as_ref() == Some(on);
     let is_a_standbys = !row.logical && model.nodes.iter().any(is_its);
-    let flow = model.subscription_status.iter().find(|flow| flow.publisher == *on && flow.name() == *slot);
+    let flow = model.shared.subscription_status.iter().find(|flow| flow.publisher == *on && flow.name() == *slot);
     let who = match flow {
         Some(flow) => flow.to.as_str(),
         None if is_a_standbys => slot,

@@ -70,7 +70,7 @@ pub struct BadCondition(String);
 
 impl Condition {
     /// Whether it holds now, and the quantity's value. With an unknown value it never holds.
-    pub fn check(&self, model: &Model) -> (bool, Value) {
+    pub fn check(&self, model: Model) -> (bool, Value) {
         let now = self.figure.now(model);
         if let (Cmp::Has | Cmp::Lacks, Value::Text(part)) = (self.cmp, &self.value) {
             return words::compared(now, self.cmp == Cmp::Has, part);
@@ -256,15 +256,16 @@ mod tests {
     use super::*;
     use crate::model::Node;
     use crate::model::nodes::sample::NodeState;
+    use crate::model::{Group, Lab};
     use proptest::prelude::*;
 
     #[test]
     fn conditions_are_read_and_held_against_the_model() {
-        let mut model = Model { nodes: vec![Node::new("s1".parse().unwrap(), None)], ..Model::default() };
-        model.nodes[0].state = NodeState::Frozen;
+        let mut model = Lab::from(Group { nodes: vec![Node::new("s1".parse().unwrap(), None)], ..Group::default() });
+        model.groups[0].nodes[0].state = NodeState::Frozen;
         let line = crate::model::nodes::sample::LogLine { severity: "LOG".into(), text: "it forked off".into() };
-        model.nodes[0].logs.push_back(crate::model::Logged { at: crate::model::Stamp(1), line });
-        model.ledger.tried(&[crate::model::work::ledger::IdRange { client: 1, first: 1, last: 5 }]);
+        model.groups[0].nodes[0].logs.push_back(crate::model::Logged { at: crate::model::Stamp(1), line });
+        model.groups[0].ledger.tried(&[crate::model::work::ledger::IdRange { client: 1, first: 1, last: 5 }]);
         for (text, holds) in [
             ("state(s1) = frozen", true),
             ("state(s1) != frozen", false),
@@ -282,7 +283,7 @@ mod tests {
             ("rule ~ FIRST", false),
             ("session(a) = idle", false),
         ] {
-            assert_eq!(text.parse::<Condition>().unwrap().check(&model).0, holds, "{text}");
+            assert_eq!(text.parse::<Condition>().unwrap().check(model.first()).0, holds, "{text}");
         }
     }
 
@@ -331,7 +332,7 @@ mod tests {
         #[test]
         fn anything_may_be_written(text in ".{0,80}") {
             if let Ok(condition) = text.parse::<Condition>() {
-                condition.check(&Model::default());
+                condition.check(Lab::default().first());
                 prop_assert_eq!(condition.to_string().parse::<Condition>().map(|c| c.text), Ok(text.trim().to_owned()));
             }
         }

@@ -26,22 +26,22 @@ const LAST_LINES: usize = 3;
 /// Moves the lesson on until it has to wait for something.
 pub fn advance(model: &mut Lab) -> Vec<Effect> {
     let mut effects = Vec::new();
-    if model.stage != Stage::Live || !reader::arrived(model, &mut effects) {
+    if model.shared.stage != Stage::Live || !reader::arrived(model, &mut effects) {
         return effects;
     }
-    let now = model.now;
-    if let Some(script) = &mut model.script {
+    let now = model.shared.now;
+    if let Some(script) = &mut model.shared.script {
         script.began.get_or_insert(now);
     }
-    while let Some((step, progress)) = present_step(model) {
-        let now = model.now;
-        model.script.iter_mut().for_each(|script| script.enter(now));
-        if model.script.as_ref().is_some_and(|script| script.scenes.len() < script.chapters_begun.len()) {
+    while let Some((step, progress)) = present_step(&model.shared) {
+        let now = model.shared.now;
+        model.shared.script.iter_mut().for_each(|script| script.enter(now));
+        if model.shared.script.as_ref().is_some_and(|script| script.scenes.len() < script.chapters_begun.len()) {
             let scene = model.in_a_line();
-            model.script.iter_mut().for_each(|script| script.scenes.push(scene.clone()));
+            model.shared.script.iter_mut().for_each(|script| script.scenes.push(scene.clone()));
         }
         let moved = match step {
-            _ if task::is_left_to_the_learner(model) => task::pass_over(model),
+            _ if task::is_left_to_the_learner(&model.shared) => task::pass_over(model),
             StepKind::Task(_) => finish(model, true, String::new()),
             StepKind::Goal { conditions, within_ms, during_ms } => {
                 task::goal(model, &conditions, &progress, (within_ms, during_ms))
@@ -50,7 +50,7 @@ pub fn advance(model: &mut Lab) -> Vec<Effect> {
             StepKind::Say(_) | StepKind::Look(_) => after_act::look(model, &progress, String::new()),
             StepKind::Ask(question) => reader::ask(model, &question, &progress),
             StepKind::Reveal(of) => {
-                let told = reader::told(model, of);
+                let told = reader::told(&model.shared, of);
                 after_act::look(model, &progress, told)
             }
             StepKind::Do(_) | StepKind::Together(_) if your_turn::waits(model, &progress) => false,
@@ -71,7 +71,7 @@ pub fn advance(model: &mut Lab) -> Vec<Effect> {
             break;
         }
     }
-    if model.script.as_ref().is_some_and(Script::over) && model.let_sessions_go() {
+    if model.shared.script.as_ref().is_some_and(Script::over) && model.shared.let_sessions_go() {
         effects.push(Effect::CloseSql);
     }
     effects
@@ -83,7 +83,7 @@ fn present_step(model: &Shared) -> Option<(StepKind, Progress)> {
 }
 
 fn set(model: &mut Lab, progress: Progress) {
-    if let Some(script) = &mut model.script {
+    if let Some(script) = &mut model.shared.script {
         script.progress = progress;
     }
 }
@@ -101,18 +101,18 @@ fn is_read_by_now(model: &Shared) -> bool {
 
 fn read(model: &mut Lab, progress: &Progress, detail: String) -> bool {
     if let Progress::Reading(_) = progress {
-        return is_read_by_now(model) && finish(model, true, detail);
+        return is_read_by_now(&model.shared) && finish(model, true, detail);
     }
-    if is_read(model) {
-        set(model, Progress::Reading(model.now));
+    if is_read(&model.shared) {
+        set(model, Progress::Reading(model.shared.now));
         return false;
     }
     finish(model, true, detail)
 }
 
 fn pause(model: &mut Lab, progress: &Progress, ms: u64) -> bool {
-    let begun = since(progress, model.now);
-    if model.now.ms_since(begun) < ms {
+    let begun = since(progress, model.shared.now);
+    if model.shared.now.ms_since(begun) < ms {
         set(model, Progress::Watching { since: begun, held: None });
         return false;
     }
@@ -132,15 +132,15 @@ fn since(progress: &Progress, now: Stamp) -> Stamp {
 
 /// An act of the lesson begins: `log` conditions see only later lines.
 fn acts(model: &mut Lab) {
-    let now = model.now;
-    if let Some(script) = &mut model.script {
+    let now = model.shared.now;
+    if let Some(script) = &mut model.shared.script {
         (script.acted, script.meddled) = (now, None);
     }
 }
 
 /// Notes SQL of the present step for the text after it.
 fn runs_sql(model: &mut Lab, sql: Option<&Sql>, ids: &[OpId]) {
-    if let (Some(script), Some(sql), [op, ..]) = (&mut model.script, sql, ids) {
+    if let (Some(script), Some(sql), [op, ..]) = (&mut model.shared.script, sql, ids) {
         script.runs(sql, *op);
     }
 }
@@ -151,7 +151,7 @@ fn next_of(commands: &[Command], progress: &Progress) -> Option<Command> {
 
 /// Begins these commands, all at once, and waits until they are done.
 fn run_commands(model: &mut Lab, commands: &[Command], progress: Progress, effects: &mut Vec<Effect>) -> bool {
-    let begun = since(&progress, model.now);
+    let begun = since(&progress, model.shared.now);
     let (index, ops) = progress.under_way();
     let in_words = || commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
     match ops {
@@ -167,14 +167,14 @@ fn run_commands(model: &mut Lab, commands: &[Command], progress: Progress, effec
                         effects.extend(work);
                         all.extend(ids);
                     }
-                    Err(why) if may_fail(model) => go_on_without(model, &command.to_string(), &why),
+                    Err(why) if may_fail(&model.shared) => go_on_without(model, &command.to_string(), &why),
                     Err(why) => return done_badly(model, &format!("{command}: {why}")),
                 }
             }
             set(model, Progress::Doing { index, ops: Some(all), since: begun });
             true
         }
-        Some(ids) if under_way(model, &ids) => match overdue_command(model, &ids) {
+        Some(ids) if under_way(&model.shared, &ids) => match overdue_command(&model.shared, &ids) {
             // Even if the step may fail: nobody knows what a command that hangs does to the next steps.
             Some(why) => {
                 finish(model, false, why);
@@ -182,8 +182,8 @@ fn run_commands(model: &mut Lab, commands: &[Command], progress: Progress, effec
             }
             None => false,
         },
-        Some(ids) => match first_error(model, &ids).or_else(|| refused(model, &ids)) {
-            Some(why) if !may_fail(model) => done_badly(model, &format!("{}: {why}", in_words())),
+        Some(ids) => match first_error(&model.shared, &ids).or_else(|| refused(&model.shared, &ids)) {
+            Some(why) if !may_fail(&model.shared) => done_badly(model, &format!("{}: {why}", in_words())),
             failed => {
                 if let Some(why) = failed {
                     go_on_without(model, &in_words(), &why);
@@ -238,7 +238,7 @@ fn all_done(model: &mut Lab) -> bool {
 
 /// The commands succeeded. A step that expects a refusal has failed by that.
 fn done_well(model: &mut Lab, detail: String) -> bool {
-    let wanted = model.script.as_ref().and_then(Script::step).and_then(|s| s.refused.clone());
+    let wanted = model.shared.script.as_ref().and_then(Script::step).and_then(|s| s.refused.clone());
     match wanted {
         Some(part) => {
             finish(model, false, format!("nothing was refused; \"{part}\" was to be the reason"));
@@ -250,16 +250,16 @@ fn done_well(model: &mut Lab, detail: String) -> bool {
 
 /// A command failed or was refused. That ends the lesson, unless the step expects it.
 fn done_badly(model: &mut Lab, why: &str) -> bool {
-    if task::is_shown(model) {
+    if task::is_shown(&model.shared) {
         model.say(Who::Script, Tone::Warn, why.to_owned());
         return finish(model, true, why.to_owned());
     }
-    let expected = model.script.as_ref().and_then(Script::step).and_then(|s| s.refused.clone());
+    let expected = model.shared.script.as_ref().and_then(Script::step).and_then(|s| s.refused.clone());
     if expected.is_none() && your_turn::may_try_again(model, why) {
         return false;
     }
     if expected.is_none() && your_turn::stands_by(model) {
-        set(model, Progress::Yours(model.now));
+        set(model, Progress::Yours(model.shared.now));
         return false;
     }
     match expected {
@@ -306,9 +306,9 @@ fn missed(model: &mut Lab, seen: Seen) -> bool {
     if your_turn::stands_by(model) {
         return false;
     }
-    let goes_on = task::is_shown(model)
-        || model.script.as_ref().is_some_and(|s| !s.by_hand && s.step().is_some_and(|s| s.word() != "wait"));
-    let meddled = model.script.as_ref().and_then(|s| s.meddled.clone());
+    let goes_on = task::is_shown(&model.shared)
+        || model.shared.script.as_ref().is_some_and(|s| !s.by_hand && s.step().is_some_and(|s| s.word() != "wait"));
+    let meddled = model.shared.script.as_ref().and_then(|s| s.meddled.clone());
     let by_whom = meddled.map_or(String::new(), |command| format!("; `{command}` was not part of the lesson"));
     finish_in_words(model, false, seen.detail + &by_whom, seen.told + &by_whom);
     goes_on || end(model)
@@ -321,7 +321,7 @@ fn watched(
     progress: &Progress,
     (within_ms, during_ms): (u64, u64),
 ) -> Watched {
-    let begun = since(progress, model.now);
+    let begun = since(progress, model.shared.now);
     if !all_sampled_since(model, begun) {
         set(model, Progress::Watching { since: begun, held: None });
         return Watched::Waits;
@@ -332,12 +332,12 @@ fn watched(
     let told: Vec<_> =
         checked.iter().filter(|(_, (met, _))| *met == holds).map(|(c, (_, value))| (*c, value)).collect();
     let held = if let Progress::Watching { held, .. } = progress { *held } else { None };
-    let waited = model.now.ms_since(begun);
+    let waited = model.shared.now.ms_since(begun);
     let seen = |model: &Lab, more: &str| Seen {
         detail: format!("{} (after {waited} ms){more}", each(&told, |c, value| shown(model, c, value))),
         told: format!("{}, after {}", each(&told, |c, value| in_words(model, c, value)), duration_in_words(waited)),
     };
-    if holds && model.now.ms_since(held.unwrap_or(model.now)) >= during_ms {
+    if holds && model.shared.now.ms_since(held.unwrap_or(model.shared.now)) >= during_ms {
         return Watched::Held(seen(model, ""));
     }
     if !holds && waited >= within_ms {
@@ -346,7 +346,7 @@ fn watched(
         let said = if within_ms > 0 { last_lines(model, node) } else { String::new() };
         return Watched::Missed(seen(model, &said));
     }
-    let held = holds.then(|| held.unwrap_or(model.now));
+    let held = holds.then(|| held.unwrap_or(model.shared.now));
     set(model, Progress::Watching { since: begun, held });
     Watched::Waits
 }
@@ -372,7 +372,7 @@ fn in_words(model: &Lab, condition: &Condition, value: &Value) -> String {
 /// For SQL, the node that answered and the value; for a verdict, its words; None for other conditions.
 fn evidence(model: &Lab, condition: &Condition, value: &Value) -> Option<String> {
     match condition.quantity() {
-        "sql_value" => model.sql.as_ref().map(|(node, _)| format!("{node} shows {}", condition.shown(value))),
+        "sql_value" => model.shared.sql.as_ref().map(|(node, _)| format!("{node} shows {}", condition.shown(value))),
         "verdict" => model.first().verification.as_ref().map(Verification::promises_in_words),
         _ => None,
     }
@@ -380,8 +380,8 @@ fn evidence(model: &Lab, condition: &Condition, value: &Value) -> Option<String>
 
 /// The last lines that this node has logged since the lesson's last act; of every node if the condition names none.
 fn last_lines(model: &Lab, node: Option<&NodeName>) -> String {
-    let since = model.script.as_ref().map(|s| s.acted).unwrap_or_default();
-    let concerned = model.iter().flat_map(|m| &m.nodes).filter(|n| node.is_none_or(|name| n.name == *name));
+    let since = model.shared.script.as_ref().map(|s| s.acted).unwrap_or_default();
+    let concerned = model.iter().flat_map(|m| &m.group.nodes).filter(|n| node.is_none_or(|name| n.name == *name));
     concerned.map(|n| last_of(n, since, if node.is_some() { LAST_LINES } else { 1 })).collect()
 }
 
@@ -400,7 +400,8 @@ fn last_of(node: &Node, since: Stamp, most: usize) -> String {
 /// A node that stops answering is waited for two seconds at most.
 fn all_sampled_since(model: &Lab, begun: Stamp) -> bool {
     let looked = |node: &Node| node.look_began().is_some_and(|began| began >= begun);
-    model.now.ms_since(begun) > 2_000 || model.iter().flat_map(|m| &m.nodes).filter(|n| n.answers()).all(looked)
+    model.shared.now.ms_since(begun) > 2_000
+        || model.iter().flat_map(|m| &m.group.nodes).filter(|n| n.answers()).all(looked)
 }
 
 /// Ends the present step, and goes to the next.
@@ -410,8 +411,8 @@ fn finish(model: &mut Lab, ok: bool, detail: String) -> bool {
 
 /// The same; `told` is the result for a person.
 fn finish_in_words(model: &mut Lab, ok: bool, detail: String, told: String) -> bool {
-    let (now, after) = (model.now, model.journal.written());
-    let Some(script) = &mut model.script else { return true };
+    let (now, after) = (model.shared.now, model.shared.journal.written());
+    let Some(script) = &mut model.shared.script else { return true };
     let begun = since(&script.progress, now);
     let name = script.step().map(|s| s.name.clone()).unwrap_or_default();
     script.results.push(StepResult { ok, ms: now.ms_since(begun), detail: detail.clone(), told, after });
@@ -433,7 +434,7 @@ fn finish_in_words(model: &mut Lab, ok: bool, detail: String, told: String) -> b
 
 /// Ends the lesson early: its next texts would be wrong.
 fn end(model: &mut Lab) -> bool {
-    let Some(script) = &mut model.script else { return true };
+    let Some(script) = &mut model.shared.script else { return true };
     script.at = script.steps.len();
     script.jump = None;
     if let Some(at) = script.stopped_at() {

@@ -7,7 +7,7 @@ use crate::model::failover::detector::Cause;
 use crate::model::network::links::{Harm, LinkFault};
 use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::replication::status::{Link, SILENT_US};
-use crate::model::{Fault, Model, Node, NodeName};
+use crate::model::{Fault, Group, Model, Node, NodeName};
 
 /// A server that will give up on another one unless a message comes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,9 +31,18 @@ impl Countdown {
     }
 }
 
-impl Model {
+impl Group {
+    /// The standbys that can show whether this primary is cut off. With a forked history or a lost slot one gets nothing anyway.
+    pub fn witnesses(&self, primary: &NodeName) -> Vec<NodeName> {
+        let follows = |n: &&Node| n.role() == Some(Role::Standby) && n.upstream.as_ref() == Some(primary);
+        let can_show = |n: &&Node| !n.forked_told && !self.slot_of(n).is_some_and(|s| s.is_lost());
+        self.nodes.iter().filter(follows).filter(can_show).map(|n| n.name.clone()).collect()
+    }
+}
+
+impl Model<'_> {
     /// All running timeouts of links, the soonest first. The failure detector has its own probes and timeout ([`Model::fails_over_in`]).
-    pub fn countdowns(&self) -> Vec<Countdown> {
+    pub fn countdowns(self) -> Vec<Countdown> {
         let links =
             self.nodes.iter().flat_map(|n| self.sender_countdown(n).into_iter().chain(self.receiver_countdown(n)));
         let mut all: Vec<Countdown> = links.collect();
@@ -43,14 +52,14 @@ impl Model {
 
     /// The countdown of an upstream that hears nothing from this standby. At its end the WAL sender ends, and only then
     /// does its row leave `pg_stat_replication`.
-    pub fn sender_countdown(&self, standby: &Node) -> Option<Countdown> {
+    pub fn sender_countdown(self, standby: &Node) -> Option<Countdown> {
         let upstream = self.node(standby.upstream.as_ref()?).filter(|u| u.answers())?;
         let sample = upstream.sample.as_ref()?;
         let row = self.feed(upstream, standby).row()?;
         let age_us = row.reply_age_us?;
         let silent = matches!(self.rung(standby).link, Link::LastKnown { .. })
             && !self.still_replies_behind_cut(standby, upstream, age_us);
-        let known = self.links.between(&standby.name, &upstream.name).cut
+        let known = self.shared.links.between(&standby.name, &upstream.name).cut
             && age_us > self.silent_us(&upstream.name, &standby.name);
         (silent || known).then(|| Countdown {
             by: upstream.name.clone(),
@@ -62,13 +71,13 @@ impl Model {
     }
 
     /// Behind a cut toward it a standby confirms nothing, but its regular replies arrive, and each restarts the upstream's timeout.
-    fn still_replies_behind_cut(&self, standby: &Node, upstream: &Node, age_us: i64) -> bool {
-        let cut = |from: &Node, to: &Node| self.links.between(&from.name, &to.name).cut;
-        cut(upstream, standby) && !cut(standby, upstream) && age_us <= Self::reply_due_us(upstream)
+    fn still_replies_behind_cut(self, standby: &Node, upstream: &Node, age_us: i64) -> bool {
+        let cut = |from: &Node, to: &Node| self.shared.links.between(&from.name, &to.name).cut;
+        cut(upstream, standby) && !cut(standby, upstream) && age_us <= Group::reply_due_us(upstream)
     }
 
     /// The countdown of this standby while it hears nothing from its upstream. At its end the WAL receiver ends, and a new one connects.
-    pub fn receiver_countdown(&self, standby: &Node) -> Option<Countdown> {
+    pub fn receiver_countdown(self, standby: &Node) -> Option<Countdown> {
         let sample = standby.sample.as_ref().filter(|_| standby.answers())?;
         let age_us = sample.receiver.as_ref().filter(|r| r.status == Stream::Streaming)?.last_msg_age_us?;
         let upstream = self.node(standby.upstream.as_ref()?)?;
@@ -86,8 +95,8 @@ impl Model {
 
     /// How long a WAL receiver's silence means nothing: a moment where the heartbeat arrives or the lab knows of a fault; else half of its
     /// timeout, when the receiver itself asks for a reply (manual 19.6.3).
-    fn receiver_patience_us(&self, standby: &Node, upstream: &Node, timeout_ms: u64) -> i64 {
-        let fault = self.links.between(&upstream.name, &standby.name).cut
+    fn receiver_patience_us(self, standby: &Node, upstream: &Node, timeout_ms: u64) -> i64 {
+        let fault = self.shared.links.between(&upstream.name, &standby.name).cut
             || matches!(upstream.state, NodeState::Frozen | NodeState::Exited(_));
         if fault || self.beats_at(upstream) {
             SILENT_US
@@ -96,13 +105,13 @@ impl Model {
         }
     }
 
-    fn age_ms(&self, age_us: i64, reported_by: &Node) -> u64 {
-        let looked = reported_by.seen.unwrap_or(self.now);
-        age_us.max(0).unsigned_abs() / 1_000 + self.now.ms_since(looked)
+    fn age_ms(self, age_us: i64, reported_by: &Node) -> u64 {
+        let looked = reported_by.seen.unwrap_or(self.shared.now);
+        age_us.max(0).unsigned_abs() / 1_000 + self.shared.now.ms_since(looked)
     }
 
     /// Milliseconds until a server notices this fault; None if it was noticed already or never will be.
-    pub fn noticed_in(&self, fault: &Fault) -> Option<u64> {
+    pub fn noticed_in(self, fault: &Fault) -> Option<u64> {
         let about = |c: &Countdown| match fault {
             Fault::Link(LinkFault { from, to, harm: Harm::Cut, .. }) => {
                 [from.node(), to.node()] == [Some(&c.by), Some(&c.on)]
@@ -110,7 +119,7 @@ impl Model {
             }
             Fault::Isolated(end) => end.node().is_some_and(|n| [&c.by, &c.on].contains(&n)),
             Fault::CutOff(places) => {
-                let is_in = |name| self.places.place(name) == places.first();
+                let is_in = |name| self.shared.places.place(name) == places.first();
                 is_in(&c.by) != is_in(&c.on)
             }
             Fault::Frozen(n) => &c.on == n,
@@ -122,21 +131,14 @@ impl Model {
         self.countdowns().iter().filter(|c| about(c)).find_map(Countdown::left_ms)
     }
 
-    /// The standbys that can show whether this primary is cut off. With a forked history or a lost slot one gets nothing anyway.
-    pub fn witnesses(&self, primary: &NodeName) -> Vec<NodeName> {
-        let follows = |n: &&Node| n.role() == Some(Role::Standby) && n.upstream.as_ref() == Some(primary);
-        let can_show = |n: &&Node| !n.forked_told && !self.slot_of(n).is_some_and(|s| s.is_lost());
-        self.nodes.iter().filter(follows).filter(can_show).map(|n| n.name.clone()).collect()
-    }
-
     /// Milliseconds until the failure detector takes the primary for dead, and why it will.
-    pub fn fails_over_in(&self) -> Option<(Cause, u64)> {
+    pub fn fails_over_in(self) -> Option<(Cause, u64)> {
         let primary = self.primary.as_ref().filter(|_| self.handover().is_none())?;
-        self.detector.gives_up_in(self.now, primary, &self.witnesses(primary))
+        self.detector.gives_up_in(self.shared.now, primary, &self.witnesses(primary))
     }
 
     /// When the clients' server gives up on the silent standby that commits wait for.
-    pub fn gives_up_in(&self) -> Option<Countdown> {
+    pub fn gives_up_in(self) -> Option<Countdown> {
         let needs = self.needs();
         let followers = self.nodes.iter().filter(|n| n.upstream.as_ref() == self.serving());
         let waited = followers.filter(|n| needs.names(n.name.as_str()));
@@ -147,6 +149,7 @@ impl Model {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::Lab;
     use crate::model::network::links::{End, Which};
     use crate::model::nodes::sample::{NodeSettings, ReceiverRow, Sample, SenderRow};
     use crate::model::{Stage, Stamp};
@@ -179,7 +182,7 @@ mod tests {
     }
 
     /// p and s1, looked at 100 ms ago, when s1's last reply and s1's last message were this old; the heartbeat beats.
-    fn model(reply_age_ms: i64, message_age_ms: i64) -> Model {
+    fn model(reply_age_ms: i64, message_age_ms: i64) -> Lab {
         let lsn = Some(crate::model::Lsn(900));
         let sender = SenderRow {
             name: "s1".into(),
@@ -212,20 +215,20 @@ mod tests {
             node.seen = Some(Stamp(9_900_000));
         }
         let primary = Some("p".parse().unwrap());
-        let mut model = Model { nodes, primary, heartbeat: true, ..Model::default() };
-        (model.now, model.stage) = (Stamp(10_000_000), Stage::Live);
+        let mut model = Lab::from(Group { nodes, primary, heartbeat: true, ..Group::default() });
+        (model.shared.now, model.shared.stage) = (Stamp(10_000_000), Stage::Live);
         model
     }
 
-    fn left(model: &Model) -> Vec<String> {
+    fn left(model: Model) -> Vec<String> {
         model.countdowns().iter().map(|c| format!("{}>{} {:?}", c.by, c.on, c.left_ms())).collect()
     }
 
     #[test]
     fn each_side_counts_from_the_last_message_it_saw() {
-        assert_eq!(left(&model(40, 40)), [""; 0]);
-        assert_eq!(left(&model(1_900, 1_500)), ["s1>p Some(2400)", "p>s1 Some(3000)"]);
-        assert_eq!(left(&model(9_000, 40)), ["p>s1 Some(0)"], "it is over, but not yet seen to be");
+        assert_eq!(left(model(40, 40).first()), [""; 0]);
+        assert_eq!(left(model(1_900, 1_500).first()), ["s1>p Some(2400)", "p>s1 Some(3000)"]);
+        assert_eq!(left(model(9_000, 40).first()), ["p>s1 Some(0)"], "it is over, but not yet seen to be");
     }
 
     /// One way only: whoever still hears the other's regular messages counts nothing down.
@@ -233,9 +236,9 @@ mod tests {
     fn behind_a_cut_of_one_way_one_side_counts() {
         let cut = |from: usize, to: usize, (reply_age_ms, message_age_ms)| {
             let mut model = model(reply_age_ms, message_age_ms);
-            let ends = [from, to].map(|i| End::Node(model.nodes[i].name.clone()));
-            model.links.harm(vec![ends.into()], Harm::Cut);
-            left(&model)
+            let ends = [from, to].map(|i| End::Node(model.groups[0].nodes[i].name.clone()));
+            model.shared.links.harm(vec![ends.into()], Harm::Cut);
+            left(model.first())
         };
         assert_eq!(cut(0, 1, (1_900, 1_900)), ["s1>p Some(2000)"]);
         assert_eq!(cut(1, 0, (1_900, 40)), ["p>s1 Some(3000)"]);
@@ -244,31 +247,31 @@ mod tests {
     #[test]
     fn a_timeout_of_zero_never_ends() {
         let mut model = model(1_900, 40);
-        model.nodes[0].sample.as_mut().unwrap().settings.wal_sender_timeout_ms = 0;
-        assert_eq!(left(&model), ["p>s1 None"]);
-        assert_eq!(model.gives_up_in(), None);
+        model.groups[0].nodes[0].sample.as_mut().unwrap().settings.wal_sender_timeout_ms = 0;
+        assert_eq!(left(model.first()), ["p>s1 None"]);
+        assert_eq!(model.first().gives_up_in(), None);
     }
 
     #[test]
     fn who_is_frozen_or_away_counts_nothing() {
         let mut model = model(1_900, 1_900);
-        model.nodes[1].state = NodeState::Frozen;
-        assert_eq!(left(&model), ["p>s1 Some(3000)"]);
-        assert_eq!(model.noticed_in(&Fault::Frozen("s1".parse().unwrap())), Some(3_000));
-        model.nodes[0].state = NodeState::Frozen;
-        assert_eq!(left(&model), [""; 0]);
+        model.groups[0].nodes[1].state = NodeState::Frozen;
+        assert_eq!(left(model.first()), ["p>s1 Some(3000)"]);
+        assert_eq!(model.first().noticed_in(&Fault::Frozen("s1".parse().unwrap())), Some(3_000));
+        model.groups[0].nodes[0].state = NodeState::Frozen;
+        assert_eq!(left(model.first()), [""; 0]);
     }
 
     #[test]
     fn without_a_heartbeat_only_a_known_fault_makes_silence_mean_something() {
         let mut model = model(1_900, 1_900);
-        model.heartbeat = false;
-        assert_eq!(left(&model), [""; 0]);
-        let (p, s1) = (model.nodes[0].name.clone(), model.nodes[1].name.clone());
+        model.groups[0].heartbeat = false;
+        assert_eq!(left(model.first()), [""; 0]);
+        let (p, s1) = (model.groups[0].nodes[0].name.clone(), model.groups[0].nodes[1].name.clone());
         let (p, s1) = (End::Node(p), End::Node(s1));
-        model.links.harm(Which::Between(p.clone(), s1.clone()).pairs([].iter()), Harm::Cut);
-        assert_eq!(left(&model), ["s1>p Some(2000)", "p>s1 Some(3000)"]);
+        model.shared.links.harm(Which::Between(p.clone(), s1.clone()).pairs([].iter()), Harm::Cut);
+        assert_eq!(left(model.first()), ["s1>p Some(2000)", "p>s1 Some(3000)"]);
         let cut = LinkFault { from: p, to: s1, both: true, harm: Harm::Cut };
-        assert_eq!(model.noticed_in(&Fault::Link(cut)), Some(2_000));
+        assert_eq!(model.first().noticed_in(&Fault::Link(cut)), Some(2_000));
     }
 }

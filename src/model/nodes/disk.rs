@@ -4,7 +4,7 @@ use crate::model::basics::text::size;
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::Effect;
 use crate::model::nodes::sample::LogLine;
-use crate::model::{Lab, Model, NodeName, Stage};
+use crate::model::{Lab, ModelMut, NodeName, Stage};
 
 /// In per cent of the floor: the writer goes on only with this much free, so that it doesn't stop and go at the edge.
 const ROOM_AGAIN: u64 = 110;
@@ -14,7 +14,7 @@ const ROOM_TO_WRITE: u64 = 64 * 1024 * 1024;
 
 /// Notes the free bytes, and stops or resumes the writer.
 pub fn note_free_space(lab: &mut Lab, free: Option<u64>) -> Vec<Effect> {
-    lab.disk_free = free;
+    lab.shared.disk_free = free;
     if free.is_some_and(|free| free >= ROOM_TO_WRITE) {
         lab.each(|model| {
             model.nodes.iter_mut().for_each(|node| node.full_told = false);
@@ -22,27 +22,27 @@ pub fn note_free_space(lab: &mut Lab, free: Option<u64>) -> Vec<Effect> {
         });
     }
     // Free space that can't be seen changes nothing.
-    let Some(free) = free.filter(|_| lab.disk_floor > 0) else { return Vec::new() };
-    let (left, floor) = (size(free), size(lab.disk_floor));
-    if !lab.disk_low && free < lab.disk_floor {
-        lab.disk_low = true;
+    let Some(free) = free.filter(|_| lab.shared.disk_floor > 0) else { return Vec::new() };
+    let (left, floor) = (size(free), size(lab.shared.disk_floor));
+    if !lab.shared.disk_low && free < lab.shared.disk_floor {
+        lab.shared.disk_low = true;
         let text = format!(
             "only {left} are free on the disk of the nodes' data, less than the floor of {floor}: the writer is held. \
              Make room, or remove slots and nodes that keep WAL; it goes on by itself"
         );
-        lab.announce(Who::Lab, Tone::Bad, text, Vec::new());
-    } else if lab.disk_low && free >= lab.disk_floor / 100 * ROOM_AGAIN {
-        lab.disk_low = false;
-        lab.announce(Who::Lab, Tone::Good, format!("{left} are free again: the writer goes on"), Vec::new());
+        lab.shared.announce(Who::Lab, Tone::Bad, text, Vec::new());
+    } else if lab.shared.disk_low && free >= lab.shared.disk_floor / 100 * ROOM_AGAIN {
+        lab.shared.disk_low = false;
+        lab.shared.announce(Who::Lab, Tone::Good, format!("{left} are free again: the writer goes on"), Vec::new());
     } else {
         return Vec::new();
     }
-    let live = lab.stage == Stage::Live;
+    let live = lab.shared.stage == Stage::Live;
     lab.each(|model| if live { vec![Effect::Writer(model.writer.plan.clone())] } else { Vec::new() })
 }
 
 /// A server reports a full disk only in its log; clients see failed writes or a lost connection.
-pub fn tell_full(model: &mut Model, name: &NodeName, lines: &[LogLine]) {
+pub fn tell_full(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     // Shared memory lies in /dev/shm, whose size says nothing about the disk.
     let is_memory = |line: &LogLine| line.text.contains("shared memory segment");
     let full = |line: &LogLine| line.text.contains("No space left on device");
@@ -66,7 +66,7 @@ pub fn tell_full(model: &mut Model, name: &NodeName, lines: &[LogLine]) {
 
 /// While the disk is low the writer writes nothing, not even bursts. Its plan stays as it is, and applies again later.
 pub fn hold_writer(lab: &Lab, effects: &mut [Effect]) {
-    effects.iter_mut().filter(|_| lab.disk_low).for_each(hold);
+    effects.iter_mut().filter(|_| lab.shared.disk_low).for_each(hold);
 }
 
 fn hold(effect: &mut Effect) {

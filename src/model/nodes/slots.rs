@@ -2,7 +2,7 @@
 
 use crate::model::basics::terms::WalStatus;
 use crate::model::nodes::sample::SlotRow;
-use crate::model::{Model, Node, NodeName};
+use crate::model::{Group, Node, NodeName};
 
 /// A replication slot.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,7 +34,7 @@ impl Slot {
     }
 }
 
-impl Model {
+impl Group {
     /// All slots of all nodes.
     pub fn slots(&self) -> Vec<Slot> {
         self.nodes.iter().flat_map(slots_on).collect()

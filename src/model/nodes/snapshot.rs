@@ -25,15 +25,15 @@ impl Lab {
         put_upstreams_first(&mut nodes);
         let topology = Topology {
             nodes,
-            subscriptions: self.subscriptions.clone(),
-            distances: self.places.distances().cloned().collect(),
-            ..self.topology.clone()
+            subscriptions: self.shared.subscriptions.clone(),
+            distances: self.shared.places.distances().cloned().collect(),
+            ..self.shared.topology.clone()
         };
-        let rule = |group: &Model| {
+        let rule = |group: Model| {
             let names = &group.primary_node()?.sample.as_ref()?.settings.synchronous_standby_names;
             (!names.is_empty()).then(|| Some((group.primary.clone()?, names.clone())))?
         };
-        let changed = self.iter().flat_map(|group| &group.nodes).filter(|node| !node.changed.is_empty());
+        let changed = self.iter().flat_map(|group| &group.group.nodes).filter(|node| !node.changed.is_empty());
         Present {
             topology,
             rules: self.iter().filter_map(rule).collect(),
@@ -43,25 +43,25 @@ impl Lab {
 
     /// Each upstream with its standbys, and which of them are down or frozen: "p (primary) → s1, s2 (frozen)".
     pub fn in_a_line(&self) -> String {
-        let followed = |group: &Model, node: &Node| group.nodes.iter().any(|n| n.upstream.as_ref() == Some(&node.name));
-        let line = |group: &Model, node: &Node| {
+        let followed = |group: Model, node: &Node| group.nodes.iter().any(|n| n.upstream.as_ref() == Some(&node.name));
+        let line = |group: Model, node: &Node| {
             let followers = group.nodes.iter().filter(|n| n.upstream.as_ref() == Some(&node.name));
             let followers: Vec<String> = followers.map(|n| node_text(group, n)).collect();
             let arrow = if followers.is_empty() { "" } else { " → " };
             format!("{}{arrow}{}", node_text(group, node), followers.join(", "))
         };
-        let heads = |group: &Model| -> Vec<String> {
+        let heads = |group: Model| -> Vec<String> {
             let heads = group.nodes.iter().filter(|n| n.upstream.is_none() || followed(group, n));
             heads.map(|n| line(group, n)).collect()
         };
         let flows: Vec<String> =
-            self.subscription_status.iter().map(|flow| format!("{} → {}", flow.from, flow.to)).collect();
+            self.shared.subscription_status.iter().map(|flow| format!("{} → {}", flow.from, flow.to)).collect();
         let flows = if flows.is_empty() { Vec::new() } else { vec![format!("writes also go {}", flows.join(", "))] };
         self.iter().flat_map(heads).chain(flows).collect::<Vec<_>>().join("; ")
     }
 }
 
-fn node_text(group: &Model, node: &Node) -> String {
+fn node_text(group: Model, node: &Node) -> String {
     let is_primary =
         node.role() == Some(Role::Primary) || (node.role().is_none() && group.primary.as_ref() == Some(&node.name));
     let words = match node.state {
@@ -73,7 +73,7 @@ fn node_text(group: &Model, node: &Node) -> String {
     format!("{} ({words})", node.name)
 }
 
-fn plans(group: &Model, lab: &Lab) -> Vec<NodePlan> {
+fn plans(group: Model, lab: &Lab) -> Vec<NodePlan> {
     let plan = |node: &Node| NodePlan {
         name: node.name.clone(),
         upstream: node
@@ -82,7 +82,7 @@ fn plans(group: &Model, lab: &Lab) -> Vec<NodePlan> {
             .or_else(|| group.primary.clone())
             .filter(|_| group.primary.as_ref() != Some(&node.name)),
         group: group.called.clone(),
-        place: lab.places.place(&node.name).cloned(),
+        place: lab.shared.places.place(&node.name).cloned(),
     };
     // A server that was initialised separately can't follow another one.
     let is_copy = |node: &&Node| {

@@ -89,12 +89,12 @@ impl Lab {
     /// Marks idle sessions on servers that are down as closed.
     pub(in crate::model) fn close_dead_sessions(&mut self) {
         let runs = |node: &NodeName| {
-            self.iter().filter_map(|group| group.node(node)).any(|n| !matches!(n.state, NodeState::Exited(_)))
+            self.iter().filter_map(|group| group.group.node(node)).any(|n| !matches!(n.state, NodeState::Exited(_)))
         };
-        let open = self.sessions.iter().filter(|(_, s)| s.op.is_none() && s.standing != Standing::Closed);
+        let open = self.shared.sessions.iter().filter(|(_, s)| s.op.is_none() && s.standing != Standing::Closed);
         let dead: Vec<NodeName> = open.filter(|(_, s)| !runs(&s.node)).map(|(name, _)| name.clone()).collect();
         for name in dead {
-            self.session_lost(&name);
+            self.shared.session_lost(&name);
         }
     }
 }

@@ -7,7 +7,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::model::nodes::sample::{Role, Sample};
-use crate::model::{Model, Node, NodeName};
+use crate::model::{Group, Node, NodeName};
 
 /// The settings, in the order of [`Sample::limits`].
 pub const AT_LEAST: [&str; 5] = [
@@ -87,7 +87,7 @@ impl Pause {
     }
 }
 
-impl Model {
+impl Group {
     /// Why replay is paused on a node; None if it isn't. The log decides. Without a line there, a pause that came while a setting was too
     /// low is PostgreSQL's, and one that was there before is a person's.
     pub fn pause_of(&self, node: &Node) -> Option<Pause> {

@@ -11,7 +11,7 @@ use crate::model::nodes::topology::{GroupName, Subscription};
 use crate::model::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
 use crate::model::replication::status::HEART_WARM_MS;
 use crate::model::work::ledger::{count, minus};
-use crate::model::{Logged, Lsn, Model, Node, Op, Stage, Stamp};
+use crate::model::{Logged, Lsn, Model, ModelMut, Node, Op, Stage, Stamp};
 
 /// A heartbeat that is older than this and the round trip is late: ten come in a second, and four samples of them.
 const LATE_US: u64 = 1_000_000;
@@ -42,25 +42,27 @@ const OF_THE_WAY: [&str; 5] = [
 /// Updates all subscriptions, reports what has changed, and repoints them to the current primaries.
 pub fn refresh_subscriptions(lab: &mut Lab) -> Vec<Effect> {
     let heads = lab.iter().filter_map(|group| group.called.clone().zip(group.primary.clone())).collect();
-    if lab.heads != heads {
-        lab.heads = heads;
+    if lab.shared.heads != heads {
+        lab.shared.heads = heads;
     }
-    if lab.subscriptions.is_empty() || lab.is_resetting() {
+    if lab.shared.subscriptions.is_empty() || lab.shared.is_resetting() {
         return Vec::new();
     }
-    let mut flows: Vec<SubscriptionStatus> = lab.subscriptions.iter().filter_map(|plan| status_of(lab, plan)).collect();
-    let before = std::mem::take(&mut lab.subscription_status);
-    if lab.stage == Stage::Live {
-        let now = lab.now;
+    let mut flows: Vec<SubscriptionStatus> =
+        lab.shared.subscriptions.iter().filter_map(|plan| status_of(lab, plan)).collect();
+    let before = std::mem::take(&mut lab.shared.subscription_status);
+    if lab.shared.stage == Stage::Live {
+        let now = lab.shared.now;
         for flow in &mut flows {
             let old = before.iter().find(|old| old.from == flow.from && old.to == flow.to);
             // During a handover a group's clients get no answers, and the other groups get no changes.
             let source = lab.named(&flow.from);
-            let moves =
-                source.is_some_and(|number| lab.on(number, |group| group.is_unsettled() || group.is_trying_rules()));
-            let led =
-                lab.heads.get(&flow.from) == Some(&flow.publisher) && lab.heads.get(&flow.to) == Some(&flow.subscriber);
-            let circle = circle(&lab.subscriptions, flow);
+            let moves = source
+                .map(|number| lab.nth(number))
+                .is_some_and(|group| group.is_unsettled() || group.is_trying_rules());
+            let led = lab.shared.heads.get(&flow.from) == Some(&flow.publisher)
+                && lab.shared.heads.get(&flow.to) == Some(&flow.subscriber);
+            let circle = circle(&lab.shared.subscriptions, flow);
             let news = if (moves || !led) && flow.state != SubscriptionState::Fails {
                 None
             } else {
@@ -71,12 +73,12 @@ pub fn refresh_subscriptions(lab: &mut Lab) -> Vec<Effect> {
             }
         }
     }
-    lab.subscription_status = flows;
-    lab.each(|group| if has_moved(group) { reconnect(group) } else { Vec::new() })
+    lab.shared.subscription_status = flows;
+    lab.each(|group| if has_moved(group.view()) { reconnect(group) } else { Vec::new() })
 }
 
 /// Whether the group's primary is another server than its subscriptions lead to, and they haven't been repointed to it yet.
-fn has_moved(group: &Model) -> bool {
+fn has_moved(group: Model) -> bool {
     let Some(node) = group.primary_node().filter(|node| node.is_primary_now() && node.answers()) else { return false };
     let own = group.called.as_ref();
     let elsewhere = |flow: &SubscriptionStatus| {
@@ -84,16 +86,16 @@ fn has_moved(group: &Model) -> bool {
         ends.into_iter().any(|(of, now, led)| Some(of) == own && *now != node.name && led.as_ref() != Some(&node.name))
     };
     let busy = |op: &Op| op.command.as_ref().is_some_and(|command| command.facts().shares);
-    group.stage == Stage::Live
+    group.shared.stage == Stage::Live
         && !group.is_unsettled()
-        && !group.ops.values().any(busy)
-        && group.subscription_status.iter().any(elsewhere)
+        && !group.shared.ops.values().any(busy)
+        && group.shared.subscription_status.iter().any(elsewhere)
 }
 
 /// Only once for each new primary: a user can order another try.
-fn reconnect(group: &mut Model) -> Vec<Effect> {
+fn reconnect(group: &mut ModelMut) -> Vec<Effect> {
     let (own, node) = (group.called.clone(), group.primary.clone());
-    for flow in &mut group.subscription_status {
+    for flow in &mut group.shared.subscription_status {
         for (of, led) in [&flow.from, &flow.to].into_iter().zip(&mut flow.led_to) {
             if Some(of) == own.as_ref() {
                 led.clone_from(&node);
@@ -104,28 +106,28 @@ fn reconnect(group: &mut Model) -> Vec<Effect> {
 }
 
 fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
-    let old = lab.subscription_status.iter().find(|flow| flow.from == plan.from && flow.to == plan.to);
-    let first = (lab.heads.get(&plan.from)?, lab.heads.get(&plan.to)?);
+    let old = lab.shared.subscription_status.iter().find(|flow| flow.from == plan.from && flow.to == plan.to);
+    let first = (lab.shared.heads.get(&plan.from)?, lab.shared.heads.get(&plan.to)?);
     let (publisher, subscriber) = old.map_or(first, |old| (&old.publisher, &old.subscriber));
     let source = lab.nth(lab.named(&plan.from)?);
-    let node = lab.iter().find_map(|group| group.node(subscriber))?;
+    let node = lab.iter().find_map(|group| group.group.node(subscriber))?;
     // A sample from before the node went away, or before replab stood still, says nothing about now.
-    let is_fresh = |at: Stamp| node.answers() && lab.now.0.saturating_sub(at.0) < LATE_US;
+    let is_fresh = |at: Stamp| node.answers() && lab.shared.now.0.saturating_sub(at.0) < LATE_US;
     let seen = node.subscribed.as_ref().filter(|(at, _)| is_fresh(*at));
-    let warm = lab.now.ms_since(source.heart_since) > HEART_WARM_MS;
+    let warm = lab.shared.now.ms_since(source.heart_since) > HEART_WARM_MS;
     let row = seen.and_then(|(_, found)| found.rows.iter().find(|row| row.name == plan.name()));
     let age_us = seen.filter(|_| source.heartbeat).and_then(|(at, found)| {
-        let since = lab.now.0.saturating_sub(at.0);
+        let since = lab.shared.now.0.saturating_sub(at.0);
         found.beats_us.get(&source.number).map(|age| age + since).filter(|age| warm || *age < LATE_US)
     });
     let counted = row.filter(|_| seen.is_some_and(|(_, found)| found.counts_conflicts));
     let errors = row.map_or(old.map_or(0, |old| old.errors), |row| row.errors);
     let fails_again = old.is_some_and(|old| errors > old.errors);
-    let failed_at = if fails_again { Some(lab.now) } else { old.and_then(|old| old.failed_at) };
+    let failed_at = if fails_again { Some(lab.shared.now) } else { old.and_then(|old| old.failed_at) };
     // What arrived last was sent then: nothing has come through since.
-    let sent = age_us.map(|age| Stamp(lab.now.0.saturating_sub(age)));
-    let since = sent.unwrap_or(Stamp(lab.now.0.saturating_sub(AGAIN_US)));
-    let way_us = lab.places.round_trip_us(&End::Node(publisher.clone()), &End::Node(subscriber.clone()));
+    let sent = age_us.map(|age| Stamp(lab.shared.now.0.saturating_sub(age)));
+    let since = sent.unwrap_or(Stamp(lab.shared.now.0.saturating_sub(AGAIN_US)));
+    let way_us = lab.shared.places.round_trip_us(&End::Node(publisher.clone()), &End::Node(subscriber.clone()));
     let failure = failed_at.and_then(|at| failure(node, row.map_or("", |row| &row.origin), at));
     // PostgreSQL counts an unreachable publisher as an error, too.
     let is_connection_error = failure.as_ref().is_some_and(|(why, at)| at.is_none() && is_connection_error(why));
@@ -149,7 +151,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         origin_differs: counted.map(|row| row.counted(&ORIGIN_DIFFERS)),
         missing: missing(source, lab.nth(lab.home(subscriber)?), old.and_then(|old| old.missing)),
         trouble: failure.as_ref().filter(|_| state == SubscriptionState::Fails).map(|(why, _)| why.clone()),
-        since: old.filter(|old| old.state == state).map_or(lab.now, |old| old.since),
+        since: old.filter(|old| old.state == state).map_or(lab.shared.now, |old| old.since),
         stuck_at: failure.and_then(|(_, at)| at),
         led_to: old.map(|old| old.led_to.clone()).unwrap_or_default(),
         told: old.map_or(SubscriptionState::Unseen, |old| old.told),
@@ -168,7 +170,7 @@ fn state(row: &SubscriptionRow, age_us: Option<u64>, late_us: u64, failed: bool)
 }
 
 /// Counted again only after another reading.
-fn missing(from: &Model, to: &Model, known: Option<(Stamp, u64)>) -> Option<(Stamp, u64)> {
+fn missing(from: Model, to: Model, known: Option<(Stamp, u64)>) -> Option<(Stamp, u64)> {
     let sent = from.verification.as_ref()?;
     let came = to.verification.as_ref().filter(|v| v.judged && v.asked == sent.asked)?;
     let counted = || (sent.asked, count(&minus(&sent.acked, &came.foreign)));

@@ -117,16 +117,16 @@ impl SubscriptionStatus {
     }
 }
 
-impl Model {
+impl<'a> Model<'a> {
     /// The subscriptions of this group to others.
-    pub fn inflows(&self) -> impl Iterator<Item = &SubscriptionStatus> {
-        self.subscription_status.iter().filter(|flow| Some(&flow.to) == self.called.as_ref())
+    pub fn inflows(self) -> impl Iterator<Item = &'a SubscriptionStatus> {
+        self.shared.subscription_status.iter().filter(move |flow| Some(&flow.to) == self.called.as_ref())
     }
 
     /// The nodes that this group's nodes have links with, its own first.
-    pub fn linked(&self) -> Vec<&NodeName> {
-        let mut all: Vec<&NodeName> = self.names().collect();
-        for flow in &self.subscription_status {
+    pub fn linked(self) -> Vec<&'a NodeName> {
+        let mut all: Vec<&NodeName> = self.group.names().collect();
+        for flow in &self.shared.subscription_status {
             for (one, other) in [(&flow.publisher, &flow.subscriber), (&flow.subscriber, &flow.publisher)] {
                 if self.node(one).is_some() && !all.contains(&other) {
                     all.push(other);

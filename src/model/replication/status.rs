@@ -6,7 +6,7 @@ use crate::model::network::links::Lane;
 use crate::model::nodes::sample::{NodeState, ReceiverRow, Role, SenderRow};
 use crate::model::replication::sync_rule::{self, Scene, Standing, SyncRule};
 use crate::model::replication::wal_senders::{Feed, is_called, senders, streams};
-use crate::model::{Lsn, Model, Node, NodeName, Stage};
+use crate::model::{Group, Lsn, Model, Node, NodeName, Stage};
 
 /// A standby that hasn't replied for this long, while the heartbeat makes it reply every 100 ms, is silent.
 pub(in crate::model) const SILENT_US: i64 = 500_000;
@@ -73,20 +73,47 @@ pub struct Rung {
     pub idle: bool,
 }
 
-impl Model {
+impl Group {
+    /// When a standby's regular reply is overdue: it comes at least every wal_receiver_status_interval; 0 turns that off.
+    pub(in crate::model) fn reply_due_us(upstream: &Node) -> i64 {
+        let interval = upstream.sample.as_ref().map_or(10_000, |s| s.settings.wal_receiver_status_interval_ms);
+        if interval == 0 { i64::MAX } else { (interval as i64 + 1_000) * 1_000 }
+    }
+
+    /// Whether only the heartbeat is written: nothing by the lab's writer nor, as the growth of the WAL shows, by other programs.
+    fn only_heartbeat(&self, upstream: Option<&Node>) -> bool {
+        let written = [upstream, self.primary_node()].into_iter().flatten().any(is_written);
+        self.writer.pulse.commits == 0 && !written
+    }
+
+    /// Which primaries run, and where the writer writes; None unless there are several.
+    pub fn split_brain_in_words(&self) -> Option<String> {
+        let primaries: Vec<&str> = self.split_brain()?.iter().map(|n| n.as_str()).collect();
+        let writer = match &self.writer.plan.target {
+            Some(node) if !self.writer.plan.paused => {
+                format!("The writer writes to {node}.")
+            }
+            _ => "The writer is paused.".to_owned(),
+        };
+        let count = if primaries.len() == 2 { "Two".to_owned() } else { primaries.len().to_string() };
+        Some(format!("{count} primaries: {}. {writer}", primaries.join(" and ")))
+    }
+}
+
+impl<'a> Model<'a> {
     /// The ladder: every node that has an upstream and isn't a primary.
-    pub fn ladder(&self) -> Vec<Rung> {
+    pub fn ladder(self) -> Vec<Rung> {
         self.ladder_of(|_| true)
     }
 
     /// The same for some nodes only.
-    pub(in crate::model) fn ladder_of(&self, wanted: impl Fn(&Node) -> bool) -> Vec<Rung> {
+    pub(in crate::model) fn ladder_of(self, wanted: impl Fn(&Node) -> bool) -> Vec<Rung> {
         let is_standby = |n: &&Node| n.upstream.is_some() && n.role() != Some(Role::Primary);
         self.nodes.iter().filter(is_standby).filter(|n| wanted(n)).map(|n| self.rung(n)).collect()
     }
 
     /// The row of one standby.
-    pub fn rung(&self, node: &Node) -> Rung {
+    pub fn rung(self, node: &Node) -> Rung {
         let upstream = node.upstream.as_ref().and_then(|u| self.node(u));
         let sample = upstream.and_then(|u| u.sample.as_ref());
         let feed = upstream.map_or(Feed::None, |u| self.feed(u, node));
@@ -120,19 +147,19 @@ impl Model {
         }
     }
 
-    fn link(&self, node: &Node, upstream: Option<&Node>, row: Option<&SenderRow>) -> Link {
+    fn link(self, node: &Node, upstream: Option<&Node>, row: Option<&SenderRow>) -> Link {
         let Some(upstream) = upstream else { return Link::Disconnected };
         let Some(seen) = upstream.seen else { return Link::Unseen };
         let last_known = |row: &SenderRow, ms: u64| Link::LastKnown { state: row.state, ms };
         match row {
             _ if node.forked_told && node.state == NodeState::Running => Link::Forked,
             Some(_) if !upstream.answers() && has_lost_upstream(node, upstream) => Link::Disconnected,
-            Some(row) if !upstream.answers() => last_known(row, self.now.ms_since(seen)),
-            Some(row) if node.state == NodeState::Frozen => last_known(row, self.now.ms_since(node.state_since)),
+            Some(row) if !upstream.answers() => last_known(row, self.shared.now.ms_since(seen)),
+            Some(row) if node.state == NodeState::Frozen => last_known(row, self.shared.now.ms_since(node.state_since)),
             // A connection that is only starting has nothing to reply to yet.
             Some(row) if row.state != Stream::Startup && self.is_silent(upstream, row) => {
                 let age = row.reply_age_us.unwrap_or(0).unsigned_abs() / 1_000;
-                last_known(row, age + self.now.ms_since(seen))
+                last_known(row, age + self.shared.now.ms_since(seen))
             }
             Some(row) => Link::Connected(row.state),
             None => Link::Disconnected,
@@ -140,7 +167,7 @@ impl Model {
     }
 
     /// The link as the standby itself reports it, as far as it can know: for when its WAL sender can't be told from others.
-    fn link_by_receiver(&self, node: &Node, upstream: &Node, own: &ReceiverRow) -> Link {
+    fn link_by_receiver(self, node: &Node, upstream: &Node, own: &ReceiverRow) -> Link {
         let last_known = |ms| Link::LastKnown { state: own.status, ms };
         if matches!(node.state, NodeState::Exited(_)) {
             return Link::Disconnected;
@@ -150,7 +177,8 @@ impl Model {
             return last_known(ms);
         }
         // Behind a cut the node hears nothing, or its upstream hears nothing of it: then its WAL sender is the most silent one.
-        let [down, back] = [(upstream, node), (node, upstream)].map(|(a, b)| self.links.between(&a.name, &b.name).cut);
+        let [down, back] =
+            [(upstream, node), (node, upstream)].map(|(a, b)| self.shared.links.between(&a.name, &b.name).cut);
         let unheard = senders(upstream).filter(|row| is_called(row, node.name.as_str())).filter_map(|r| r.reply_age_us);
         let silent_us = own.last_msg_age_us.filter(|_| down).max(unheard.max().filter(|_| back)).unwrap_or(0);
         if silent_us > self.silent_us(&upstream.name, &node.name) {
@@ -161,7 +189,7 @@ impl Model {
     }
 
     /// Whether a reply is overdue: with a heartbeat, for WAL that isn't confirmed; else the regular status reply.
-    pub(in crate::model) fn is_silent(&self, upstream: &Node, row: &SenderRow) -> bool {
+    pub(in crate::model) fn is_silent(self, upstream: &Node, row: &SenderRow) -> bool {
         let Some(age) = row.reply_age_us else { return false };
         let owes = upstream.sample.as_ref().is_some_and(|s| row.write < Some(s.wal));
         let age = self.silence_us(age, upstream);
@@ -172,71 +200,66 @@ impl Model {
             return true;
         }
         let age = age.saturating_sub(under_way);
-        age > Self::reply_due_us(upstream) || (owes && age > self.silent_after_us(upstream, row))
+        age > Group::reply_due_us(upstream) || (owes && age > self.silent_after_us(upstream, row))
     }
 
     /// The part of a silence reported by this node that came after replab itself last stood still.
-    pub(in crate::model) fn silence_us(&self, age_us: i64, told_by: &Node) -> i64 {
-        let Some(still) = self.stood_still else { return age_us };
-        let since = told_by.seen.unwrap_or(self.now).0.saturating_sub(still.0);
+    pub(in crate::model) fn silence_us(self, age_us: i64, told_by: &Node) -> i64 {
+        let Some(still) = self.shared.stood_still else { return age_us };
+        let since = told_by.seen.unwrap_or(self.shared.now).0.saturating_sub(still.0);
         age_us.min(i64::try_from(since).unwrap_or(i64::MAX))
     }
 
     /// Whether replab stood still a moment ago: what broke meanwhile has had no time to recover.
-    pub fn comes_to_itself(&self) -> bool {
-        self.stood_still.is_some_and(|still| self.now.ms_since(still) < FORGIVEN_MS)
+    pub fn comes_to_itself(self) -> bool {
+        self.shared.stood_still.is_some_and(|still| self.shared.now.ms_since(still) < FORGIVEN_MS)
     }
 
     /// How old the last message between two nodes may be before that means something: `SILENT_US` and the round trip.
-    pub(in crate::model) fn silent_us(&self, a: &NodeName, b: &NodeName) -> i64 {
-        SILENT_US + self.places.round_trip_us(&a.clone().into(), &b.clone().into()) as i64
+    pub(in crate::model) fn silent_us(self, a: &NodeName, b: &NodeName) -> i64 {
+        SILENT_US + self.shared.places.round_trip_us(&a.clone().into(), &b.clone().into()) as i64
     }
 
     /// How long a reply is under way with the lab's delays on that link: slow isn't silent, and neither is far.
-    fn under_way_us(&self, upstream: &Node, row: &SenderRow) -> i64 {
+    fn under_way_us(self, upstream: &Node, row: &SenderRow) -> i64 {
         let apart = self.standby_of(upstream, row).map_or(0, |n| self.silent_us(&upstream.name, &n.name) - SILENT_US);
         let slow = self.lanes(upstream, row).into_iter().filter_map(|lane| lane.slow);
         apart + slow.map(|slow| (slow.delay_us + slow.jitter_us) as i64).sum::<i64>()
     }
 
-    /// When a standby's regular reply is overdue: it comes at least every wal_receiver_status_interval; 0 turns that off.
-    pub(in crate::model) fn reply_due_us(upstream: &Node) -> i64 {
-        let interval = upstream.sample.as_ref().map_or(10_000, |s| s.settings.wal_receiver_status_interval_ms);
-        if interval == 0 { i64::MAX } else { (interval as i64 + 1_000) * 1_000 }
-    }
-
     /// How old a standby's last reply may be while it owes one. Behind a throttle, the WAL to confirm may be under way for any time.
-    fn silent_after_us(&self, upstream: &Node, row: &SenderRow) -> i64 {
+    fn silent_after_us(self, upstream: &Node, row: &SenderRow) -> i64 {
         let throttled = self.lanes(upstream, row).iter().any(|lane| lane.rate.is_some());
-        if self.beats_at(upstream) && !throttled { SILENT_US } else { Self::reply_due_us(upstream) }
+        if self.beats_at(upstream) && !throttled { SILENT_US } else { Group::reply_due_us(upstream) }
     }
 
-    fn standby_of(&self, upstream: &Node, row: &SenderRow) -> Option<&Node> {
-        let node = self.nodes.iter().find(|n| is_called(row, n.name.as_str()));
+    fn standby_of(self, upstream: &Node, row: &SenderRow) -> Option<&'a Node> {
+        let node = self.group.nodes.iter().find(|n| is_called(row, n.name.as_str()));
         node.filter(|n| self.feed(upstream, n).row().is_some_and(|own| std::ptr::eq(own, row)))
     }
 
-    fn lanes(&self, upstream: &Node, row: &SenderRow) -> Vec<Lane> {
-        let ways =
-            |n: &Node| [self.links.between(&upstream.name, &n.name), self.links.between(&n.name, &upstream.name)];
+    fn lanes(self, upstream: &Node, row: &SenderRow) -> Vec<Lane> {
+        let ways = |n: &Node| {
+            [self.shared.links.between(&upstream.name, &n.name), self.shared.links.between(&n.name, &upstream.name)]
+        };
         self.standby_of(upstream, row).map_or_else(Vec::new, |n| ways(n).into())
     }
 
     /// Whether the link to the standby of this row is cut: to it, and back.
-    fn cuts(&self, upstream: &Node, row: &SenderRow) -> [bool; 2] {
+    fn cuts(self, upstream: &Node, row: &SenderRow) -> [bool; 2] {
         let lanes = self.lanes(upstream, row);
         [lanes.first().is_some_and(|lane| lane.cut), lanes.get(1).is_some_and(|lane| lane.cut)]
     }
 
     /// Whether the heartbeat has reached a node for long enough that silence behind it means something.
-    pub(in crate::model) fn beats_at(&self, node: &Node) -> bool {
-        let warm = self.stage == Stage::Live && self.now.ms_since(self.heart_since) > HEART_WARM_MS;
+    pub(in crate::model) fn beats_at(self, node: &Node) -> bool {
+        let warm = self.shared.stage == Stage::Live && self.shared.now.ms_since(self.heart_since) > HEART_WARM_MS;
         self.heartbeat && warm && self.heartbeat_reaches(node)
     }
 
     /// Whether the heartbeat reaches a node, and so its standbys: it is written on the primary and goes down
     /// the cascade only as far as links carry. Behind a cut, or on another primary, a healthy standby is quiet.
-    fn heartbeat_reaches(&self, node: &Node) -> bool {
+    fn heartbeat_reaches(self, node: &Node) -> bool {
         let mut at = node;
         for _ in 0..self.nodes.len() {
             // A server that doesn't run passes nothing on, and its rows are old.
@@ -254,7 +277,7 @@ impl Model {
             // By age alone: `is_silent` would come back here, for ever in a circle of nodes.
             let carries =
                 row.is_some_and(|r| r.reply_age_us.is_none_or(|age| age <= self.silent_us(&up.name, &at.name)));
-            if !carries || self.links.between(&up.name, &at.name).cut {
+            if !carries || self.shared.links.between(&up.name, &at.name).cut {
                 return false;
             }
             at = up;
@@ -262,14 +285,8 @@ impl Model {
         false
     }
 
-    /// Whether only the heartbeat is written: nothing by the lab's writer nor, as the growth of the WAL shows, by other programs.
-    fn only_heartbeat(&self, upstream: Option<&Node>) -> bool {
-        let written = [upstream, self.primary_node()].into_iter().flatten().any(is_written);
-        self.writer.pulse.commits == 0 && !written
-    }
-
     /// The replication status of a node on the server that the clients write to.
-    pub(in crate::model) fn standing(&self, server: &Node, node: &Node) -> Standing {
+    pub(in crate::model) fn standing(self, server: &Node, node: &Node) -> Standing {
         if node.upstream.as_ref() != Some(&server.name) {
             // It may stream from there all the same: repointed outside the lab, or not disconnected yet.
             let cut = self.is_cut(&server.name, &node.name);
@@ -287,27 +304,14 @@ impl Model {
     }
 
     /// Whether any standby is connected to the server that the clients write to.
-    pub fn is_followed(&self) -> bool {
+    pub fn is_followed(self) -> bool {
         let Some(server) = self.serving_node() else { return false };
         let mut others = self.nodes.iter().filter(|n| n.name != server.name);
         others.any(|n| self.standing(server, n) != Standing::Away)
     }
 
-    /// Which primaries run, and where the writer writes; None unless there are several.
-    pub fn split_brain_in_words(&self) -> Option<String> {
-        let primaries: Vec<&str> = self.split_brain()?.iter().map(|n| n.as_str()).collect();
-        let writer = match &self.writer.plan.target {
-            Some(node) if !self.writer.plan.paused => {
-                format!("The writer writes to {node}.")
-            }
-            _ => "The writer is paused.".to_owned(),
-        };
-        let count = if primaries.len() == 2 { "Two".to_owned() } else { primaries.len().to_string() };
-        Some(format!("{count} primaries: {}. {writer}", primaries.join(" and ")))
-    }
-
     /// What a commit waits for now where the clients write; if several primaries run, that comes first.
-    pub fn told_in_words(&self) -> String {
+    pub fn told_in_words(self) -> String {
         let rule = self.rule_in_words();
         let (Some(split), Some(serving)) = (self.split_brain_in_words(), self.serving()) else { return rule };
         match rule.strip_prefix("A commit") {
@@ -318,7 +322,7 @@ impl Model {
     }
 
     /// The rule there and what it means now, in plain words.
-    pub fn rule_in_words(&self) -> String {
+    pub fn rule_in_words(self) -> String {
         let Some(server) = self.serving_node() else { return "There is no primary.".to_owned() };
         let name = &server.name;
         if server.sample.is_none() {
@@ -357,11 +361,12 @@ impl Model {
     }
 
     /// What a rule would mean there now.
-    pub fn meaning_of(&self, rule: &SyncRule) -> String {
+    pub fn meaning_of(self, rule: &SyncRule) -> String {
         let server = self.serving().map_or("", NodeName::as_str);
         let (effective, sync_candidates) = (self.effective_rule(rule), self.sync_candidates(rule));
         let followed = self.is_followed();
         let outflows = self
+            .shared
             .subscription_status
             .iter()
             .filter(|flow| Some(&flow.from) == self.called.as_ref() && flow.state.is_well());
@@ -378,8 +383,8 @@ impl Model {
     }
 
     /// Age in milliseconds of what is known of a node; None if it is fresh.
-    pub fn stale_ms(&self, node: &Node) -> Option<u64> {
-        (!node.answers()).then(|| self.now.ms_since(node.seen.unwrap_or(node.state_since)))
+    pub fn stale_ms(self, node: &Node) -> Option<u64> {
+        (!node.answers()).then(|| self.shared.now.ms_since(node.seen.unwrap_or(node.state_since)))
     }
 }
 

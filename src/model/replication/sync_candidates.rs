@@ -5,9 +5,9 @@ use crate::model::basics::terms::{CommitLevel, SyncState};
 use crate::model::nodes::sample::{NodeState, Role, SenderRow};
 use crate::model::replication::sync_rule::{Standing, SyncCandidate, SyncRule};
 use crate::model::replication::wal_senders::{Feed, is_called, is_candidate, may_count, senders, streams};
-use crate::model::{Model, Node, NodeName};
+use crate::model::{Group, Model, Node, NodeName};
 
-impl Model {
+impl Group {
     /// The rule as it works there: the server's own name matches nothing, unless another connection has it.
     pub fn effective_rule(&self, rule: &SyncRule) -> SyncRule {
         let Some(server) = self.serving_node() else { return rule.clone() };
@@ -15,8 +15,14 @@ impl Model {
         if senders(server).any(|row| is_called(row, own)) { rule.clone() } else { rule.on(own) }
     }
 
+    fn waits_for_replay(&self) -> bool {
+        self.writer.plan.level == CommitLevel::RemoteApply
+    }
+}
+
+impl Model<'_> {
     /// The rule's sync candidates there, in its order. Of one name the node comes first; under FIRST, those that PostgreSQL counts as sync.
-    pub fn sync_candidates(&self, rule: &SyncRule) -> Vec<SyncCandidate> {
+    pub fn sync_candidates(self, rule: &SyncRule) -> Vec<SyncCandidate> {
         let Some(server) = self.serving_node() else { return Vec::new() };
         let rule = self.effective_rule(rule);
         let mut listed: Vec<&str> = rule.names().iter().map(String::as_str).collect();
@@ -31,7 +37,7 @@ impl Model {
     }
 
     /// All connections with one name. A FIRST rule takes some of them and leaves the others, as `sync_state` says.
-    fn candidates_named(&self, server: &Node, name: &str, first: bool) -> Vec<SyncCandidate> {
+    fn candidates_named(self, server: &Node, name: &str, first: bool) -> Vec<SyncCandidate> {
         let node = self.nodes.iter().find(|n| n.name.as_str().eq_ignore_ascii_case(name) && n.name != server.name);
         let standing = node.map(|node| self.standing_for_commits(server, node));
         let bearers = || senders(server).filter(|row| is_called(row, name));
@@ -71,14 +77,14 @@ impl Model {
     }
 
     /// Like `standing`, but paused replay matters if the writer's commits wait for replay.
-    fn standing_for_commits(&self, server: &Node, node: &Node) -> Standing {
+    fn standing_for_commits(self, server: &Node, node: &Node) -> Standing {
         let paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
         let standing = self.standing(server, node);
         if standing == Standing::Well && paused && self.waits_for_replay() { Standing::Paused } else { standing }
     }
 
     /// The replication status of any connection, by its WAL sender's row alone.
-    pub(in crate::model) fn by_row(&self, server: &Node, row: &SenderRow) -> Standing {
+    pub(in crate::model) fn by_row(self, server: &Node, row: &SenderRow) -> Standing {
         if !streams(row.state) {
             Standing::Behind
         } else if !server.answers() || self.is_silent(server, row) {
@@ -88,10 +94,6 @@ impl Model {
         } else {
             Standing::Well
         }
-    }
-
-    fn waits_for_replay(&self) -> bool {
-        self.writer.plan.level == CommitLevel::RemoteApply
     }
 }
 

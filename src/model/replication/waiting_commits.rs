@@ -1,14 +1,14 @@
 //! Commits that wait for standbys: on which server, for which standbys, and which of them are shown.
 //!
 //! A rule, the commits that wait under it and the standbys that they wait for belong to one server: the one that
-//! the clients write to ([`Model::serving`]). That is the primary, unless `target` keeps the clients elsewhere.
+//! the clients write to ([`Group::serving`]). That is the primary, unless `target` keeps the clients elsewhere.
 
 use crate::model::basics::text::{one_or, plural};
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::network::links::End;
 use crate::model::nodes::sample::{NodeState, Role, WaitingCommit};
 use crate::model::replication::sync_rule::{Standing, SyncCandidate, SyncRule};
-use crate::model::{Model, Node, NodeName};
+use crate::model::{Group, Model, ModelMut, Node, NodeName};
 
 /// Every synchronous commit waits for a moment. One is shown if it has waited for longer than this, or if a fault holds it.
 const LONG_US: u64 = 500_000;
@@ -67,7 +67,7 @@ pub struct Wait {
     pub query: String,
 }
 
-impl Model {
+impl Group {
     /// The server that the clients write to: the primary, or another server that accepts writes, if `target` keeps them there.
     pub fn serving(&self) -> Option<&NodeName> {
         let takes_writes = |n: &&NodeName| self.node(n).is_some_and(|n| n.role() != Some(Role::Standby));
@@ -99,10 +99,12 @@ impl Model {
     pub fn waiting(&self) -> &[WaitingCommit] {
         self.serving_node().and_then(|n| n.sample.as_ref()).map_or(&[], |s| &s.waiting)
     }
+}
 
+impl Model<'_> {
     /// The standbys that must confirm a commit there now: of those that count, the ones that hold it
     /// up (if none does, all that are needed); and if too few count, those that would have to connect.
-    pub fn needs(&self) -> Needs {
+    pub fn needs(self) -> Needs {
         let Some(rule) = self.serving_rule().filter(SyncRule::is_on) else { return Needs::default() };
         let (k, asked) = (rule.needed() as usize, self.sync_candidates(&rule));
         let answers = |c: &&SyncCandidate| c.standing == Some(Standing::Well);
@@ -127,12 +129,12 @@ impl Model {
 
     /// The commits that have waited for long or that a fault holds, the longest wait first: those that the server lists, and those that
     /// the writer has no answer to. Whether a wait is long goes by its last known age: what has become of the commit since isn't known.
-    pub fn waits(&self) -> Vec<Wait> {
+    pub fn waits(self) -> Vec<Wait> {
         let Some(server) = self.serving_node() else { return Vec::new() };
         let held = self.needs().held || !server.answers();
         // The round trips to the standbys and to the client take time, too.
-        let long_us = LONG_US + self.places.farthest_us(&server.name);
-        let since_us = self.now.0.saturating_sub(server.seen.unwrap_or(self.now).0);
+        let long_us = LONG_US + self.shared.places.farthest_us(&server.name);
+        let since_us = self.shared.now.0.saturating_sub(server.seen.unwrap_or(self.shared.now).0);
         let mut all: Vec<(Wait, bool)> = Vec::new();
         // A server that is down has lost its sessions: no commit waits there any more.
         let down = matches!(server.state, NodeState::Exited(_));
@@ -145,7 +147,8 @@ impl Model {
             let wait = Wait { who, age_us: age_us + since_us, listed: true, seq: None, query: commit.query.clone() };
             all.push((wait, held || age_us > long_us));
         }
-        let (blocked, since_us) = (self.clients_are_blocked(server), self.now.0.saturating_sub(self.writer.pulse_at.0));
+        let (blocked, since_us) =
+            (self.clients_are_blocked(server), self.shared.now.0.saturating_sub(self.writer.pulse_at.0));
         for flight in &self.writer.pulse.waiting {
             let who = format!("client {}", flight.client);
             let is_shown = blocked || flight.age_us > long_us;
@@ -169,22 +172,24 @@ impl Model {
     }
 
     /// Whether `waits` finds any, at less cost for callers that ask often.
-    pub fn anybody_waits(&self) -> bool {
+    pub fn anybody_waits(self) -> bool {
         let Some(server) = self.serving_node() else { return false };
         let listed = if matches!(server.state, NodeState::Exited(_)) { &[] } else { self.waiting() };
-        let (flights, long_us) = (&self.writer.pulse.waiting, LONG_US + self.places.farthest_us(&server.name));
+        let (flights, long_us) = (&self.writer.pulse.waiting, LONG_US + self.shared.places.farthest_us(&server.name));
         listed.iter().any(|commit| commit.age_us.unsigned_abs() > long_us)
             || flights.iter().any(|flight| flight.age_us > long_us)
             || (!flights.is_empty() && self.clients_are_blocked(server))
             || (!listed.is_empty() && (!server.answers() || self.needs().held))
     }
 
-    fn clients_are_blocked(&self, server: &Node) -> bool {
+    fn clients_are_blocked(self, server: &Node) -> bool {
         let (client, node) = (End::Client, End::from(server.name.clone()));
-        let lanes = [self.links.lane(&client, &node), self.links.lane(&node, &client)];
+        let lanes = [self.shared.links.lane(&client, &node), self.shared.links.lane(&node, &client)];
         server.state != NodeState::Running || lanes.iter().any(|lane| lane.cut)
     }
+}
 
+impl ModelMut<'_> {
     /// The clients may have left the server `before`. Commits that wait there go on waiting: the journal must not say that they returned.
     pub(in crate::model) fn leave_waiting_behind(&mut self, before: Option<&NodeName>) {
         if self.serving() == before {

@@ -29,9 +29,9 @@ impl<'a> Feed<'a> {
     }
 }
 
-impl Model {
+impl<'a> Model<'a> {
     /// The WAL sender that `upstream` has for `node`.
-    pub fn feed<'a>(&self, upstream: &'a Node, node: &Node) -> Feed<'a> {
+    pub fn feed(self, upstream: &'a Node, node: &Node) -> Feed<'a> {
         let Some(sample) = upstream.sample.as_ref() else { return Feed::None };
         // While a node is being created, the connection with its name is the base backup.
         let connected = node.answers() && node.sample.as_ref().is_some_and(|s| s.receiver.is_some());
@@ -43,7 +43,7 @@ impl Model {
 
     /// Whether the node surely streams from another server, by the slot of its name there. That proves nothing against
     /// the rows of an `upstream` that no longer answers; and behind a cut the connection that the node left lives on.
-    fn is_fed_elsewhere(&self, upstream: &Node, node: &Node) -> bool {
+    fn is_fed_elsewhere(self, upstream: &Node, node: &Node) -> bool {
         if !upstream.answers() || self.is_cut(&upstream.name, &node.name) {
             return false;
         }
@@ -53,18 +53,18 @@ impl Model {
         slots.iter().any(|s| s.name == node.name.as_str() && s.pid.is_some())
     }
 
-    fn is_being_made(&self, node: &Node) -> bool {
+    fn is_being_made(self, node: &Node) -> bool {
         self.begun().any(|command| command.facts().fate_of(&node.name) == Some(Fate::IsCopied))
     }
 
     /// Other WAL senders with a node's name on its upstream.
-    pub fn namesakes(&self, node: &Node) -> Vec<&SenderRow> {
-        let upstream = node.upstream.as_ref().and_then(|u| self.node(u));
+    pub fn namesakes(self, node: &Node) -> Vec<&'a SenderRow> {
+        let upstream = node.upstream.as_ref().and_then(move |u| self.group.node(u));
         upstream.map_or_else(Vec::new, |upstream| self.namesakes_on(upstream, &node.name))
     }
 
     /// Those that aren't surely the node's own.
-    fn namesakes_on<'a>(&'a self, on: &'a Node, name: &NodeName) -> Vec<&'a SenderRow> {
+    fn namesakes_on(self, on: &'a Node, name: &NodeName) -> Vec<&'a SenderRow> {
         let own = self.node(name).and_then(|n| self.feed(on, n).row());
         let senders = on.sample.as_ref().map_or(&[][..], |s| &s.senders);
         let others = senders.iter().filter(|r| is_called(r, name.as_str()));
@@ -73,7 +73,7 @@ impl Model {
 
     /// WAL senders that the server's rule counts, but that no election can ask: those with a node's name
     /// that aren't its own, and for `*` those of no node. What they confirm need not be on any standby.
-    pub fn impostors<'a>(&'a self, server: &'a Node) -> Vec<&'a SenderRow> {
+    pub fn impostors(self, server: &'a Node) -> Vec<&'a SenderRow> {
         let Some(sample) = &server.sample else { return Vec::new() };
         let Some(rule) = SyncRule::from_setting(&sample.settings.synchronous_standby_names) else { return Vec::new() };
         let by_name = |r: &SenderRow| rule.names().iter().any(|n| n.eq_ignore_ascii_case(&r.name));
@@ -87,12 +87,12 @@ impl Model {
     }
 
     /// Those of them that PostgreSQL counts now. Another may be next at any moment, so a durability promise needs that there are no `impostors`.
-    pub fn impostors_that_count<'a>(&'a self, server: &'a Node) -> Vec<&'a SenderRow> {
+    pub fn impostors_that_count(self, server: &'a Node) -> Vec<&'a SenderRow> {
         self.impostors(server).into_iter().filter(|r| may_count(r)).collect()
     }
 
     /// A sentence or two for each name that counts on the server that the clients write to; none while that server doesn't answer.
-    pub fn impostors_in_words(&self) -> Vec<String> {
+    pub fn impostors_in_words(self) -> Vec<String> {
         let Some(server) = self.serving_node().filter(|n| n.answers()) else { return Vec::new() };
         let mut names: Vec<&str> = self.impostors_that_count(server).iter().map(|r| r.name.as_str()).collect();
         names.sort_unstable();
@@ -105,7 +105,7 @@ impl Model {
             .collect()
     }
 
-    fn impostor_sentence(&self, on: &Node, name: &str) -> Option<String> {
+    fn impostor_sentence(self, on: &Node, name: &str) -> Option<String> {
         let server = &on.name;
         if server.as_str().eq_ignore_ascii_case(name) {
             return Some(format!(

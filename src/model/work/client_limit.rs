@@ -9,7 +9,7 @@ use crate::model::{Lab, Model, Stage};
 const KEPT: u64 = 8;
 
 /// How many clients the server that they write to has connections for; None if its limits aren't known.
-pub fn for_clients(model: &Model) -> Option<u32> {
+pub fn for_clients(model: Model) -> Option<u32> {
     let server = model.writer.plan.target.as_ref().and_then(|name| model.node(name))?;
     let [connections, ..] = server.sample.as_ref()?.limits?;
     u32::try_from(connections.saturating_sub(KEPT).max(1)).ok()
@@ -17,9 +17,9 @@ pub fn for_clients(model: &Model) -> Option<u32> {
 
 /// Tells the writer if the number of clients without a connection has changed, and reports it.
 pub fn limit_clients(lab: &mut Lab) -> Vec<Effect> {
-    let live = lab.stage == Stage::Live;
+    let live = lab.shared.stage == Stage::Live;
     lab.each(|model| {
-        let Some(room) = for_clients(model).filter(|_| live) else { return Vec::new() };
+        let Some(room) = for_clients(model.view()).filter(|_| live) else { return Vec::new() };
         let clients = model.writer.plan.clients;
         let without = clients.saturating_sub(room);
         if std::mem::replace(&mut model.writer.without_room, without) == without {

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::text::size;
-use crate::model::{Model, NodeName};
+use crate::model::{Group, NodeName};
 
 /// WAL that the primary lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +29,7 @@ impl MissingWal {
     }
 }
 
-impl Model {
+impl Group {
     /// What the primary lacks of the WAL of the one before it; None if nothing is missing, or nothing is known.
     pub fn missing_wal(&self) -> Option<MissingWal> {
         let line = self.line_of(self.primary_node()?);

@@ -5,15 +5,15 @@ use crate::model::network::links::End;
 use crate::model::nodes::sample::Role;
 use crate::model::nodes::topology::PlaceName;
 use crate::model::work::readers::{ReadOrders, ReaderPlan, Route};
-use crate::model::{Model, Node, NodeName, Stage};
+use crate::model::{Model, ModelMut, Node, NodeName, Stage};
 
 /// A standby that is fresher by no more than these bytes isn't worth a change: each sample finds another one ahead.
 const AS_FRESH: u64 = 64 * 1024;
 
 /// Tells the readers where to read, if that has changed.
-pub fn route_reads(model: &mut Model) -> Vec<Effect> {
+pub fn route_reads(model: &mut ModelMut) -> Vec<Effect> {
     let orders = match &model.readers.plan {
-        Some(plan) if model.stage == Stage::Live && !model.is_resetting() => orders(model, plan),
+        Some(plan) if model.shared.stage == Stage::Live && !model.shared.is_resetting() => orders(model.view(), plan),
         _ => ReadOrders::default(),
     };
     if orders == model.readers.orders {
@@ -23,7 +23,7 @@ pub fn route_reads(model: &mut Model) -> Vec<Effect> {
     vec![Effect::Readers(orders)]
 }
 
-fn orders(model: &Model, plan: &ReaderPlan) -> ReadOrders {
+fn orders(model: Model, plan: &ReaderPlan) -> ReadOrders {
     // Set even if the primary doesn't answer: only the primary knows the WAL position of a client's last write.
     let written_at = model.primary.clone().filter(|_| plan.route == Route::Token);
     ReadOrders {
@@ -37,11 +37,11 @@ fn orders(model: &Model, plan: &ReaderPlan) -> ReadOrders {
     }
 }
 
-fn primary(model: &Model) -> Option<&NodeName> {
-    model.primary_node().filter(|node| node.answers() && node.is_primary_now()).map(|node| &node.name)
+fn primary(model: Model<'_>) -> Option<&NodeName> {
+    model.group.primary_node().filter(|node| node.answers() && node.is_primary_now()).map(|node| &node.name)
 }
 
-fn servers(model: &Model, plan: &ReaderPlan) -> Vec<NodeName> {
+fn servers(model: Model, plan: &ReaderPlan) -> Vec<NodeName> {
     let standbys: Vec<&Node> =
         model.nodes.iter().filter(|node| node.answers() && node.role() == Some(Role::Standby)).collect();
     let names = |nodes: Vec<&Node>| nodes.into_iter().map(|node| node.name.clone()).collect::<Vec<_>>();
@@ -57,10 +57,10 @@ fn servers(model: &Model, plan: &ReaderPlan) -> Vec<NodeName> {
 }
 
 /// All standbys that are as near as the nearest server; the primary only if no standby is.
-fn nearest(model: &Model, standbys: &[&Node], from: Option<&PlaceName>) -> Vec<NodeName> {
-    let distance_us = |name: &NodeName| match from.zip(model.places.place(name)) {
-        Some((from, there)) => model.places.apart_us(from, there),
-        None => model.places.round_trip_us(&End::Client, &End::Node(name.clone())),
+fn nearest(model: Model, standbys: &[&Node], from: Option<&PlaceName>) -> Vec<NodeName> {
+    let distance_us = |name: &NodeName| match from.zip(model.shared.places.place(name)) {
+        Some((from, there)) => model.shared.places.apart_us(from, there),
+        None => model.shared.places.round_trip_us(&End::Client, &End::Node(name.clone())),
     };
     let names = standbys.iter().map(|node| &node.name);
     let least = names.clone().chain(primary(model)).map(distance_us).min();
@@ -68,7 +68,7 @@ fn nearest(model: &Model, standbys: &[&Node], from: Option<&PlaceName>) -> Vec<N
     if near.is_empty() { primary(model).cloned().into_iter().collect() } else { near }
 }
 
-fn freshest(model: &Model, standbys: &[&Node]) -> Option<NodeName> {
+fn freshest(model: Model, standbys: &[&Node]) -> Option<NodeName> {
     let behind = |node: &&&Node| model.rung(node).behind.unwrap_or(u64::MAX);
     let best = standbys.iter().min_by_key(behind)?;
     let now = standbys.iter().find(|node| model.readers.orders.nodes == [node.name.clone()]);

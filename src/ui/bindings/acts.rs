@@ -23,16 +23,16 @@ use crate::ui::windows::logs::LogsWindow;
 use crate::ui::windows::sql::SqlWindow;
 use crate::ui::windows::steps::StepsWindow;
 
-fn node<'a>(model: &'a Model, view: &View) -> Made<&'a Node> {
+fn node<'a>(model: Model<'a>, view: &View) -> Made<&'a Node> {
     view.selected(model).ok_or_else(|| "there is no node yet".to_owned())
 }
 
-pub(in crate::ui) fn name(model: &Model, view: &View) -> Made<NodeName> {
+pub(in crate::ui) fn name(model: Model, view: &View) -> Made<NodeName> {
     Ok(node(model, view)?.name.clone())
 }
 
 /// The node is asked while the window opens.
-pub(in crate::ui) fn files(model: &Model, view: &mut View) -> Made<Option<Intent>> {
+pub(in crate::ui) fn files(model: Model, view: &mut View) -> Made<Option<Intent>> {
     if view.past.is_some() {
         return Err("only a server that runs can be asked for its files".to_owned());
     }
@@ -43,20 +43,20 @@ pub(in crate::ui) fn files(model: &Model, view: &mut View) -> Made<Option<Intent
     Ok(Some(Intent::Command(command)))
 }
 
-pub(in crate::ui) fn freeze(model: &Model, view: &View) -> Made<Command> {
+pub(in crate::ui) fn freeze(model: Model, view: &View) -> Made<Command> {
     let node = node(model, view)?;
     let name = node.name.clone();
     Ok(if node.state == NodeState::Frozen { Power::Thaw.of(name) } else { Power::Freeze.of(name) })
 }
 
-pub(in crate::ui) fn on_off(model: &Model, view: &View) -> Made<Command> {
+pub(in crate::ui) fn on_off(model: Model, view: &View) -> Made<Command> {
     let node = node(model, view)?;
     let name = node.name.clone();
     let down = matches!(node.state, NodeState::Exited(_) | NodeState::Created);
     Ok(if down { Power::Start.of(name) } else { Power::Stop.of(name) })
 }
 
-pub(in crate::ui) fn cut(model: &Model, view: &View) -> Made<Command> {
+pub(in crate::ui) fn cut(model: Model, view: &View) -> Made<Command> {
     let node = node(model, view)?;
     let me = node.name.clone();
     let upstream = node.upstream.clone().filter(|_| node.role() != Some(Role::Primary));
@@ -68,7 +68,7 @@ pub(in crate::ui) fn cut(model: &Model, view: &View) -> Made<Command> {
     Ok(if cut { LinkCommand::Heal(link).into() } else { LinkCommand::Harm(Harm::Cut, link).into() })
 }
 
-pub(in crate::ui) fn replay(model: &Model, view: &View) -> Made<Command> {
+pub(in crate::ui) fn replay(model: Model, view: &View) -> Made<Command> {
     let node = node(model, view)?;
     let paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
     Ok(if paused {
@@ -78,7 +78,7 @@ pub(in crate::ui) fn replay(model: &Model, view: &View) -> Made<Command> {
     })
 }
 
-pub(in crate::ui) fn follow(model: &Model, view: &View) -> Made<Box<dyn Window>> {
+pub(in crate::ui) fn follow(model: Model, view: &View) -> Made<Box<dyn Window>> {
     let node = node(model, view)?;
     if node.role() == Some(Role::Primary) {
         return Err(format!("{} is a primary; select a standby", node.name));
@@ -89,7 +89,7 @@ pub(in crate::ui) fn follow(model: &Model, view: &View) -> Made<Box<dyn Window>>
     Ok(Box::new(FollowWindow { standby: node.name.clone(), choice: 0 }))
 }
 
-pub(in crate::ui) fn add(model: &Model, view: &View) -> Made<Command> {
+pub(in crate::ui) fn add(model: Model, view: &View) -> Made<Command> {
     let from = name(model, view)?;
     let free = (1..1_000).filter_map(|n| format!("s{n}").parse::<NodeName>().ok()).find(|n| model.node(n).is_none());
     let name = free.ok_or("there are too many nodes")?;
@@ -97,21 +97,21 @@ pub(in crate::ui) fn add(model: &Model, view: &View) -> Made<Command> {
     Ok(MemberCommand::Add { name, from }.into())
 }
 
-pub(in crate::ui) fn sql(model: &Model, view: &View) -> Made<Box<dyn Window>> {
+pub(in crate::ui) fn sql(model: Model, view: &View) -> Made<Box<dyn Window>> {
     Ok(Box::new(SqlWindow::new(name(model, view)?)))
 }
 
-pub(in crate::ui) fn logs(model: &Model, view: &View, typing: bool) -> Made<Box<dyn Window>> {
+pub(in crate::ui) fn logs(model: Model, view: &View, typing: bool) -> Made<Box<dyn Window>> {
     Ok(Box::new(LogsWindow { node: name(model, view)?, filter: InputLine::default(), typing, up: 0 }))
 }
 
 /// The standbys of the server that the clients write to, in the order shown.
-fn standbys(model: &Model) -> Vec<String> {
+fn standbys(model: Model) -> Vec<String> {
     let follows = |n: &&Node| n.upstream.is_some() && n.upstream.as_ref() == model.serving();
     model.nodes.iter().filter(follows).map(|n| n.name.to_string()).collect()
 }
 
-pub(in crate::ui) fn next_rule(model: &Model, _: &View) -> Made<Command> {
+pub(in crate::ui) fn next_rule(model: Model, _: &View) -> Made<Command> {
     let names = standbys(model);
     if names.is_empty() {
         return Err(model.serving().map_or_else(
@@ -129,11 +129,11 @@ pub(in crate::ui) fn next_rule(model: &Model, _: &View) -> Made<Command> {
     Ok(RuleCommand::Sync(rules.swap_remove(next)).into())
 }
 
-pub(in crate::ui) fn next_level(model: &Model) -> Command {
+pub(in crate::ui) fn next_level(model: Model) -> Command {
     WorkloadCommand::Commit(model.writer.plan.level.next()).into()
 }
 
-pub(in crate::ui) fn cancel(model: &Model, _: &View) -> Made<Command> {
+pub(in crate::ui) fn cancel(model: Model, _: &View) -> Made<Command> {
     if model.waiting().is_empty() {
         Err("no commit waits for a standby".to_owned())
     } else {
@@ -141,11 +141,11 @@ pub(in crate::ui) fn cancel(model: &Model, _: &View) -> Made<Command> {
     }
 }
 
-pub(in crate::ui) fn heal_all(model: &Model, _: &View) -> Made<Command> {
+pub(in crate::ui) fn heal_all(model: Model, _: &View) -> Made<Command> {
     if model.faults().is_empty() { Err("nothing is broken".to_owned()) } else { Ok(Command::HEAL) }
 }
 
-pub(in crate::ui) fn next_step(model: &Model, view: &mut View) -> Made<Option<Intent>> {
+pub(in crate::ui) fn next_step(model: Model, view: &mut View) -> Made<Option<Intent>> {
     if let Some(why) = why_no_next(model) {
         return Err(why);
     }
@@ -153,10 +153,10 @@ pub(in crate::ui) fn next_step(model: &Model, view: &mut View) -> Made<Option<In
     Ok(Some(Intent::Play(Playback::Next)))
 }
 
-pub(in crate::ui) fn why_no_next(model: &Model) -> Option<String> {
-    let why = match &model.script {
+pub(in crate::ui) fn why_no_next(model: Model) -> Option<String> {
+    let why = match &model.shared.script {
         None => "no lesson plays",
-        Some(script) if script.stands_by(model.now).is_some() || script.wanted().is_some() => return None,
+        Some(script) if script.stands_by(model.shared.now).is_some() || script.wanted().is_some() => return None,
         Some(script) if script.stopped_at().is_some() && script.reread.is_none() => {
             "the lesson stopped: its step failed. [ makes the cluster anew, X leaves the lesson"
         }
@@ -177,8 +177,8 @@ pub(in crate::ui) fn why_no_next(model: &Model) -> Option<String> {
 }
 
 /// Keys that move the lesson in another way than on; None for other keys, and where no lesson plays.
-pub(in crate::ui) fn in_lesson(model: &Model, key: Key) -> Option<Playback> {
-    let script = model.script.as_ref()?;
+pub(in crate::ui) fn in_lesson(model: Model, key: Key) -> Option<Playback> {
+    let script = model.shared.script.as_ref()?;
     let chapter = |step: usize| script.chapters().position(|(at, _)| at == step);
     match key {
         Key::Char(digit @ '1'..='9') if matches!(script.progress, Progress::Asking(_)) => {
@@ -192,8 +192,8 @@ pub(in crate::ui) fn in_lesson(model: &Model, key: Key) -> Option<Playback> {
     }
 }
 
-pub(in crate::ui) fn reread(model: &Model, view: &mut View) -> Made<Option<Intent>> {
-    let script = model.script.as_ref().ok_or("no lesson plays")?;
+pub(in crate::ui) fn reread(model: Model, view: &mut View) -> Made<Option<Intent>> {
+    let script = model.shared.script.as_ref().ok_or("no lesson plays")?;
     let from = script.reread.unwrap_or(script.stands_at()).min(script.steps.len());
     if !script.steps[..from].iter().any(Step::is_text) {
         return Err("this is the lesson's first text".to_owned());
@@ -202,8 +202,8 @@ pub(in crate::ui) fn reread(model: &Model, view: &mut View) -> Made<Option<Inten
     Ok(Some(Intent::Play(Playback::Back)))
 }
 
-pub(in crate::ui) fn hint(model: &Model, view: &mut View) -> Made<Option<Intent>> {
-    let script = model.script.as_ref().ok_or("no lesson plays")?;
+pub(in crate::ui) fn hint(model: Model, view: &mut View) -> Made<Option<Intent>> {
+    let script = model.shared.script.as_ref().ok_or("no lesson plays")?;
     match script.step().map(|s| s.hints.len()) {
         Some(n) if n > script.hints || script.can_show_way() => {
             view.scroll.remove(&Panel::Lesson);
@@ -214,8 +214,8 @@ pub(in crate::ui) fn hint(model: &Model, view: &mut View) -> Made<Option<Intent>
     }
 }
 
-pub(in crate::ui) fn auto(model: &Model, view: &mut View) -> Made<Option<Intent>> {
-    let script = model.script.as_ref().ok_or("no lesson plays")?;
+pub(in crate::ui) fn auto(model: Model, view: &mut View) -> Made<Option<Intent>> {
+    let script = model.shared.script.as_ref().ok_or("no lesson plays")?;
     if script.over() {
         return Err("the lesson is over".to_owned());
     }
@@ -228,8 +228,8 @@ pub(in crate::ui) fn auto(model: &Model, view: &mut View) -> Made<Option<Intent>
     Ok(Some(Intent::Play(Playback::Auto)))
 }
 
-pub(in crate::ui) fn leave(model: &Model, view: &mut View) -> Made<Option<Intent>> {
-    match (&model.script, &model.set_aside) {
+pub(in crate::ui) fn leave(model: Model, view: &mut View) -> Made<Option<Intent>> {
+    match (&model.shared.script, &model.shared.set_aside) {
         (Some(script), _) => {
             let text = if script.over() {
                 "X shows the lesson again"
@@ -244,8 +244,8 @@ pub(in crate::ui) fn leave(model: &Model, view: &mut View) -> Made<Option<Intent
     }
 }
 
-pub(in crate::ui) fn next_lesson(model: &Model, view: &mut View) -> Made<Option<Intent>> {
-    let script = model.script.as_ref().ok_or("no lesson plays")?;
+pub(in crate::ui) fn next_lesson(model: Model, view: &mut View) -> Made<Option<Intent>> {
+    let script = model.shared.script.as_ref().ok_or("no lesson plays")?;
     if !script.over() && view.class.is_none() {
         return Err("the lesson is not over yet; C shows what comes".to_owned());
     }
@@ -269,7 +269,7 @@ pub(in crate::ui) fn mouse(view: &mut View) -> Intent {
     Intent::Mouse(view.mouse)
 }
 
-pub(in crate::ui) fn copy(model: &Model, view: &mut View) -> Made<Option<Intent>> {
+pub(in crate::ui) fn copy(model: Model, view: &mut View) -> Made<Option<Intent>> {
     // An entry that the user has chosen comes first.
     if let Some(sql) = sql_answers::to_copy(model).filter(|_| view.journal.is_none()) {
         return Ok(Some(view.copy(sql, ": the lesson's SQL")));
@@ -292,7 +292,7 @@ pub(in crate::ui) fn step(lab: &Lab, view: &mut View, by: isize) {
         Panel::Cluster => choose(lab, view, by),
         Panel::Journal => {
             // Below the newest entry, the cursor follows new ones.
-            let end = model.journal.written();
+            let end = model.shared.journal.written();
             let now = view.journal.and_then(|n| model.entry(n)).map_or(end, |(n, _)| n);
             let next = now.saturating_add_signed(by);
             view.journal = model.entry(next).map(|(n, _)| n).filter(|_| next < end);
@@ -306,7 +306,7 @@ pub(in crate::ui) fn step(lab: &Lab, view: &mut View, by: isize) {
 
 /// The cluster panel needs no pages: during a lesson, the lesson's text moves instead.
 pub(in crate::ui) fn page(lab: &Lab, view: &mut View, by: isize) {
-    if view.focus == Panel::Cluster && lab.script.is_some() {
+    if view.focus == Panel::Cluster && lab.shared.script.is_some() {
         let line = view.scroll.entry(Panel::Lesson).or_default();
         *line = line.saturating_add_signed(by * 5).min(1_000);
     } else {

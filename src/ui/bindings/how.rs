@@ -9,7 +9,7 @@ use crate::ui::theme::{ColourMode, Shade};
 use crate::ui::view::View;
 
 /// Tells how to give a command, with keys and typed text between backticks: "choose s1 with the arrow keys and press `k`, or type `:kill s1`".
-pub(in crate::ui) fn how_to_give(command: &Command, model: &Model, view: &View) -> String {
+pub(in crate::ui) fn how_to_give(command: &Command, model: Model, view: &View) -> String {
     if let Some(sql) = command.sql() {
         let run = format!("run `{}` (`\u{2191}` brings it)", sql.text);
         return press(view.selected(model).map(|node| &node.name), Some(&sql.node), key_of("SQL"), &run);
@@ -22,7 +22,7 @@ pub(in crate::ui) fn how_to_give(command: &Command, model: &Model, view: &View) 
 }
 
 /// The key that does it at once, with the node that must be chosen before; else the one that opens the window for it.
-fn key_for(command: &Command, model: &Model, view: &View) -> Option<String> {
+fn key_for(command: &Command, model: Model, view: &View) -> Option<String> {
     let (group, plain) = command.aim();
     if let Some(group) = group.filter(|group| model.called.as_ref() != Some(*group)) {
         let key = key_of(window_for(plain)?);

@@ -13,11 +13,11 @@ use crate::ui::view::{View, Window};
 #[derive(Clone, Copy, Debug)]
 pub enum Does {
     /// Runs a command. One that can't be undone is confirmed first.
-    Act(fn(&Model, &View) -> Made<Command>),
+    Act(fn(Model, &View) -> Made<Command>),
     /// Opens a window.
-    Open(fn(&Model, &View) -> Made<Box<dyn Window>>),
+    Open(fn(Model, &View) -> Made<Box<dyn Window>>),
     /// Asks the app for something else; None where changing the view was enough.
-    Send(fn(&Model, &mut View) -> Made<Option<Intent>>),
+    Send(fn(Model, &mut View) -> Made<Option<Intent>>),
     /// Changes only the view.
     Look(fn(&Lab, &mut View)),
 }
@@ -83,21 +83,21 @@ impl Row {
     }
 
     /// Why it can't act now; None when it can.
-    pub fn why_not(&self, model: &Model, view: &View) -> Option<String> {
+    pub fn why_not(&self, model: Model, view: &View) -> Option<String> {
         match self.does {
             Does::Act(make) => make(model, view).and_then(|c| admit(model, &c)).err(),
             Does::Open(make) => make(model, view).err(),
             Does::Send(_) if self.hint == 1 => why_no_next(model),
-            Does::Send(_) if self.keys.contains(&Key::Char('X')) && model.set_aside.is_some() => None,
+            Does::Send(_) if self.keys.contains(&Key::Char('X')) && model.shared.set_aside.is_some() => None,
             Does::Send(_) if self.group == Group::Lesson => {
-                model.script.is_none().then(|| "no lesson plays".to_owned())
+                model.shared.script.is_none().then(|| "no lesson plays".to_owned())
             }
             Does::Send(_) | Does::Look(_) => None,
         }
     }
 
     /// Its place in the hint line now: what helps at this moment comes first, and what would make it worse isn't offered.
-    pub fn place(&self, model: &Model, view: &View) -> u8 {
+    pub fn place(&self, model: Model, view: &View) -> u8 {
         const FIRST: u8 = 2;
         let has = |key: char| self.keys.contains(&Key::Char(key));
         // Started, a former primary would be a second one.
@@ -116,7 +116,7 @@ impl Row {
     }
 
     /// Its label; a key that toggles is named after what it would do now.
-    pub fn label(&self, model: &Model, view: &View) -> &'static str {
+    pub fn label(&self, model: Model, view: &View) -> &'static str {
         let Does::Act(make) = self.does else { return self.label };
         let does = make(model, view).map(|command| command.to_string()).unwrap_or_default();
         match does.split_once(' ').unwrap_or((&does, "")) {

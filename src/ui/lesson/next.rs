@@ -14,7 +14,7 @@ use crate::ui::widgets::{self, spinner};
 use crate::ui::{figures, prose};
 
 /// The panel's last lines.
-pub(super) fn lines(script: &Script, model: &Model, width: usize, view: &View) -> Vec<Line<'static>> {
+pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let waits_for_keys = script.reread.is_some()
         || matches!(script.progress, Progress::Reading(_) | Progress::Asking(_) | Progress::Yours(_));
@@ -25,7 +25,7 @@ pub(super) fn lines(script: &Script, model: &Model, width: usize, view: &View) -
         return vec![Line::styled("as it was then: the keys below move in time, not the lesson", theme.dim)];
     }
     if script.reread.is_none() {
-        if let Some(command) = script.stands_by(model.now) {
+        if let Some(command) = script.stands_by(model.shared.now) {
             let text = format!(" brings the cluster back to the lesson: `{command}` was your own way");
             return words(&[widgets::badge("Space", theme.badge_good)], &text, width, theme);
         }
@@ -59,7 +59,7 @@ fn words(badge: &[Span<'static>], text: &str, width: usize, theme: &Theme) -> Ve
     prose::wrap_spans(&badge.iter().cloned().chain(spans).collect::<Vec<_>>(), width, 1)
 }
 
-fn progress_line(script: &Script, model: &Model, width: usize, view: &View) -> Line<'static> {
+fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Line<'static> {
     let theme = &view.theme;
     if script.reread.is_some() {
         return Line::from(vec![
@@ -67,12 +67,12 @@ fn progress_line(script: &Script, model: &Model, width: usize, view: &View) -> L
             Span::styled(" reads on to where the lesson is", theme.key),
         ]);
     }
-    let spin = spinner(model.now);
+    let spin = spinner(model.shared.now);
     if let Some(jump) = script.jump.as_ref().filter(|j| script.at < j.to || j.reset.is_none()) {
         let text = format!("{spin} the cluster is made anew and taken to step {}", jump.to + 1);
         return Line::styled(prose::clip(&text, width), theme.info);
     }
-    let since = |at| figures::lasted(model.now.ms_since(at));
+    let since = |at| figures::lasted(model.shared.now.ms_since(at));
     let text = match (script.step().map(|s| &s.kind), &script.progress) {
         (Some(StepKind::Ask(question)), Progress::Asking(_)) => {
             let badge = widgets::badge(&format!("1 to {}", question.choices.len()), theme.badge_good);
@@ -124,8 +124,8 @@ fn open_goal(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
     Line::from(vec![badge, Span::styled(text, theme.key), Span::styled(help, theme.dim)])
 }
 
-fn reading(script: &Script, model: &Model, width: usize, theme: &Theme) -> Line<'static> {
-    let left = script.goes_on_in(model.now).map(|(left, _)| left.div_ceil(1_000));
+fn reading(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'static> {
+    let left = script.goes_on_in(model.shared.now).map(|(left, _)| left.div_ceil(1_000));
     let (badge, text, more) = match left {
         Some(left) => ("auto", format!(" goes on in {left} s"), "   Space: at once   A: waits again"),
         None => ("Space", " goes on".to_owned(), "   A: by itself   C: all steps"),

@@ -39,7 +39,7 @@ pub struct Ran {
     pub answers: Vec<(String, String, bool)>,
 }
 
-pub(super) fn ran(script: &Script, model: &Model) -> Vec<Ran> {
+pub(super) fn ran(script: &Script, model: Model) -> Vec<Ran> {
     let answer = |answer: &Answer<'_>| (answer.node.to_string(), answer.text.clone(), answer.is_error);
     let ran = |row: &Row<'_>| Ran {
         statement: row.statement.trim().to_owned(),
@@ -50,17 +50,17 @@ pub(super) fn ran(script: &Script, model: &Model) -> Vec<Ran> {
 
 /// The same statement on several servers is one row, and what was asked twice with the same answer, too. What a reset has made void is left
 /// out.
-fn rows<'a>(script: &'a Script, model: &Model) -> Vec<Row<'a>> {
+fn rows<'a>(script: &'a Script, model: Model) -> Vec<Row<'a>> {
     let mut rows: Vec<Row<'a>> = Vec::new();
     for one in script.statements_of_text() {
         let (node, statement) = (&one.sql.node, one.sql.text.as_str());
-        let answer = match model.answers.get(&one.op) {
+        let answer = match model.shared.answers.get(&one.op) {
             Some(got) => {
                 let is_empty = got.error.is_none() && !got.columns.is_empty() && got.rows.is_empty();
                 let text = if is_empty { "no rows".to_owned() } else { in_one_line(&in_a_line(got)) };
                 Answer { node, text, is_error: got.error.is_some(), has_rows: !got.columns.is_empty() }
             }
-            None if model.ops.contains_key(&one.op) => {
+            None if model.shared.ops.contains_key(&one.op) => {
                 Answer { node, text: "no answer yet".to_owned(), is_error: false, has_rows: true }
             }
             None => continue,
@@ -84,12 +84,7 @@ fn in_one_line(text: &str) -> String {
 
 /// The statements with their answers, in so many lines at most. Where room is short, a statement gives way to its answer, and one that has
 /// no rows to the others.
-pub(super) fn lines(
-    script: &Script,
-    model: &Model,
-    (width, most): (usize, usize),
-    theme: &Theme,
-) -> Vec<Line<'static>> {
+pub(super) fn lines(script: &Script, model: Model, (width, most): (usize, usize), theme: &Theme) -> Vec<Line<'static>> {
     let mut rows = rows(script, model);
     let whole: Vec<Line<'static>> = rows.iter().flat_map(|row| row.whole(width, theme)).collect();
     if whole.len() <= most {
@@ -150,8 +145,8 @@ impl Row<'_> {
 }
 
 /// The statements to be copied, each with its servers in a comment; None where the lesson shows none.
-pub(in crate::ui) fn to_copy(model: &Model) -> Option<String> {
-    let rows = rows(model.script.as_ref()?, model);
+pub(in crate::ui) fn to_copy(model: Model) -> Option<String> {
+    let rows = rows(model.shared.script.as_ref()?, model);
     let one = |row: &Row<'_>| {
         let nodes: Vec<&str> = row.answers.iter().map(|answer| answer.node.as_str()).collect();
         format!("-- on {}\n{};", nodes.join(", "), row.statement.trim_end_matches([';', ' ', '\n']))

@@ -25,7 +25,7 @@ pub struct Words {
 
 /// What the lesson says now; None without a lesson or before its first text.
 pub fn words(lab: &Lab) -> Option<Words> {
-    let mut script = lab.script.clone()?;
+    let mut script = lab.shared.script.clone()?;
     script.answers.clear();
     let step = script.text_step()?;
     let kind = step.word();

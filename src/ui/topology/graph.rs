@@ -69,7 +69,7 @@ pub(super) fn render(
     area: Rect,
     tree: &Tree,
     boxes: &[(usize, Rect)],
-    model: &Model,
+    model: Model,
     view: &View,
     header: &str,
 ) {
@@ -92,7 +92,7 @@ pub(super) fn render(
 }
 
 /// Marks the cut between nodes without an upstream, as after a promotion on one side of it.
-fn partition(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[(usize, Rect)], model: &Model, view: &View) {
+fn partition(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[(usize, Rect)], model: Model, view: &View) {
     let roots: Vec<&(usize, Rect)> = boxes.iter().filter(|(i, _)| tree.branches[*i].parent.is_none()).collect();
     for pair in roots.windows(2) {
         let (left, right) = (pair[0], pair[1]);
@@ -141,7 +141,7 @@ fn draw_box(buf: &mut Buffer, rect: Rect, card: &Card, selected: bool, view: &Vi
 }
 
 /// The clients, where they write or their route has a fault: an arrow over a root, else on the box's border, as its own link is above.
-fn clients(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[(usize, Rect)], at: usize, model: &Model, view: &View) {
+fn clients(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[(usize, Rect)], at: usize, model: Model, view: &View) {
     let (branch, rect) = (&tree.branches[at], boxes[at].1);
     let node = &model.nodes[branch.node];
     let over = branch.parent.is_none() && rect.y > area.y;
@@ -153,7 +153,7 @@ fn clients(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[(usize, Rect)], a
     if remark.is_empty() && !served {
         return;
     }
-    let (arrow, style) = if model.links.is_cut(&End::Client, &End::Node(node.name.clone())) {
+    let (arrow, style) = if model.shared.links.is_cut(&End::Client, &End::Node(node.name.clone())) {
         ("╳", view.theme.bad)
     } else if remark.is_empty() {
         ("▼", view.theme.good)
@@ -184,7 +184,7 @@ fn links<'a>(
     tree: &Tree,
     boxes: &[(usize, Rect)],
     parent: usize,
-    model: &Model,
+    model: Model,
     view: &View,
     rung_of: &impl Fn(usize) -> Option<&'a Rung>,
 ) {
@@ -209,7 +209,7 @@ fn links<'a>(
         let style = if remark == flow.word() || flow == Flow::Cut { style } else { view.theme.warn };
         put(buf, area, x + 2, end - 1, &prose::clip(&remark, room), style);
         if flow == Flow::Live(true) {
-            pulse(buf, area, &path(from, (y, bus), x, end), model.now, view);
+            pulse(buf, area, &path(from, (y, bus), x, end), model.shared.now, view);
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::ui::view::View;
 use crate::ui::{prose, widgets};
 
 /// Lines per node and the first branch shown, so that the selected one is visible.
-fn window(tree: &Tree, area: Rect, model: &Model, view: &View) -> (usize, usize) {
+fn window(tree: &Tree, area: Rect, model: Model, view: &View) -> (usize, usize) {
     let (nodes, rows) = (tree.branches.len(), usize::from(area.height));
     let each = if nodes * 2 <= rows { 2 } else { 1 };
     let selected = view.selected_in(model);
@@ -21,13 +21,13 @@ fn window(tree: &Tree, area: Rect, model: &Model, view: &View) -> (usize, usize)
     (each, (at + 1).saturating_sub(fit))
 }
 
-pub(super) fn place(tree: &Tree, area: Rect, model: &Model, view: &View) -> Vec<(usize, Rect)> {
+pub(super) fn place(tree: &Tree, area: Rect, model: Model, view: &View) -> Vec<(usize, Rect)> {
     let (each, first) = window(tree, area, model, view);
     let rows = (first..tree.branches.len()).zip((0..usize::from(area.height)).step_by(each));
     rows.map(|(i, row)| (i, Rect { y: area.y + row as u16, height: each as u16, ..area })).collect()
 }
 
-pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &Tree, model: &Model, view: &View, header: &str) {
+pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &Tree, model: Model, view: &View, header: &str) {
     let rungs = model.ladder();
     let selected = view.selected_in(model);
     for (i, rect) in place(tree, area, model, view) {
@@ -66,7 +66,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &Tree, model: &Model, v
 }
 
 /// What is wrong with the link and with the clients' route comes before the node's own note; less of it where there is less room.
-fn note(model: &Model, node: &Node, own: &str, flow: Flow, room: usize) -> String {
+fn note(model: Model, node: &Node, own: &str, flow: Flow, room: usize) -> String {
     // The plain state of a link is in the node's own note.
     let link = Some(said(model, node, flow, 0)).filter(|told| told != flow.word()).unwrap_or_default();
     let clients = clients_way(model, node, 0);
@@ -92,7 +92,7 @@ fn joined(texts: &[&str]) -> String {
     told.join(" · ")
 }
 
-fn flow_of(model: &Model, branch: &Branch, rung: Option<&Rung>) -> Flow {
+fn flow_of(model: Model, branch: &Branch, rung: Option<&Rung>) -> Flow {
     rung.map_or(Flow::Gone, |r| flow(model, &model.nodes[branch.node], r))
 }
 

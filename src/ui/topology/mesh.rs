@@ -34,7 +34,7 @@ pub(super) struct Part {
 
 impl Part {
     /// The area of each node, by its index in the tree.
-    pub fn places(&self, tree: &Tree, model: &Model, view: &View) -> Vec<(usize, Rect)> {
+    pub fn places(&self, tree: &Tree, model: Model, view: &View) -> Vec<(usize, Rect)> {
         self.boxes.clone().unwrap_or_else(|| list::place(tree, self.area, model, view))
     }
 }
@@ -60,15 +60,16 @@ fn ring(area: Rect, lab: &Lab) -> Option<Vec<Part>> {
     Some(ring::place(area, lab)?.into_iter().enumerate().map(part).collect())
 }
 
-fn inflows<'a>(lab: &'a Lab, model: &'a Model) -> impl Iterator<Item = &'a SubscriptionStatus> {
-    lab.subscription_status.iter().filter(|flow| Some(&flow.to) == model.called.as_ref())
+fn inflows<'a>(lab: &'a Lab, model: Model<'a>) -> impl Iterator<Item = &'a SubscriptionStatus> {
+    lab.shared.subscription_status.iter().filter(move |flow| Some(&flow.to) == model.called.as_ref())
 }
 
 /// Side by side, each as wide as its nodes need; `between` is kept free for arrows, which only two groups have.
 fn columns(area: Rect, lab: &Lab, between: u16) -> Option<Vec<Part>> {
     let trees: Vec<Tree> = lab.iter().map(Tree::of).collect();
     let has_one_root = |tree: &Tree| tree.roots() == 1;
-    if between > 0 && (trees.len() != 2 || lab.subscription_status.is_empty() || !trees.iter().all(has_one_root)) {
+    if between > 0 && (trees.len() != 2 || lab.shared.subscription_status.is_empty() || !trees.iter().all(has_one_root))
+    {
         return None;
     }
     let leaves: u16 = trees.iter().map(Tree::leaves).sum();
@@ -170,14 +171,14 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, lab: &Lab, view: &View) -> b
 
 /// "◀ b flows"
 fn inflow(lab: &Lab, flow: &SubscriptionStatus, theme: &Theme) -> Line<'static> {
-    let way = Way::of(lab, flow, theme);
+    let way = Way::of(&lab.shared, flow, theme);
     let arrow = Span::styled(format!(" {} ", way.ends[1]), way.style);
     Line::from(vec![arrow, Span::raw(format!("{} ", flow.from)), Span::styled(way.word, way.style)])
 }
 
 /// What a group gets, and whether all is well: "gets b, c · misses d (cut)"; where that is too long, only what it misses.
-fn words(lab: &Lab, model: &Model, room: u16, theme: &Theme) -> Option<(String, bool)> {
-    let ways = inflows(lab, model).map(|flow| (flow.from.as_str(), Way::of(lab, flow, theme)));
+fn words(lab: &Lab, model: Model, room: u16, theme: &Theme) -> Option<(String, bool)> {
+    let ways = inflows(lab, model).map(|flow| (flow.from.as_str(), Way::of(&lab.shared, flow, theme)));
     let (well, ill): (Vec<_>, Vec<_>) = ways.partition(|(_, way)| way.is_well);
     let names: Vec<&str> = well.iter().map(|(from, _)| *from).collect();
     let gets = (!names.is_empty()).then(|| format!("gets {}", names.join(", ")));
@@ -196,10 +197,11 @@ fn arrows(buf: &mut Buffer, area: Rect, lab: &Lab, parts: [&Part; 2], view: &Vie
     let rows = [(left.y, left.y + 1), (left.bottom() - 1, left.bottom() - 2)];
     for (part, (back, (word_at, line_at))) in parts.into_iter().zip([false, true].into_iter().zip(rows)) {
         let source = lab.nth(part.number);
-        let Some(flow) = lab.subscription_status.iter().find(|flow| Some(&flow.from) == source.called.as_ref()) else {
+        let Some(flow) = lab.shared.subscription_status.iter().find(|flow| Some(&flow.from) == source.called.as_ref())
+        else {
             continue;
         };
-        let way = Way::of(lab, flow, &view.theme);
+        let way = Way::of(&lab.shared, flow, &view.theme);
         let word = prose::clip(&way.word, usize::from(width));
         put(buf, area, x + (width - prose::width(&word) as u16) / 2, word_at, &word, way.style);
         let mut path: Vec<(u16, u16)> = (x..x + width).map(|at| (at, line_at)).collect();
@@ -212,7 +214,7 @@ fn arrows(buf: &mut Buffer, area: Rect, lab: &Lab, parts: [&Part; 2], view: &Vie
         }
         put(buf, area, end.0, end.1, way.ends[usize::from(back)], way.style);
         if way.is_well && source.writer.pulse.commits > 0 {
-            graph::pulse(buf, area, stem, lab.now, view);
+            graph::pulse(buf, area, stem, lab.shared.now, view);
         }
     }
 }
@@ -222,5 +224,5 @@ fn troubles(lab: &Lab, width: usize, theme: &Theme) -> Vec<Line<'static>> {
         let why = flow.trouble.as_deref()?;
         Some(prose::wrap(&format!("{} can't apply what {} wrote: {why}", flow.to, flow.from), theme.bad, width))
     };
-    lab.subscription_status.iter().filter_map(told).flatten().collect()
+    lab.shared.subscription_status.iter().filter_map(told).flatten().collect()
 }

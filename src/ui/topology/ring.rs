@@ -26,7 +26,7 @@ const LEAVES: u16 = 6;
 pub(super) fn place(area: Rect, lab: &Lab) -> Option<Vec<Rect>> {
     let count = lab.count() as u16;
     let others = lab.iter().map(|model| model.nodes.len().saturating_sub(1) as u16).max()?;
-    let is_joined = !lab.subscription_status.is_empty();
+    let is_joined = !lab.shared.subscription_status.is_empty();
     let levels = count.checked_sub(1).filter(|levels| is_joined && (1..=2).contains(levels))?;
     let width = (area.width.checked_sub(BETWEEN.0)? / 2).min(WIDTHS.1);
     let height = (area.height / levels).min(HEIGHTS.1);
@@ -43,14 +43,14 @@ pub(super) fn place(area: Rect, lab: &Lab) -> Option<Vec<Rect>> {
 }
 
 /// The nodes of a group: the box is its first one's, and each other one has a line at its end.
-pub(super) fn nodes(rect: Rect, model: &Model) -> Vec<(usize, Rect)> {
+pub(super) fn nodes(rect: Rect, model: Model) -> Vec<(usize, Rect)> {
     let others = model.nodes.len().saturating_sub(1);
     let line = |at: usize| Rect { y: rect.bottom() - 1 - (others - at) as u16, height: 1, ..rect };
     std::iter::once((0, rect)).chain((0..others).map(|at| (at + 1, line(at)))).collect()
 }
 
 /// A node inside the box of its group: how its link is, its sign and name, and what is wrong with it.
-fn inner_line(buf: &mut Buffer, line: Rect, tree: &Tree, at: usize, model: &Model, view: &View) {
+fn inner_line(buf: &mut Buffer, line: Rect, tree: &Tree, at: usize, model: Model, view: &View) {
     let branch = &tree.branches[at];
     let node = &model.nodes[branch.node];
     let rungs = model.ladder();
@@ -82,7 +82,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, boxes: &[Rect], lab: &Lab, vi
         side::nodes(buf, &tree, &nodes[..1], model, view, "");
         nodes[1..].iter().for_each(|(at, line)| inner_line(buf, *line, &tree, *at, model, view));
     }
-    for flow in &lab.subscription_status {
+    for flow in &lab.shared.subscription_status {
         let number = |name| lab.iter().position(|model| model.called.as_ref() == Some(name));
         if let Some((from, to)) = number(&flow.from).zip(number(&flow.to)) {
             arrow(buf, area, &path(boxes, from, to), flow, from, lab, view);
@@ -123,7 +123,7 @@ fn arrow(
     lab: &Lab,
     view: &View,
 ) {
-    let way = Way::of(lab, flow, &view.theme);
+    let way = Way::of(&lab.shared, flow, &view.theme);
     for (at, here) in path.iter().enumerate() {
         let before = at.checked_sub(1).map(|at| path[at]);
         let sign = match (before, path.get(at + 1)) {
@@ -134,7 +134,7 @@ fn arrow(
         put(buf, area, here.0, here.1, sign, way.style);
     }
     if way.is_well && lab.nth(from).writer.pulse.commits > 0 {
-        graph::pulse(buf, area, &path[..path.len().saturating_sub(1)], lab.now, view);
+        graph::pulse(buf, area, &path[..path.len().saturating_sub(1)], lab.shared.now, view);
     }
 }
 

@@ -65,7 +65,7 @@ pub(super) fn render(
     area: Rect,
     tree: &Tree,
     boxes: &[(usize, Rect)],
-    model: &Model,
+    model: Model,
     view: &View,
     header: &str,
 ) {
@@ -83,7 +83,7 @@ pub(super) fn render(
 }
 
 /// The boxes alone.
-pub(super) fn nodes(buf: &mut Buffer, tree: &Tree, boxes: &[(usize, Rect)], model: &Model, view: &View, header: &str) {
+pub(super) fn nodes(buf: &mut Buffer, tree: &Tree, boxes: &[(usize, Rect)], model: Model, view: &View, header: &str) {
     let rungs = model.ladder();
     let node_of = |at: usize| &model.nodes[tree.branches[at].node];
     let rung_of = |at: usize| rungs.iter().find(|rung| rung.name == node_of(at).name);
@@ -109,14 +109,14 @@ pub(super) fn nodes(buf: &mut Buffer, tree: &Tree, boxes: &[(usize, Rect)], mode
 }
 
 /// The clients, where they write or their route has a fault.
-fn clients(model: &Model, node: &Node, room: usize, view: &View) -> Option<(String, Style)> {
+fn clients(model: Model, node: &Node, room: usize, view: &View) -> Option<(String, Style)> {
     let fault = clients_way(model, node, room);
     let plan = &model.writer.plan;
     let served = model.writer.writes_to(&node.name) && !plan.paused && plan.clients > 0;
     if fault.is_empty() && !served {
         return None;
     }
-    let (arrow, style) = if model.links.is_cut(&End::Client, &End::Node(node.name.clone())) {
+    let (arrow, style) = if model.shared.links.is_cut(&End::Client, &End::Node(node.name.clone())) {
         ("╳", view.theme.bad)
     } else if fault.is_empty() {
         ("▲", view.theme.good)
@@ -129,14 +129,14 @@ fn clients(model: &Model, node: &Node, room: usize, view: &View) -> Option<(Stri
 }
 
 /// That a node without an upstream is cut off from another such node, as after a promotion on one side of a cut.
-fn parted(tree: &Tree, at: usize, model: &Model, view: &View) -> Option<(String, Style)> {
+fn parted(tree: &Tree, at: usize, model: Model, view: &View) -> Option<(String, Style)> {
     let name = |at: usize| &model.nodes[tree.branches[at].node].name;
     let mut others = (0..tree.branches.len()).filter(|other| *other != at && tree.branches[*other].parent.is_none());
     others.find(|other| model.is_cut(name(at), name(*other))).map(|_| ("╳ cut off".to_owned(), view.theme.bad))
 }
 
 /// What the link's own line doesn't show.
-fn link_remark(model: &Model, node: &Node, rung: Option<&Rung>, room: usize, view: &View) -> Option<(String, Style)> {
+fn link_remark(model: Model, node: &Node, rung: Option<&Rung>, room: usize, view: &View) -> Option<(String, Style)> {
     let flow = rung.map_or(Flow::Gone, |rung| flow(model, node, rung));
     let told = said(model, node, flow, room);
     if told != flow.word() {
@@ -242,7 +242,7 @@ fn note(note: &str, room: usize, lines: usize) -> Vec<String> {
 }
 
 /// From the primary to each standby: a line that they share, then one of their own.
-fn links(buf: &mut Buffer, area: Rect, from: Rect, standbys: &[(Flow, Rect)], model: &Model, view: &View) {
+fn links(buf: &mut Buffer, area: Rect, from: Rect, standbys: &[(Flow, Rect)], model: Model, view: &View) {
     let middle = |rect: Rect| rect.y + rect.height / 2;
     let (start, bus) = (middle(from), from.right() + 1);
     let ends: Vec<u16> = standbys.iter().map(|(_, rect)| middle(*rect)).collect();
@@ -263,7 +263,7 @@ fn links(buf: &mut Buffer, area: Rect, from: Rect, standbys: &[(Flow, Rect)], mo
                 .chain(across.into_iter().map(|y| (bus, y)))
                 .chain(along)
                 .collect();
-            graph::pulse(buf, area, &path, model.now, view);
+            graph::pulse(buf, area, &path, model.shared.now, view);
         }
     }
 }

@@ -26,7 +26,7 @@ impl Window for ClientWindow {
         "the clients' window"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let log = &model.writer.log;
         let title = log.client().map_or("A client".to_owned(), |client| format!("Client {client}"));
@@ -43,7 +43,7 @@ impl Window for ClientWindow {
         widgets::lines(buf, inner, lines.into_iter().skip(first));
     }
 
-    fn key(&mut self, key: Key, _: &Model, _: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, _: Model, _: &mut View) -> Outcome {
         match key {
             Key::Home => self.up = 1_000,
             _ if scroll_up(&mut self.up, key) => {}

@@ -32,7 +32,7 @@ impl CommandWindow {
     }
 
     /// Runs the command. One that can't run now stays, with the reason.
-    fn enter(&self, model: &Model, view: &mut View) -> Outcome {
+    fn enter(&self, model: Model, view: &mut View) -> Outcome {
         if let Some(folder) = ejected(&self.input.text) {
             return Outcome::Close(Some(Intent::Eject(folder.to_owned())));
         }
@@ -53,7 +53,7 @@ impl Window for CommandWindow {
         "the prompt"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let foot = "Tab completes   ↑↓ choose   Enter runs   Esc closes";
         let inner = window(buf, (88, 18), "Command", foot, theme);
@@ -75,7 +75,7 @@ impl Window for CommandWindow {
         }
     }
 
-    fn key(&mut self, key: Key, model: &Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
         let list = completions(model, &self.input.text);
         self.picked = self.picked.filter(|p| *p < list.len());
         match key {
@@ -103,7 +103,7 @@ impl Window for CommandWindow {
     }
 }
 
-fn judge(text: &str, more: bool, model: &Model, view: &View) -> Line<'static> {
+fn judge(text: &str, more: bool, model: Model, view: &View) -> Line<'static> {
     let theme = &view.theme;
     if text.trim().is_empty() {
         return Line::styled(BadCommand::Empty.to_string(), theme.dim);

@@ -26,7 +26,7 @@ pub struct CommandList {
 
 impl CommandList {
     /// Moves the cursor; Enter runs the command there and closes the window.
-    pub(super) fn key(&mut self, key: Key, all: &[Choice], partners: usize, model: &Model, view: &mut View) -> Outcome {
+    pub(super) fn key(&mut self, key: Key, all: &[Choice], partners: usize, model: Model, view: &mut View) -> Outcome {
         match key {
             Key::Up => self.line = self.line.saturating_sub(1),
             Key::Down => self.line = (self.line + 1).min(all.len().saturating_sub(1)),
@@ -42,7 +42,7 @@ impl CommandList {
     }
 
     /// Draws the list. The command under the cursor has arrows where its amount can be changed.
-    pub(super) fn draw(self, buf: &mut Buffer, area: Rect, all: &[Choice], model: &Model, view: &View) {
+    pub(super) fn draw(self, buf: &mut Buffer, area: Rect, all: &[Choice], model: Model, view: &View) {
         let theme = &view.theme;
         for (i, (command, help)) in all.iter().enumerate() {
             let (here, why) = (self.line == i, admit(model, command).err());

@@ -38,15 +38,15 @@ pub struct ConfirmWindow {
 
 impl ConfirmWindow {
     /// Asks before quitting; the cursor is on what happens by default.
-    pub(in crate::ui) fn quit(model: &Model, view: &View) -> Self {
-        Self { question: Question::Quit, choice: usize::from(view.keep && model.stage == Stage::Live) }
+    pub(in crate::ui) fn quit(model: Model, view: &View) -> Self {
+        Self { question: Question::Quit, choice: usize::from(view.keep && model.shared.stage == Stage::Live) }
     }
 
     /// The letter and the words of each answer.
-    fn choices(&self, model: &Model) -> Vec<(char, &'static str)> {
+    fn choices(&self, model: Model) -> Vec<(char, &'static str)> {
         match self.question {
             Question::Run(_) | Question::Next(_) => vec![('y', "yes, do it"), ('n', "no")],
-            Question::Quit if model.stage == Stage::Live => vec![
+            Question::Quit if model.shared.stage == Stage::Live => vec![
                 ('d', "destroy the lab"),
                 ('k', "keep the servers"),
                 ('b', "destroy it, back to the start screen"),
@@ -75,12 +75,12 @@ impl Window for ConfirmWindow {
         "a question"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let (title, text) = match &self.question {
             Question::Run(command) => (format!("{command}?"), consequence(model, command)),
             Question::Next(next) => (format!("Lesson {next} now?"), "This lesson isn't over. Its lab is removed.".to_owned()),
-            Question::Quit if model.stage != Stage::Live => ("Quit?".to_owned(), "The lab is not up. What was made of it so far is removed.".to_owned()),
+            Question::Quit if model.shared.stage != Stage::Live => ("Quit?".to_owned(), "The lab is not up. What was made of it so far is removed.".to_owned()),
             Question::Quit => ("Quit?".to_owned(), "What should happen to the servers? Kept servers go on running without replab. Their links become direct. The last lines say how to connect to them and how to remove them.".to_owned()),
         };
         let foot = "↑↓ choose   Enter does it   Esc goes back";
@@ -96,7 +96,7 @@ impl Window for ConfirmWindow {
         widgets::lines(buf, widgets::below(inner, used + 2), badges);
     }
 
-    fn key(&mut self, key: Key, model: &Model, _: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, _: &mut View) -> Outcome {
         let choices = self.choices(model);
         match key {
             Key::Left | Key::Up | Key::BackTab => self.choice = round(self.choice, -1, choices.len()),
@@ -112,14 +112,14 @@ impl Window for ConfirmWindow {
 }
 
 /// Whether to ask first: for what can't be undone, and for the promotion of a standby that is behind another one.
-fn asks_first(model: &Model, command: &Command) -> bool {
+fn asks_first(model: Model, command: &Command) -> bool {
     let is_behind = |node| model.ahead_of(node).iter().any(|(_, by)| *by > HEARTBEATS);
     command.facts().asks_first || command.promotes().is_some_and(is_behind)
 }
 
 impl View {
     /// Orders a command or asks first, as the command needs it; else returns why it can't run now.
-    pub(in crate::ui) fn order(&mut self, model: &Model, command: Command) -> Result<Option<Intent>, String> {
+    pub(in crate::ui) fn order(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
         admit(model, &command)?;
         if !asks_first(model, &command) {
             return Ok(Some(Intent::Command(command)));
@@ -129,7 +129,7 @@ impl View {
     }
 
     /// The same, but tells the user why it can't run.
-    pub(in crate::ui) fn run(&mut self, model: &Model, command: Command) -> Option<Intent> {
+    pub(in crate::ui) fn run(&mut self, model: Model, command: Command) -> Option<Intent> {
         self.order(model, command).unwrap_or_else(|why| self.refuse(&why))
     }
 }

@@ -59,9 +59,9 @@ impl Window for ContentsWindow {
         "the contents"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
-        let Some(script) = &model.script else { return };
+        let Some(script) = &model.shared.script else { return };
         let foot = "↑↓ choose   Enter goes there   Esc closes";
         let size = (100, buf.area.height.saturating_sub(4));
         let inner = window(buf, size, &format!("Steps of \"{}\"", script.title), foot, theme);
@@ -85,8 +85,8 @@ impl Window for ContentsWindow {
         }
     }
 
-    fn key(&mut self, key: Key, model: &Model, _: &mut View) -> Outcome {
-        let Some(script) = &model.script else { return Outcome::Close(None) };
+    fn key(&mut self, key: Key, model: Model, _: &mut View) -> Outcome {
+        let Some(script) = &model.shared.script else { return Outcome::Close(None) };
         // The steps by which the lab itself reaches a goal aren't listed.
         let listed: Vec<usize> = script.listed().map(|(at, _)| at).collect();
         let now = listed.partition_point(|at| *at < self.picked.unwrap_or(script.stands_at()));

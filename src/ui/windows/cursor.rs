@@ -36,7 +36,7 @@ pub(in crate::ui) fn round(now: usize, by: isize, len: usize) -> usize {
 }
 
 /// The node after this one, or the one before it.
-pub(super) fn next_node(model: &Model, node: &NodeName, by: isize) -> NodeName {
+pub(super) fn next_node(model: Model, node: &NodeName, by: isize) -> NodeName {
     let now = model.nodes.iter().position(|n| n.name == *node).unwrap_or(0);
     let next = model.nodes.get(round(now, by, model.nodes.len()));
     next.map_or_else(|| node.clone(), |n| n.name.clone())

@@ -24,14 +24,14 @@ pub struct FilesWindow {
 
 impl FilesWindow {
     /// The lines as the files have them.
-    fn text(&self, model: &Model) -> String {
+    fn text(&self, model: Model) -> String {
         let rows =
             model.node(&self.node).and_then(|node| node.files.as_ref()).map_or(&[][..], |(_, files)| &files.rows);
         rows.iter().map(|row| row.get(2).cloned().flatten().unwrap_or_default() + "\n").collect()
     }
 
     /// Goes to another node, which is asked for its files then.
-    fn turn(&mut self, by: isize, model: &Model, view: &mut View) -> Option<Intent> {
+    fn turn(&mut self, by: isize, model: Model, view: &mut View) -> Option<Intent> {
         *self = Self { node: next_node(model, &self.node, by), scroll: 0 };
         view.run(model, NodeCommand::Files(self.node.clone()).into())
     }
@@ -42,7 +42,7 @@ impl Window for FilesWindow {
         "the files"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let node = &self.node;
         let theme = &view.theme;
         let foot = "↑↓ scroll   ←→ other nodes   y copies   Esc closes";
@@ -57,7 +57,7 @@ impl Window for FilesWindow {
         widgets::page(buf, inner, lines(files, usize::from(inner.width), view), self.scroll);
     }
 
-    fn key(&mut self, key: Key, model: &Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
         Outcome::Stay(match key {
             Key::Enter | Key::Char('q' | 'e') => return Outcome::Close(None),
             Key::Left => self.turn(-1, model, view),

@@ -20,8 +20,8 @@ pub struct FollowWindow {
 
 impl FollowWindow {
     /// The nodes that the standby could follow, those that answer first.
-    fn upstreams<'a>(&self, model: &'a Model) -> Vec<&'a Node> {
-        let mut others: Vec<_> = model.nodes.iter().filter(|n| n.name != self.standby).collect();
+    fn upstreams<'a>(&self, model: Model<'a>) -> Vec<&'a Node> {
+        let mut others: Vec<_> = model.group.nodes.iter().filter(|n| n.name != self.standby).collect();
         others.sort_by_key(|n| !n.answers());
         others
     }
@@ -32,7 +32,7 @@ impl Window for FollowWindow {
         "the window of upstreams"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let nodes = self.upstreams(model);
         let title = format!("{} follows", self.standby);
@@ -52,7 +52,7 @@ impl Window for FollowWindow {
         }
     }
 
-    fn key(&mut self, key: Key, model: &Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
         let nodes = self.upstreams(model);
         match key {
             Key::Up => self.choice = self.choice.saturating_sub(1),

@@ -48,7 +48,7 @@ impl HelpWindow {
         Self { rows, words: false, filter: InputLine::default(), scroll: 0 }
     }
 
-    fn entries(&self, model: &Model, view: &View) -> Vec<Entry> {
+    fn entries(&self, model: Model, view: &View) -> Vec<Entry> {
         let Some(past) = &view.past else {
             // On the start screen there is no lab yet in which a key could act.
             let why_not = |row: &Row| if model.nodes.is_empty() { None } else { row.why_not(model, view) };
@@ -71,7 +71,7 @@ impl Window for HelpWindow {
         "keys and glossary"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let (words, filter) = (self.words, &self.filter);
         let searching = !filter.text.is_empty();
@@ -103,7 +103,7 @@ impl Window for HelpWindow {
         widgets::page(buf, widgets::below(inner, 2), lines, self.scroll);
     }
 
-    fn key(&mut self, key: Key, _: &Model, _: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, _: Model, _: &mut View) -> Outcome {
         match key {
             Key::Enter => return Outcome::Close(None),
             Key::Char('?') if self.filter.text.is_empty() => return Outcome::Close(None),

@@ -40,7 +40,7 @@ impl LinkWindow {
     }
 
     /// The ends that the node has links with: its upstream first, the clients last.
-    fn partners(&self, model: &Model) -> Vec<End> {
+    fn partners(&self, model: Model) -> Vec<End> {
         let me = End::from(self.node.clone());
         let nodes = model.names().cloned().map(End::from);
         let mut ends: Vec<End> = nodes.filter(|e| model.connects(&me, e) || model.connects(e, &me)).collect();
@@ -50,7 +50,7 @@ impl LinkWindow {
     }
 
     /// Both ends of the link shown: the node's own, and the other.
-    fn ends(&self, model: &Model) -> (End, End) {
+    fn ends(&self, model: Model) -> (End, End) {
         let other = self.partners(model).into_iter().nth(self.list.with).unwrap_or(End::Client);
         (self.node.clone().into(), other)
     }
@@ -83,7 +83,7 @@ impl Window for LinkWindow {
         "the window of a link"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let (me, other) = self.ends(model);
         let commands = self.commands(&me, &other);
         let foot = "↑↓ choose   ←→ how much   Tab other link   Enter does it   Esc";
@@ -96,7 +96,7 @@ impl Window for LinkWindow {
         self.list.draw(buf, widgets::below(inner, used + 1), &commands, model, view);
     }
 
-    fn key(&mut self, key: Key, model: &Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
         match key {
             Key::Left => self.amount = self.amount.saturating_sub(1),
             Key::Right => self.amount = (self.amount + 1).min(4),
@@ -110,26 +110,30 @@ impl Window for LinkWindow {
     }
 }
 
-fn state(model: &Model, a: &End, b: &End, view: &View) -> Line<'static> {
+fn state(model: Model, a: &End, b: &End, view: &View) -> Line<'static> {
     let here = |f: &&LinkFault| (&f.from, &f.to) == (a, b) || (&f.from, &f.to) == (b, a);
     let faults: Vec<String> =
-        model.links.faults().iter().filter(here).map(|f| format!("{} {f}", f.harm.sign())).collect();
-    let away = model.places.away(a, b).map_or(String::new(), |away| format!("{b} is {away}: there and back. "));
+        model.shared.links.faults().iter().filter(here).map(|f| format!("{} {f}", f.harm.sign())).collect();
+    let away = model.shared.places.away(a, b).map_or(String::new(), |away| format!("{b} is {away}: there and back. "));
     if faults.is_empty() {
         let beside =
-            model.platform.relays_beside.is_some() && away.is_empty() && *a != End::Client && *b != End::Client;
+            model.shared.platform.relays_beside.is_some() && away.is_empty() && *a != End::Client && *b != End::Client;
         let carried = if beside { " A container beside the nodes carries it." } else { "" };
         return Line::styled(format!("{away}Nothing is wrong with it.{carried}"), Style::new());
     }
     Line::styled(format!("{away}{}", faults.join("   ")), view.theme.bad)
 }
 
-fn passed(model: &Model, a: &End, b: &End, view: &View) -> Vec<Line<'static>> {
+fn passed(model: Model, a: &End, b: &End, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
-    let counted =
-        model.traffic.iter().filter(|t| !t.programs).find(|t| (&t.from, &t.to) == (a, b) || (&t.from, &t.to) == (b, a));
+    let counted = model
+        .shared
+        .traffic
+        .iter()
+        .filter(|t| !t.programs)
+        .find(|t| (&t.from, &t.to) == (a, b) || (&t.from, &t.to) == (b, a));
     let Some(t) = counted else {
-        let why = match &model.platform.direct_links {
+        let why = match &model.shared.platform.direct_links {
             Some(why) if *a != End::Client => format!("The link is direct, so nothing is counted: {why}"),
             _ => "No relay carries it now, so nothing is counted.".to_owned(),
         };

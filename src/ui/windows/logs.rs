@@ -31,7 +31,7 @@ impl Window for LogsWindow {
         "a server's log"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let (name, filter) = (&self.node, &self.filter);
         let theme = &view.theme;
         let foot = "↑↓ scroll   ←→ other node   / filter   Esc closes";
@@ -76,7 +76,7 @@ impl Window for LogsWindow {
         widgets::lines(buf, body, rows.into_iter().skip(extra));
     }
 
-    fn key(&mut self, key: Key, model: &Model, _: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, _: &mut View) -> Outcome {
         match key {
             Key::Esc => (self.filter, self.typing) = (InputLine::default(), false),
             Key::Enter if self.typing => self.typing = false,

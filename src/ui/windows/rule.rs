@@ -34,7 +34,7 @@ pub struct RuleWindow {
 
 impl RuleWindow {
     /// The rule in force, and the nodes that it doesn't list yet.
-    pub fn new(model: &Model) -> Self {
+    pub fn new(model: Model) -> Self {
         let rule = model.serving_rule().unwrap_or_default();
         let mut names: Vec<(String, bool)> = rule.names().iter().map(|n| (n.clone(), true)).collect();
         let server = model.serving();
@@ -75,7 +75,7 @@ impl RuleWindow {
     }
 
     /// The SQL that sets the rule, and what it means.
-    fn meaning(&self, buf: &mut Buffer, area: Rect, model: &Model, view: &View) {
+    fn meaning(&self, buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         let theme = &view.theme;
         let rule = self.rule();
         let width = usize::from(area.width);
@@ -92,7 +92,7 @@ impl Window for RuleWindow {
         "the synchronous rule"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let foot = "↑↓ line   ←→ change   Space lists   [ ] moves   Enter applies   Esc closes";
         let whose =
@@ -127,7 +127,7 @@ impl Window for RuleWindow {
         self.meaning(buf, widgets::below(inner, used + 1), model, view);
     }
 
-    fn key(&mut self, key: Key, model: &Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
         match (key, self.line) {
             (Key::Enter, _) => return Outcome::Close(view.run(model, RuleCommand::Sync(self.rule()).into())),
             (Key::Up, line) => self.line = line.saturating_sub(1),

@@ -34,7 +34,7 @@ impl Window for ShareWindow {
         if self.lists { "the list of pairs" } else { "the address to join" }
     }
 
-    fn draw(&self, buf: &mut Buffer, _: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, _: Model, view: &View) {
         let foot = format!("Tab {}   o stops sharing   Esc closes", if self.lists { "address" } else { "pairs" });
         let title =
             view.room.as_ref().map_or("Not shared".to_owned(), |room| format!("{} · {}", room.url, room.in_short()));
@@ -46,7 +46,7 @@ impl Window for ShareWindow {
         }
     }
 
-    fn key(&mut self, key: Key, _: &Model, _: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, _: Model, _: &mut View) -> Outcome {
         match key {
             Key::Tab => self.lists = !self.lists,
             Key::Char('o') => return Outcome::Close(Some(Intent::Share("off".to_owned()))),

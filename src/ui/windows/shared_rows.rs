@@ -28,7 +28,7 @@ const SETTLINGS: [(Settling, &str); 4] = [
 ];
 
 /// The groups whose writes the shown one gets.
-fn sharers(model: &Model) -> Vec<&GroupName> {
+fn sharers(model: Model<'_>) -> Vec<&GroupName> {
     model.inflows().map(|flow| &flow.from).collect()
 }
 
@@ -41,7 +41,7 @@ pub struct SharedRowsWindow {
 
 impl SharedRowsWindow {
     /// The commands for rows that the shown group shares with another one, and what each does.
-    fn commands(&self, model: &Model) -> Vec<Choice> {
+    fn commands(&self, model: Model) -> Vec<Choice> {
         let others = sharers(model);
         let (Some(own), Some(other)) = (&model.called, others.get(self.list.with)) else { return Vec::new() };
         let sides = || [own.clone(), (*other).clone()];
@@ -68,7 +68,7 @@ impl Window for SharedRowsWindow {
         "shared rows"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let commands = self.commands(model);
         let own = model.called.as_ref().map_or("", |name| name.as_str());
         let other = sharers(model).get(self.list.with).map_or("", |name| name.as_str());
@@ -78,7 +78,7 @@ impl Window for SharedRowsWindow {
         self.list.draw(buf, inner, &commands, model, view);
     }
 
-    fn key(&mut self, key: Key, model: &Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
         self.list.key(key, &self.commands(model), sharers(model).len(), model, view)
     }
 }

@@ -38,8 +38,8 @@ impl SqlWindow {
     }
 
     /// Brings a statement back that was run before. The newest is the one that the lesson asks for.
-    fn recall(&mut self, back: usize, model: &Model, view: &View) {
-        let wanted = model.script.as_ref().and_then(Script::wanted).and_then(Command::sql);
+    fn recall(&mut self, back: usize, model: Model, view: &View) {
+        let wanted = model.shared.script.as_ref().and_then(Script::wanted).and_then(Command::sql);
         let mut earlier = wanted.map(|sql| &sql.text).into_iter().chain(view.statements.iter().rev());
         let text = back.checked_sub(1).and_then(|n| earlier.nth(n));
         if back == 0 || text.is_some() {
@@ -53,14 +53,14 @@ impl Window for SqlWindow {
         "the SQL window"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let size = (buf.area.width.saturating_sub(6).min(120), buf.area.height.saturating_sub(4).min(30));
         let foot = "Enter runs   ↑ earlier   PgUp PgDn   Tab other node   Esc closes";
         let inner = window(buf, size, &format!("SQL on {}", self.node), foot, theme);
         self.input.draw(buf, inner, &format!("{}=# ", self.node), theme);
         let body = widgets::below(inner, 2);
-        match model.own_sql.as_ref().or(model.sql.as_ref()) {
+        match model.shared.own_sql.as_ref().or(model.shared.sql.as_ref()) {
             Some((from, result)) => answer(buf, body, from, result, self.scroll, view),
             None => {
                 widgets::hollow(
@@ -73,7 +73,7 @@ impl Window for SqlWindow {
         }
     }
 
-    fn key(&mut self, key: Key, model: &Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
         let text = self.input.text.trim().to_owned();
         match key {
             Key::Enter if !text.is_empty() => {

@@ -22,16 +22,18 @@ pub struct StepsWindow {
 
 impl StepsWindow {
     /// Shows the chosen entry, or the last act.
-    pub fn new(model: &Model, view: &View) -> Self {
-        Self { entry: view.journal.unwrap_or_else(|| model.journal.last_act()), scroll: 0 }
+    pub fn new(model: Model, view: &View) -> Self {
+        Self { entry: view.journal.unwrap_or_else(|| model.shared.journal.last_act()), scroll: 0 }
     }
 
     /// Copies the steps, or the entry itself where there are none.
-    pub(in crate::ui) fn copy(&self, model: &Model, view: &mut View) -> Option<Intent> {
+    pub(in crate::ui) fn copy(&self, model: Model, view: &mut View) -> Option<Intent> {
         let (n, entry) = model.entry(self.entry)?;
-        let (text, how) = match model.journal.steps_behind(n) {
+        let (text, how) = match model.shared.journal.steps_behind(n) {
             [] => (entry.text.clone(), ""),
-            steps if model.has_shell_commands() => (as_commands(steps, &model.lab), ", as commands for a shell"),
+            steps if model.shared.has_shell_commands() => {
+                (as_commands(steps, &model.shared.lab), ", as commands for a shell")
+            }
             steps => (joined(steps, "\n"), ""),
         };
         Some(view.copy(text, how))
@@ -43,7 +45,7 @@ impl Window for StepsWindow {
         "the steps of an act"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let foot = "↑↓ scroll   ←→ other entries   y copies   Esc closes";
         let inner = window(buf, (100, buf.area.height.saturating_sub(6)), "What was done", foot, theme);
@@ -56,9 +58,9 @@ impl Window for StepsWindow {
         let mut lines = vec![Line::styled(head, theme.dim)];
         lines.extend(prose::wrap(&entry.text, widgets::tone(theme, entry.tone).patch(theme.title), width));
         lines.push(Line::default());
-        let steps = model.journal.steps_behind(n);
+        let steps = model.shared.journal.steps_behind(n);
         if steps.is_empty() {
-            let goes_on = model.ops.values().any(|op| op.entry == Some(n));
+            let goes_on = model.shared.ops.values().any(|op| op.entry == Some(n));
             let none = "No SQL, file or engine call stands behind this.";
             let later = "The steps are shown here when the command has ended.";
             lines.push(Line::styled(if goes_on { later } else { none }, theme.dim));
@@ -72,7 +74,7 @@ impl Window for StepsWindow {
                 _ if steps.iter().any(|step| matches!(step, ExactStep::Elsewhere(_))) => {
                     "The lab's own relays did this. Between real servers, the commands in parentheses do the same."
                 }
-                _ if model.has_shell_commands() => {
+                _ if model.shared.has_shell_commands() => {
                     "The lab did just this. It asks the engine without the program `docker`. y copies SQL and engine calls as commands for a shell, and the rest as comments."
                 }
                 _ => "The lab did just this.",
@@ -83,7 +85,7 @@ impl Window for StepsWindow {
         widgets::page(buf, inner, lines, self.scroll);
     }
 
-    fn key(&mut self, key: Key, model: &Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
         let nearest = |n: usize| model.entry(n).map_or(0, |(n, _)| n);
         self.entry = nearest(self.entry);
         match key {

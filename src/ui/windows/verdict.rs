@@ -28,7 +28,7 @@ impl Window for VerdictWindow {
         "the verdict"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let Some(v) = &model.verification else {
             let inner = window(buf, (60, 5), "Verdict", "Esc closes", theme);
@@ -59,7 +59,7 @@ impl Window for VerdictWindow {
     }
 
     /// Any key closes what is only read.
-    fn key(&mut self, _: Key, _: &Model, _: &mut View) -> Outcome {
+    fn key(&mut self, _: Key, _: Model, _: &mut View) -> Outcome {
         Outcome::Close(None)
     }
 }

@@ -20,7 +20,7 @@ pub struct WriterWindow {
 
 impl WriterWindow {
     /// The command that raises the value under the cursor, or lowers it.
-    fn change(&self, model: &Model, up: bool) -> Option<Command> {
+    fn change(&self, model: Model, up: bool) -> Option<Command> {
         const CLIENTS: [u32; 10] = [0, 1, 2, 4, 8, 12, 16, 24, 32, 64];
         const RATES: [u32; 10] = [1, 2, 5, 10, 20, 50, 100, 500, 1_000, 5_000];
         let plan = &model.writer.plan;
@@ -56,7 +56,7 @@ impl Window for WriterWindow {
         "the writer's window"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: &Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let plan = &model.writer.plan;
         let rate = match plan.rate {
@@ -86,7 +86,7 @@ impl Window for WriterWindow {
         }
     }
 
-    fn key(&mut self, key: Key, model: &Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
         let up = match key {
             Key::Enter | Key::Char('w' | 'q') => return Outcome::Close(None),
             Key::Left | Key::Char('-') => false,

@@ -5,7 +5,7 @@
 use super::*;
 
 /// Sixteen nodes: as many as the screen promises.
-pub fn many() -> Model {
+pub fn many() -> Lab {
     let mut model = live(15, "FIRST 2 (s1, s2, s3)");
     for (below, upstream) in [("s9", "s1"), ("s10", "s1"), ("s11", "s2"), ("s12", "s9")] {
         node(&mut model, below).upstream = Some(name(upstream));
@@ -16,12 +16,12 @@ pub fn many() -> Model {
     model
 }
 
-pub fn with_logs(mut model: Model) -> Model {
+pub fn with_logs(mut model: Lab) -> Lab {
     let line = |s: f64, severity: &str, text: &str| Logged {
         at: at(s),
         line: LogLine { severity: severity.into(), text: text.into() },
     };
-    model.nodes[0].logs = [
+    model.groups[0].nodes[0].logs = [
         line(1.0, "LOG", "database system is ready to accept connections"),
         line(21.1, "LOG", "parameter \"synchronous_standby_names\" changed to \"FIRST 1 (s1, s2)\""),
         line(193.3, "LOG", "terminating walsender process due to replication timeout"),
@@ -33,7 +33,7 @@ pub fn with_logs(mut model: Model) -> Model {
 }
 
 /// Somebody asked s1 what its files say.
-pub fn with_files(mut model: Model) -> Model {
+pub fn with_files(mut model: Lab) -> Lab {
     let row = |cells: [&str; 6]| cells.iter().map(|cell| Some((*cell).to_owned())).collect();
     let conninfo = "primary_conninfo = host='172.24.0.1' port=45553 user=replab_repl application_name='s1'";
     let rows = vec![
@@ -62,7 +62,7 @@ pub fn with_files(mut model: Model) -> Model {
             "in force after a restart",
         ]),
     ];
-    let s1 = model.nodes.iter_mut().find(|node| node.name.as_str() == "s1").unwrap();
+    let s1 = model.groups[0].nodes.iter_mut().find(|node| node.name.as_str() == "s1").unwrap();
     s1.files = Some((at(190.0), replab::model::nodes::sql_result::SqlResult { rows, ..Default::default() }));
     model
 }

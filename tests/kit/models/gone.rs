@@ -5,7 +5,7 @@
 use super::*;
 
 /// The picture of the sketch: s1 frozen under FIRST 1, eight commits wait, the countdown runs.
-pub fn frozen() -> Model {
+pub fn frozen() -> Lab {
     let mut model = loaded();
     let s1 = node(&mut model, "s1");
     (s1.state, s1.state_since) = (NodeState::Frozen, at(188.3));
@@ -44,7 +44,7 @@ pub fn frozen() -> Model {
 }
 
 /// A commit of each client has waited for four seconds.
-fn commits_wait(model: &mut Model) {
+fn commits_wait(model: &mut Lab) {
     seen(model, "p").waiting = (0..8)
         .map(|i| WaitingCommit {
             pid: 4_100 + i,
@@ -53,7 +53,7 @@ fn commits_wait(model: &mut Model) {
             query: "INSERT INTO replab.writes VALUES ($1, $2)".into(),
         })
         .collect();
-    model.writer.pulse = WriterPulse {
+    model.groups[0].writer.pulse = WriterPulse {
         interval_us: 250_000,
         waiting: (1..=8).map(|c| InFlight { client: c, seq: next(c), age_us: 4_000_000 }).collect(),
         connected: 8,
@@ -68,12 +68,12 @@ fn next(client: u32) -> u64 {
 }
 
 /// p was killed under load.
-pub fn killed() -> Model {
+pub fn killed() -> Lab {
     after_a_kill(loaded(), WAL - 600, WAL - 9_000)
 }
 
 /// p is killed. The standbys know at once; each has flushed and replayed what it was sent.
-fn after_a_kill(mut model: Model, s1: u64, s2: u64) -> Model {
+fn after_a_kill(mut model: Lab, s1: u64, s2: u64) -> Lab {
     goes_down(node(&mut model, "p"), 190.0, 137);
     for (name, wal) in [("s1", s1), ("s2", s2)] {
         let sample = seen(&mut model, name);
@@ -84,7 +84,7 @@ fn after_a_kill(mut model: Model, s1: u64, s2: u64) -> Model {
         let node = node(&mut model, name);
         node.before = node.seen.map(|at| (Stamp(at.0 - 250_000), timeline, Lsn(wal)));
     }
-    model.writer.pulse =
+    model.groups[0].writer.pulse =
         WriterPulse { interval_us: 250_000, trouble: Some("connection to p refused".into()), ..WriterPulse::default() };
     books(&mut model, ACKED, 8, 0);
     history(&mut model, 2.4, false);
@@ -108,24 +108,24 @@ fn after_a_kill(mut model: Model, s1: u64, s2: u64) -> Model {
 }
 
 /// p is dead, and who has what was acknowledged isn't known without s2, which is down. The lab's heart doesn't beat.
-pub fn waiting_election() -> Model {
+pub fn waiting_election() -> Lab {
     let mut model = loaded();
     goes_down(node(&mut model, "s2"), 150.0, 0);
     seen(&mut model, "p").senders.retain(|row| row.name == "s1");
     tell(&mut model, 150.0, Who::You, Tone::Plain, "stop s2: s2 is shut down cleanly", &[]);
     let mut model = after_a_kill(model, WAL - 600, WAL - (40 << 20));
-    model.heartbeat = false;
-    model.detector.auto = Some(AutoFailover::default());
+    model.groups[0].heartbeat = false;
+    model.groups[0].detector.auto = Some(AutoFailover::default());
     let (id, kind) = (OpId(8), Kind::Failover(Cause::Refused));
     let mut handover = Handover::new(id, kind, Some(name("p")), at(190.0), true);
     (handover.detected, handover.waits_for) = (Some(at(190.1)), vec!["s2".to_owned()]);
-    model.handovers.push(handover);
-    model.ops.insert(id, op(Some("failover".parse().unwrap()), Origin::Lab, 190.1));
+    model.groups[0].handovers.push(handover);
+    model.shared.ops.insert(id, op(Some("failover".parse().unwrap()), Origin::Lab, 190.1));
     model
 }
 
 /// s1 was promoted after p was killed, without a rule, and the clients write to it, slower.
-fn s1_promoted() -> Model {
+fn s1_promoted() -> Lab {
     let mut model = loaded();
     asynchronous(&mut model);
     // p was ahead.
@@ -133,16 +133,17 @@ fn s1_promoted() -> Model {
     (p.wal, p.flushed) = (Lsn(WAL + 1_400), Some(Lsn(WAL + 1_400)));
     let mut model = after_a_kill(model, WAL, WAL);
     let wal = WAL + 4_000;
-    model.primary = Some(name("s1"));
-    model.timelines.push(timeline(2, Some(WAL), "s1", 191.2));
+    model.groups[0].primary = Some(name("s1"));
+    model.groups[0].timelines.push(timeline(2, Some(WAL), "s1", 191.2));
     let all = Some(Lsn(wal));
     let row = SenderRow { sent: all, write: all, flush: all, replay: all, ..sender("s2", "async", [0; 4]) };
     *seen(&mut model, "s1") = Sample { timeline: 2, senders: vec![row], ..sample(Role::Primary, wal) };
     *seen(&mut model, "s2") = Sample { timeline: 2, receiver: Some(receiver(2)), ..sample(Role::Standby, wal) };
     (node(&mut model, "s1").upstream, node(&mut model, "s2").upstream) = (None, Some(name("s1")));
     (node(&mut model, "s1").history, node(&mut model, "s2").history) = (Some(1), Some(1));
-    model.writer.plan = WriterPlan { target: Some(name("s1")), rate: Rate::PerSecond(20), ..model.writer.plan };
-    model.writer.pulse = WriterPulse {
+    model.groups[0].writer.plan =
+        WriterPlan { target: Some(name("s1")), rate: Rate::PerSecond(20), ..model.groups[0].writer.plan };
+    model.groups[0].writer.pulse = WriterPulse {
         interval_us: 250_000,
         commits: 5,
         p50_us: Some(800),
@@ -158,12 +159,12 @@ fn s1_promoted() -> Model {
 }
 
 /// The same when it was verified: 7 acknowledged writes had not come to s1, and p can't be asked.
-pub fn promoted() -> Model {
+pub fn promoted() -> Lab {
     let mut model = s1_promoted();
     let tally =
         NodeTally { rows: ACKED - 7 + 2 + SINCE, present: ACKED - 7 + SINCE, missing: 7, ..NodeTally::default() };
     let unreadable = NodeTally { unreadable: Some("p is down".into()), ..NodeTally::default() };
-    model.verification = Some(Verification {
+    model.groups[0].verification = Some(Verification {
         at: at(192.0),
         primary: Some(name("s1")),
         nodes: [(name("s1"), tally.clone()), (name("s2"), tally), (name("p"), unreadable)].into(),
@@ -186,13 +187,13 @@ fn not_on_s1() -> Ids {
 }
 
 /// p runs again beside s1, where the writer is: the 7 writes are there.
-pub fn split_brain() -> Model {
+pub fn split_brain() -> Lab {
     let mut model = promoted();
     let p = node(&mut model, "p");
     (p.state, p.state_since, p.unreachable, p.seen) = (NodeState::Running, at(191.5), None, Some(at(192.3)));
     // Its recovery has ended with a checkpoint.
     p.sample = Some(Sample { start_epoch_us: 191_500_000, ..sample(Role::Primary, WAL + 1_600) });
-    let judged = model.verification.as_mut().unwrap();
+    let judged = model.groups[0].verification.as_mut().unwrap();
     judged
         .nodes
         .insert(name("p"), NodeTally { rows: ACKED + 2, present: ACKED, apart: 7 + SINCE, ..NodeTally::default() });
@@ -207,12 +208,12 @@ pub fn split_brain() -> Model {
 }
 
 /// Two standbys were promoted off one timeline; s1, which the clients left, is fenced.
-pub fn two_of_one_number() -> Model {
+pub fn two_of_one_number() -> Lab {
     let mut model = s1_promoted();
-    model.primary = Some(name("s2"));
-    model.writer.plan.target = Some(name("s2"));
+    model.groups[0].primary = Some(name("s2"));
+    model.groups[0].writer.plan.target = Some(name("s2"));
     let off_the_first = Timeline { off: Some(0), parent: Some(1), ..timeline(2, Some(WAL), "s2", 191.6) };
-    model.timelines.push(off_the_first);
+    model.groups[0].timelines.push(off_the_first);
     seen(&mut model, "s1").senders.clear();
     goes_down(node(&mut model, "s1"), 191.8, 137);
     *seen(&mut model, "s2") = Sample { timeline: 2, ..sample(Role::Primary, WAL + 4_000) };
@@ -222,14 +223,14 @@ pub fn two_of_one_number() -> Model {
 }
 
 /// The clients stay on the old primary, whose rule nobody can satisfy across the cut; another one was promoted over there.
-pub fn left_on_the_old_primary() -> Model {
+pub fn left_on_the_old_primary() -> Lab {
     let mut model = loaded();
     let p = seen(&mut model, "p");
     "ANY 1 (s1, s2)".clone_into(&mut p.settings.synchronous_standby_names);
     let silent = |s| SenderRow { reply_age_us: Some(4_000_000), ..sender(s, "quorum", [0, 8_704, 8_704, 8_704]) };
     p.senders = ["s1", "s2"].map(silent).to_vec();
-    let pairs = "p | s1 s2".parse::<Which>().unwrap().pairs(model.names());
-    model.links.harm(pairs, Harm::Cut);
+    let pairs = "p | s1 s2".parse::<Which>().unwrap().pairs(model.groups[0].names());
+    model.shared.links.harm(pairs, Harm::Cut);
     commits_wait(&mut model);
     // Nothing has been written on timeline 2 but its beginning.
     let had = WAL - 8_704;
@@ -239,9 +240,9 @@ pub fn left_on_the_old_primary() -> Model {
     hears_nothing(s2, 4_000_000);
     let s1 = node(&mut model, "s1");
     (s1.upstream, s1.history) = (None, Some(1));
-    model.timelines.push(timeline(2, Some(had), "s1", 190.9));
-    model.primary = Some(name("s1"));
-    model.writer.plan.target = Some(name("p"));
+    model.groups[0].timelines.push(timeline(2, Some(had), "s1", 190.9));
+    model.groups[0].primary = Some(name("s1"));
+    model.groups[0].writer.plan.target = Some(name("p"));
     tell(
         &mut model,
         36.0,
@@ -258,11 +259,11 @@ pub fn left_on_the_old_primary() -> Model {
 }
 
 /// The failure detector counts down to a primary that is frozen, or that its standbys have lost.
-pub fn counting(cut_off: bool) -> Model {
+pub fn counting(cut_off: bool) -> Lab {
     let mut model = live(2, "");
-    model.detector.auto = Some(AutoFailover::default());
+    model.groups[0].detector.auto = Some(AutoFailover::default());
     let mut probe = |when: f64, node: &str, role, wal| {
-        model.detector.probed(
+        model.groups[0].detector.probed(
             at(when),
             &name(node),
             &Probe::Answered { role, wal: Lsn(wal), streams: true },
@@ -278,8 +279,8 @@ pub fn counting(cut_off: bool) -> Model {
         for (node, role) in standbys {
             probe(192.4, node, role, WAL);
         }
-        let pairs = "p | s1 s2".parse::<Which>().unwrap().pairs(model.names());
-        model.links.harm(pairs, Harm::Cut);
+        let pairs = "p | s1 s2".parse::<Which>().unwrap().pairs(model.groups[0].names());
+        model.shared.links.harm(pairs, Harm::Cut);
         for sender in &mut seen(&mut model, "p").senders {
             sender.reply_age_us = Some(1_400_000);
         }
@@ -299,7 +300,7 @@ pub fn counting(cut_off: bool) -> Model {
 }
 
 /// p was killed without a rule in force, and s1 is behind s2.
-pub fn laggard() -> Model {
+pub fn laggard() -> Lab {
     let mut model = loaded();
     asynchronous(&mut model);
     after_a_kill(model, WAL - 600 - 8_704, WAL - 600)

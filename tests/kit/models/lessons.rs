@@ -5,12 +5,12 @@
 use super::*;
 
 /// The frozen picture inside a lesson.
-pub fn lesson() -> Model {
+pub fn lesson() -> Lab {
     let mut model = frozen();
     let say = |text: &str| StepKind::Say(text.into());
     let expect = StepKind::Expect { condition: "waiting > 0".parse().unwrap(), within_ms: 3_000, during_ms: 0 };
     let step = |name: &str, kind| Step::new(name, kind);
-    model.script = Some(Script {
+    model.shared.script = Some(Script {
         name: "10-freeze-is-not-crash".into(),
         title: "Freeze is not crash".into(),
         summary: "s1 frozen: commits wait until the primary gives up on it".into(),
@@ -43,9 +43,9 @@ pub fn lesson() -> Model {
 }
 
 /// The lesson while it waits by itself.
-pub fn lesson_waits() -> Model {
+pub fn lesson_waits() -> Lab {
     let mut model = lesson();
-    let script = model.script.as_mut().unwrap();
+    let script = model.shared.script.as_mut().unwrap();
     script.at = 4;
     script.progress = Progress::Watching { since: at(191.0), held: None };
     script.results.push(StepResult { ok: true, ms: 900, detail: String::new(), told: String::new(), after: 0 });
@@ -53,9 +53,9 @@ pub fn lesson_waits() -> Model {
 }
 
 /// The lesson asks, with a hint taken.
-pub fn lesson_asks() -> Model {
+pub fn lesson_asks() -> Lab {
     let mut model = lesson();
-    let script = model.script.as_mut().unwrap();
+    let script = model.shared.script.as_mut().unwrap();
     let question = Question {
         text: "## What will the commits do?\n\ns1 is **frozen**, s2 is well.".into(),
         choices: vec!["They go on with s2".into(), "They wait until p gives up on s1".into()],
@@ -74,9 +74,9 @@ pub fn lesson_asks() -> Model {
 }
 
 /// And tells: the answer was wrong.
-pub fn lesson_tells() -> Model {
+pub fn lesson_tells() -> Lab {
     let mut model = lesson_asks();
-    let script = model.script.as_mut().unwrap();
+    let script = model.shared.script.as_mut().unwrap();
     script.answers.insert(3, 0);
     let passed =
         StepResult { ok: true, ms: 900, detail: "nobody waits after 0.9 s".into(), told: String::new(), after: 0 };
@@ -86,18 +86,18 @@ pub fn lesson_tells() -> Model {
 }
 
 /// The lesson goes on by itself, at twice the usual pace.
-pub fn lesson_auto() -> Model {
+pub fn lesson_auto() -> Lab {
     let mut model = lesson();
-    let now = model.now;
-    let script = model.script.as_mut().unwrap();
+    let now = model.shared.now;
+    let script = model.shared.script.as_mut().unwrap();
     (script.auto, script.speed, script.progress) = (Some(at(10.0)), 2, Progress::Reading(now));
     model
 }
 
 /// And is over.
-pub fn lesson_over() -> Model {
+pub fn lesson_over() -> Lab {
     let mut model = lesson_tells();
-    let script = model.script.as_mut().unwrap();
+    let script = model.shared.script.as_mut().unwrap();
     let told = StepResult { ok: true, ms: 9_000, detail: "answered wrongly".into(), told: String::new(), after: 0 };
     script.results.push(told);
     script.at = script.steps.len();
@@ -105,9 +105,9 @@ pub fn lesson_over() -> Model {
 }
 
 /// It stopped: what it waited for did not come.
-pub fn lesson_stopped() -> Model {
+pub fn lesson_stopped() -> Lab {
     let mut model = lesson_waits();
-    let script = model.script.as_mut().unwrap();
+    let script = model.shared.script.as_mut().unwrap();
     script.steps[4].name = "nobody waits any more".into();
     let detail = "waiting = 0: it is 8 (after 8004 ms)".into();
     script.results.push(StepResult { ok: false, ms: 8_004, detail, told: String::new(), after: 0 });

@@ -19,7 +19,7 @@ use replab::model::replication::sync_rule::SyncRule;
 use replab::model::work::history::{History, Point};
 use replab::model::work::ledger::{Ack, IdRange, Ids, Ledger};
 use replab::model::work::verdict::{NodeTally, Side, Verification};
-use replab::model::{ExactStep, Logged, Lsn, Model, Node, NodeName, Op, Stage, Stamp};
+use replab::model::{ExactStep, Group, Lab, Logged, Lsn, Node, NodeName, Op, Stage, Stamp};
 
 mod files;
 mod gone;
@@ -112,32 +112,33 @@ pub fn sender(name: &str, sync: &str, behind: [u64; 4]) -> SenderRow {
 }
 
 /// Nodes as a topology has them, nothing known of any.
-fn blank(topology: Topology) -> Model {
-    let mut model = Model {
+fn blank(topology: Topology) -> Lab {
+    let mut model = Lab::from(Group {
         primary: topology.primary().cloned(),
         nodes: topology.nodes.iter().map(|n| Node::new(n.name.clone(), n.upstream.clone())).collect(),
         heartbeat: true,
-        ..Model::default()
-    };
-    (model.now, model.topology) = (at(4.2), topology);
-    (model.lab, model.runtime, model.source) = ("1f2e3d4c".into(), "docker".into(), "postgres:18".into());
+        ..Group::default()
+    });
+    (model.shared.now, model.shared.topology) = (at(4.2), topology);
+    (model.shared.lab, model.shared.runtime, model.shared.source) =
+        ("1f2e3d4c".into(), "docker".into(), "postgres:18".into());
     model
 }
 
-pub fn starting() -> Model {
+pub fn starting() -> Lab {
     let mut model = blank(Topology::primary_with(2));
-    model.phase = "starting p".into();
-    model.nodes[0].phase = Some("starting the server".into());
-    model.nodes[0].state = NodeState::Running;
-    model.nodes[1].phase = Some("copying the template".into());
+    model.shared.phase = "starting p".into();
+    model.groups[0].nodes[0].phase = Some("starting the server".into());
+    model.groups[0].nodes[0].state = NodeState::Running;
+    model.groups[0].nodes[1].phase = Some("copying the template".into());
     model
 }
 
-pub fn failed() -> Model {
+pub fn failed() -> Lab {
     let mut model = starting();
     let why = "create p: the image postgres:18 is not on this machine and pulling it got no bytes for 10 s. \
                Try `replab doctor`, or `replab --runtime process`.";
-    model.stage = Stage::Failed(why.into());
+    model.shared.stage = Stage::Failed(why.into());
     model
 }
 
@@ -153,15 +154,15 @@ fn counted(rule: &str, standby: &str) -> &'static str {
 }
 
 /// A lab that runs: p with standbys, a rule, nobody writes.
-pub fn live(standbys: u32, rule: &str) -> Model {
+pub fn live(standbys: u32, rule: &str) -> Lab {
     let mut model = blank(Topology::primary_with(standbys));
-    model.stage = Stage::Live;
-    model.now = at(192.4);
-    model.postgres = "18.6".into();
-    model.system_identifier = Some(SYSTEM);
-    model.timelines = vec![timeline(1, None, "p", 2.9)];
-    model.bring_up_ms = Some(2_900);
-    for node in &mut model.nodes {
+    model.shared.stage = Stage::Live;
+    model.shared.now = at(192.4);
+    model.shared.postgres = "18.6".into();
+    model.groups[0].system_identifier = Some(SYSTEM);
+    model.groups[0].timelines = vec![timeline(1, None, "p", 2.9)];
+    model.shared.bring_up_ms = Some(2_900);
+    for node in &mut model.groups[0].nodes {
         let part = if node.upstream.is_none() { Role::Primary } else { Role::Standby };
         node.state = NodeState::Running;
         node.seen = Some(at(192.3));
@@ -172,7 +173,7 @@ pub fn live(standbys: u32, rule: &str) -> Model {
     let p = seen(&mut model, "p");
     rule.clone_into(&mut p.settings.synchronous_standby_names);
     p.senders = names.map(|name| sender(&name, counted(rule, &name), [0; 4])).collect();
-    model.writer.plan = WriterPlan {
+    model.groups[0].writer.plan = WriterPlan {
         target: Some(name("p")),
         clients: 4,
         rate: Rate::PerSecond(20),
@@ -181,18 +182,18 @@ pub fn live(standbys: u32, rule: &str) -> Model {
         held: false,
         mix: None,
     };
-    model.writer.pulse_at = at(192.3);
-    model.writer.pulse.interval_us = 250_000;
+    model.groups[0].writer.pulse_at = at(192.3);
+    model.groups[0].writer.pulse.interval_us = 250_000;
     tell(&mut model, 2.9, Who::Lab, Tone::Good, "the lab is up: p with s1 and s2, PostgreSQL 18.6, in 2.9 s", &[]);
     model
 }
 
-fn node<'a>(model: &'a mut Model, name: &str) -> &'a mut Node {
-    model.nodes.iter_mut().find(|n| n.name.as_str() == name).unwrap()
+fn node<'a>(model: &'a mut Lab, name: &str) -> &'a mut Node {
+    model.groups[0].nodes.iter_mut().find(|n| n.name.as_str() == name).unwrap()
 }
 
 /// What was last seen of a node.
-fn seen<'a>(model: &'a mut Model, name: &str) -> &'a mut Sample {
+fn seen<'a>(model: &'a mut Lab, name: &str) -> &'a mut Sample {
     node(model, name).sample.as_mut().unwrap()
 }
 
@@ -224,22 +225,22 @@ fn hears_nothing(standby: &mut Sample, since_us: i64) {
     standby.receiver.as_mut().unwrap().last_msg_age_us = Some(since_us);
 }
 
-pub fn tell(model: &mut Model, when: f64, who: Who, tone: Tone, text: &str, steps: &[&str]) {
+pub fn tell(model: &mut Lab, when: f64, who: Who, tone: Tone, text: &str, steps: &[&str]) {
     let steps = steps.iter().map(|text| ExactStep::Note((*text).to_owned())).collect();
-    model.journal.add(Entry { at: at(when), who, tone, text: text.into(), steps });
+    model.shared.journal.add(Entry { at: at(when), who, tone, text: text.into(), steps });
 }
 
 /// What became of the writes of eight clients. They are even: what doesn't divide is the first ones'.
-fn books(model: &mut Model, acked: u64, unknown: u64, pending: u64) {
-    model.ledger = Ledger::default();
+fn books(model: &mut Lab, acked: u64, unknown: u64, pending: u64) {
+    model.groups[0].ledger = Ledger::default();
     for client in 1..=8 {
         let mut seq = 1;
         for (all, ack) in [(acked, Some(Ack::Acked)), (unknown, Some(Ack::Unknown)), (pending, None)] {
             let n = all / 8 + u64::from(u64::from(client) <= all % 8);
             if n > 0 {
                 let range = IdRange { client, first: seq, last: seq + n - 1 };
-                model.ledger.tried(&[range]);
-                model.ledger.wrote(&ack.map(|ack| (range, ack)).into_iter().collect::<Vec<_>>());
+                model.groups[0].ledger.tried(&[range]);
+                model.groups[0].ledger.wrote(&ack.map(|ack| (range, ack)).into_iter().collect::<Vec<_>>());
                 seq += n;
             }
         }
@@ -247,14 +248,14 @@ fn books(model: &mut Model, acked: u64, unknown: u64, pending: u64) {
 }
 
 /// A minute of history; commits stop at `stop` seconds before now, and the oldest waits since then or is gone.
-fn history(model: &mut Model, stop: f64, waits: bool) {
-    model.history = History::default();
+fn history(model: &mut Lab, stop: f64, waits: bool) {
+    model.groups[0].history = History::default();
     for i in 0..240 {
         let ago = 60.0 - f64::from(i) * 0.25;
         let wave = (f64::from(i) / 9.0).sin();
         let stopped = ago < stop;
-        model.history.push(Point {
-            at: Stamp(model.now.0 - (ago * 1e6) as u64),
+        model.groups[0].history.push(Point {
+            at: Stamp(model.shared.now.0 - (ago * 1e6) as u64),
             commits_per_s: if stopped { 0.0 } else { 1_150.0 + 140.0 * wave },
             p50_us: (!stopped).then_some((900.0 + 150.0 * wave) as u64),
             p99_us: (!stopped).then_some((2_100.0 + 900.0 * wave) as u64),
@@ -270,12 +271,13 @@ fn history(model: &mut Model, stop: f64, waits: bool) {
 }
 
 /// Eight clients flat out, FIRST 1, all well.
-pub fn loaded() -> Model {
+pub fn loaded() -> Lab {
     let mut model = live(2, "FIRST 1 (s1, s2)");
     let senders = vec![sender("s1", "sync", [0, 312, 624, 1_400]), sender("s2", "potential", [0, 700, 4_096, 9_200])];
     seen(&mut model, "p").senders = senders;
-    model.writer.plan = WriterPlan { clients: 8, rate: Rate::Max, paused: false, ..model.writer.plan };
-    model.writer.pulse = WriterPulse {
+    model.groups[0].writer.plan =
+        WriterPlan { clients: 8, rate: Rate::Max, paused: false, ..model.groups[0].writer.plan.clone() };
+    model.groups[0].writer.pulse = WriterPulse {
         interval_us: 250_000,
         commits: 301,
         p50_us: Some(910),
@@ -300,7 +302,7 @@ pub fn loaded() -> Model {
 }
 
 /// The rule was taken away before what follows.
-fn asynchronous(model: &mut Model) {
+fn asynchronous(model: &mut Lab) {
     let p = seen(model, "p");
     p.settings.synchronous_standby_names.clear();
     p.senders.iter_mut().for_each(|row| row.sync_state = SyncState::Async);
@@ -309,18 +311,18 @@ fn asynchronous(model: &mut Model) {
 }
 
 /// The engine went away.
-pub fn stale() -> Model {
+pub fn stale() -> Lab {
     let mut model = loaded();
-    model.engine_down = Some((at(180.0), "connection to /var/run/docker.sock refused".into()));
-    model.nodes.iter_mut().for_each(|node| unreachable(node, 180.2, "timed out"));
-    model.writer.pulse_at = at(180.0);
+    model.shared.engine_down = Some((at(180.0), "connection to /var/run/docker.sock refused".into()));
+    model.groups[0].nodes.iter_mut().for_each(|node| unreachable(node, 180.2, "timed out"));
+    model.groups[0].writer.pulse_at = at(180.0);
     model
 }
 
 /// s1 cut off for two seconds, s2's replay paused, s3 below s2, an add under way.
-pub fn busy() -> Model {
+pub fn busy() -> Lab {
     let mut model = live(3, "ANY 1 (s1, s2, s3)");
-    model.links.harm(vec![(end("p"), end("s1")), (end("s1"), end("p"))], Harm::Cut);
+    model.shared.links.harm(vec![(end("p"), end("s1")), (end("s1"), end("p"))], Harm::Cut);
     seen(&mut model, "p").senders = vec![
         SenderRow { reply_age_us: Some(2_300_000), ..sender("s1", "quorum", [0, 90_000, 90_000, 90_000]) },
         sender("s2", "quorum", [0, 0, 0, 45_000]),
@@ -334,13 +336,13 @@ pub fn busy() -> Model {
     s2.senders = vec![sender("s3", "async", [0; 4])];
     node(&mut model, "s2").paused_by_hand = true;
     node(&mut model, "s3").upstream = Some(name("s2"));
-    model.nodes.push(Node {
+    model.groups[0].nodes.push(Node {
         phase: Some("pg_basebackup 40%".into()),
         state: NodeState::Running,
         ..Node::new(name("s4"), Some(name("p")))
     });
     let command = Some("add s4".parse().unwrap());
-    model.ops.insert(OpId(9), op(command, Origin::You, 190.2));
+    model.shared.ops.insert(OpId(9), op(command, Origin::You, 190.2));
     model
 }
 
@@ -361,7 +363,7 @@ fn op(command: Option<replab::model::commands::Command>, origin: Origin, since: 
 }
 
 /// s1 slow both ways and throttled one way, s2 cut one way, the clients' link slow; counted.
-pub fn links() -> Model {
+pub fn links() -> Lab {
     let mut model = live(2, "FIRST 1 (s1, s2)");
     let harms = [
         ("p s1", Harm::Slow(Slow::new(80_000, 10_000).unwrap())),
@@ -370,10 +372,10 @@ pub fn links() -> Model {
         ("client p", Harm::Slow(Slow::new(40_000, 0).unwrap())),
     ];
     for (which, harm) in harms {
-        let pairs = which.parse::<Which>().unwrap().pairs(model.names());
-        model.links.harm(pairs, harm);
+        let pairs = which.parse::<Which>().unwrap().pairs(model.groups[0].names());
+        model.shared.links.harm(pairs, harm);
     }
-    model.traffic = vec![Traffic {
+    model.shared.traffic = vec![Traffic {
         from: end("s1"),
         to: end("p"),
         up: Passed { bytes: 48_211, messages: Some(1_204) },
@@ -387,11 +389,11 @@ pub fn links() -> Model {
 }
 
 /// s1 on its own, and a link refused that is a follower's of it no more.
-pub fn isolated() -> Model {
+pub fn isolated() -> Lab {
     let mut model = live(3, "ANY 1 (s1, s2, s3)");
-    let all = Which::Of(end("s1")).pairs(model.names());
-    model.links.harm(all, Harm::Cut);
-    model.links.harm(vec![(end("s2"), end("p")), (end("p"), end("s2"))], Harm::Refuse);
+    let all = Which::Of(end("s1")).pairs(model.groups[0].names());
+    model.shared.links.harm(all, Harm::Cut);
+    model.shared.links.harm(vec![(end("s2"), end("p")), (end("p"), end("s2"))], Harm::Refuse);
     seen(&mut model, "p").senders.retain(|s| s.name != "s2");
     seen(&mut model, "s2").receiver = None;
     model
@@ -399,12 +401,12 @@ pub fn isolated() -> Model {
 
 /// Three standbys of an asynchronous primary are down. s1 is away for long: its slot is beyond the limit; s2's is lost; s3 has just gone;
 /// and the disk is nearly full.
-pub fn slots() -> Model {
+pub fn slots() -> Lab {
     let mut model = loaded();
     asynchronous(&mut model);
     let s3 =
         Node { history: Some(0), sample: Some(sample(Role::Standby, WAL)), ..Node::new(name("s3"), Some(name("p"))) };
-    model.nodes.push(s3);
+    model.groups[0].nodes.push(s3);
     let slot = |name: &str, status: &str, kept: u64, safe: i64| SlotRow {
         name: name.into(),
         active: false,
@@ -432,10 +434,10 @@ pub fn slots() -> Model {
     let p = seen(&mut model, "p");
     p.senders.clear();
     p.slots = vec![slot("s1", "unreserved", 70, -6), lost, slot("s3", "reserved", 20, 44)];
-    model.disk_free = Some(700 << 20);
-    model.disk_floor = 1 << 30;
-    model.disk_low = true;
-    model.writer.pulse = WriterPulse { interval_us: 250_000, connected: 8, ..WriterPulse::default() };
+    model.shared.disk_free = Some(700 << 20);
+    model.shared.disk_floor = 1 << 30;
+    model.shared.disk_low = true;
+    model.groups[0].writer.pulse = WriterPulse { interval_us: 250_000, connected: 8, ..WriterPulse::default() };
     books(&mut model, ACKED, 0, 0);
     history(&mut model, 42.4, false);
     let low = "only 700.0 MB are free on the disk of the nodes' data, less than the floor of 1.0 GB: the writer is held. Make room, \

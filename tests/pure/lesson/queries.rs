@@ -76,13 +76,13 @@ fn sql_is_asked_again_until_it_gives_what_it_must() {
 #[test]
 fn the_journal_has_the_last_answer_of_sql_that_is_repeated() {
     let mut lab = Lab::live("[[step]]\nsql = \"SELECT 1\"\non = \"s1\"\nvalue = 7\nwithin = \"9s\"\n", false);
-    let before = lab.model.journal.written();
+    let before = lab.model.shared.journal.written();
     for value in ["4", "5", "6", "7"] {
         lab.answer(rows(&[value]));
         lab.wait_ms(1_000);
-        assert!(lab.model.ops.values().all(|op| op.again), "the top of the screen stays as it is");
+        assert!(lab.model.shared.ops.values().all(|op| op.again), "the top of the screen stays as it is");
     }
-    let told: Vec<&str> = lab.model.journal.since(before - 1).map(|entry| entry.text.as_str()).collect();
+    let told: Vec<&str> = lab.model.shared.journal.since(before - 1).map(|entry| entry.text.as_str()).collect();
     assert_eq!(told, ["sql s1 SELECT 1", "s1 answers: 7"]);
 }
 
@@ -129,9 +129,10 @@ session = "a"
 fn a_session_runs_in_the_background_and_is_kept() {
     let mut lab = Lab::live(SESSION, false);
     assert_eq!(lab.script().at, 1, "the lesson goes on while it runs");
-    assert_eq!(lab.model.sessions[&name("a")].word(), "running");
+    assert_eq!(lab.model.shared.sessions[&name("a")].word(), "running");
     lab.msg(Msg::Command("sql p:a SELECT 1".parse().unwrap(), Origin::You));
-    let refused = lab.model.journal.entries().any(|e| e.text.contains("session a still runs its last statement"));
+    let refused =
+        lab.model.shared.journal.entries().any(|e| e.text.contains("session a still runs its last statement"));
     assert!(refused && lab.acts.len() == 1, "one statement at a time");
     lab.answer(SqlResult { standing: Standing::InTransaction, ..SqlResult::default() });
     lab.wait_ms(2_100);
@@ -143,14 +144,14 @@ fn a_session_runs_in_the_background_and_is_kept() {
     assert!(!lab.closed);
     lab.done(id, Ok(Happened::Sql(SqlResult { tag: "COMMIT".into(), ..SqlResult::default() })));
     assert!(lab.script().over() && lab.closed, "at the end the lesson's sessions are closed");
-    assert_eq!(lab.model.sessions[&name("a")].word(), "closed");
+    assert_eq!(lab.model.shared.sessions[&name("a")].word(), "closed");
 }
 
 /// Nothing runs in it, so nobody else would notice. A statement that was begun meanwhile is answered by its own end.
 #[test]
 fn a_session_that_its_server_ends_is_closed_at_once() {
     let mut lab = Lab::live("[[step]]\npause = \"100s\"\n", false);
-    let word = |lab: &Lab| lab.model.sessions[&name("a")].word();
+    let word = |lab: &Lab| lab.model.shared.sessions[&name("a")].word();
     let ended = || Msg::SessionEnded(name("a"), "FATAL 25P03: terminating connection".to_owned());
     let ask = |lab: &mut Lab| {
         lab.msg(Msg::Command("sql s1:a BEGIN".parse().unwrap(), Origin::You));
@@ -165,7 +166,7 @@ fn a_session_that_its_server_ends_is_closed_at_once() {
     lab.msg(ended());
     assert_eq!(word(&lab), "closed");
     let told = |lab: &Lab| {
-        lab.model.journal.entries().filter(|e| e.text.contains("s1 has ended the session a: FATAL")).count()
+        lab.model.shared.journal.entries().filter(|e| e.text.contains("s1 has ended the session a: FATAL")).count()
     };
     assert_eq!(told(&lab), 1);
     let (id, opens) = ask(&mut lab);
@@ -190,7 +191,7 @@ fn a_session_that_ends_without_a_word_was_not_ended_by_its_server() {
             lab.msg(Msg::Command(command.parse().unwrap(), Origin::You));
         }
         lab.msg(Msg::SessionEnded(name("a"), said.to_owned()));
-        lab.model.journal.entries().next_back().unwrap().text.clone()
+        lab.model.shared.journal.entries().next_back().unwrap().text.clone()
     };
     let lost = "the session a is gone: its connection to s1 ended without a word";
     assert_eq!(gone(Some("kill s1"), ""), format!("{lost} during `kill s1`"));
@@ -231,12 +232,12 @@ fn a_session_ends_with_its_server() {
     let mut lab = Lab::live(SESSION, false);
     let (id, _) = lab.acts.pop().unwrap();
     lab.done(id, Err("the connection ended".into()));
-    assert_eq!(lab.model.sessions[&name("a")].word(), "closed");
+    assert_eq!(lab.model.shared.sessions[&name("a")].word(), "closed");
     let mut lab = Lab::live(SESSION, false);
     lab.answer(SqlResult::default());
-    assert_eq!(lab.model.sessions[&name("a")].word(), "idle");
+    assert_eq!(lab.model.shared.sessions[&name("a")].word(), "idle");
     lab.msg(Msg::Observed(Observation::Node(name("p"), Look::State(NodeState::Exited(Some(137))))));
-    assert_eq!(lab.model.sessions[&name("a")].word(), "closed");
+    assert_eq!(lab.model.shared.sessions[&name("a")].word(), "closed");
 }
 
 #[test]

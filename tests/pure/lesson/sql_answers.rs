@@ -7,7 +7,7 @@ use replab::model::commands::Origin;
 use replab::model::lab::messages::{Msg, Playback};
 use replab::model::nodes::sql_result::SqlResult;
 
-use crate::screens::{picture_of, press, view};
+use crate::screens::{picture, press, view};
 
 const ITEMS: &str = r#"
 [[step]]
@@ -34,7 +34,7 @@ fn asked(then: &str) -> Lab {
 #[test]
 fn values_that_are_compared_stand_side_by_side() {
     let lab = asked("[[step]]\nlook = \"# Swapped\"\n");
-    let drawn = picture_of(&lab.model, &view(), (80, 24));
+    let drawn = picture(&lab.model, &view(), (80, 24));
     for line in [
         "SELECT value FROM items → p: changed by b   s1: changed by a",
         "s1: CREATE TABLE notes (text text)  ",
@@ -48,7 +48,7 @@ fn values_that_are_compared_stand_side_by_side() {
 fn y_copies_the_statements() {
     let lab = asked("[[step]]\nlook = \"# Swapped\"\n");
     let mut view = view();
-    let copied = press(&mut view, lab.model.first(), Key::Char('y'));
+    let copied = press(&mut view, &lab.model, Key::Char('y'));
     let wanted = "-- on p, s1\nSELECT value FROM items;\n-- on s1\nCREATE TABLE notes (text text);";
     assert!(matches!(&copied[..], [Intent::Copy(text)] if text == wanted), "{copied:?}");
     assert!(view.toast.as_ref().is_some_and(|toast| toast.text.ends_with("the lesson's SQL")), "{:?}", view.toast);
@@ -59,7 +59,7 @@ fn y_copies_the_statements() {
 fn a_question_hides_them_until_its_answer() {
     let ask = "[[step]]\nask = \"Who wrote it?\"\nchoices = [\"b\", \"a\"]\nanswer = 1\nwhy = \"So.\"\n";
     let mut lab = asked(ask);
-    let shows = |lab: &Lab| picture_of(&lab.model, &view(), (80, 24)).contains("SELECT value FROM items →");
+    let shows = |lab: &Lab| picture(&lab.model, &view(), (80, 24)).contains("SELECT value FROM items →");
     assert!(!shows(&lab));
     lab.key(Playback::Answer(0));
     assert!(shows(&lab));
@@ -71,7 +71,7 @@ fn the_learners_own_statement_is_shown_like_the_labs() {
     let mut lab = Lab::live(steps, true);
     lab.msg(Msg::Command("sql p SELECT 1".parse().unwrap(), Origin::You));
     lab.answer(rows(&["1"]));
-    let drawn = picture_of(&lab.model, &view(), (80, 24));
+    let drawn = picture(&lab.model, &view(), (80, 24));
     assert!(drawn.contains("p: SELECT 1 → 1"), "{drawn}");
 }
 
@@ -83,7 +83,7 @@ fn the_sql_window_keeps_ones_own_answer_while_the_lesson_asks_on() {
     lab.key(Playback::Next);
     lab.answer(rows(&["the lesson's row"]));
     let mut view = view();
-    press(&mut view, lab.model.first(), Key::Char('i'));
-    let drawn = picture_of(&lab.model, &view, (80, 24));
+    press(&mut view, &lab.model, Key::Char('i'));
+    let drawn = picture(&lab.model, &view, (80, 24));
     assert!(drawn.contains("┃ my own row"), "{drawn}");
 }

@@ -38,7 +38,7 @@ fn in_auto_play_texts_give_way_after_a_time_for_their_words_and_questions_wait()
     lab.wait_ms(60_000);
     assert_eq!(lab.script().at, 0, "without auto-play a text waits for ever");
     lab.key(Playback::Auto);
-    let (left, whole) = lab.script().goes_on_in(lab.model.now).unwrap();
+    let (left, whole) = lab.script().goes_on_in(lab.model.shared.now).unwrap();
     assert!(left == whole, "what was read before doesn't count: {left} of {whole}");
     let long = until_step(&mut lab, 1);
     let short = until_step(&mut lab, 2);
@@ -135,11 +135,11 @@ fn a_text_of_what_is_so_comes_when_it_is_and_stays_until_it_was_read() {
     let reads = |lab: &Lab| matches!(lab.script().progress, Progress::Reading(_)).then_some(lab.script().at);
     assert_eq!((reads(&lab), lab.script().looks_at().len()), (Some(1), 1));
     lab.wait(60_000);
-    assert!(reads(&lab) == Some(1) && !lab.script().tells_of_the_past(lab.model.now));
+    assert!(reads(&lab) == Some(1) && !lab.script().tells_of_the_past(lab.model.shared.now));
     // It ends by itself: that is told, and the text stays.
     lab.msg(Msg::Observed(Observation::Node(name("s1"), Look::State(NodeState::Running))));
     lab.wait(5_000);
-    assert!(reads(&lab) == Some(1) && lab.script().tells_of_the_past(lab.model.now));
+    assert!(reads(&lab) == Some(1) && lab.script().tells_of_the_past(lab.model.shared.now));
     lab.msg(Msg::Play(Playback::Next));
     assert_eq!(reads(&lab), Some(2));
 }

@@ -9,7 +9,6 @@ use replab::model::nodes::sample::{Look, NodeState, Observation};
 use replab::model::work::verdict::Verification;
 
 use super::{Lab, name};
-use crate::kit::by_hand::change;
 
 const FREEZE: &str = r#"
 [[step]]
@@ -46,7 +45,7 @@ impl Lab {
     }
 
     fn last(&self) -> &str {
-        &self.model.journal.entries().last().unwrap().text
+        &self.model.shared.journal.entries().last().unwrap().text
     }
 }
 
@@ -60,7 +59,7 @@ fn the_text_stays_until_the_learner_has_acted() {
     assert_eq!(lab.acts.len(), 1, "the lab doesn't do it once more");
     lab.is_frozen();
     assert_eq!((lab.script().at, lab.script().results[1].ok), (2, true));
-    assert_eq!(lab.script().stands_by(lab.model.now), None, "this was the lesson's own act");
+    assert_eq!(lab.script().stands_by(lab.model.shared.now), None, "this was the lesson's own act");
 }
 
 #[test]
@@ -85,7 +84,7 @@ fn another_act_is_told_with_what_was_asked_and_how_to_undo_it() {
     for part in ["asks for `freeze s1`", "`replay resume s1` undoes yours", "`[` begins the chapter anew"] {
         assert!(said.contains(part), "{said}");
     }
-    let before = lab.model.journal.written();
+    let before = lab.model.shared.journal.written();
     lab.asked("verify");
     assert!(!lab.last().contains("asks for"), "only looking disturbs nothing; {before}");
     lab.asked("freeze s1");
@@ -125,11 +124,11 @@ fn who_leads_the_cluster_away_finds_the_lesson_again() {
     lab.asked("thaw s1");
     lab.turns("s1", NodeState::Running);
     lab.wait(5_000);
-    assert_eq!(lab.script().stands_by(lab.model.now), Some("thaw s1"));
+    assert_eq!(lab.script().stands_by(lab.model.shared.now), Some("thaw s1"));
     lab.asked("freeze s1");
     lab.frozen("s1");
     lab.wait(5_000);
-    assert_eq!((lab.script().stands_by(lab.model.now), lab.script().at), (None, 2));
+    assert_eq!((lab.script().stands_by(lab.model.shared.now), lab.script().at), (None, 2));
     lab.key(Playback::Next);
     assert_eq!(lab.script().at, 3);
 }
@@ -146,7 +145,7 @@ fn space_brings_the_cluster_back_to_the_lesson() {
     lab.key(Playback::Next);
     lab.is_reset();
     lab.is_frozen();
-    assert_eq!((lab.script().at, lab.script().stands_by(lab.model.now)), (2, None));
+    assert_eq!((lab.script().at, lab.script().stands_by(lab.model.shared.now)), (2, None));
 }
 
 /// What the learner did instead may make the lesson's act do harm: a second promotion makes a second primary.
@@ -176,7 +175,7 @@ fn an_act_that_the_learner_has_made_impossible_waits() {
     lab.frozen("s1");
     lab.done(id, Ok(Happened::Plain));
     lab.key(Playback::Next);
-    assert_eq!((lab.script().over(), lab.script().stands_by(lab.model.now)), (false, Some("freeze s1")));
+    assert_eq!((lab.script().over(), lab.script().stands_by(lab.model.shared.now)), (false, Some("freeze s1")));
     lab.key(Playback::Next);
     lab.is_reset();
     assert_eq!(lab.acts.len(), 1, "the lab freezes s1 on its way");
@@ -239,7 +238,7 @@ fn the_labs_way_passes_over_what_is_done() {
     lab.key(Playback::Hint);
     lab.key(Playback::Hint);
     assert_eq!(lab.acts.last().map(|(_, act)| act.clone()), Some(Act::Power(Power::Freeze, name("p"))));
-    let told = lab.model.journal.entries().find(|entry| entry.text.contains("goes on without `freeze s1`"));
+    let told = lab.model.shared.journal.entries().find(|entry| entry.text.contains("goes on without `freeze s1`"));
     assert_eq!(told.map(|entry| entry.tone), Some(Tone::Plain));
 }
 
@@ -248,13 +247,13 @@ fn the_labs_way_passes_over_what_is_done() {
 fn no_way_is_shown_once_writes_are_lost() {
     let mut lab = Lab::live(LOSES, true);
     lab.wait(1_000);
-    let lost = Verification { at: lab.model.now, lost: 81, ..Verification::default() };
-    change(&mut lab.model, |model| model.verification = Some(lost.clone()));
+    let lost = Verification { at: lab.model.shared.now, lost: 81, ..Verification::default() };
+    lab.model.groups[0].verification = Some(lost.clone());
     lab.key(Playback::Hint);
     lab.key(Playback::Hint);
     assert!(lab.acts.is_empty() && lab.last().contains("writes are lost"), "{}", lab.last());
     // What is on another server can come back.
-    change(&mut lab.model, |model| model.verification = Some(Verification { stranded: 81, ..lost }));
+    lab.model.groups[0].verification = Some(Verification { stranded: 81, ..lost });
     lab.key(Playback::Hint);
     assert_eq!(lab.acts.len(), 1);
 }

@@ -26,7 +26,7 @@ fn a_refused_primary_is_fenced_and_the_most_advanced_takes_over() {
     let Act::PollStandbys { fence, standbys, .. } = acts(&effects)[0] else { panic!("{effects:?}") };
     assert_eq!((fence, standbys.len()), (&Some(name("p")), 2));
     assert!(refuses(&mut lab).is_empty(), "one failover at a time");
-    let id = lab.model.next_op - 1;
+    let id = lab.model.shared.next_op - 1;
     let effects = lab.done(id, Ok(Happened::StandbysPolled(vec![answer("s1", 90), answer("s2", 100)])));
     assert!(matches!(&effects[0], Effect::Writer(plan) if plan.paused && plan.target == Some(name("s2"))));
     let Act::TakeOver { node, rule, followers } = acts(&effects)[0] else { panic!("{effects:?}") };
@@ -59,7 +59,7 @@ fn a_paused_writer_is_no_outage() {
     let mut lab = watched("FIRST 1 (s1, s2)", "auto-failover on timeout 3s");
     lab.say("pause");
     dies(&mut lab);
-    let id = lab.model.next_op - 1;
+    let id = lab.model.shared.next_op - 1;
     lab.done(id, Ok(Happened::StandbysPolled(vec![answer("s1", 90), answer("s2", 100)])));
     lab.msg(Msg::Reached(OpId(id), Reached::Open(name("s2"))));
     let (names, followed) = ("FIRST 1 (s1)".into(), vec![name("s1")]);
@@ -109,14 +109,14 @@ fn timed_from(story: &[&str], noticed: Cause) -> Option<usize> {
             command => drop(lab.say(command)),
         }
         moments.push(Stamp(lab.at));
-        let ids: Vec<u64> = lab.model.ops.keys().map(|id| id.0).collect();
+        let ids: Vec<u64> = lab.model.shared.ops.keys().map(|id| id.0).collect();
         for id in ids {
             lab.done(id, Ok(Happened::Plain));
         }
         lab.wait_ms(5_000);
     }
     notice(&mut lab, noticed);
-    let handover = lab.model.first().handovers.last().unwrap_or_else(|| panic!("{story:?}: {}", lab.last_words()));
+    let handover = lab.model.groups[0].handovers.last().unwrap_or_else(|| panic!("{story:?}: {}", lab.last_words()));
     assert_eq!(handover.kind, Kind::Failover(noticed), "{story:?}");
     let command = moments.iter().position(|at| *at == handover.began);
     assert_eq!(command.is_some(), handover.exact, "{story:?}: {:?} {moments:?}", handover.began);
@@ -177,7 +177,7 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s no-fence");
     let effects = refuses(&mut lab);
     assert!(matches!(acts(&effects)[0], Act::PollStandbys { fence: None, .. }));
-    let id = lab.model.next_op - 1;
+    let id = lab.model.shared.next_op - 1;
     let effects = lab.done(id, Ok(Happened::StandbysPolled(vec![answer("s2", 100)])));
     assert!(matches!(acts(&effects)[0], Act::PollStandbys { after_ms: 250, .. }), "it asks again");
     assert!(lab.said("the election waits for s1: only 1 of the 2 required standbys answered"));
@@ -185,7 +185,7 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
     assert!(waiting.check(lab.model.first()).0);
     lab.say("auto-failover off");
     lab.done(id, Ok(Happened::StandbysPolled(vec![answer("s2", 100)])));
-    assert!(lab.said("failed: automatic failover was switched off") && lab.model.ops.is_empty());
+    assert!(lab.said("failed: automatic failover was switched off") && lab.model.shared.ops.is_empty());
     // By hand it isn't waited for; with a loss allowed it goes on, and the promise doesn't cover what is lost.
     lab.say("kill p");
     lab.done(id + 1, Ok(Happened::Plain));
@@ -203,7 +203,7 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
 fn waits_for_s1(setting: &str) -> (Lab, u64) {
     let mut lab = watched("ANY 1 (s1, s2)", setting);
     dies(&mut lab);
-    let id = lab.model.next_op - 1;
+    let id = lab.model.shared.next_op - 1;
     asked_s2(&mut lab, id);
     (lab, id)
 }
@@ -218,7 +218,7 @@ fn asked_s2(lab: &mut Lab, id: u64) -> Vec<Effect> {
 fn a_primary_that_may_run_is_fenced_once_enough_have_answered() {
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     assert_eq!(fenced(&refuses(&mut lab)), None);
-    let id = lab.model.next_op - 1;
+    let id = lab.model.shared.next_op - 1;
     assert_eq!(fenced(&asked_s2(&mut lab, id)), None, "it waits, and leaves p alone");
     assert!(lab.said("the election waits for s1: only 1 of the 2 required standbys answered"), "{}", lab.last_words());
     let effects = asked_both(&mut lab, id, 90);
@@ -242,7 +242,7 @@ fn a_primary_that_may_run_is_fenced_once_enough_have_answered() {
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     lab.say("kill p");
     assert_eq!(fenced(&refuses(&mut lab)), Some(name("p")));
-    let id = lab.model.next_op - 1;
+    let id = lab.model.shared.next_op - 1;
     let effects = asked_both(&mut lab, id, 90);
     assert!(matches!(acts(&effects)[..], [Act::TakeOver { node, .. }] if *node == name("s2")), "{effects:?}");
 }
@@ -279,7 +279,7 @@ fn a_promotion_by_hand_ends_the_election_that_waits() {
     let effects = asked_both(&mut lab, id, 120);
     assert!(acts(&effects).is_empty(), "{effects:?}");
     assert_eq!(lab.last_words(), "s2 has become the primary meanwhile: no failover");
-    assert!(lab.model.ops.is_empty() && lab.model.first().primary == Some(name("s2")));
+    assert!(lab.model.shared.ops.is_empty() && lab.model.first().primary == Some(name("s2")));
     // One that failed leaves the election as it was.
     let (mut lab, id) = waits_for_s1("auto-failover on timeout 3s");
     lab.say("promote s2");
@@ -301,7 +301,7 @@ fn nobody_is_promoted_by_hand_beside_a_handover() {
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     refuses(&mut lab);
     refused(&mut lab, "`failover` is under way");
-    let id = lab.model.next_op - 1;
+    let id = lab.model.shared.next_op - 1;
     asked_s2(&mut lab, id);
     asked_both(&mut lab, id, 90);
     refused(&mut lab, "`failover` is under way");
@@ -317,7 +317,7 @@ fn a_loss_may_be_allowed_while_the_election_waits() {
         assert!(matches!(acts(&asked_s2(&mut lab, id))[0], Act::PollStandbys { .. }), "it goes on waiting");
         lab.say(allowed);
         assert!(!lab.last_words().contains("under way"), "{}", lab.last_words());
-        assert_eq!(lab.model.ops.len(), 1, "the same election goes on");
+        assert_eq!(lab.model.shared.ops.len(), 1, "the same election goes on");
         let effects = asked_s2(&mut lab, id);
         assert!(matches!(acts(&effects)[0], Act::TakeOver { node, .. } if *node == name("s2")), "{effects:?}");
         lab.msg(Msg::Reached(OpId(id), Reached::Open(name("s2"))));
@@ -326,7 +326,7 @@ fn a_loss_may_be_allowed_while_the_election_waits() {
     // Where nobody answers at all there is nothing to make do with.
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     refuses(&mut lab);
-    lab.done(lab.model.next_op - 1, Ok(Happened::StandbysPolled(vec![])));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::StandbysPolled(vec![])));
     assert!(lab.said("the election waits for s1, s2") && !lab.said("goes on without them"));
 }
 
@@ -343,7 +343,7 @@ fn a_primary_that_comes_back_while_the_election_waits_stays_the_primary() {
     assert!(acts(&effects).is_empty(), "{effects:?}");
     assert_eq!(lab.last_words(), "p is back: no failover");
     lab.done(id + 1, Ok(Happened::Plain));
-    assert!(lab.model.ops.is_empty() && lab.model.first().primary == Some(name("p")));
+    assert!(lab.model.shared.ops.is_empty() && lab.model.first().primary == Some(name("p")));
     // A last refusal on its way is nothing new; that it dies again is.
     assert!(acts(&refuses(&mut lab)).is_empty());
     lab.msg(Msg::Probed(name("p"), Probe::Answered { role: Role::Primary, wal: Lsn(100), streams: true }));
@@ -371,7 +371,7 @@ fn a_cut_off_primary_is_back_when_a_standby_hears_it() {
         probe(&mut lab, 200 + step, 100);
     }
     assert!(lab.said("p answers, but no standby hears it any more"), "{}", lab.last_words());
-    let id = lab.model.next_op - 1;
+    let id = lab.model.shared.next_op - 1;
     let waits = |lab: &mut Lab| matches!(acts(&asked_s2(lab, id))[..], [Act::PollStandbys { after_ms: 250, .. }]);
     assert!(waits(&mut lab));
     lab.see("p", primary("ANY 1 (s1, s2)", &BOTH, 0));

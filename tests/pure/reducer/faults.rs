@@ -16,7 +16,7 @@ fn an_engine_that_is_gone_greys_what_needs_it() {
     assert!(lab.say("kill p").is_empty());
     assert!(lab.last_words().contains("engine doesn't answer"));
     lab.msg(Msg::Observed(Observation::Engine(None)));
-    let gone = lab.model.first().fault_log.last().unwrap();
+    let gone = lab.model.groups[0].fault_log.last().unwrap();
     assert_eq!((gone.kind.as_str(), gone.to.is_some()), ("engine-lost", true));
     assert!(!lab.say("kill p").is_empty());
 }
@@ -49,7 +49,7 @@ fn faults_of_links_add_up_before_the_first_is_done() {
     assert_eq!(lab.model.first().faults().len(), 2, "{:?}", lab.model.first().faults());
     lab.say("reset");
     lab.done(10, Ok(brought_up([7])));
-    assert!(lab.model.links.is_healthy());
+    assert!(lab.model.shared.links.is_healthy());
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn nodes_that_cant_be_frozen_say_why_before_it_is_tried() {
         lab.msg(Msg::Observed(Observation::Node(name(node), Look::State(NodeState::Running))));
     }
     lab.done(0, Ok(up));
-    assert!(lab.model.journal.entries().any(|e| e.text == format!("nodes can't be frozen here: {why}")));
+    assert!(lab.model.shared.journal.entries().any(|e| e.text == format!("nodes can't be frozen here: {why}")));
     lab.see_both("");
     assert!(lab.say("freeze s1").is_empty());
     assert!(lab.last_words().contains(why), "{}", lab.last_words());
@@ -102,7 +102,7 @@ fn nodes_that_cant_be_frozen_say_why_before_it_is_tried() {
 #[test]
 fn direct_links_have_no_faults_and_say_why() {
     let mut lab = Lab::with(None);
-    lab.model.platform.direct_links = Some("a firewall".into());
+    lab.model.shared.platform.direct_links = Some("a firewall".into());
     for text in ["cut p s1", "isolate s1", "slow p s2 80ms"] {
         assert!(lab.say(text).is_empty());
         assert!(lab.last_words().contains("they are direct: a firewall"), "{}", lab.last_words());

@@ -1,7 +1,7 @@
 //! Two histories, two primaries, and who follows whom.
 
 use super::{acts, answer, asked_both, dies, primary, taken_over, verdict, watched};
-use crate::kit::by_hand::{Lab, change, name, standby};
+use crate::kit::by_hand::{Lab, name, standby};
 use replab::model::basics::ids::OpId;
 use replab::model::commands::act::Act;
 use replab::model::failover::detector::Probe;
@@ -15,7 +15,7 @@ use replab::model::{Fault, Lsn};
 /// p is dead, s1 elected and promoted; `followed` are those that were told.
 fn handed_to_s1(lab: &mut Lab, followed: &[&str]) {
     lab.say("kill p");
-    let id = lab.model.next_op;
+    let id = lab.model.shared.next_op;
     lab.done(id - 1, Ok(Happened::Plain));
     lab.say("failover");
     lab.done(id, Ok(Happened::StandbysPolled(vec![answer("s1", 100)])));
@@ -43,7 +43,7 @@ fn a_standby_that_was_away_at_a_failover_is_told_when_it_is_back() {
     assert!(lab.said("s2 still follows p (it is frozen); it is told to follow s1 as soon as it answers"));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "it doesn't hear yet");
     lab.say("thaw s2");
-    let id = lab.model.next_op - 1;
+    let id = lab.model.shared.next_op - 1;
     lab.msg(Msg::Observed(Observation::Node(name("s2"), Look::State(NodeState::Running))));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "the last look is the one before it went");
     lab.see("s2", standby(90));
@@ -57,7 +57,7 @@ fn a_standby_that_was_away_at_a_failover_is_told_when_it_is_back() {
     lab.say("kill s2");
     lab.done(1, Ok(Happened::Plain));
     handed_to_s1(&mut lab, &[]);
-    change(&mut lab.model, |model| model.nodes[2].upstream = Some(name("s1")));
+    lab.model.groups[0].nodes[2].upstream = Some(name("s1"));
     lab.msg(Msg::Observed(Observation::Node(name("s2"), Look::State(NodeState::Running))));
     lab.see("s2", standby(90));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0]);
@@ -70,7 +70,7 @@ fn two_promotions_off_one_timeline_are_two_timelines() {
     for (node, fork) in [("s1", 90), ("s2", 100)] {
         lab.say(&format!("promote {node}"));
         let promoted = Happened::Promoted { timeline: 2, fork: Some(Lsn(fork)), names: String::new() };
-        lab.done(lab.model.next_op - 1, Ok(promoted));
+        lab.done(lab.model.shared.next_op - 1, Ok(promoted));
         lab.see(node, Sample { timeline: 2, ..primary("", &[], 0) });
     }
     // A third one follows neither: it goes on from the first, whatever its number, and is promoted outside the lab.
@@ -89,11 +89,11 @@ fn two_primaries_are_called_out_and_what_either_choice_costs() {
     assert_eq!(lab.model.first().split_brain_in_words(), None);
     lab.say("target p");
     lab.say("promote s1");
-    let id = lab.model.next_op - 1;
+    let id = lab.model.shared.next_op - 1;
     lab.done(id, Ok(Happened::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() }));
     lab.see("p", primary("", &[], 0));
     lab.see("p", primary("", &[], 0));
-    let told = lab.model.journal.entries().filter(|e| e.text.contains("p is a primary too, beside s1")).count();
+    let told = lab.model.shared.journal.entries().filter(|e| e.text.contains("p is a primary too, beside s1")).count();
     assert_eq!(told, 1, "once");
     assert!(lab.model.first().split_brain_in_words().unwrap().contains("The writer writes to p."));
     lab.say("rejoin s1");
@@ -117,7 +117,7 @@ fn two_primaries_are_called_out_and_what_either_choice_costs() {
         marker: Some("lab".into()),
     };
     let nodes = [(name("p"), rows(&[(1, 15)])), (name("s1"), rows(&[(1, 10), (16, 20)]))].into();
-    lab.done(lab.model.next_op - 1, Ok(Happened::Verified(Reading { nodes, ..Reading::default() })));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Verified(Reading { nodes, ..Reading::default() })));
     let words = lab.last_words();
     assert!(words.contains("two primaries. Keep p: 5 acknowledged writes of s1 are lost. Keep s1: 5 of p"), "{words}");
     assert!(
@@ -152,7 +152,7 @@ fn a_former_primary_is_no_rival_before_it_has_answered() {
 fn a_failover_that_broke_off_tells_no_figures() {
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     dies(&mut lab);
-    let id = lab.model.next_op - 1;
+    let id = lab.model.shared.next_op - 1;
     asked_both(&mut lab, id, 100);
     lab.msg(Msg::Reached(OpId(id), Reached::Open(name("s1"))));
     lab.done(id, Err("the database system is shutting down".into()));
@@ -184,7 +184,7 @@ fn damage_is_no_good_news() {
             _ => Happened::Plain,
         };
         lab.done(id, Ok(done));
-        let entry = lab.model.journal.entries().next_back().unwrap();
+        let entry = lab.model.shared.journal.entries().next_back().unwrap();
         assert_eq!(entry.tone, tone, "{order}: {}", entry.text);
     }
 }
@@ -206,7 +206,7 @@ fn a_loss_of_asynchronous_commits_is_told_in_the_words_of_promises() {
         lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
         lab.see_both("");
         assert_eq!(verdict(&mut lab, "p", &[(1, 3)]), "sound");
-        let entry = lab.model.journal.entries().next_back().unwrap();
+        let entry = lab.model.shared.journal.entries().next_back().unwrap();
         let words = format!("No promise was broken: {why}; 7 acknowledged writes are lost");
         assert!(entry.text.starts_with(&words) && entry.tone == Tone::Warn, "{entry:?}");
     }
@@ -226,7 +226,7 @@ fn when_replab_stood_still_no_node_is_to_blame() {
     probed(&mut lab);
     lab.see_both("FIRST 1 (s1)");
     lab.wait_ms(50);
-    let told = lab.model.journal.written();
+    let told = lab.model.shared.journal.written();
     // What p says at the first looks after it: nothing came for 20 s, and a commit waited all that time; then s2 is gone.
     let silent = |age_us: i64, standbys: &[(&str, &str, u64)]| {
         let mut sample = primary("FIRST 1 (s1)", standbys, 1);
@@ -251,7 +251,7 @@ fn when_replab_stood_still_no_node_is_to_blame() {
         probed(&mut lab);
         lab.wait_ms(100);
     }
-    let said: Vec<&str> = lab.model.journal.since(told).map(|e| e.text.as_str()).collect();
+    let said: Vec<&str> = lab.model.shared.journal.since(told).map(|e| e.text.as_str()).collect();
     let own = "replab stood still for 20 s. Meanwhile it looked at no node";
     assert!(said.len() == 1 && said[0].starts_with(own), "{said:#?}");
     assert!(lab.model.first().handovers.is_empty() && lab.model.first().countdowns().is_empty());

@@ -72,22 +72,22 @@ fn s1_takes_over_in_doubt(lab: &mut Lab, way: &str) {
     let names = || "ANY 1 (s2)".to_owned();
     if way != "fence p" {
         lab.say("kill p");
-        lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+        lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     }
     match way {
         "promote s1" => {
             lab.see("s1", standby(60));
             lab.say(way);
-            lab.done(lab.model.next_op - 1, Ok(Happened::Promoted { timeline: 2, fork: None, names: names() }));
+            lab.done(lab.model.shared.next_op - 1, Ok(Happened::Promoted { timeline: 2, fork: None, names: names() }));
         }
         "fence p" => {
             lab.see("s1", primary("ANY 1 (s2)", &[], 0));
             lab.say(way);
-            lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+            lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
         }
         _ => {
             lab.say(way);
-            let id = lab.model.next_op - 1;
+            let id = lab.model.shared.next_op - 1;
             lab.done(id, Ok(Happened::StandbysPolled(vec![answer("s1", 100)])));
             lab.msg(Msg::Reached(OpId(id), Reached::Open(name("s1"))));
             let taken = Taken { timeline: 2, fork: None, names: names(), missed: vec![], followed: vec![name("s2")] };
@@ -140,7 +140,7 @@ fn an_unsafe_election_ends_the_promises_before_it_and_none_after_it() {
         assert_eq!(promised(&lab), 8, "{way}");
         lab.see("s2", standby(100));
         lab.say("kill s1");
-        lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+        lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
         taken_over(&mut lab, "s2");
         assert_eq!(verdict(&mut lab, "s2", &[(1, 8), (13, 18)]), "broken", "{way}");
         let findings = lab.model.first().verification.clone().unwrap().findings();
@@ -191,7 +191,7 @@ fn what_an_old_primary_acknowledges_is_not_promised_by_the_new_ones_rule() {
 
 /// p is back as a standby of s1, by pg_rewind.
 fn rewound(lab: &mut Lab, node: &str) {
-    let id = lab.model.next_op;
+    let id = lab.model.shared.next_op;
     lab.say(&format!("rejoin {node}"));
     let how = Rejoined {
         road: Road::Rewound,
@@ -214,7 +214,7 @@ fn what_a_rejoin_throws_away_is_stranded_no_more() {
         taken_over(&mut lab, "s1");
         lab.say("verify");
         let nodes = nodes.iter().map(|(n, r)| (name(n), r.clone())).collect();
-        lab.done(lab.model.next_op - 1, Ok(Happened::Verified(Reading { nodes, ..Reading::default() })));
+        lab.done(lab.model.shared.next_op - 1, Ok(Happened::Verified(Reading { nodes, ..Reading::default() })));
         lab
     };
     let words = |lab: &Lab| lab.model.first().verification.as_ref().unwrap().in_words();
@@ -226,7 +226,7 @@ fn what_a_rejoin_throws_away_is_stranded_no_more() {
     let report = replab::report::Report::of(lab.model.first());
     assert_eq!((report.writes.lost, report.writes.stranded), (3, 1));
     lab.say("remove s2");
-    lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     assert_eq!(words(&lab), "3 acknowledged writes are lost");
     // It may have held them; now it doesn't.
     let mut lab = judged(&[s1, ("p", NodeReading::Unreadable("down".into()))]);
@@ -237,7 +237,7 @@ fn what_a_rejoin_throws_away_is_stranded_no_more() {
     writes(&mut lab, 1, 10);
     assert_eq!(verdict(&mut lab, "p", &[(1, 10)]), "sound");
     lab.say("kill p");
-    lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     taken_over(&mut lab, "s1");
     rewound(&mut lab, "p");
     assert_eq!(lab.model.first().verification, None);
@@ -255,7 +255,7 @@ fn several_come_back_at_once() {
     lab.see("s1", primary("", &[], 0));
     lab.say("rejoin p");
     lab.say("rejoin s2");
-    assert_eq!(lab.model.ops.len(), 2, "{}", lab.last_words());
+    assert_eq!(lab.model.shared.ops.len(), 2, "{}", lab.last_words());
     let refused = [
         ("rejoin p", "`rejoin p` is under way"),
         ("start s2", "`rejoin s2` is under way"),
@@ -271,10 +271,10 @@ fn several_come_back_at_once() {
     lab.msg(Msg::Observed(Observation::Node(name("s2"), Look::State(NodeState::Running))));
     lab.say("promote s2");
     assert!(lab.last_words().contains("`rejoin s2` is under way"), "{}", lab.last_words());
-    let before = lab.model.journal.written();
+    let before = lab.model.shared.journal.written();
     lab.say("heal");
-    let said: Vec<_> = lab.model.journal.since(before).map(|e| e.text.clone()).collect();
-    assert_eq!((lab.model.ops.len(), said.len()), (2, 1), "heal leaves them to their return: {said:?}");
+    let said: Vec<_> = lab.model.shared.journal.since(before).map(|e| e.text.clone()).collect();
+    assert_eq!((lab.model.shared.ops.len(), said.len()), (2, 1), "heal leaves them to their return: {said:?}");
     // A start is a return as well.
     let mut lab = Lab::with(None);
     lab.say("kill s2");
@@ -313,14 +313,14 @@ fn chaos_heals_first_and_then_brings_back_who_does_not_come() {
     lab.see("s1", primary("", &[], 0));
     assert_eq!(next(&lab, 0).as_deref(), Some("rejoin p"));
     // Nor does p wait for a standby that starts.
-    let id = lab.model.next_op;
+    let id = lab.model.shared.next_op;
     lab.say("kill s2");
     lab.done(id, Ok(Happened::Plain));
     assert_eq!(next(&lab, 0).as_deref(), Some("heal"));
     lab.say("heal");
-    assert_eq!((lab.model.ops.len(), next(&lab, 0).as_deref()), (1, Some("rejoin p")));
+    assert_eq!((lab.model.shared.ops.len(), next(&lab, 0).as_deref()), (1, Some("rejoin p")));
     lab.say("rejoin p");
-    assert_eq!((lab.model.ops.len(), next(&lab, mend::STUCK_MS)), (2, None), "both are on their way back");
+    assert_eq!((lab.model.shared.ops.len(), next(&lab, mend::STUCK_MS)), (2, None), "both are on their way back");
     lab.say("auto-failover on timeout 1s");
     assert_eq!(next(&lab, 0).as_deref(), Some("auto-failover off"));
 }

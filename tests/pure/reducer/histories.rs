@@ -11,14 +11,14 @@ fn on(timeline: u32, sample: Sample) -> Sample {
 fn promote(lab: &mut Lab, node: &str, timeline: u32) {
     lab.say(&format!("promote {node}"));
     let promoted = Happened::Promoted { timeline, fork: Some(Lsn(100)), names: String::new() };
-    lab.done(lab.model.next_op - 1, Ok(promoted));
+    lab.done(lab.model.shared.next_op - 1, Ok(promoted));
     lab.see(node, on(timeline, primary("", &[], 0)));
 }
 
 fn rejoined(lab: &mut Lab, node: &str, source: &str, road: Road) {
     let how = Rejoined { road, detour: None, source: name(source), fork: None, end: None, only: Ok(Ids::new()) };
     lab.say(&format!("rejoin {node}"));
-    lab.done(lab.model.next_op - 1, Ok(Happened::Rejoined(how)));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Rejoined(how)));
 }
 
 fn line(lab: &Lab, node: &str) -> String {
@@ -61,7 +61,7 @@ fn two_histories_of_one_number_are_told_apart_before_anything_starts() {
     assert_eq!(line(&lab, "p"), "1 of p");
     assert!(diverged(&lab, "s1") && !diverged(&lab, "p"), "p went no further as far as anybody knows");
     lab.say("fence s1");
-    lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     lab.say("rejoin s1 rewind");
     assert!(
         lab.last_words().contains("pg_rewind would take one for the other: timeline 2 of s1"),
@@ -74,7 +74,7 @@ fn two_histories_of_one_number_are_told_apart_before_anything_starts() {
     assert!(histories(&effects).parting(2, 2).is_err(), "neither streamed nor rewound");
     let how =
         Rejoined { road: Road::Rebuilt, detour: None, source: name("s2"), fork: None, end: None, only: Ok(Ids::new()) };
-    lab.done(lab.model.next_op - 1, Ok(Happened::Rejoined(how)));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Rejoined(how)));
     assert_eq!((line(&lab, "s1"), diverged(&lab, "s1")), ("1 of p, 2 of s2".to_owned(), false));
     let effects = lab.say("rejoin p");
     assert_eq!(histories(&effects).parting(1, 2), Ok(Parting::Left(Some(Lsn(100)))));
@@ -105,12 +105,16 @@ fn a_cascade_goes_with_its_upstream_and_no_further() {
 fn one_that_streams_from_another_history_is_called_diverged() {
     let mut lab = two_promoted();
     lab.say("fence s1");
-    lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     rejoined(&mut lab, "s1", "s2", Road::Rebuilt);
     lab.see("s1", on(2, standby(110)));
     lab.see("c", on(2, standby(110)));
-    let told =
-        lab.model.journal.entries().filter(|e| e.text.starts_with("c has diverged from s1: timeline 2 of s1 and"));
+    let told = lab
+        .model
+        .shared
+        .journal
+        .entries()
+        .filter(|e| e.text.starts_with("c has diverged from s1: timeline 2 of s1 and"));
     assert_eq!(told.count(), 1);
     assert!(!lab.said("c can't follow"));
     assert_eq!(lab.model.first().rung(lab.model.first().node(&name("c")).unwrap()).link, Link::Forked);
@@ -120,16 +124,16 @@ fn one_that_streams_from_another_history_is_called_diverged() {
 fn nobody_of_another_history_is_elected() {
     let mut lab = two_promoted();
     lab.say("add d");
-    lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     lab.see("d", on(2, standby(105)));
     lab.say("kill s2");
-    lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     let effects = lab.say("failover");
     let Act::PollStandbys { standbys, .. } = acts(&effects)[0] else { panic!("{effects:?}") };
     assert_eq!(standbys, &[name("d")]);
-    lab.done(lab.model.next_op - 1, Err("no".into()));
+    lab.done(lab.model.shared.next_op - 1, Err("no".into()));
     lab.say("promote c");
-    let doubt = &lab.model.ops.values().last().unwrap().unsafe_election;
+    let doubt = &lab.model.shared.ops.values().last().unwrap().unsafe_election;
     assert_eq!(doubt.as_deref(), Some("c is on another history than s2"));
 }
 
@@ -174,10 +178,10 @@ fn one_node_may_begin_two_histories_of_one_number() {
     promote(&mut lab, "s1", 2);
     lab.see("p", primary("", &[], 0));
     lab.say("add a from s1");
-    lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     lab.see("a", on(2, standby(100)));
     lab.say("fence s1");
-    lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     assert_eq!(lab.model.first().primary, Some(name("p")));
     rejoined(&mut lab, "s1", "p", Road::Rewound);
     assert_eq!(line(&lab, "s1"), "1 of p");
@@ -194,7 +198,7 @@ fn a_standby_too_far_ahead_is_told_with_the_names_of_the_histories() {
     let mut lab = Lab::with(None);
     promote(&mut lab, "s2", 2);
     lab.say("follow s1 s2");
-    lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     lab.see("s1", standby(200));
     assert!(!diverged(&lab, "s1"), "no number hides that: PostgreSQL notices");
     let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/1";
@@ -211,13 +215,13 @@ fn a_standby_too_far_ahead_is_told_with_the_names_of_the_histories() {
 fn a_restart_and_a_reset_keep_and_forget() {
     let mut lab = two_promoted();
     lab.say("kill s1");
-    lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     lab.say("start s1");
-    lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     lab.see("s1", on(2, primary("", &[], 0)));
     assert_eq!((line(&lab, "s1"), lab.model.first().timelines.len()), ("1 of p, 2 of s1".to_owned(), 3));
     lab.say("reset");
-    lab.done(lab.model.next_op - 1, Ok(brought_up([8])));
+    lab.done(lab.model.shared.next_op - 1, Ok(brought_up([8])));
     assert_eq!((line(&lab, "s1"), line(&lab, "s2")), ("1 of p".to_owned(), "1 of p".to_owned()));
 }
 
@@ -228,7 +232,7 @@ fn told_to_follow_s1() -> Lab {
     lab.done(1, Ok(Happened::Plain));
     promote(&mut lab, "s1", 2);
     lab.say("follow s2 s1");
-    lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     assert_eq!(line(&lab, "s2"), "1 of p", "nobody has looked");
     lab
 }
@@ -241,13 +245,13 @@ fn one_that_is_promoted_right_after_it_followed_goes_on_from_there() {
     let mut lab = told_to_follow_s1();
     lab.say("promote s2");
     let promoted = || Happened::Promoted { timeline: 3, fork: Some(Lsn(200)), names: String::new() };
-    lab.done(lab.model.next_op - 1, Ok(promoted()));
+    lab.done(lab.model.shared.next_op - 1, Ok(promoted()));
     assert_eq!((line(&lab, "s2"), diverged(&lab, "s1")), (all.to_owned(), false));
     let mut lab = told_to_follow_s1();
     lab.say("promote s2");
     lab.see("s2", on(3, primary("", &[], 0)));
     assert_eq!(line(&lab, "s2"), all);
-    lab.done(lab.model.next_op - 1, Ok(promoted()));
+    lab.done(lab.model.shared.next_op - 1, Ok(promoted()));
     assert_eq!((line(&lab, "s2"), lab.model.first().timelines.len()), (all.to_owned(), 3));
     assert_eq!((lab.model.first().timelines[2].parent, lab.model.first().timelines[2].fork), (Some(2), Some(Lsn(200))));
     // One that could not follow stayed where it was, whatever number comes next.
@@ -264,7 +268,7 @@ fn one_that_is_promoted_right_after_it_followed_goes_on_from_there() {
 fn one_that_dies_right_after_it_followed_is_known() {
     let mut lab = told_to_follow_s1();
     lab.say("kill s2");
-    lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+    lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     lab.see("s1", on(2, primary("", &[], 0)));
     let pair = histories(&lab.say("rejoin s2"));
     assert_eq!((pair.parting(2, 2), pair.parting(1, 2)), (Ok(Parting::Nowhere), Ok(Parting::Left(Some(Lsn(100))))));
@@ -278,7 +282,7 @@ fn one_that_dies_right_after_it_followed_is_known() {
     promote(&mut lab, "s2", 2);
     for command in ["follow d s2", "kill d"] {
         lab.say(command);
-        lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+        lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
     }
     lab.see("s2", on(2, primary("", &[], 0)));
     assert!(histories(&lab.say("rejoin d")).parting(2, 2).is_err());

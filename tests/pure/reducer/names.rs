@@ -83,7 +83,7 @@ fn a_promotion_by_hand_is_covered_without_the_primarys_answer() {
     lab.say("kill p");
     lab.done(1, Ok(Happened::Plain));
     lab.say("promote s1");
-    assert_eq!(lab.model.ops[&OpId(2)].unsafe_election, None);
+    assert_eq!(lab.model.shared.ops[&OpId(2)].unsafe_election, None);
 }
 
 /// p under a rule, with these senders: name, process id, state of the rule, what it has flushed; and the walsenders of the slots.
@@ -130,7 +130,7 @@ fn what_another_of_a_standbys_name_may_have_confirmed_is_promised_nothing() {
                 rule promises nothing for such commits.";
     assert!(lab.model.first().rule_in_words().ends_with(told), "{}", lab.model.first().rule_in_words());
     assert_eq!(promised_between(&mut lab, [three(), both()], 21), 0, "and went");
-    assert_eq!(lab.model.journal.entries().filter(|e| e.text == told).count(), 1);
+    assert_eq!(lab.model.shared.journal.entries().filter(|e| e.text == told).count(), 1);
     assert!(lab.said("only standbys of the lab count for the rule of p again"));
     assert_eq!(promised_between(&mut lab, [both(), both()], 31), 10);
     // The figures of s1 are its own all the while.

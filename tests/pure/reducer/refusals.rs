@@ -22,7 +22,7 @@ fn a_refusal_names_what_helps() {
         let mut lab = Lab::with(None);
         for act in before {
             lab.say(act);
-            lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+            lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
         }
         if before == ["follow s2 s1"] {
             lab.see("s1", Sample { senders: primary("", &[("s2", "async", 100)], 0).senders, ..standby(100) });

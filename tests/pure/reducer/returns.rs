@@ -18,7 +18,8 @@ use replab::report::Report;
 fn a_node_that_is_another_cluster_breaks_the_run_off() {
     let mut lab = Lab::with(None);
     let other = Sample { system_identifier: 8, ..standby(100) };
-    let told = |lab: &Lab| lab.model.journal.entries().filter(|e| e.text.contains("is another cluster now")).count();
+    let told =
+        |lab: &Lab| lab.model.shared.journal.entries().filter(|e| e.text.contains("is another cluster now")).count();
     lab.say("add x fresh");
     lab.see("x", Sample { system_identifier: 9, ..primary("", &[], 0) });
     lab.done(1, Ok(Happened::Plain));
@@ -124,7 +125,7 @@ fn what_only_a_returning_node_has_is_told_before_the_end() {
     let only = Ids::from([(1, [(5, 9)].into_iter().collect())]);
     lab.msg(Msg::Reached(OpId(3), Reached::Counted(only)));
     assert_eq!(lab.last_words(), "5 rows of the writer are only on p: stranded (1: 5-9), 4 of them acknowledged");
-    assert!(!lab.model.ops.is_empty() && lab.model.first().rejoins.is_empty(), "it is still on its way");
+    assert!(!lab.model.shared.ops.is_empty() && lab.model.first().rejoins.is_empty(), "it is still on its way");
     let one: Ids = [(1, [(7, 7)].into_iter().collect())].into();
     let (road, source, only) = (Road::Rewound, name("s1"), Ok(one.clone()));
     lab.done(3, Ok(Happened::Rejoined(Rejoined { road, source, only, detour: None, fork: None, end: None })));
@@ -166,9 +167,7 @@ fn moving_the_primary_is_refused_where_it_makes_no_sense() {
     }
     // No standby at all.
     let mut lab = Lab::with(None);
-    let mut group = lab.model.first().clone();
-    group.nodes.truncate(1);
-    lab.model = group.into();
+    lab.model.groups[0].nodes.truncate(1);
     assert!(lab.say("failover").is_empty());
     assert!(
         lab.last_words().contains("there is no standby to fail over to; `add NODE` makes one"),

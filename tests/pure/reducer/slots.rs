@@ -20,7 +20,7 @@ fn a_disk_that_fills_holds_the_writer_until_there_is_room() {
     lab.say("write 5");
     assert!(lab.said("write 5: the disk of the nodes' data has only 800 MB free"));
     assert!(lab.msg(disk(None)).is_empty(), "what can't be seen changes nothing");
-    assert!(lab.model.disk_low);
+    assert!(lab.model.shared.disk_low);
     assert!(lab.msg(disk(Some(1 << 30))).is_empty(), "at the edge it doesn't stop and go");
     let effects = lab.msg(disk(Some(2 << 30)));
     assert!(matches!(&effects[..], [Effect::Writer(plan)] if !plan.paused && plan.clients == 8), "{effects:?}");
@@ -50,10 +50,10 @@ fn slots_in_danger_are_told_once() {
         condition("slot_status(s1) = lost", &lab) && !condition("slot_kept(s1) > 0", &lab),
         "nothing is kept any more"
     );
-    let told = lab.model.journal.written();
+    let told = lab.model.shared.journal.written();
     assert_eq!(lab.model.first().fault_log.last().map(|f| f.kind.as_str()), Some("slot-lost"));
     see(&mut lab, slot("lost", 9_000));
-    assert_eq!(lab.model.journal.written(), told);
+    assert_eq!(lab.model.shared.journal.written(), told);
 }
 
 /// `rejoin` mends a standby's own slot. One that nobody's standby streams by, or that is on a server it left, is dropped by SQL.

@@ -153,7 +153,7 @@ fn throttled_is_not_silent() {
     owes.senders[0].reply_age_us = Some(2_000_000);
     for (command, silent) in [("throttle p s1 50kB/s", false), ("heal p s1", true)] {
         lab.say(command);
-        lab.done(lab.model.next_op - 1, Ok(Happened::Plain));
+        lab.done(lab.model.shared.next_op - 1, Ok(Happened::Plain));
         lab.see("p", owes.clone());
         assert_eq!(matches!(lab.model.first().ladder()[0].link, Link::LastKnown { .. }), silent, "{command}");
     }

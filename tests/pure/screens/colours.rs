@@ -111,7 +111,7 @@ fn style_of(buffer: &Buffer, text: &str) -> ratatui::style::Style {
 fn what_may_be_old_is_grey() {
     use ratatui::style::Modifier;
     let (fresh, mut gone) = (crate::kit::models::loaded(), crate::kit::models::loaded());
-    gone.engine_down = Some((crate::kit::models::at(180.0), "refused".into()));
+    gone.shared.engine_down = Some((crate::kit::models::at(180.0), "refused".into()));
     let large = ["0/5A1BE78", "1.4 kB behind", "900 µs", "███", "48,203", "▅▅▄", "▇███▅▇", "clients 8"];
     let small = ["0/5A1BE78", "9.0 kB", "███", "48,203"];
     for (size, values) in [((160, 45), &large[..]), ((80, 24), &small)] {

@@ -1,6 +1,6 @@
 //! Keys and the mouse: which command comes of them.
 
-use super::{alone, command, keyboard, picture, press, view};
+use super::{command, keyboard, picture, press, view};
 use crate::kit::models::name;
 use replab::keys::{Intent, Key, KeyInput, QuitHow};
 use replab::model::commands::{Command, RuleCommand};
@@ -150,7 +150,7 @@ fn clicks_find_what_is_drawn() {
         let left = |line: &str| line.chars().take(usize::from(size.0) / 3).collect::<String>();
         let (y, line) = drawn.lines().map(left).enumerate().find(|(_, l)| l.contains("◇ s2")).unwrap();
         let x = line.chars().position(|c| c == '◇').unwrap();
-        view.key(&alone(&model), KeyInput::Click(x as u16, y as u16));
+        view.key(&model, KeyInput::Click(x as u16, y as u16));
         assert_eq!(view.node, Some(name("s2")), "{size:?}");
         assert_eq!(view.focus, Panel::Cluster);
     }

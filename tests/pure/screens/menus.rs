@@ -3,7 +3,7 @@
 use super::{both, picture, press, text, view, with};
 use crate::kit::models::name;
 use replab::keys::{Intent, Key, KeyInput};
-use replab::model::Model;
+use replab::model::Lab;
 use replab::model::commands::Command;
 use replab::model::lab::journal::Tone;
 use replab::ui;
@@ -32,13 +32,13 @@ use ratatui::backend::TestBackend;
 /// The list of steps tells nothing that is still to be found out.
 #[test]
 fn the_list_of_steps_spoils_nothing() {
-    let at = |model: &Model| picture(model, &with(ContentsWindow { picked: None }), (160, 45));
+    let at = |model: &Lab| picture(model, &with(ContentsWindow { picked: None }), (160, 45));
     let mut model = crate::kit::models::lesson();
-    model.script.as_mut().unwrap().steps[2].name = "nothing returns any more".into();
+    model.shared.script.as_mut().unwrap().steps[2].name = "nothing returns any more".into();
     let begun = at(&model);
     assert!(!begun.contains("until something is seen") && begun.contains("Last."), "{begun}");
     assert!(begun.contains("nothing returns any more"), "{begun}");
-    let script = model.script.as_mut().unwrap();
+    let script = model.shared.script.as_mut().unwrap();
     (script.at, script.progress) = (0, replab::model::lessons::script::Progress::Fresh);
     script.results.clear();
     let fresh = at(&model);
@@ -86,7 +86,7 @@ fn windows() {
     both("large", &model, &View { large: true, ..view() });
     both("large_asks", &crate::kit::models::lesson_asks(), &View { large: true, ..view() });
     both("quit", &model, &with(ConfirmWindow { question: Question::Quit, choice: 0 }));
-    both("rule", &model, &with(RuleWindow::new(&model)));
+    both("rule", &model, &with(RuleWindow::new(model.first())));
     both("writer", &model, &with(WriterWindow { line: 1 }));
     both("follow", &model, &with(FollowWindow { standby: name("s2"), choice: 1 }));
     both(
@@ -95,7 +95,7 @@ fn windows() {
         &with(LinkWindow { list: CommandList { with: 0, line: 4 }, ..LinkWindow::new(name("s1")) }),
     );
     let mut beside = model.clone();
-    beside.platform.relays_beside = Some("containers do not reach this host".to_owned());
+    beside.shared.platform.relays_beside = Some("containers do not reach this host".to_owned());
     both("link_beside", &beside, &with(LinkWindow::new(name("s1"))));
     both("steps", &model, &with(StepsWindow { entry: 0, scroll: 0 }));
     let files = FilesWindow { node: name("s1"), scroll: 0 };

@@ -1,6 +1,6 @@
 //! What is told whole, and what covers nothing.
 
-use super::{alone, buffer, in_a_row, picture, press, view};
+use super::{buffer, in_a_row, picture, press, view};
 use crate::kit::models::name;
 use replab::keys::{Intent, Key, KeyInput};
 use replab::model::commands::Command;
@@ -54,7 +54,7 @@ fn a_refusal_is_told_whole() {
         }
         // By the journal, or by the second line where there is none.
         let mut model = crate::kit::models::busy();
-        let now = model.now.0 as f64 / 1e6;
+        let now = model.shared.now.0 as f64 / 1e6;
         crate::kit::models::tell(&mut model, now, Who::Outside, Tone::Bad, why, &[]);
         let drawn = in_a_row(&picture(&model, &view(), size));
         assert!(drawn.contains(why), "{size:?}: {drawn}");
@@ -67,8 +67,8 @@ fn a_refusal_is_told_whole() {
         let inside = buffer(&model, &view, size);
         let below = (0..size.1).rev().find(|y| (0..size.0).any(|x| inside[(x, *y)].symbol() == "✖"));
         for y in below.into_iter().flat_map(|y| [y, y + 1]) {
-            view.key(&alone(&model), KeyInput::Click(size.0 / 2, y));
-            assert_eq!(view.journal, Some(model.journal.written() - 1), "{size:?} {y}");
+            view.key(&model, KeyInput::Click(size.0 / 2, y));
+            assert_eq!(view.journal, Some(model.shared.journal.written() - 1), "{size:?} {y}");
         }
     }
 }
@@ -100,11 +100,11 @@ fn a_key_counts_with_its_modifiers_and_text_is_no_keys() {
     assert_eq!(press(&mut view, &model, Key::Other), []);
     assert!(view.toast.as_ref().unwrap().text.contains("does nothing here"));
     for text in ["kill p", "k", "q\nd"] {
-        assert_eq!(view.key(&alone(&model), KeyInput::Burst(text.into())), None);
+        assert_eq!(view.key(&model, KeyInput::Burst(text.into())), None);
         assert!(view.windows.is_empty() && view.toast.as_ref().unwrap().text.contains("pasted text does nothing"));
     }
     press(&mut view, &model, Key::Char(':'));
-    assert_eq!(view.key(&alone(&model), KeyInput::Burst("kill p\n".into())), None);
+    assert_eq!(view.key(&model, KeyInput::Burst("kill p\n".into())), None);
     assert_eq!(view.top().map(|window: &CommandWindow| window.input.text.as_str()), Some("kill p"));
     assert_eq!(press(&mut view, &model, Key::Enter), [Intent::Command("kill p".parse().unwrap())]);
     assert_eq!(press(&mut view, &model, Key::Ctrl('z')), [Intent::Suspend]);
@@ -169,7 +169,7 @@ fn words_on_the_screen_are_explained() {
 fn what_is_told_of_writes_is_told_of_its_time_and_server() {
     use replab::model::work::verdict::Side;
     let mut model = crate::kit::models::split_brain();
-    let v = model.verification.as_mut().unwrap();
+    let v = model.groups[0].verification.as_mut().unwrap();
     v.sides = [(name("p"), Side::default()), (name("s1"), Side { acked_only: 7, ..Side::default() })].into();
     let drawn = in_a_row(&picture(&model, &view(), (80, 24)));
     assert!(drawn.contains("Read at 03:12: Two primaries. Keep p: 7 acknowledged writes of s1 are lost"), "{drawn}");
@@ -185,7 +185,7 @@ fn a_lessons_own_refusal_covers_nothing() {
     let why = "s1 refused: cannot execute CREATE TABLE in a read-only transaction (SQLSTATE 25006), and so on to the end of it all, with words enough for another line";
     for (who, covered) in [(Who::Script, false), (Who::You, true)] {
         let mut model = crate::kit::models::lesson();
-        let now = model.now.0 as f64 / 1e6;
+        let now = model.shared.now.0 as f64 / 1e6;
         crate::kit::models::tell(&mut model, now, who, Tone::Bad, why, &[]);
         let drawn = picture(&model, &view(), (80, 24));
         assert_eq!(!drawn.contains("▸Cluster "), covered, "{drawn}");
@@ -205,8 +205,8 @@ fn nothing_that_matters_is_cut_where_room_is_short() {
     }
     // On the border of a box what doesn't fit goes whole.
     let mut model = crate::kit::models::links();
-    model.script = crate::kit::models::lesson().script.clone();
-    model.nodes[0].sample.as_mut().unwrap().senders.clear();
+    model.shared.script = crate::kit::models::lesson().shared.script.clone();
+    model.groups[0].nodes[0].sample.as_mut().unwrap().senders.clear();
     let drawn = picture(&model, &view(), (80, 24));
     assert!(drawn.contains("╰ cut↓ ─") && !drawn.contains("±…"), "{drawn}");
     let drawn = picture(&crate::kit::models::lesson_over(), &view(), (80, 24));
@@ -214,11 +214,11 @@ fn nothing_that_matters_is_cut_where_room_is_short() {
     let drawn = picture(&crate::kit::models::lesson_stopped(), &view(), (80, 24));
     assert!(drawn.contains("it is 8 (after 8004 ms)"), "{drawn}");
     let mut model = crate::kit::models::stale();
-    let p = model.nodes[0].sample.as_mut().unwrap();
+    let p = model.groups[0].nodes[0].sample.as_mut().unwrap();
     p.settings.synchronous_standby_names = "ANY 1 (s1, s2, s3)".into();
     let drawn = picture(&model, &view(), (80, 24));
     assert!(drawn.contains("ANY 1 (s1, s2, s3) (last known)"), "{drawn}");
-    let p = model.nodes[0].sample.as_mut().unwrap();
+    let p = model.groups[0].nodes[0].sample.as_mut().unwrap();
     p.settings.synchronous_standby_names = format!("ANY 1 ({})", ["standby"; 9].join(", "));
     let drawn = picture(&model, &view(), (80, 24));
     assert!(drawn.contains("… (last known)"), "{drawn}");
@@ -226,8 +226,8 @@ fn nothing_that_matters_is_cut_where_room_is_short() {
     for command in ["cut p s1", "slow s1 s2 80ms", "refuse client p"] {
         let command: Command = command.parse().unwrap();
         let (harm, which) = command.harm().unwrap();
-        let pairs = which.pairs(model.names());
-        model.links.harm(pairs, harm);
+        let pairs = which.pairs(model.groups[0].names());
+        model.shared.links.harm(pairs, harm);
     }
     let drawn = picture(&model, &view(), (80, 24));
     let status = drawn.lines().nth(1).unwrap();

@@ -16,7 +16,7 @@ use replab::model::{ExactStep, Lsn};
 fn handed_over() -> Lab {
     let mut lab = Lab::live(2);
     lab.say("switchover s1");
-    let id = lab.model.next_op - 1;
+    let id = lab.model.shared.next_op - 1;
     lab.msg(Msg::Reached(OpId(id), Reached::Open(name("s1"))));
     let followed = vec![name("s2"), name("p")];
     let taken = Taken { timeline: 2, fork: Some(Lsn(100)), names: String::new(), missed: vec![], followed };
@@ -32,11 +32,11 @@ fn runs(effects: &[Effect], what: fn(&Act) -> bool) -> bool {
 #[test]
 fn a_switchover_back_at_once_waits_for_the_look() {
     let mut lab = handed_over();
-    let begun = lab.model.next_op;
+    let begun = lab.model.shared.next_op;
     assert_eq!(lab.say("switchover p"), [], "{}", lab.last_words());
-    assert!(lab.model.ops.get(&OpId(begun)).is_some_and(|op| op.put_off), "{}", lab.last_words());
+    assert!(lab.model.shared.ops.get(&OpId(begun)).is_some_and(|op| op.put_off), "{}", lab.last_words());
     lab.see("p", Sample { timeline: 2, ..standby(100) });
-    assert!(lab.model.ops.contains_key(&OpId(begun)));
+    assert!(lab.model.shared.ops.contains_key(&OpId(begun)));
     let s1 = Sample { timeline: 2, senders: vec![row("s2", "async", 1), row("p", "async", 1)], ..ruled("") };
     let effects = lab.see("s1", s1);
     assert!(
@@ -46,7 +46,7 @@ fn a_switchover_back_at_once_waits_for_the_look() {
         ),
         "{effects:?}"
     );
-    assert!(!lab.model.ops[&OpId(begun)].put_off);
+    assert!(!lab.model.shared.ops[&OpId(begun)].put_off);
     assert!(!lab.said("is a primary already") && !lab.said("doesn't stream from"));
 }
 
@@ -54,18 +54,18 @@ fn a_switchover_back_at_once_waits_for_the_look() {
 #[test]
 fn a_look_that_does_not_come_is_waited_for_two_seconds() {
     let mut lab = handed_over();
-    let begun = lab.model.next_op;
+    let begun = lab.model.shared.next_op;
     lab.say("switchover p");
     lab.wait_ms(1_900);
-    assert!(lab.model.ops.contains_key(&OpId(begun)));
+    assert!(lab.model.shared.ops.contains_key(&OpId(begun)));
     lab.wait_ms(200);
-    assert!(lab.model.ops.is_empty());
+    assert!(lab.model.shared.ops.is_empty());
     assert_eq!(
         lab.last_words(),
         "switchover p: p doesn't stream from s1, so it can't get everything; the log of p says why; `rejoin p` brings \
          p back"
     );
-    assert!(lab.model.ended[&OpId(begun)].is_some());
+    assert!(lab.model.shared.ended[&OpId(begun)].is_some());
 }
 
 /// What a person's SQL did is seen by a look only.
@@ -128,7 +128,7 @@ fn nobody_follows_where_there_is_nobody_else() {
         let mut lab = Lab::live(1 + u32::try_from(others.len()).unwrap());
         lab.act("kill p");
         lab.say("failover");
-        let id = lab.model.next_op - 1;
+        let id = lab.model.shared.next_op - 1;
         let answers = ["s1", "s2"][..=others.len()].iter();
         let answers = answers.map(|n| Answer { node: name(n), timeline: 1, wal: Lsn(100) }).collect();
         lab.done(id, Ok(Happened::StandbysPolled(answers)));
@@ -149,9 +149,9 @@ fn nobody_follows_where_there_is_nobody_else() {
 fn what_is_put_off_has_not_begun() {
     let put_off = |command: &str| {
         let mut lab = handed_over();
-        let begun = lab.model.next_op;
+        let begun = lab.model.shared.next_op;
         lab.say(command);
-        assert!(lab.model.ops[&OpId(begun)].put_off, "{command}: {}", lab.last_words());
+        assert!(lab.model.shared.ops[&OpId(begun)].put_off, "{command}: {}", lab.last_words());
         assert_eq!(lab.model.first().begun().count(), 0, "{command}");
         lab
     };
@@ -213,9 +213,9 @@ fn reads_move_to_the_freshest_standby() {
 fn a_command_has_the_steps_that_came_of_it() {
     let mut lab = Lab::live(1);
     lab.say("kill s1");
-    let asked = lab.model.journal.written() - 1;
+    let asked = lab.model.shared.journal.written() - 1;
     let killed = ExactStep::Engine("docker kill replab-x-s1".to_owned());
-    let (id, steps) = (OpId(lab.model.next_op - 1), vec![killed.clone()]);
+    let (id, steps) = (OpId(lab.model.shared.next_op - 1), vec![killed.clone()]);
     lab.msg(Msg::Done(id, Outcome { result: Ok(Happened::Plain), steps }));
-    assert_eq!(lab.model.journal.steps_behind(asked), [killed]);
+    assert_eq!(lab.model.shared.journal.steps_behind(asked), [killed]);
 }

@@ -136,7 +136,7 @@ fn a_fenced_primary_leaves_only_those_that_run() {
     assert!(fenced(&["fence p"]).starts_with(only), "{}", fenced(&["fence p"]));
     let mut lab = two_primaries();
     lab.say("fence p");
-    let fence = lab.model.next_op - 1;
+    let fence = lab.model.shared.next_op - 1;
     lab.act("freeze s1");
     lab.done(fence, Ok(Happened::Plain));
     assert_eq!(lab.last_words(), "p is fenced: no primary runs now");

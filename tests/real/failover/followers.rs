@@ -81,9 +81,9 @@ async fn a_node_that_is_killed_while_it_is_counted_keeps_its_rows() {
     }
     let only = all - stage.psql("s1", ROWS).await.parse::<u64>().unwrap();
     assert!(only > 0);
-    let op = OpId(stage.model().next_op);
+    let op = OpId(stage.model().shared.next_op);
     stage.session.ask("rejoin p".parse().unwrap(), Origin::You);
-    let pid = |m: &Model| {
+    let pid = |m: Model| {
         let said = fs::read_to_string(&lock).ok().filter(|said| *said != first)?;
         let listens = said.lines().nth(5).is_some_and(|at| !at.is_empty());
         let counts = m.node(&name("p"))?.phase.as_ref()?.starts_with("counting");
@@ -91,8 +91,8 @@ async fn a_node_that_is_killed_while_it_is_counted_keeps_its_rows() {
     };
     let pid: i32 = stage.until("a server that is counted", pid).await;
     stage.kill_process_of("p", pid).await;
-    stage.until_so("its end", |m| !m.ops.contains_key(&op)).await;
-    let why = stage.model().ended.get(&op).cloned().flatten().expect("it came to nothing");
+    stage.until_so("its end", |m| !m.shared.ops.contains_key(&op)).await;
+    let why = stage.model().shared.ended.get(&op).cloned().flatten().expect("it came to nothing");
     assert!(why.contains("could not be counted") && why.contains("p stays down with all that it has"), "{why}");
     assert!(stage.model().rejoins.is_empty(), "{:?}", stage.model().rejoins);
     let own = fs::read_to_string(&conf).unwrap();
@@ -188,7 +188,7 @@ async fn nobody_follows_whom_nobody_can_fence() {
     let Some((mut stage, mut way)) = Stage::in_docker_by_a_way(18, topology, steady()).await else { return };
     stage.command("auto-failover on timeout 1s").await;
     way.cut();
-    stage.until_so("the engine to be gone", |m| m.engine_down.is_some()).await;
+    stage.until_so("the engine to be gone", |m| m.shared.engine_down.is_some()).await;
     stage.session.ask("cut p | s1 s2".parse().unwrap(), replab::model::commands::Origin::You);
     told(&mut stage, "p could not be fenced, so nobody is promoted").await;
     for standby in ["s1", "s2"] {
@@ -196,7 +196,7 @@ async fn nobody_follows_whom_nobody_can_fence() {
     }
     assert_eq!(stage.psql("p", "SELECT pg_is_in_recovery()").await, "f", "it was left alone");
     way.open(true);
-    stage.until_so("the engine to be back", |m| m.engine_down.is_none()).await;
+    stage.until_so("the engine to be back", |m| m.shared.engine_down.is_none()).await;
     stage.command("auto-failover off").await;
     stage.command("heal").await;
     stage.close().await;

@@ -39,7 +39,9 @@ async fn a_full_primary_counts_as_alive() {
     let clients = fill(&stage, "p").await;
     assert!(clients.len() > 5, "{}", clients.len());
     stage.command("auto-failover on timeout 1s").await;
-    stage.until_so("the detector to say so", |m| m.journal.entries().any(|e| e.text.starts_with("p is full"))).await;
+    stage
+        .until_so("the detector to say so", |m| m.shared.journal.entries().any(|e| e.text.starts_with("p is full")))
+        .await;
     // Twice its timeout.
     stage.during(tokio::time::sleep(Duration::from_secs(2)), |m| assert!(m.handovers.is_empty())).await;
     stage.command("kill p").await;

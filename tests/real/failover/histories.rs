@@ -26,7 +26,7 @@ async fn what_other_programs_wrote_is_in_the_missing_wal<R: Runtime>(mut stage: 
     stage.psql("p", "CREATE TABLE mine AS SELECT generate_series(1, 1000) AS i").await;
     let after = stage.psql("p", position).await;
     let wrote = stage.psql("p", &format!("SELECT pg_wal_lsn_diff('{after}', '{before}')")).await;
-    let seen = |m: &Model| m.node(&name("p")).and_then(|node| Some(node.sample.as_ref()?.wal));
+    let seen = |m: Model| m.node(&name("p")).and_then(|node| Some(node.sample.as_ref()?.wal));
     stage.command("kill p").await;
     stage.command("promote s1").await;
     let fork = fork_in(&stage.psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')").await).unwrap();

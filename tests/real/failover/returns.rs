@@ -36,13 +36,13 @@ async fn diverged<R: Runtime>(stage: &mut Stage<R>) -> u64 {
 /// `rejoin p`; the finding is told while pg_rewind hasn't thrown away anything yet, or is just at it.
 async fn rejoin_tells_first<R: Runtime>(stage: &mut Stage<R>, only: u64) {
     let finding = format!("{only} rows of the writer are only on p: stranded (");
-    let at = |m: &Model, part: &str| m.journal.entries().find(|e| e.text.contains(part)).map(|e| e.at);
+    let at = |m: Model, part: &str| m.shared.journal.entries().find(|e| e.text.contains(part)).map(|e| e.at);
     stage.session.ask("rejoin p".parse().unwrap(), Origin::You);
-    let phase = |m: &Model| m.node(&name("p")).unwrap().phase.clone();
+    let phase = |m: Model| m.node(&name("p")).unwrap().phase.clone();
     let phase = stage.until("the finding", |m| at(m, &finding).map(|_| phase(m))).await;
     assert!(["counting, cut off", "pg_rewind"].map(str::to_owned).map(Some).contains(&phase), "{phase:?}");
     assert!(stage.model().rejoins.is_empty());
-    stage.until_so("the end of it", |m| m.ops.is_empty()).await;
+    stage.until_so("the end of it", |m| m.shared.ops.is_empty()).await;
     let told = stage.journal();
     assert!(told.contains(&format!("{only} of them acknowledged")), "{told}");
     assert!(at(stage.model(), &finding) < at(stage.model(), "are thrown away"), "{told}");
@@ -99,8 +99,7 @@ async fn what_a_rewind_cannot_mend_is_rebuilt<R: Runtime>(mut stage: Stage<R>) {
     assert!(there.is_some(), "started as it is, it must not be a primary");
     // Whatever a server can make of what is left: no second primary comes of it.
     stage.session.lab.runtime.start(&name("p")).await.unwrap();
-    let log =
-        |m: &Model| m.node(&name("p")).unwrap().logs.iter().any(|l| l.line.text.contains("entering standby mode"));
+    let log = |m: Model| m.node(&name("p")).unwrap().logs.iter().any(|l| l.line.text.contains("entering standby mode"));
     stage.until_so("p to enter standby mode", log).await;
     assert_ne!(stage.try_psql("p", "SELECT pg_is_in_recovery()").await.as_deref(), Ok("f"));
     assert_eq!(stage.model().rivals().count(), 0);

@@ -85,7 +85,7 @@ async fn switchover_waits_for_one_that_is_behind<R: Runtime>(mut stage: Stage<R>
 async fn a_switchover_that_would_lose_comes_to_nothing<R: Runtime>(mut stage: Stage<R>) {
     falls_behind(&mut stage, "50kB/s").await;
     stage.session.ask("switchover s1".parse().unwrap(), Origin::You);
-    let stops = |m: &Model| m.node(&name("p")).unwrap().phase.as_deref() == Some("stopping");
+    let stops = |m: Model| m.node(&name("p")).unwrap().phase.as_deref() == Some("stopping");
     stage.until_so("p to be stopping", stops).await;
     stage.command("refuse s1 -> p").await;
     stage.until_so("the end of it", |m| m.handover().is_none()).await;
@@ -137,8 +137,8 @@ async fn nobody_takes_over_from_one_that_is_well<R: Runtime>(stage: &mut Stage<R
     stage.command("auto-failover on timeout 1s no-fence").await;
     stage.command("resume").await;
     writes_go_on(stage, 50).await;
-    let (from, handovers) = (stage.model().now, stage.model().handovers.len());
-    stage.until_so("four timeouts", |m| m.now.ms_since(from) > 4_000).await;
+    let (from, handovers) = (stage.model().shared.now, stage.model().handovers.len());
+    stage.until_so("four timeouts", |m| m.shared.now.ms_since(from) > 4_000).await;
     writes_go_on(stage, 50).await;
     assert_eq!(stage.model().handovers.len(), handovers, "{}", stage.journal());
     stage.command("auto-failover off").await;

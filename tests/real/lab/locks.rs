@@ -5,8 +5,8 @@ use replab::model::Model;
 use replab::model::lab::messages::WriterPlan;
 use replab::model::nodes::topology::Topology;
 
-fn said(model: &Model, text: &str) -> bool {
-    model.journal.entries().any(|entry| entry.text.contains(text))
+fn said(model: Model, text: &str) -> bool {
+    model.shared.journal.entries().any(|entry| entry.text.contains(text))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

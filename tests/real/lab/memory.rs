@@ -12,8 +12,9 @@ async fn a_query_that_uses_up_the_memory_is_told() {
     let quiet = WriterPlan { paused: true, ..WriterPlan::default() };
     let Some(mut stage) = Stage::in_docker(18, Topology::primary_with(0), quiet).await else { return };
     assert!(stage.try_psql("p", LARGE).await.is_err(), "512 MB are too few for it");
-    let told =
-        |m: &replab::model::Model| m.journal.entries().any(|e| e.text.contains("has used up its 512 MB of memory"));
+    let told = |m: replab::model::Model| {
+        m.shared.journal.entries().any(|e| e.text.contains("has used up its 512 MB of memory"))
+    };
     stage.until_so("the cause", told).await;
     stage.until_psql("p", "SELECT 1", "1").await;
     stage.close().await;

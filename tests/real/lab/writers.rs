@@ -75,11 +75,11 @@ END $$";
 
 /// The lab's writer rests, and psql writes: level isn't idle then. Afterwards it is.
 async fn idle_is_that_nobody_writes<R: Runtime>(stage: &mut Stage<R>) {
-    let s1 = |m: &Model| m.rung(m.node(&name("s1")).unwrap());
+    let s1 = |m: Model| m.rung(m.node(&name("s1")).unwrap());
     stage.until_so("s1 to be idle", |m| s1(m).idle).await;
     stage.psql("p", "CREATE TABLE others (turn int, payload text)").await;
     let mut looks: Vec<(Option<Stamp>, bool, bool)> = Vec::new();
-    let look = |m: &Model| {
+    let look = |m: Model| {
         let seen = m.node(&name("p")).unwrap().seen;
         if looks.last().is_none_or(|(last, ..)| *last != seen) {
             looks.push((seen, s1(m).behind == Some(0), s1(m).idle));
@@ -115,7 +115,7 @@ async fn shown_steps_are_what_ran<R: Runtime>(stage: &mut Stage<R>) {
         "set log_filename default on s1",
     ] {
         stage.command(command).await;
-        let steps = stage.model().journal.entries().rev().find(|e| !e.steps.is_empty()).unwrap().steps.clone();
+        let steps = stage.model().shared.journal.entries().rev().find(|e| !e.steps.is_empty()).unwrap().steps.clone();
         let sql = steps.iter().filter_map(|deed| match deed {
             ExactStep::Sql { node, text } => Some((node.as_str(), text.as_str())),
             _ => None,
@@ -125,7 +125,7 @@ async fn shown_steps_are_what_ran<R: Runtime>(stage: &mut Stage<R>) {
         for (node, text) in sql {
             if text.starts_with("ALTER SYSTEM") {
                 let ran = format!("statement: {text}");
-                let logged = |m: &Model| m.node(&name(node)).unwrap().logs.iter().any(|l| l.line.text == ran);
+                let logged = |m: Model| m.node(&name(node)).unwrap().logs.iter().any(|l| l.line.text == ran);
                 stage.until_so(&ran, logged).await;
             }
             stage.psql(node, text).await;
@@ -150,9 +150,9 @@ async fn settings_and_sql<R: Runtime>(stage: &mut Stage<R>) {
     stage.command("sql p CREATE TABLE seen AS SELECT 40 + 2 AS answer").await;
     stage.until_psql("s1", "SELECT answer FROM seen", "42").await;
     stage.command("sql s1 SELECT answer FROM seen").await;
-    let (node, result) = stage.model().sql.clone().unwrap();
+    let (node, result) = stage.model().shared.sql.clone().unwrap();
     assert_eq!((node, result.rows), (name("s1"), vec![vec![Some("42".to_owned())]]));
     stage.command("sql s1 DROP TABLE seen").await;
-    let (_, result) = stage.model().sql.clone().unwrap();
+    let (_, result) = stage.model().shared.sql.clone().unwrap();
     assert_eq!(result.error.map(|(state, _)| state).as_deref(), Some("25006"));
 }

@@ -23,17 +23,17 @@ async fn containers_that_cannot_reach_the_host_have_their_relays_beside_them() {
     }
     let walled = Stage::in_docker_walled(18, Relays::Auto, Topology::primary_with(2), WriterPlan::default()).await;
     let Some((mut stage, _way, _firewall)) = walled else { return };
-    let why = stage.model().platform.relays_beside.clone().expect("they are beside the nodes");
-    assert!(why.contains("reaches this host at") && stage.model().platform.direct_links.is_none(), "{why}");
+    let why = stage.model().shared.platform.relays_beside.clone().expect("they are beside the nodes");
+    assert!(why.contains("reaches this host at") && stage.model().shared.platform.direct_links.is_none(), "{why}");
     stage.command("heartbeat off").await;
     stage.command("cut p s1").await;
     blocked(&mut stage, &["s1"]).await;
-    let helper = format!("replab-{}-relay-helper", stage.model().lab);
+    let helper = format!("replab-{}-relay-helper", stage.model().shared.lab);
     let kill = KillContainerOptionsBuilder::new().signal("SIGKILL").build();
     bare().await.expect("an engine").kill_container(&helper, Some(kill)).await.unwrap();
     stage
         .until_so("they are back", |m| {
-            m.journal.entries().any(|e| e.text.contains("a new container carries the links"))
+            m.shared.journal.entries().any(|e| e.text.contains("a new container carries the links"))
         })
         .await;
     blocked(&mut stage, &["s1"]).await;
@@ -51,7 +51,7 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
     }
     let walled = Stage::in_docker_walled(17, Relays::Here, Topology::primary_with(2), WriterPlan::default()).await;
     let Some((mut stage, _way, firewall)) = walled else { return };
-    let why = stage.model().platform.direct_links.clone().expect("the links are direct");
+    let why = stage.model().shared.platform.direct_links.clone().expect("the links are direct");
     assert!(why.contains("reaches this host at") && why.contains("Allow TCP from the lab's network"), "{why}");
     assert!(stage.journal().contains("links between nodes are direct and can't be faulted"), "{}", stage.journal());
     stage.command("heartbeat off").await;
@@ -69,7 +69,7 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
     drop(firewall);
     stage.command("reset").await;
     stage.command("heartbeat off").await;
-    assert_eq!(stage.model().platform.direct_links, None, "once they can, they have relays");
+    assert_eq!(stage.model().shared.platform.direct_links, None, "once they can, they have relays");
     stage.command("cut p s1").await;
     blocked(&mut stage, &["s1"]).await;
     stage.close().await;
@@ -83,7 +83,7 @@ async fn a_firewall_that_comes_later_is_told() {
         return;
     }
     let Some(mut stage) = Stage::in_docker(18, Topology::primary_with(2), WriterPlan::default()).await else { return };
-    let firewall = Firewall::around(&stage.model().lab).await;
+    let firewall = Firewall::around(&stage.model().shared.lab).await;
     stage.command("kill p").await;
     stage.command("failover").await;
     let why = "no connection of s2 has reached this host, though nothing is wrong with its link to s1; a firewall";
@@ -99,7 +99,7 @@ async fn a_firewall_that_comes_later_is_told() {
 async fn a_frozen_upstream_is_no_firewall() {
     let Some(mut stage) = Stage::in_docker(18, Topology::primary_with(1), WriterPlan::default()).await else { return };
     stage.command("set wal_receiver_timeout 2s").await;
-    let given_up = |m: &Model| {
+    let given_up = |m: Model| {
         let node = m.node(&name("s1"));
         node.is_some_and(|n| n.logs.iter().any(|l| l.line.text.contains("terminating walreceiver due to timeout")))
     };

@@ -127,7 +127,7 @@ impl On {
     async fn through<R: Runtime>(&mut self, mut stage: Stage<R>) -> Cell {
         let mode = self.mode;
         self.settle(&mut stage, mode).await;
-        let began = stage.model().now;
+        let began = stage.model().shared.now;
         let shown_ms = self.strike(&mut stage).await;
         let sight = self.watch(&mut stage).await;
         let client = self.client.take();
@@ -153,7 +153,7 @@ impl On {
         println!("{cell:?}");
         assert_eq!(sight, self.row.sight(mode), "{}, {}: {cell:#?}", self.row.key, mode.name);
         self.said_what_is_so(&cell, mode);
-        let is_logged = |group: &Model| group.fault_log.iter().any(|span| span.from >= began);
+        let is_logged = |group: Model| group.fault_log.iter().any(|span| span.from >= began);
         assert!(stage.session.model.iter().any(is_logged), "no fault for the report\n{}", stage.journal());
         stage.close().await;
         cell
@@ -180,7 +180,7 @@ impl On {
             stage.command(command).await;
         }
         // The heartbeat must have come for a while before silence means anything.
-        stage.until_so("the heart to be warm", |m| m.now.ms_since(m.heart_since) > 1_600).await;
+        stage.until_so("the heart to be warm", |m| m.shared.now.ms_since(m.heart_since) > 1_600).await;
         self.all_is_well(stage, mode.promises || mode.name == "local").await;
     }
 
@@ -191,8 +191,9 @@ impl On {
 
     async fn all_is_well<R: Runtime>(&self, stage: &mut Stage<R>, counts: bool) {
         if self.mode.has_masters() {
-            let flows = |m: &Model| {
-                m.subscription_status.len() == 6 && m.subscription_status.iter().all(|flow| flow.state.is_well())
+            let flows = |m: Model| {
+                m.shared.subscription_status.len() == 6
+                    && m.shared.subscription_status.iter().all(|flow| flow.state.is_well())
             };
             stage.until_so("all primaries to get each other's writes", flows).await;
         } else {
@@ -223,7 +224,7 @@ impl On {
                 stage.kill_process_of(self.nodes()[0], sessions.split(' ').next().unwrap().parse().unwrap()).await;
             }
             Strike::Slot => {
-                let look = |m: &Model| self.client.borrow_mut().look(m);
+                let look = |m: Model| self.client.borrow_mut().look(m);
                 drop(stage.psql_while(self.nodes()[0], "CHECKPOINT", look).await.unwrap());
             }
             Strike::Engine => self.way.as_mut().expect("a way").cut(),
@@ -232,24 +233,24 @@ impl On {
             Shown::Holds(text) => Some(text.parse().unwrap()),
             _ => None,
         };
-        let is_shown = |m: &Model| match (&self.row.shown, &condition) {
-            (Shown::Said(part), _) => m.journal.entries().any(|e| e.text.contains(part)),
-            (Shown::Engine, _) => m.engine_down.is_some(),
+        let is_shown = |m: Model| match (&self.row.shown, &condition) {
+            (Shown::Said(part), _) => m.shared.journal.entries().any(|e| e.text.contains(part)),
+            (Shown::Engine, _) => m.shared.engine_down.is_some(),
             (Shown::Holds(_), condition) => condition.as_ref().is_some_and(|c| c.check(m).0),
         };
-        let look = |m: &Model| {
+        let look = |m: Model| {
             self.client.borrow_mut().look(m);
             is_shown(m)
         };
         stage.until_so("the fault to be shown", look).await;
         let took = began.elapsed();
-        stage.until_so("the act to end", |m| m.ops.is_empty()).await;
+        stage.until_so("the act to end", |m| m.shared.ops.is_empty()).await;
         took.as_millis() as u64
     }
 
     /// Looks at the clients for a while.
     async fn watch<R: Runtime>(&self, stage: &mut Stage<R>) -> Sight {
-        let look = |m: &Model| self.client.borrow_mut().look(m);
+        let look = |m: Model| self.client.borrow_mut().look(m);
         stage.during(tokio::time::sleep(WINDOW), look).await;
         // Where the primary itself is well and a standby is left, PostgreSQL gives up on the silent one in the end.
         let hopeless = self.row.mend.first() == Some(&"failover");
@@ -272,7 +273,7 @@ impl On {
         let began = Instant::now();
         if let Some(way) = &mut self.way {
             way.open(true);
-            stage.until_so("the engine", |m| m.engine_down.is_none()).await;
+            stage.until_so("the engine", |m| m.shared.engine_down.is_none()).await;
         }
         for command in self.row.mend {
             stage.command(command).await;
@@ -310,7 +311,7 @@ impl On {
         stage.until_so("no write under way", |m| m.ledger.counts().pending == 0).await;
         for other in ["b", "c"] {
             stage.command(&format!("diff a {other}")).await;
-            let copies = &stage.model().copies.as_ref().expect("a comparison").1;
+            let copies = &stage.model().shared.copies.as_ref().expect("a comparison").1;
             assert_eq!(copies.word(), "converged", "a and {other}\n{}", stage.journal());
         }
         stage.command("verify").await;
@@ -324,8 +325,13 @@ impl On {
             let text = stage.psql(other, "SELECT client, seq FROM replab.writes").await;
             let there: HashSet<(u32, u64)> = text.lines().map(id).collect();
             let missing = acked.iter().filter(|id| !there.contains(*id)).count() as u64;
-            let flow =
-                stage.model().subscription_status.iter().find(|flow| flow.name() == format!("a_to_{other}")).unwrap();
+            let flow = stage
+                .model()
+                .shared
+                .subscription_status
+                .iter()
+                .find(|flow| flow.name() == format!("a_to_{other}"))
+                .unwrap();
             assert_eq!(flow.missing.unwrap().1, missing, "the lab and the reader differ about {other}");
             most = most.max(missing);
         }
@@ -364,7 +370,7 @@ fn flat(ids: &Ids) -> Vec<(u32, u64)> {
 
 /// Every standby streams from the primary (and counts, where a rule is to be in force), and the primary answers.
 async fn all_stream<R: Runtime>(stage: &mut Stage<R>, counts: bool) {
-    let streams = move |m: &Model| {
+    let streams = move |m: Model| {
         let primary = m.primary.clone();
         let ladder = m.ladder();
         let one = |r: &replab::model::replication::status::Rung| {
@@ -375,17 +381,17 @@ async fn all_stream<R: Runtime>(stage: &mut Stage<R>, counts: bool) {
         ladder.len() == 2 && ladder.iter().all(one)
     };
     stage.until_so("both standbys to stream", streams).await;
-    let is_primary = |m: &Model| m.primary_node().is_some_and(|n| n.answers() && n.role() == Some(Role::Primary));
+    let is_primary = |m: Model| m.primary_node().is_some_and(|n| n.answers() && n.role() == Some(Role::Primary));
     stage.until_so("the primary to answer", is_primary).await;
 }
 
 /// What the lab said since then, that something is amiss: numbers left out, so that two runs say the same.
-fn said(model: &Model, since: Stamp) -> Vec<String> {
+fn said(model: Model, since: Stamp) -> Vec<String> {
     let amiss = |e: &&replab::model::lab::journal::Entry| {
         e.at >= since && e.who == Who::Lab && matches!(e.tone, Tone::Warn | Tone::Bad | Tone::Good)
     };
     let mut said: Vec<String> = Vec::new();
-    for text in model.journal.entries().filter(amiss).map(|e| without_numbers(&e.text)) {
+    for text in model.shared.journal.entries().filter(amiss).map(|e| without_numbers(&e.text)) {
         if !said.contains(&text) {
             said.push(text);
         }
@@ -413,18 +419,18 @@ struct Client {
 
 impl Default for Client {
     fn default() -> Self {
-        Self::new(&Model::default())
+        Self::new(replab::model::Lab::default().first())
     }
 }
 
 impl Client {
-    fn new(model: &Model) -> Self {
+    fn new(model: Model) -> Self {
         let counts = model.ledger.counts();
         let (unknown_before, acked) = (counts.unknown, counts.acked);
         Self { unknown_before, acked, at: Instant::now(), silence_ms: 0, unanswered: false, trouble: false }
     }
 
-    fn look(&mut self, model: &Model) {
+    fn look(&mut self, model: Model) {
         let counts = model.ledger.counts();
         self.unanswered |= counts.unknown > self.unknown_before;
         self.trouble |= model.writer.pulse.trouble.is_some();

@@ -120,9 +120,9 @@ impl Mesh {
 
     /// Compares, and asks everybody.
     async fn haul(&mut self, done: Done) -> Haul {
-        let well = |m: &replab::model::Model| m.subscription_status.iter().all(|flow| flow.state.is_well());
+        let well = |m: replab::model::Model| m.shared.subscription_status.iter().all(|flow| flow.state.is_well());
         self.stage.until_so("both to get each other's writes", well).await;
-        let word = |m: &replab::model::Model| m.copies.as_ref().map_or("unknown", |(_, copies)| copies.word());
+        let word = |m: replab::model::Model| m.shared.copies.as_ref().map_or("unknown", |(_, copies)| copies.word());
         for _ in 0..5 {
             self.stage.command(&format!("diff a b {}", self.table)).await;
             // Subscriptions come back some seconds after a cut.
@@ -132,7 +132,7 @@ impl Mesh {
         }
         let servers = [self.server("a").await, self.server("b").await];
         let model = self.stage.model();
-        let copies = &model.copies.as_ref().expect("a comparison").1;
+        let copies = &model.shared.copies.as_ref().expect("a comparison").1;
         let flow = |flow: &replab::model::primaries::subscriptions::SubscriptionStatus| {
             (
                 flow.name(),
@@ -140,7 +140,7 @@ impl Mesh {
             )
         };
         let copies = (copies.word(), copies.alike, copies.differing);
-        Haul { done, copies, flows: model.subscription_status.iter().map(flow).collect(), servers }
+        Haul { done, copies, flows: model.shared.subscription_status.iter().map(flow).collect(), servers }
     }
 
     async fn server(&mut self, node: &str) -> Server {

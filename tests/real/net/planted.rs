@@ -70,7 +70,7 @@ async fn in_peace<R: Runtime>(stage: &mut Stage<R>) {
     // Ended by the server, behind the lab's back.
     stage.psql("p", &format!("SELECT pg_terminate_backend({pid})")).await;
     stage.until_psql("p", &format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {pid}"), "0").await;
-    stage.until_so("the session's end", |m| m.sessions.values().all(|s| s.word() == "closed")).await;
+    stage.until_so("the session's end", |m| m.shared.sessions.values().all(|s| s.word() == "closed")).await;
     let haul = true_haul(stage).await;
     caught(&haul, "session", |s| "in_transaction".clone_into(&mut s.sessions[0].word));
 }

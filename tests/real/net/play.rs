@@ -99,7 +99,7 @@ pub async fn cast<R: Runtime>(stage: &mut Stage<R>, ordered: &BTreeSet<String>) 
     Haul { before, screen, after, since: since.0, window_ms, ordered: ordered.clone() }
 }
 
-fn looked(model: &Model, name: &str, since: Stamp) -> bool {
+fn looked(model: Model, name: &str, since: Stamp) -> bool {
     let node = model.nodes.iter().find(|n| n.name.as_str() == name);
     // One that was taken away meanwhile isn't waited for.
     node.is_none_or(|n| {
@@ -245,7 +245,7 @@ impl<R: Runtime> Net<R> {
 
     async fn settled(&mut self) {
         let end = Instant::now() + MENDED_WITHIN;
-        self.stage.until_so("its end", |m| m.ops.is_empty() || Instant::now() > end).await;
+        self.stage.until_so("its end", |m| m.shared.ops.is_empty() || Instant::now() > end).await;
     }
 
     async fn pass(&mut self, ms: u64) {

@@ -144,11 +144,11 @@ pub async fn cast<R: Runtime>(stage: &mut Stage<R>, program: &Program) -> Haul {
     stage.command("verify").await;
     // What is told next may have been counted before.
     for _ in 0..2 {
-        let (last, end) = (stage.model().traffic.clone(), Instant::now() + TOLD_WITHIN);
-        stage.until_so("new counts", |m| m.traffic != last || Instant::now() > end).await;
+        let (last, end) = (stage.model().shared.traffic.clone(), Instant::now() + TOLD_WITHIN);
+        stage.until_so("new counts", |m| m.shared.traffic != last || Instant::now() > end).await;
     }
     let got = program.got();
-    let model: &Model = stage.model();
+    let model: Model = stage.model();
     let verification = model.verification.as_ref().expect("it was asked for");
     let readable = verification.nodes.iter().filter(|(_, tally)| tally.unreadable.is_none());
     let says = Says {

@@ -97,7 +97,7 @@ struct Pair<'a> {
     after: &'a Server,
 }
 
-fn answering(model: &Model) -> BTreeSet<String> {
+fn answering(model: Model) -> BTreeSet<String> {
     model.nodes.iter().filter(|node| node.answers()).map(|node| node.name.to_string()).collect()
 }
 

@@ -75,7 +75,7 @@ pub struct SessionSays {
 pub const WHO: &str =
     "SELECT pid, extract(epoch FROM backend_start)::text FROM pg_stat_activity WHERE pid = pg_backend_pid()";
 
-fn asked(model: &Model, quantity: &str, of: &NodeName) -> Option<String> {
+fn asked(model: Model, quantity: &str, of: &NodeName) -> Option<String> {
     let row = QUANTITIES.iter().find(|q| q.name == quantity).unwrap_or_else(|| panic!("there is no {quantity}"));
     match row.now(model, Some(of)) {
         Value::Unknown => None,
@@ -84,14 +84,14 @@ fn asked(model: &Model, quantity: &str, of: &NodeName) -> Option<String> {
 }
 
 impl Screen {
-    pub fn of(model: &Model) -> Self {
+    pub fn of(model: Model) -> Self {
         let server = model.serving().map(ToString::to_string);
         Self {
             nodes: model.nodes.iter().map(|n| node(model, n)).collect(),
             rule: server.clone().zip(model.serving_rule_text().map(str::to_owned)),
             words: model.rule_in_words(),
             waits: server.map_or_else(Vec::new, |server| waits(model, &server)),
-            sessions: model.sessions.iter().map(|(name, s)| session(name, s)).collect(),
+            sessions: model.shared.sessions.iter().map(|(name, s)| session(name, s)).collect(),
         }
     }
 
@@ -100,7 +100,7 @@ impl Screen {
     }
 }
 
-fn node(model: &Model, node: &Node) -> NodeSays {
+fn node(model: Model, node: &Node) -> NodeSays {
     let ask = |quantity| asked(model, quantity, &node.name);
     let took = node.sample.as_ref().map_or(0, |s| s.took_us);
     let slots = model.slots().into_iter().filter(|s| s.on == node.name && s.fresh);
@@ -133,7 +133,7 @@ fn node(model: &Model, node: &Node) -> NodeSays {
 }
 
 /// Those that the screen names, of those that the server lists.
-fn waits(model: &Model, server: &str) -> Vec<WaitSays> {
+fn waits(model: Model, server: &str) -> Vec<WaitSays> {
     let needs = model.needs();
     let on: Vec<String> = needs.each.into_iter().chain(needs.any.into_iter().flat_map(|(_, names)| names)).collect();
     let who = |w: &WaitingCommit| match w.application.strip_prefix("replab writer ") {

@@ -43,7 +43,7 @@ pub struct Figure {
 
 impl Figure {
     /// Its value now.
-    pub fn now(&self, model: &Model) -> Value {
+    pub fn now(&self, model: Model) -> Value {
         self.quantity.now(model, self.of.as_ref())
     }
 
@@ -58,7 +58,7 @@ impl Figure {
     }
 
     /// Its value now, in words; one that isn't live comes with its time. A group doesn't know the figures of another one.
-    pub fn told(&self, model: &Model) -> String {
+    pub fn told(&self, model: Model) -> String {
         let told = self.in_words(&if self.is_of(model) { self.now(model) } else { Value::Unknown });
         match self.read_at(model) {
             Some(at) => format!("{told}, at {}", at.clock()),
@@ -67,16 +67,16 @@ impl Figure {
     }
 
     /// When its value was read, if it isn't live: by the last `verify`, or by the last comparison of two copies.
-    pub fn read_at(&self, model: &Model) -> Option<Stamp> {
+    pub fn read_at(&self, model: Model) -> Option<Stamp> {
         let verified = model.verification.as_ref().filter(|_| self.is_of(model)).map(|read| read.at);
         match self.quantity.name {
-            "copies" => model.copies.as_ref().map(|_| model.compared_at),
+            "copies" => model.shared.copies.as_ref().map(|_| model.shared.compared_at),
             name => verified.filter(|_| OF_VERIFY.contains(&name)),
         }
     }
 
     /// Whether it is a figure of this group.
-    pub fn is_of(&self, model: &Model) -> bool {
+    pub fn is_of(&self, model: Model) -> bool {
         let of_another = self.group.is_some() && self.group != model.called;
         let not_here = model.called.is_some() && self.node().is_some_and(|name| model.node(name).is_none());
         !of_another && !not_here

@@ -5,7 +5,7 @@ use crate::model::{Model, Stamp};
 
 impl Condition {
     /// What is to be reached, and until then the present value if it is known: "a rule is set (now: off)".
-    pub fn as_goal(&self, model: &Model) -> String {
+    pub fn as_goal(&self, model: Model) -> String {
         let (holds, value) = if self.figure.is_of(model) { self.check(model) } else { (false, Value::Unknown) };
         let wanted = self.figure.of_group(self.wanted());
         let read_at = self.figure.read_at(model).map(Stamp::clock);
@@ -46,12 +46,14 @@ mod tests {
     use super::*;
     use crate::model::Node;
     use crate::model::work::verdict::Verification;
+    use crate::model::{Group, Lab};
 
     #[test]
     fn a_goal_says_what_is_missing() {
-        let mut model = Model { primary: Some("p".parse().unwrap()), ..Model::default() };
-        model.nodes = vec![Node::new("s1".parse().unwrap(), None)];
-        model.verification = Some(Verification { at: Stamp(72_000_000), lost: 81, ..Verification::default() });
+        let mut model = Lab::from(Group { primary: Some("p".parse().unwrap()), ..Group::default() });
+        model.groups[0].nodes = vec![Node::new("s1".parse().unwrap(), None)];
+        model.groups[0].verification =
+            Some(Verification { at: Stamp(72_000_000), lost: 81, ..Verification::default() });
         for (condition, told) in [
             ("primary != p", "another primary than p (now: p)"),
             ("primary = p", "primary: p"),
@@ -64,7 +66,7 @@ mod tests {
             ("lost <= 20", "acknowledged writes that are lost: at most 20 (at 01:12: 81)"),
             ("lost = 81", "acknowledged writes that are lost: 81, at 01:12"),
         ] {
-            assert_eq!(condition.parse::<Condition>().unwrap().as_goal(&model), told);
+            assert_eq!(condition.parse::<Condition>().unwrap().as_goal(model.first()), told);
         }
     }
 }

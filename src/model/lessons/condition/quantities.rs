@@ -76,7 +76,7 @@ impl Of {
 
 #[derive(Clone, Copy, Debug)]
 enum Read {
-    Lab(fn(&Model, Option<&Node>) -> Value),
+    Lab(fn(Model, Option<&Node>) -> Value),
     Session(fn(&Session) -> Value),
     Case(Column),
 }
@@ -141,13 +141,13 @@ impl Quantity {
     }
 
     /// Its value now; `of` is the node, session or case that it is asked of.
-    pub fn now(&self, model: &Model, of: Option<&NodeName>) -> Value {
+    pub fn now(&self, model: Model, of: Option<&NodeName>) -> Value {
         match self.read {
             Read::Lab(read) => read(model, of.and_then(|name| model.node(name))),
-            Read::Session(read) => of.and_then(|n| model.sessions.get(n)).map_or(Value::Unknown, read),
-            Read::Case(column) => {
-                of.and_then(|name| find_figure(&model.measured, name, column)).map_or(Value::Unknown, Value::Number)
-            }
+            Read::Session(read) => of.and_then(|n| model.shared.sessions.get(n)).map_or(Value::Unknown, read),
+            Read::Case(column) => of
+                .and_then(|name| find_figure(&model.shared.measured, name, column))
+                .map_or(Value::Unknown, Value::Number),
         }
     }
 }
@@ -217,17 +217,17 @@ quantities! {
     "primaries" false Count "primaries that run: #" "running nodes of the cluster that call themselves primary" => |m, _| Value::Number(primaries(m) as f64);
     "thrown_away" true Count "rows thrown away when @ came back: #" "rows of the writer that only this node had when it came back last" => |m, n| rejoin(m, n).and_then(|r| r.only.as_ref().ok()).map_or(Value::Unknown, |ids| Value::Number(ledger::count(ids) as f64));
     "came_back" true Text "@ came back: #" "straight, rewound or rebuilt: how it came back last" => |m, n| rejoin(m, n).map_or(Value::Unknown, |r| text(r.road.word()));
-    "sql_value" false Text "the query gives: #" "the first column of the first row that the last `sql` gave" => |m, _| m.sql.as_ref().and_then(|(_, r)| r.rows.first()?.first()?.clone()).map_or(Value::Unknown, Value::Text);
-    "sql_rows" false Count "rows that the query gives: #" "how many rows the last `sql` gave" => |m, _| m.sql.as_ref().map_or(Value::Unknown, |(_, r)| Value::Number((r.rows.len() as u64 + r.more) as f64));
-    "sqlstate" false Text "SQLSTATE: #" "the error code of the last `sql`, or ok" => |m, _| m.sql.as_ref().map_or(Value::Unknown, |(_, r)| text(r.error.as_ref().map_or("ok", |e| &e.0)));
-    "exam" false Text "exam: #" "none, or the last trial of `exam` with running, passed, failed or skipped: `exam = cut passed`" => |m, _| m.exam.as_ref().map_or(text("none"), |(trial, grade, _)| Value::Text(format!("{trial} {}", grade.word())));
-    "exam_reason" false Text "the exam says: #" "why that trial ended so" => |m, _| m.exam.as_ref().map_or(Value::Unknown, |(.., why)| text(why));
+    "sql_value" false Text "the query gives: #" "the first column of the first row that the last `sql` gave" => |m, _| m.shared.sql.as_ref().and_then(|(_, r)| r.rows.first()?.first()?.clone()).map_or(Value::Unknown, Value::Text);
+    "sql_rows" false Count "rows that the query gives: #" "how many rows the last `sql` gave" => |m, _| m.shared.sql.as_ref().map_or(Value::Unknown, |(_, r)| Value::Number((r.rows.len() as u64 + r.more) as f64));
+    "sqlstate" false Text "SQLSTATE: #" "the error code of the last `sql`, or ok" => |m, _| m.shared.sql.as_ref().map_or(Value::Unknown, |(_, r)| text(r.error.as_ref().map_or("ok", |e| &e.0)));
+    "exam" false Text "exam: #" "none, or the last trial of `exam` with running, passed, failed or skipped: `exam = cut passed`" => |m, _| m.shared.exam.as_ref().map_or(text("none"), |(trial, grade, _)| Value::Text(format!("{trial} {}", grade.word())));
+    "exam_reason" false Text "the exam says: #" "why that trial ended so" => |m, _| m.shared.exam.as_ref().map_or(Value::Unknown, |(.., why)| text(why));
     "faults" false Count "faults: #" "faults in force: of links and nodes" => |m, _| Value::Number(m.faults().len() as f64);
     "client_bytes" true Bytes "between the clients and @: #" "what went to the node and back over the clients' link, while a relay carries it" => |m, n| clients(m, n).map_or(Value::Unknown, |t| Value::Number((t.up.bytes + t.down.bytes) as f64));
     "client_messages" true Count "messages between the clients and @: #" "protocol messages over the clients' link, while a relay carries it" => |m, n| clients(m, n).and_then(|t| Some(t.up.messages? + t.down.messages?)).map_or(Value::Unknown, |n| Value::Number(n as f64));
     "round_trips" true Count "round trips between the clients and @: #" "round trips over the clients' link, while a relay carries it" => |m, n| clients(m, n).map_or(Value::Unknown, |t| Value::Number(t.round_trips as f64));
-    "disk_free" false Bytes "free disk: #" "bytes free where the nodes' data is" => |m, _| m.disk_free.map_or(Value::Unknown, |b| Value::Number(b as f64));
-    "writer_held" false Text "the writer is held: #" "yes while the writer is held because the disk is low" => |m, _| text(yes(m.disk_low));
+    "disk_free" false Bytes "free disk: #" "bytes free where the nodes' data is" => |m, _| m.shared.disk_free.map_or(Value::Unknown, |b| Value::Number(b as f64));
+    "writer_held" false Text "the writer is held: #" "yes while the writer is held because the disk is low" => |m, _| text(yes(m.shared.disk_low));
     "longest_wait" false Time "longest wait of a commit: #" "how long the commit that waits longest has waited for a standby" => |m, _| fresh(m.serving_node()).map_or(Value::Unknown, |_| Value::Number(m.waiting().iter().map(|w| w.age_us).max().unwrap_or(0) as f64 / 1e3));
     "slowest" false Time "slowest commit: #" "the longest commit latency, over the last pulse" => |m, _| m.writer.pulse.max_us.map_or(Value::Unknown, |us| Value::Number(us as f64 / 1e3));
     "rows" true Count "rows of the writer on @: #" "rows of the writer that the node had at the last verify" => |m, n| tally(m, n).map_or(Value::Unknown, |t| Value::Number(t.rows as f64));
@@ -244,7 +244,7 @@ quantities! {
     "inflows" false Count "groups whose writes arrive: #" "other groups whose writes arrive here" => |m, _| Value::Number(m.inflows().filter(|flow| flow.state == SubscriptionState::Flows).count() as f64);
     "inflow_age" false Time "the newest write from elsewhere is # old" "how old the newest is that has arrived, of the group whose writes come latest" => |m, _| m.inflows().map(|flow| flow.age_us).max_by_key(|age| age.unwrap_or(u64::MAX)).flatten().map_or(Value::Unknown, |us| Value::Number(us as f64 / 1e3));
     "not_arrived" false Count "writes not arrived: #" "acknowledged writes of other groups that had not arrived here at the last verify" => |m, _| m.inflows().map(|flow| flow.missing.map(|(_, n)| n)).sum::<Option<u64>>().map_or(Value::Unknown, |n| Value::Number(n as f64));
-    "copies" false Text "copies of two groups: #" "converged, diverged or unknown (something is on its way), at the last conflict, diff or resolve" => |m, _| m.copies.as_ref().map_or(Value::Unknown, |(_, copies)| text(copies.word()));
+    "copies" false Text "copies of two groups: #" "converged, diverged or unknown (something is on its way), at the last conflict, diff or resolve" => |m, _| m.shared.copies.as_ref().map_or(Value::Unknown, |(_, copies)| text(copies.word()));
     "overwritten" false Count "changes to shared rows that lost a conflict here: #" "changes to shared rows that lost a conflict here, at the last verify" => |m, _| m.verification.as_ref().and_then(|v| v.written.as_ref()).map_or(Value::Unknown, |all| Value::Number(all.iter().map(|of| of.lost).sum::<u64>() as f64));
     "apply_errors" false Count "errors while applying: #" "errors that PostgreSQL counted while it applied what other groups write, a lost connection among them" => |m, _| Value::Number(m.inflows().map(|flow| flow.errors).sum::<u64>() as f64);
     "conflicts" false Count "conflicts that PostgreSQL counted: #" "all that PostgreSQL 18 and later counts as conflicts with changes from other groups: each attempt at a duplicate key, `no_row` and `origin_differs`" => |m, _| inflows(m, |flow| flow.conflicts);
@@ -276,41 +276,41 @@ quantities! {
     "primary" false Text "primary: #" "the node the lab takes for the primary" => |m, _| m.primary.as_ref().map_or(Value::Unknown, |p| text(p.as_str()));
 }
 
-fn counted(model: &Model, of: fn(&Tally) -> u64) -> Value {
+fn counted(model: Model, of: fn(&Tally) -> u64) -> Value {
     model.readers.plan.as_ref().map_or(Value::Unknown, |_| Value::Number(of(&model.readers.all()) as f64))
 }
 
-fn inflows(model: &Model, of: fn(&SubscriptionStatus) -> Option<u64>) -> Value {
+fn inflows(model: Model, of: fn(&SubscriptionStatus) -> Option<u64>) -> Value {
     model.inflows().map(of).sum::<Option<u64>>().map_or(Value::Unknown, |n| Value::Number(n as f64))
 }
 
-fn counted_of(model: &Model, node: Option<&Node>, of: fn(&Tally) -> Option<f64>) -> Value {
+fn counted_of(model: Model, node: Option<&Node>, of: fn(&Tally) -> Option<f64>) -> Value {
     node.and_then(|node| of(model.readers.nodes.get(&node.name)?)).map_or(Value::Unknown, Value::Number)
 }
 
 /// None if the last `verify` could not read the node.
-fn tally<'a>(model: &'a Model, node: Option<&Node>) -> Option<&'a NodeTally> {
-    let tally = model.verification.as_ref()?.nodes.get(&node?.name)?;
+fn tally<'a>(model: Model<'a>, node: Option<&Node>) -> Option<&'a NodeTally> {
+    let tally = model.group.verification.as_ref()?.nodes.get(&node?.name)?;
     tally.unreadable.is_none().then_some(tally)
 }
 
 /// None if a node could not be read.
-fn differing(model: &Model) -> Option<u64> {
+fn differing(model: Model) -> Option<u64> {
     let nodes = &model.verification.as_ref().filter(|v| v.judged)?.nodes;
     nodes.values().map(|tally| tally.unreadable.is_none().then_some(tally.apart)).sum()
 }
 
-fn split(model: &Model, part: fn(&Split) -> Option<f64>) -> Value {
+fn split(model: Model, part: fn(&Split) -> Option<f64>) -> Value {
     model.handovers.last().and_then(|h| part(&h.split())).map_or(Value::Unknown, Value::Number)
 }
 
 /// What only this primary has, if the last `verify` read two.
-fn side(model: &Model, node: Option<&Node>, of: fn(&Side) -> u64) -> Value {
+fn side(model: Model, node: Option<&Node>, of: fn(&Side) -> u64) -> Value {
     let side = model.verification.as_ref().zip(node).and_then(|(v, n)| v.sides.get(&n.name));
     side.map_or(Value::Unknown, |s| Value::Number(of(s) as f64))
 }
 
-fn handover_word(model: &Model) -> &'static str {
+fn handover_word(model: Model) -> &'static str {
     match (model.handovers.last(), model.handover()) {
         (None, _) => "none",
         (_, Some(h)) if !h.waits_for.is_empty() => "waiting",
@@ -320,15 +320,15 @@ fn handover_word(model: &Model) -> &'static str {
     }
 }
 
-fn primaries(model: &Model) -> usize {
+fn primaries(model: Model) -> usize {
     let is = |n: &&Node| n.state == NodeState::Running && n.is_primary_now();
     let ours = |n: &&Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
     model.nodes.iter().filter(is).filter(ours).count()
 }
 
-fn rejoin<'a>(model: &'a Model, node: Option<&Node>) -> Option<&'a Rejoined> {
+fn rejoin<'a>(model: Model<'a>, node: Option<&Node>) -> Option<&'a Rejoined> {
     let name = &node?.name;
-    model.rejoins.iter().rev().find(|(_, n, _)| n == name).map(|(_, _, how)| how)
+    model.group.rejoins.iter().rev().find(|(_, n, _)| n == name).map(|(_, _, how)| how)
 }
 
 fn text(word: &str) -> Value {
@@ -349,7 +349,7 @@ fn position(node: Option<&Node>) -> Value {
     at.map_or(Value::Unknown, |lsn| Value::Text(lsn.to_string()))
 }
 
-fn paused_by(model: &Model, node: &Node) -> Value {
+fn paused_by(model: Model, node: &Node) -> Value {
     match model.pause_of(node) {
         None => text("nobody"),
         Some(Pause::Unknown) => Value::Unknown,
@@ -357,8 +357,8 @@ fn paused_by(model: &Model, node: &Node) -> Value {
     }
 }
 
-fn clients<'a>(model: &'a Model, node: Option<&Node>) -> Option<&'a Traffic> {
-    model.traffic.iter().find(|t| !t.programs && t.from == End::Client && t.to.node() == node.map(|n| &n.name))
+fn clients<'a>(model: Model<'a>, node: Option<&Node>) -> Option<&'a Traffic> {
+    model.shared.traffic.iter().find(|t| !t.programs && t.from == End::Client && t.to.node() == node.map(|n| &n.name))
 }
 
 fn state_word(node: &Node) -> &'static str {
@@ -372,13 +372,13 @@ fn state_word(node: &Node) -> &'static str {
 }
 
 /// Counts standbys of the server that the clients write to.
-fn standbys(model: &Model, so: impl Fn(&Rung) -> bool) -> Value {
+fn standbys(model: Model, so: impl Fn(&Rung) -> bool) -> Value {
     let Some(server) = fresh(model.serving_node()) else { return Value::Unknown };
     let ladder = model.ladder();
     Value::Number(ladder.iter().filter(|r| r.upstream.as_ref() == Some(&server.name) && so(r)).count() as f64)
 }
 
-fn slot(model: &Model, node: Option<&Node>) -> Option<Slot> {
+fn slot(model: Model, node: Option<&Node>) -> Option<Slot> {
     model.slot_of(node?).filter(|s| s.fresh)
 }
 
@@ -396,7 +396,7 @@ fn link_word(link: &Link) -> Value {
     }
 }
 
-fn per_second(model: &Model) -> f64 {
+fn per_second(model: Model) -> f64 {
     let pulse = &model.writer.pulse;
     if pulse.interval_us == 0 { 0.0 } else { pulse.commits as f64 * 1e6 / pulse.interval_us as f64 }
 }

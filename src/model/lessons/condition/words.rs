@@ -86,8 +86,8 @@ pub(super) fn compared(now: Value, has: bool, part: &str) -> (bool, Value) {
 }
 
 /// What a node has logged since the lesson's last act began; all lines that are kept if no lesson plays.
-pub(super) fn lines(model: &Model, node: &Node) -> Value {
-    let since = model.script.as_ref().map(|s| s.acted).unwrap_or_default();
+pub(super) fn lines(model: Model, node: &Node) -> Value {
+    let since = model.shared.script.as_ref().map(|s| s.acted).unwrap_or_default();
     let line = |l: &crate::model::Logged| format!("{} {}", l.line.severity, l.line.text).trim().to_owned();
     Value::Lines(node.logs.iter().filter(|l| l.at >= since).map(line).collect())
 }

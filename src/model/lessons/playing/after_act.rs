@@ -12,15 +12,15 @@ const THERE_MS: u64 = 10_000;
 
 /// Shows a text, once its condition holds if it has one; `detail` is for reports.
 pub fn look(model: &mut Lab, progress: &Progress, detail: String) -> bool {
-    let holds = model.script.as_ref().and_then(Script::step).and_then(|step| step.holds.clone());
+    let holds = model.shared.script.as_ref().and_then(Script::step).and_then(|step| step.holds.clone());
     match (holds, progress) {
         (None, _) => read(model, progress, detail),
         (Some(condition), Progress::Reading(_)) => is_still_so(model, &condition, detail),
         (Some(condition), _) => match watched(model, std::slice::from_ref(&condition), progress, (THERE_MS, 0)) {
             Watched::Waits => false,
             Watched::Missed(seen) => missed(model, seen),
-            Watched::Held(_) if is_read(model) => {
-                set(model, Progress::Reading(model.now));
+            Watched::Held(_) if is_read(&model.shared) => {
+                set(model, Progress::Reading(model.shared.now));
                 false
             }
             Watched::Held(seen) => {
@@ -34,8 +34,8 @@ pub fn look(model: &mut Lab, progress: &Progress, detail: String) -> bool {
 /// While the text is read. If a command of the person ended its condition, the lesson stands by until the condition holds again.
 fn is_still_so(model: &mut Lab, condition: &Condition, detail: String) -> bool {
     let (holds, _) = model.check(condition);
-    let now = model.now;
-    let Some(script) = &mut model.script else { return false };
+    let now = model.shared.now;
+    let Some(script) = &mut model.shared.script else { return false };
     if holds && script.gone.take().is_some() {
         script.meddled = None;
     }
@@ -43,5 +43,5 @@ fn is_still_so(model: &mut Lab, condition: &Condition, detail: String) -> bool {
         script.gone.get_or_insert(now);
     }
     let stands_by = script.stands_by(now).is_some();
-    !stands_by && is_read_by_now(model) && finish(model, true, detail)
+    !stands_by && is_read_by_now(&model.shared) && finish(model, true, detail)
 }

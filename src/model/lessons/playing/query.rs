@@ -13,8 +13,8 @@ const AGAIN_MS: u64 = 250;
 
 /// Runs the query, or goes on waiting for it; false if the lesson has to wait.
 pub fn run(model: &mut Lab, query: &Query, progress: Progress, effects: &mut Vec<Effect>) -> bool {
-    let begun = since(&progress, model.now);
-    let waited = model.now.ms_since(begun);
+    let begun = since(&progress, model.shared.now);
+    let waited = model.shared.now.ms_since(begun);
     let (tries, ops) = progress.under_way();
     let Some(ids) = ops else {
         if waited < tries as u64 * AGAIN_MS {
@@ -39,40 +39,40 @@ pub fn run(model: &mut Lab, query: &Query, progress: Progress, effects: &mut Vec
         };
     };
     let late = query.within_ms.is_none_or(|ms| waited >= ms);
-    if under_way(model, &ids) {
+    if under_way(&model.shared, &ids) {
         // A statement without a limit of its own has the console's.
         if query.within_ms.is_none() || !late {
             return false;
         }
         let said = last_logged(model, query);
         // An earlier attempt had an answer: what was wrong with that is reported. Only this last one is late.
-        if let Some(why) = model.script.as_ref().and_then(|s| s.amiss.clone()) {
+        if let Some(why) = model.shared.script.as_ref().and_then(|s| s.amiss.clone()) {
             return finish(model, false, format!("{why} after {waited} ms{said}"));
         }
         finish(model, false, format!("{}: no answer after {waited} ms{said}", query.sql));
         return end(model);
     }
-    if let Some(why) = first_error(model, &ids) {
+    if let Some(why) = first_error(&model.shared, &ids) {
         return done_badly(model, &format!("{}: {why}", query.sql));
     }
-    let Some(got) = ids.iter().find_map(|id| model.answers.get(id).cloned()) else {
+    let Some(got) = ids.iter().find_map(|id| model.shared.answers.get(id).cloned()) else {
         return finish(model, false, format!("{}: no answer", query.sql));
     };
     match query.wanted.amiss(&got) {
         None => done_well(model, in_a_line(&got)),
         Some(why) if !late => {
             let may_go_on = got.error.is_none() || query.wanted.error.is_some();
-            model.script.iter_mut().for_each(|s| s.amiss = may_go_on.then(|| why.clone()));
+            model.shared.script.iter_mut().for_each(|s| s.amiss = may_go_on.then(|| why.clone()));
             set(model, Progress::Doing { index: tries + 1, ops: None, since: begun });
             true
         }
         Some(why) => {
             let said = if query.within_ms.is_some() { last_logged(model, query) } else { String::new() };
-            let is_shown = crate::model::lessons::playing::task::is_shown(model);
+            let is_shown = crate::model::lessons::playing::task::is_shown(&model.shared);
             finish(model, false, format!("{why} after {waited} ms{said}"));
             // Without a reader a wrong result doesn't stop the lesson. An error that nobody expected does: it has changed the lesson's course.
             let only_amiss = got.error.is_none() || query.wanted.error.is_some();
-            is_shown || (only_amiss && model.script.as_ref().is_some_and(|s| !s.by_hand)) || end(model)
+            is_shown || (only_amiss && model.shared.script.as_ref().is_some_and(|s| !s.by_hand)) || end(model)
         }
     }
 }

@@ -18,15 +18,15 @@ pub fn key(model: &mut Lab, key: Playback) -> Vec<Effect> {
         Playback::Answer(choice) => answer(model, choice),
         Playback::Hint => hint(model),
         Playback::Jump(chapter) => {
-            let to = model.script.as_ref().and_then(|s| s.chapters().nth(chapter)).map(|(at, _)| at);
+            let to = model.shared.script.as_ref().and_then(|s| s.chapters().nth(chapter)).map(|(at, _)| at);
             jump(model, to);
         }
         Playback::Step(at) => {
-            let to = model.script.as_ref().map(|s| at.min(s.steps.len().saturating_sub(1)));
+            let to = model.shared.script.as_ref().map(|s| at.min(s.steps.len().saturating_sub(1)));
             jump(model, to);
         }
         Playback::Restart => {
-            if let Some(script) = &mut model.script {
+            if let Some(script) = &mut model.shared.script {
                 (script.began, script.hints_taken) = (None, 0);
                 (script.skipped, script.furthest) = (false, 0);
                 script.answers.clear();
@@ -35,7 +35,7 @@ pub fn key(model: &mut Lab, key: Playback) -> Vec<Effect> {
         }
         Playback::Auto => auto(model),
         Playback::Pace { faster } => {
-            if let Some(script) = &mut model.script {
+            if let Some(script) = &mut model.shared.script {
                 script.change_pace(faster);
             }
         }
@@ -45,8 +45,8 @@ pub fn key(model: &mut Lab, key: Playback) -> Vec<Effect> {
 
 /// The lesson's sessions stay open, so that it can go on.
 fn leave(model: &mut Lab) {
-    model.set_aside = model.script.take();
-    if let Some(script) = &model.set_aside {
+    model.shared.set_aside = model.shared.script.take();
+    if let Some(script) = &model.shared.set_aside {
         let text = format!("left the lesson \"{}\"; X comes back to it", script.title);
         model.say(Who::You, Tone::Plain, text);
     }
@@ -54,12 +54,12 @@ fn leave(model: &mut Lab) {
 
 /// The lesson goes on where it was left. What it waited for gets its whole time again.
 fn come_back(model: &mut Lab) {
-    if model.script.is_some() {
+    if model.shared.script.is_some() {
         return;
     }
-    model.script = model.set_aside.take();
-    let now = model.now;
-    if let Some(script) = &mut model.script {
+    model.shared.script = model.shared.set_aside.take();
+    let now = model.shared.now;
+    if let Some(script) = &mut model.shared.script {
         // Repeated SQL begins again.
         let asks_again = matches!(script.step().map(|s| &s.kind), Some(StepKind::Sql(_)));
         if asks_again && matches!(script.progress, Progress::Doing { ops: None, .. }) {
@@ -81,8 +81,8 @@ fn come_back(model: &mut Lab) {
 }
 
 fn next(model: &mut Lab) {
-    let now = model.now;
-    let Some(script) = &mut model.script else { return };
+    let now = model.shared.now;
+    let Some(script) = &mut model.shared.script else { return };
     if let Some(at) = script.reread {
         let present = script.present_text();
         script.reread =
@@ -105,20 +105,20 @@ fn next(model: &mut Lab) {
             Some(StepKind::Reveal(of)) => Some(*of),
             _ => None,
         };
-        let detail = of.map(|of| told(model, of)).unwrap_or_default();
+        let detail = of.map(|of| told(&model.shared, of)).unwrap_or_default();
         finish(model, true, detail);
     }
 }
 
 fn auto(model: &mut Lab) {
-    let now = model.now;
-    if let Some(script) = &mut model.script {
+    let now = model.shared.now;
+    if let Some(script) = &mut model.shared.script {
         script.auto = if script.auto.is_some() { None } else { Some(now) };
     }
 }
 
 fn back(model: &mut Lab) {
-    let Some(script) = &mut model.script else { return };
+    let Some(script) = &mut model.shared.script else { return };
     let from = script.reread.or(script.present_text()).unwrap_or(0);
     if let Some(before) = (0..from).rev().find(|i| script.steps[*i].is_text()) {
         script.reread = Some(before);
@@ -126,7 +126,7 @@ fn back(model: &mut Lab) {
 }
 
 fn answer(model: &mut Lab, choice: usize) {
-    let Some(script) = &mut model.script else { return };
+    let Some(script) = &mut model.shared.script else { return };
     let Some(question) = script.question(script.at) else { return };
     if !matches!(script.progress, Progress::Asking(_)) || choice >= question.choices.len() {
         return;
@@ -137,7 +137,7 @@ fn answer(model: &mut Lab, choice: usize) {
 }
 
 fn hint(model: &mut Lab) {
-    let Some(script) = &mut model.script else { return };
+    let Some(script) = &mut model.shared.script else { return };
     if script.can_show_way() {
         return task::show_way(model);
     }
@@ -152,8 +152,8 @@ pub fn ask(model: &mut Lab, question: &Question, progress: &Progress) -> bool {
     if let Progress::Asking(_) = progress {
         return false;
     }
-    if is_read(model) {
-        set(model, Progress::Asking(model.now));
+    if is_read(&model.shared) {
+        set(model, Progress::Asking(model.shared.now));
         return false;
     }
     finish(model, true, format!("{} choices", question.choices.len()))
@@ -173,11 +173,11 @@ pub fn told(model: &Shared, of: usize) -> String {
 
 /// Takes the lesson to a step. If a jump is under way, its reset serves this one too.
 fn jump(model: &mut Lab, to: Option<usize>) {
-    let before = model.script.as_ref().and_then(|s| s.jump.clone());
+    let before = model.shared.script.as_ref().and_then(|s| s.jump.clone());
     let again = before.is_some();
     // `arrived` waits for a reset that isn't this lesson's own, and resets again.
-    let reset = before.and_then(|jump| jump.reset).filter(|ids| under_way(model, ids));
-    let (Some(script), Some(to)) = (&mut model.script, to) else { return };
+    let reset = before.and_then(|jump| jump.reset).filter(|ids| under_way(&model.shared, ids));
+    let (Some(script), Some(to)) = (&mut model.shared.script, to) else { return };
     let here = script.here();
     script.skipped |= to > here.max(script.furthest);
     script.jump = Some(Jump { to, reset });
@@ -200,10 +200,10 @@ fn jump(model: &mut Lab, to: Option<usize>) {
 
 /// Whether the lesson may play on. On the way to another step the cluster is reset first.
 pub fn arrived(model: &mut Lab, effects: &mut Vec<Effect>) -> bool {
-    let Some(jump) = model.script.as_ref().and_then(|s| s.jump.clone()) else { return true };
+    let Some(jump) = model.shared.script.as_ref().and_then(|s| s.jump.clone()) else { return true };
     match &jump.reset {
         // Another reset is under way: this lesson waits for its end, and then resets once more.
-        None if model.is_resetting() => false,
+        None if model.shared.is_resetting() => false,
         None => {
             acts(model);
             match crate::model::lab::routing::request(model, Command::RESET, Origin::Script) {
@@ -215,14 +215,14 @@ pub fn arrived(model: &mut Lab, effects: &mut Vec<Effect>) -> bool {
             }
             false
         }
-        Some(ids) if under_way(model, ids) => false,
-        Some(ids) => match first_error(model, ids) {
+        Some(ids) if under_way(&model.shared, ids) => false,
+        Some(ids) => match first_error(&model.shared, ids) {
             Some(why) => {
                 give_up(model, &why);
                 false
             }
             None => {
-                if model.script.as_ref().is_some_and(|s| !s.skims()) {
+                if model.shared.script.as_ref().is_some_and(|s| !s.skims()) {
                     set_jump(model, None);
                 }
                 true
@@ -232,13 +232,13 @@ pub fn arrived(model: &mut Lab, effects: &mut Vec<Effect>) -> bool {
 }
 
 fn set_jump(model: &mut Lab, jump: Option<Jump>) {
-    if let Some(script) = &mut model.script {
+    if let Some(script) = &mut model.shared.script {
         script.jump = jump;
     }
 }
 
 fn give_up(model: &mut Lab, why: &str) {
-    if let Some(script) = model.script.as_mut().filter(|s: &&mut Script| !s.over()) {
+    if let Some(script) = model.shared.script.as_mut().filter(|s: &&mut Script| !s.over()) {
         script.at = script.steps.len();
     }
     set_jump(model, None);

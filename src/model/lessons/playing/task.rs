@@ -25,9 +25,9 @@ pub fn pass_over(model: &mut Lab) -> bool {
 
 /// Checks a goal. A learner has unlimited time.
 pub fn goal(model: &mut Lab, conditions: &[Condition], progress: &Progress, within: (u64, u64)) -> bool {
-    let patient = is_read(model) && !model.script.as_ref().is_some_and(|s| s.shows_way);
+    let patient = is_read(&model.shared) && !model.shared.script.as_ref().is_some_and(|s| s.shows_way);
     let met = conditions.iter().map(|condition| model.check(condition).0).collect();
-    if let Some(script) = &mut model.script {
+    if let Some(script) = &mut model.shared.script {
         script.met = met;
     }
     let within = if patient { (u64::MAX, within.1) } else { within };
@@ -35,18 +35,18 @@ pub fn goal(model: &mut Lab, conditions: &[Condition], progress: &Progress, with
         Watched::Waits => return false,
         Watched::Held(seen) => finish_in_words(model, true, seen.detail, seen.told),
         // The lab's solution began from the cluster as the learner had left it. The goal can still be reached.
-        Watched::Missed(_) if is_read(model) => {
+        Watched::Missed(_) if is_read(&model.shared) => {
             let text = "the lab's way has not reached the goal from here; `[` begins the chapter anew";
             model.say(Who::Script, Tone::Warn, text.to_owned());
-            let now = model.now;
-            if let Some(script) = &mut model.script {
+            let now = model.shared.now;
+            if let Some(script) = &mut model.shared.script {
                 (script.shows_way, script.progress) = (false, Progress::Watching { since: now, held: None });
             }
             return false;
         }
         Watched::Missed(seen) => missed(model, seen),
     };
-    if let Some(script) = &mut model.script {
+    if let Some(script) = &mut model.shared.script {
         // What the learner did for the goal is part of the lesson.
         (script.shows_way, script.meddled, script.strayed) = (false, None, None);
     }
@@ -55,8 +55,8 @@ pub fn goal(model: &mut Lab, conditions: &[Condition], progress: &Progress, with
 
 /// Why no way leads from here to the goal, if so: writes were lost since the task began, and the goal counts them.
 fn is_out_of_reach(model: &mut Lab, task: usize) -> Option<&'static str> {
-    let script = model.script.as_ref()?;
-    let began = model.journal.numbered(script.results.get(task)?.after)?.1.at;
+    let script = model.shared.script.as_ref()?;
+    let began = model.shared.journal.numbered(script.results.get(task)?.after)?.1.at;
     let losses = script.goal().iter().find(|condition| ["lost", "acked_lost"].contains(&condition.quantity()))?.clone();
     let group = model.first();
     let promoted = group.timelines.iter().any(|timeline| timeline.at > began);
@@ -74,11 +74,11 @@ fn is_out_of_reach(model: &mut Lab, task: usize) -> Option<&'static str> {
 
 /// Shows the lab's solution for the present goal.
 pub fn show_way(model: &mut Lab) {
-    let Some(begins) = model.script.as_ref().and_then(Script::way_begins) else { return };
+    let Some(begins) = model.shared.script.as_ref().and_then(Script::way_begins) else { return };
     if let Some(why) = is_out_of_reach(model, begins.saturating_sub(1)) {
         return model.say(Who::Script, Tone::Warn, format!("{why}: `[` begins the chapter anew"));
     }
-    let Some(script) = &mut model.script else { return };
+    let Some(script) = &mut model.shared.script else { return };
     script.results.truncate(begins);
     script.statements.retain(|one| one.step < begins);
     (script.at, script.progress, script.shows_way) = (begins, Progress::Fresh, true);

@@ -37,15 +37,15 @@ pub(super) struct Completion {
 }
 
 /// What could follow, the best first.
-pub(super) fn completions(model: &Model, typed: &str) -> Vec<Completion> {
+pub(super) fn completions(model: Model, typed: &str) -> Vec<Completion> {
     let typed = typed.trim_start();
-    let wanted = model.script.as_ref().and_then(|script| script.wanted()).map(ToString::to_string);
+    let wanted = model.shared.script.as_ref().and_then(|script| script.wanted()).map(ToString::to_string);
     let wanted = wanted.filter(|command| command.starts_with(typed) && command != typed);
     let wanted = wanted.map(|text| Completion { text, help: "what the lesson asks for".to_owned() });
     wanted.into_iter().chain(usual(model, typed)).collect()
 }
 
-fn usual(model: &Model, typed: &str) -> Vec<Completion> {
+fn usual(model: Model, typed: &str) -> Vec<Completion> {
     let Some((verb, args)) = typed.split_once(' ') else { return verbs(typed) };
     if let Some((.., help)) = OTHERS.iter().find(|(word, ..)| *word == verb) {
         return vec![Completion { text: typed.to_owned(), help: (*help).to_owned() }];
@@ -81,7 +81,7 @@ fn verbs(typed: &str) -> Vec<Completion> {
     found
 }
 
-fn rules(model: &Model, typed: &str) -> Vec<Completion> {
+fn rules(model: Model, typed: &str) -> Vec<Completion> {
     let follows = model.nodes.iter().filter(|n| n.upstream.is_some() && n.upstream == model.primary);
     let names: Vec<&str> = follows.map(|n| n.name.as_str()).collect();
     let list = names.join(", ");
@@ -97,7 +97,7 @@ fn rules(model: &Model, typed: &str) -> Vec<Completion> {
 }
 
 /// Words that fit the `at`-th argument.
-fn words(model: &Model, spelling: &Spelling, at: usize, typed: &str) -> Vec<(String, String)> {
+fn words(model: Model, spelling: &Spelling, at: usize, typed: &str) -> Vec<(String, String)> {
     let fixed: &[&str] = match (spelling.verb, at) {
         ("commit", 0) => &CommitLevel::WORDS,
         ("rate", 0) => &["10", "100", "1000", "max"],
@@ -133,7 +133,7 @@ fn words(model: &Model, spelling: &Spelling, at: usize, typed: &str) -> Vec<(Str
     found
 }
 
-fn role(model: &Model, node: &crate::model::Node) -> &'static str {
+fn role(model: Model, node: &crate::model::Node) -> &'static str {
     if Some(&node.name) == model.primary.as_ref() { "primary" } else { "standby" }
 }
 
