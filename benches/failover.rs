@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const ABOVE_TIMEOUT_MS: f64 = 250.0;
 const LIMIT: Duration = Duration::from_secs(30);
 const ASK_EVERY: Duration = Duration::from_millis(1);
-/// As ours (drive/replication.rs).
+/// As ours (drive/handover/promotion.rs).
 const WAKE_AFTER: Duration = Duration::from_millis(25);
 
 /// Runs it, and says how it went.

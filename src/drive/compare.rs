@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::drive::links::Link;
-use crate::drive::progress::Telling;
+use crate::drive::handover::promotion::Telling;
+use crate::drive::link::Link;
 use crate::drive::{Context, Done, Failure, Steps};
 use crate::model::NodeName;
 use crate::model::lab::messages::{Happened, Reached};

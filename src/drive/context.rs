@@ -8,8 +8,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use crate::drive::lab::consoles;
+use crate::drive::link::{self, endpoints};
 use crate::drive::steps::Steps;
-use crate::drive::{client_links, consoles, endpoints, links};
 use crate::model::NodeName;
 use crate::model::lab::groups::clients_of;
 use crate::model::lab::messages::Msg;
@@ -25,7 +26,7 @@ use crate::workload::{self, Readers, WriterCommand, Writers};
 
 /// What the lab keeps of each node.
 #[derive(Clone, Debug)]
-pub(super) struct Handle {
+pub(crate) struct Handle {
     pub(super) control: Control,
     /// Ends its sampler.
     pub(super) watched: CancellationToken,
@@ -52,15 +53,15 @@ pub struct Context<R: Nodes> {
     pub end: CancellationToken,
     pub(super) nodes: Mutex<BTreeMap<NodeName, Handle>>,
     /// One relay per standby and upstream, and one per node whose link to the clients is slow or has a fault.
-    pub(super) relays: Mutex<links::Relays>,
+    pub(super) relays: Mutex<link::Relays>,
     /// Addresses of nodes for other programs than the lab's; none before a program asks.
     pub(super) endpoints: Mutex<endpoints::Endpoints>,
     /// Held while a node's address is asked for and passed to the relays, so that the latest answer wins.
     pub(super) dialling: tokio::sync::Mutex<()>,
     /// The faults of links, and the places of nodes.
-    pub(super) told: Mutex<links::Told>,
+    pub(super) told: Mutex<link::Told>,
     /// The routing of each group's clients. Locked while it changes.
-    pub(super) ways: tokio::sync::Mutex<Vec<client_links::Way>>,
+    pub(super) ways: tokio::sync::Mutex<Vec<super::workload::Way>>,
     pub(super) consoles: Mutex<consoles::Consoles>,
     /// Why standbys connect without relays, if so; known after bring-up.
     pub(super) direct: Mutex<Option<String>>,
@@ -74,7 +75,7 @@ pub struct Context<R: Nodes> {
     /// Subscribers that moved to a new primary without a slot for them, until that is reported.
     pub(super) led_anew: Mutex<Vec<GroupName>>,
     pub(super) own_slots: Mutex<BTreeSet<String>>,
-    /// Standbys that may not copy slots yet, with their own setting from before (`subscription_failover::ripen`).
+    /// Standbys that may not copy slots yet, with their own setting from before (`failover::ripen`).
     pub(super) held_copying: Mutex<BTreeMap<NodeName, Option<Setting>>>,
 }
 
@@ -112,7 +113,7 @@ impl<R: Nodes> Context<R> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn relays(&self) -> MutexGuard<'_, links::Relays> {
+    pub(super) fn relays(&self) -> MutexGuard<'_, link::Relays> {
         self.relays.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -186,7 +187,7 @@ impl<R: Nodes> Context<R> {
         self.groups.load(Ordering::Relaxed) > 1 && self.is_since(17)
     }
 
-    /// Keeps a standby from copying slots until it has caught up (`subscription_failover::ripen`); then its own setting comes back. The
+    /// Keeps a standby from copying slots until it has caught up (`failover::ripen`); then its own setting comes back. The
     /// slot sync worker waits for replay, and replay may wait for that worker's snapshot: for 30 seconds, where catalogs have changed.
     pub(super) fn hold_copying(&self, node: &NodeName, mut own: Vec<Setting>) -> Vec<Setting> {
         if self.copies_slots() {

@@ -3,6 +3,10 @@
 //! A marker that is replicated in the same way shows that everything has arrived. WAL positions
 //! don't show it, because they also move with what isn't published; nor does a moment of silence.
 
+pub mod diff;
+pub mod resolve;
+mod tables;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +14,8 @@ use std::time::Duration;
 use futures_util::future::try_join;
 use tokio::time::{Instant, sleep};
 
-use crate::drive::standby::ASK_EVERY;
-use crate::drive::{Context, Done, Failure, Steps, links, tables};
+use crate::drive::member::standby::ASK_EVERY;
+use crate::drive::{Context, Done, Failure, Steps, link};
 use crate::model::NodeName;
 use crate::model::lab::messages::{Happened, Msg};
 use crate::model::nodes::sample::{Look, Observation, Subscribed, SubscriptionRow};
@@ -77,7 +81,7 @@ async fn make_clash<R: Nodes>(
         drain(&sides).await?;
     }
     let before = counters(&sides).await?;
-    links::hold(lab, &pair.nodes, true).await;
+    link::hold(lab, &pair.nodes, true).await;
     steps.note(format!("relays between {} and {}: silent", a.name, b.name));
     let mut writes = statements(clash, id, a.name, b.name).into_iter().zip([a, b].into_iter().cycle());
     // One after the other, so that it is known which write is the later one.
@@ -95,7 +99,7 @@ async fn make_clash<R: Nodes>(
         Ok::<_, Failure>(refused)
     };
     let written = written.await;
-    links::hold(lab, &pair.nodes, false).await;
+    link::hold(lab, &pair.nodes, false).await;
     let refused = written?;
     steps.note(format!("relays between {} and {}: carry everything", a.name, b.name));
     let copies = compare_sides(&sides, &before).await?;

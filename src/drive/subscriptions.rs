@@ -1,14 +1,17 @@
 //! Makes and ends subscriptions between groups: slots, then subscriptions, then the wait until they stream.
 
+pub mod ddl;
+pub mod failover;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
 
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
-use crate::drive::standby::{ASK_EVERY, STREAM_LIMIT};
-use crate::drive::subscription_failover::{self, conninfo};
-use crate::drive::{Context, Done, Failure, Steps, links};
+use crate::drive::member::standby::{self, ASK_EVERY, STREAM_LIMIT};
+use crate::drive::subscriptions::failover::conninfo;
+use crate::drive::{Context, Done, Failure, Steps, link};
 use crate::model::lab::messages::Happened;
 use crate::model::nodes::topology::{Subscription, Topology};
 use crate::model::primaries::shared_rows::Settling;
@@ -70,7 +73,7 @@ pub async fn join_now<R: Nodes>(
 ) -> Done {
     for subscription in placed {
         // An old slot would send old changes.
-        super::standby::drop_slot(&lab.control(&subscription.publisher)?, &subscription.plan.name()).await?;
+        standby::drop_slot(&lab.control(&subscription.publisher)?, &subscription.plan.name()).await?;
     }
     let ends: BTreeSet<NodeName> = placed
         .iter()
@@ -89,7 +92,7 @@ pub async fn join_now<R: Nodes>(
     });
     lab.subscriptions.lock().unwrap_or_else(PoisonError::into_inner).extend(kept);
     for subscription in placed {
-        subscription_failover::ripen(lab, &subscription.publisher);
+        failover::ripen(lab, &subscription.publisher);
     }
     Ok(Happened::Plain)
 }
@@ -128,9 +131,9 @@ async fn drop_subscription<R: Nodes>(
         Ok::<_, Failure>(lab.control(subscriber)?.end_subscription(&name).await?)
     };
     let dropped = dropped.await.map_err(|Failure(why)| Failure(format!("{subscriber} still has {name}: {why}")));
-    links::drop_link(lab, subscriber, publisher);
+    link::drop_link(lab, subscriber, publisher);
     steps.sql(publisher, sql::drop_slot(&name));
-    let freed = async { super::standby::drop_slot(&lab.control(publisher)?, &name).await };
+    let freed = async { standby::drop_slot(&lab.control(publisher)?, &name).await };
     let freed = freed.await.map_err(|Failure(why)| Failure(format!("{publisher} still keeps WAL for {name}: {why}")));
     [dropped, freed].into_iter().filter_map(Result::err).collect()
 }

@@ -21,7 +21,7 @@ const TOUCHES: &[(&str, &[&str])] = &[
     ("src/drive", &["matrix/", "masters/", "chaos/"]),
     ("src/model", &["matrix/", "chaos/", "net/"]),
     ("src/observe", &["test/detection::", "test/lab::locks", "test/lab::memory", "net/"]),
-    ("src/drive/endpoints", &["net/", "test/program::own"]),
+    ("src/drive/link/endpoints", &["net/", "test/program::own"]),
     ("src/workload", &["test/truth::", "test/reads::", "net/"]),
     ("src/chaos", &["chaos/", "test/program::chaos"]),
     ("src/app", &["test/program::pty", "test/program::cli", "test/program::own"]),

@@ -2,7 +2,7 @@
 
 use std::sync::{MutexGuard, PoisonError};
 
-use crate::drive::links::sever;
+use crate::drive::link::sever;
 use crate::drive::{Context, Failure};
 use crate::model::NodeName;
 use crate::model::work::comparison::{Bench, Subject};

@@ -2,8 +2,8 @@
 
 use crate::drive::compare::trial::{Replica, Trial};
 use crate::drive::compare::{Table, ask, ask_all};
-use crate::drive::links::sever;
-use crate::drive::{Context, Failure, Steps, replication};
+use crate::drive::link::sever;
+use crate::drive::{Context, Failure, Steps, rule};
 use crate::model::NodeName;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::pg::control::Control;
@@ -64,7 +64,7 @@ async fn measure_rules<R: Power>(table: &mut Table<'_, R>, steps: &mut Steps) ->
     {
         let rule = choice.rule.map_or(String::new(), |rule| format!("{rule} ({})", names.join(", ")));
         let rule = SyncRule::from_setting(&rule).ok_or_else(|| Failure(format!("no rule: {rule}")))?;
-        replication::apply_rule(table.telling.lab, &bench.primary, &rule, true, steps).await?;
+        rule::apply_rule(table.telling.lab, &bench.primary, &rule, true, steps).await?;
         let figures = Trial::new(table, &replicas, n, choice.level).run().await?;
         table.add(choice.name, choice.told, figures).await?;
     }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use crate::drive::Failure;
 use crate::drive::compare::load::{Client, Figures, Job, SEEN, WRITE, flat_out, flat_out_until};
 use crate::drive::compare::{Table, ask};
-use crate::drive::links::sever;
+use crate::drive::link::sever;
 use crate::model::NodeName;
 use crate::model::nodes::sample::Role;
 use crate::model::work::comparison::Column;

@@ -1,7 +1,7 @@
 //! What replication sends for the same 1,000 rows: right after a checkpoint, once more, and as rows to a subscriber.
 
 use crate::drive::compare::{Table, ask, ask_all, level};
-use crate::drive::links::passed;
+use crate::drive::link::passed;
 use crate::drive::{Failure, Steps};
 use crate::model::work::comparison::Column;
 use crate::pg::sql::compare;

@@ -15,7 +15,6 @@ use crate::model::NodeName;
 use crate::model::lab::messages::{Happened, Msg};
 use crate::model::nodes::sql_result::{SqlResult, Standing};
 use crate::pg::console::{Answer, Console, Limits, Rights, Said, Transaction};
-use crate::pg::sql::files::FILES;
 use crate::runtime::Nodes;
 
 /// How long a statement in a kept session may run: some sessions are there to show a commit that waits.
@@ -56,13 +55,6 @@ pub async fn sql<R: Nodes>(lab: &Arc<Context<R>>, ask: Ask<'_>, steps: &mut Step
     };
     lab.look(ask.node).await;
     Ok(Happened::Sql(result))
-}
-
-/// What a server's configuration files set, apart from defaults.
-pub async fn files<R: Nodes>(lab: &Arc<Context<R>>, node: &NodeName, steps: &mut Steps) -> Done {
-    steps.sql(node, FILES);
-    let answer = lab.control(node)?.run_text(Rights::Owner, FILES, Limits::default()).await?;
-    Ok(Happened::Files(result_of(answer)))
 }
 
 async fn in_session<R: Nodes>(
@@ -150,7 +142,7 @@ pub fn close_all<R: Nodes>(lab: &Context<R>) {
     old.end.cancel();
 }
 
-fn result_of(answer: Answer) -> SqlResult {
+pub fn result_of(answer: Answer) -> SqlResult {
     let mut result = SqlResult::default();
     for said in answer.said {
         match said {

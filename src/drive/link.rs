@@ -1,6 +1,10 @@
 //! The links between nodes: one relay for each pair of ends, or none where containers can't reach this
 //! host. The faults of all links are kept here, so that a new relay has those of its pair from the start.
 
+pub mod endpoints;
+pub mod firewall_check;
+mod shell_commands;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -9,7 +13,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::sync::watch;
 
-use crate::drive::{Context, Done, Failure, Steps, link_commands};
+use crate::drive::{Context, Done, Failure, Steps};
 use crate::model::lab::messages::{Happened, Msg};
 use crate::model::network::links::{End, Harm, Lane, Links, Slow, Traffic};
 use crate::model::network::places::Places;
@@ -95,7 +99,7 @@ impl Link {
 pub struct Told {
     act: Option<OpId>,
     pub(super) links: Links,
-    places: Places,
+    pub(super) places: Places,
 }
 
 impl Told {
@@ -322,7 +326,7 @@ pub async fn set<R: Nodes>(lab: &Arc<Context<R>>, act: OpId, links: &Links, step
         for (pair, relay) in lab.relays().iter() {
             if relay.obey(pair, &told) {
                 steps.note(format!("relay {} to {}: {}", pair.0, pair.1, in_words(pair, links)));
-                for command in link_commands::commands(pair, &before, links) {
+                for command in shell_commands::commands(pair, &before, links) {
                     steps.elsewhere(command);
                 }
             }
@@ -334,26 +338,9 @@ pub async fn set<R: Nodes>(lab: &Arc<Context<R>>, act: OpId, links: &Links, step
 }
 
 /// Returns when every relay has applied its latest faults: relays in a container do that a moment later.
-async fn until_in_force<R: Nodes>(lab: &Context<R>) {
+pub async fn until_in_force<R: Nodes>(lab: &Context<R>) {
     let relays: Vec<Arc<Link>> = lab.relays().values().cloned().collect();
     join_all(relays.iter().map(|relay| relay.relay.obeys())).await;
-}
-
-/// Sets the distances between nodes and clients; faults stay.
-pub async fn move_apart<R: Nodes>(lab: &Arc<Context<R>>, places: &Places, steps: &mut Steps) -> Done {
-    {
-        let mut told = lab.told();
-        told.places = places.clone();
-        for (pair, relay) in lab.relays().iter() {
-            if relay.obey(pair, &told) {
-                let away = places.away(&pair.0, &pair.1).map_or("next to it".to_owned(), |away| away.to_string());
-                steps.note(format!("relay {} to {}: {away}", pair.0, pair.1));
-            }
-        }
-    }
-    until_in_force(lab).await;
-    lab.reroute_clients(steps).await?;
-    Ok(Happened::Plain)
 }
 
 /// Lets nothing pass between two nodes for a moment, whatever their faults are; or puts their own faults in force again.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use crate::drive::compare::cleanup;
-use crate::drive::context::Handle;
-use crate::drive::{Context, Failure, replication, subscriptions};
+use crate::drive::member::standby;
+use crate::drive::{Context, Failure, Handle, subscriptions};
 use crate::model::NodeName;
 use crate::pg::conf::Upstream;
 use crate::pg::sql;
@@ -49,7 +49,7 @@ pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, folder: &Path) -> R
 
 async fn repoint<R: Runtime>(lab: &Arc<Context<R>>, name: &NodeName, upstream: &NodeName) -> Result<(), Failure> {
     let (host, port) = lab.runtime.direct_address(upstream).await?;
-    replication::point(lab, name, &Upstream::with_slot(host, port, name)).await.map(drop)
+    standby::point(lab, name, &Upstream::with_slot(host, port, name)).await.map(drop)
 }
 
 /// Writes the control role's password to a file that only its owner can read (manual 34.16).

@@ -7,8 +7,9 @@ use std::time::Duration;
 use futures_util::future::try_join;
 use tokio::time::{Instant, sleep};
 
-use crate::drive::tables::{self, Rows, Side};
-use crate::drive::{Context, Failure, Steps, shared_rows};
+use crate::drive::shared_rows;
+use crate::drive::shared_rows::tables::{self, Rows, Side};
+use crate::drive::{Context, Failure, Steps};
 use crate::model::primaries::shared_rows::{DiffResult, OtherRowDifference, Pair};
 use crate::pg::sql::fingerprints::{self, Fingerprint, Slice};
 use crate::runtime::Nodes;
@@ -33,13 +34,13 @@ type Sums = BTreeMap<usize, (u64, String)>;
 /// The hash of a key, and the rows that each side has under it.
 type Odd = (i64, [Option<BTreeMap<i64, i64>>; 2]);
 
-pub(super) struct Compared<'a> {
-    pub(super) sides: [Side<'a>; 2],
-    pub(super) print: Fingerprint,
-    pub(super) bounds: Vec<String>,
+pub(crate) struct Compared<'a> {
+    pub(crate) sides: [Side<'a>; 2],
+    pub(crate) print: Fingerprint,
+    pub(crate) bounds: Vec<String>,
     /// The hashes of the keys that differ, by part.
-    pub(super) odd: Vec<(usize, Vec<i64>)>,
-    pub(super) found: DiffResult,
+    pub(crate) odd: Vec<(usize, Vec<i64>)>,
+    pub(crate) found: DiffResult,
 }
 
 /// Compares a table once all writes under way have arrived.
@@ -55,7 +56,7 @@ pub async fn table<R: Nodes>(
 }
 
 /// The same, with all that `resolve` needs to repair the table.
-pub(super) async fn compared<'a, R: Nodes>(
+pub(crate) async fn compared<'a, R: Nodes>(
     lab: &Context<R>,
     pair: &'a Pair,
     table: &str,

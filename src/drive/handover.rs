@@ -1,17 +1,21 @@
 //! Moves the role of the primary: failover and switchover. The model has decided; the order of the steps here loses no writes and no time.
 
+pub mod poll_standbys;
+pub mod promotion;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::drive::progress::{Telling, back_to};
-use crate::drive::standby::until_followed;
-use crate::drive::{Context, Done, Failure, Steps, links, power, rejoin, replication, subscription_failover};
-use crate::model::failover::election::Answer;
+use crate::drive::handover::promotion::{Telling, back_to};
+use crate::drive::member::rejoin;
+use crate::drive::member::standby::{self, until_followed};
+use crate::drive::subscriptions::failover;
+use crate::drive::{Context, Done, Failure, Steps, link, node};
 use crate::model::lab::messages::{Happened, Reached, Taken};
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Lsn, NodeName};
@@ -20,10 +24,6 @@ use crate::pg::conf;
 use crate::pg::control::Control;
 use crate::runtime::{Nodes, Power, Runtime};
 
-const ANSWER_LIMIT: Duration = Duration::from_millis(300);
-/// A stream that stands still for so long counts as ended: over a cut link it would never end.
-const STILL_LIMIT: Duration = Duration::from_millis(60);
-const STREAM_END_LIMIT: Duration = Duration::from_secs(1);
 const ASK_EVERY: Duration = Duration::from_millis(1);
 /// A standby that doesn't follow the new primary within this is reported.
 const FOLLOW_LIMIT: Duration = Duration::from_secs(5);
@@ -61,67 +61,6 @@ pub async fn probe_all<R: Nodes>(lab: Arc<Context<R>>, every: Duration, stop: Ca
     }
 }
 
-/// Fences the old primary, if asked to, and asks the standbys for their positions, once they have
-/// all that it sent. With `counts` it matters only which standbys answer, so they are asked at once.
-pub async fn poll_standbys<R: Power>(
-    lab: &Arc<Context<R>>,
-    standbys: &[NodeName],
-    fence: Option<&NodeName>,
-    counts: bool,
-    steps: &mut Steps,
-) -> Done {
-    if let Some(old) = fence {
-        steps.node(old, "kill", "kill -9 of the postmaster and all its children (fenced)");
-        lab.runtime
-            .kill(old)
-            .await
-            .map_err(|why| Failure(format!("{old} could not be fenced, so nobody is promoted: {why}")))?;
-    }
-    // A position is final only when no more WAL can come, so after the fence.
-    let to_ask = if counts { standbys.to_vec() } else { wait_for_streams(lab, standbys).await };
-    let answers: Vec<Answer> =
-        join_all(to_ask.iter().map(|node| ask_position(lab, node))).await.into_iter().flatten().collect();
-    for answer in &answers {
-        let Answer { node, timeline, wal } = answer;
-        steps.note(format!("{node}: received or replayed up to {wal} on timeline {timeline}, by its own word"));
-    }
-    Ok(Happened::StandbysPolled(answers))
-}
-
-/// Waits until the standbys have all that the old primary sent; gives those that answer.
-async fn wait_for_streams<R: Nodes>(lab: &Context<R>, standbys: &[NodeName]) -> Vec<NodeName> {
-    let ended = join_all(standbys.iter().map(|node| stream_end(lab, node))).await;
-    standbys.iter().zip(ended).filter(|(_, answers)| *answers).map(|(node, _)| node.clone()).collect()
-}
-
-/// Waits until a standby's stream ends or stands still; false where it doesn't answer. A stream from another standby goes on: no wait.
-async fn stream_end<R: Nodes>(lab: &Context<R>, node: &NodeName) -> bool {
-    let upstream = lab.nodes().get(node).and_then(|h| h.upstream.clone());
-    if upstream.is_some_and(|u| lab.nodes().get(&u).is_some_and(|h| h.upstream.is_some())) {
-        return true;
-    }
-    let Ok(control) = lab.control(node) else { return false };
-    let began = Instant::now();
-    let (mut last, mut moved) = (None, began);
-    loop {
-        let Ok(Ok(stream)) = timeout(ANSWER_LIMIT, control.stream()).await else { return false };
-        let Some(at) = stream else { return true };
-        if last != Some(at) {
-            (last, moved) = (Some(at), Instant::now());
-        }
-        if moved.elapsed() >= STILL_LIMIT || began.elapsed() >= STREAM_END_LIMIT {
-            return true;
-        }
-        sleep(ASK_EVERY).await;
-    }
-}
-
-async fn ask_position<R: Nodes>(lab: &Context<R>, node: &NodeName) -> Option<Answer> {
-    let control = lab.control(node).ok()?;
-    let sample = timeout(ANSWER_LIMIT, control.sample()).await.ok()?.ok()?;
-    Some(Answer { node: node.clone(), timeline: sample.timeline, wal: sample.wal })
-}
-
 /// Promotes the elected standby, and makes the others follow it.
 pub async fn take_over<R: Power>(
     telling: &Telling<'_, R>,
@@ -132,7 +71,7 @@ pub async fn take_over<R: Power>(
 ) -> Done {
     let lab = telling.lab;
     // The links to the new primary are made during the promotion, so that nothing else is waited for.
-    let routes = join_all(followers.iter().map(|f| links::link(lab, f, node)));
+    let routes = join_all(followers.iter().map(|f| link::link(lab, f, node)));
     let (routes, control) = tokio::join!(routes, telling.promote(node, rule, followers, steps));
     let control = control?;
     let repointed = join_all(
@@ -167,7 +106,7 @@ fn split_followers(repointed: Vec<Told>, steps: &mut Steps) -> (Vec<NodeName>, V
         match done {
             Ok(conninfo) => {
                 if conninfo.is_some() {
-                    steps.setting(&follower, replication::UPSTREAM, conninfo.as_deref());
+                    steps.setting(&follower, standby::UPSTREAM, conninfo.as_deref());
                 }
                 followed.push(follower);
             }
@@ -184,29 +123,13 @@ async fn repoint<R: Nodes>(
     upstream: &NodeName,
     route: Result<conf::Upstream, Failure>,
 ) -> Result<Option<String>, Failure> {
-    let conninfo = replication::point(lab, standby, &route?).await?;
+    let conninfo = standby::point(lab, standby, &route?).await?;
     let old = lab.nodes().get_mut(standby).and_then(|h| h.upstream.replace(upstream.clone()));
     if let Some(old) = old.filter(|o| o != upstream) {
-        links::drop_link(lab, standby, &old);
+        link::drop_link(lab, standby, &old);
     }
     until_followed(lab, standby, upstream, FOLLOW_LIMIT).await?;
     Ok(Some(conninfo))
-}
-
-/// `follow all`.
-pub async fn follow_all<R: Nodes>(
-    lab: &Arc<Context<R>>,
-    standbys: &[NodeName],
-    upstream: &NodeName,
-    steps: &mut Steps,
-) -> Done {
-    let mut missed = Vec::new();
-    for standby in standbys {
-        if let Err(Failure(why)) = replication::follow(lab, standby, upstream, steps).await {
-            missed.push((standby.clone(), why));
-        }
-    }
-    Ok(Happened::Followed { missed })
 }
 
 /// A planned change of primary: stops the old one, promotes the standby once it has replayed all, and makes the old one follow, without a rewind.
@@ -218,14 +141,14 @@ pub async fn switch_over<R: Runtime>(
     steps: &mut Steps,
 ) -> Done {
     let lab = telling.lab;
-    power::stop(lab, old, steps).await?;
+    node::stop(lab, old, steps).await?;
     telling.reached(Reached::Stopped).await;
     if let Err(failure) = until_caught_up(lab, old, node, steps).await {
         return Err(back_to(lab, old, failure, steps).await);
     }
     telling.reached(Reached::Chosen(node.clone())).await;
     let all: Vec<NodeName> = followers.iter().chain([old]).cloned().collect();
-    let routes = join_all(followers.iter().map(|f| links::link(lab, f, node)));
+    let routes = join_all(followers.iter().map(|f| link::link(lab, f, node)));
     let (routes, control) = tokio::join!(routes, telling.promote(node, rule, &all, steps));
     let control = match control {
         Ok(control) => control,
@@ -235,7 +158,7 @@ pub async fn switch_over<R: Runtime>(
         followers.iter().zip(routes).map(|(f, route)| async { (f.clone(), repoint(lab, f, node, route).await) }),
     );
     let back = async {
-        subscription_failover::lead_away(lab, old, node).await;
+        failover::lead_away(lab, old, node).await;
         rejoin::follow_straight(lab, old, node).await
     };
     let (mut repointed, back) = tokio::join!(repointed, back);
@@ -243,7 +166,7 @@ pub async fn switch_over<R: Runtime>(
     steps.note(format!("{old}: standby.signal, primary_conninfo to {node}; started"));
     let (followed, missed) = split_followers(repointed, steps);
     telling.followed(&followed, &missed).await;
-    subscription_failover::ripen(lab, node);
+    failover::ripen(lab, node);
     handed_over(lab, node, &control, followed, missed).await
 }
 

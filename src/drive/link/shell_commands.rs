@@ -2,7 +2,7 @@
 
 use crate::model::network::links::{End, Lane, Links};
 
-pub(super) fn commands(pair: &(End, End), before: &Links, now: &Links) -> Vec<String> {
+pub(crate) fn commands(pair: &(End, End), before: &Links, now: &Links) -> Vec<String> {
     let (a, b) = pair;
     let lane = |from: &End, to: &End| changes(from, to, before.lane(from, to), now.lane(from, to));
     lane(a, b).into_iter().chain(lane(b, a)).collect()

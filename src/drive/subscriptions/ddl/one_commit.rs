@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use tokio::time::{Instant, sleep};
 
-use crate::drive::ddl::{Ddl, all_arrives, said, session, unchanged};
+use crate::drive::subscriptions::ddl::{Ddl, all_arrives, said, session, unchanged};
 use crate::drive::{Context, Failure, Steps};
 use crate::model::NodeName;
 use crate::pg::console::Console;

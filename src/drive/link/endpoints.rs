@@ -6,7 +6,7 @@ use std::collections::btree_map::Entry;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{MutexGuard, PoisonError};
 
-use crate::drive::links::{Link, Told, traffic};
+use crate::drive::link::{Link, Told, traffic};
 use crate::drive::{Context, Failure};
 use crate::model::NodeName;
 use crate::model::network::links::{End, Traffic};
@@ -61,12 +61,12 @@ pub struct Parts {
 }
 
 #[derive(Debug)]
-pub(super) struct Lead {
+pub(crate) struct Lead {
     link: Link,
     to: Option<NodeName>,
 }
 
-pub(super) type Endpoints = BTreeMap<Endpoint, Lead>;
+pub(crate) type Endpoints = BTreeMap<Endpoint, Lead>;
 
 impl<R: Nodes> Context<R> {
     /// The text of a password file for other programs than the lab's.
@@ -100,7 +100,7 @@ impl<R: Nodes> Context<R> {
     }
 
     /// The address of a node for readers at a place.
-    pub(super) async fn address_from(&self, place: &PlaceName, node: &NodeName) -> Result<SocketAddr, Failure> {
+    pub(crate) async fn address_from(&self, place: &PlaceName, node: &NodeName) -> Result<SocketAddr, Failure> {
         let endpoint = Endpoint::From(place.clone(), node.clone());
         if let Some(lead) = self.endpoints().get(&endpoint) {
             return Ok(lead.link.address());
@@ -114,7 +114,7 @@ impl<R: Nodes> Context<R> {
         Ok(address)
     }
 
-    pub(super) fn traffic_of_programs(&self) -> Vec<Traffic> {
+    pub(crate) fn traffic_of_programs(&self) -> Vec<Traffic> {
         let all = self.endpoints();
         let used = all.iter().filter(|(endpoint, lead)| endpoint.is_for_programs() && lead.link.reading().opened > 0);
         let traffic = |(_, lead): (&Endpoint, &Lead)| {
@@ -162,19 +162,19 @@ impl<R: Nodes> Context<R> {
     }
 
     /// Applies the current faults to all addresses.
-    pub(super) fn harm_programs(&self) {
+    pub(crate) fn harm_programs(&self) {
         let all = self.endpoints();
         let told = self.told().clone();
         all.iter().for_each(|(endpoint, lead)| lead.obey(endpoint, &told));
     }
 
     /// Calls `act` with each relay that leads to this node.
-    pub(super) fn for_programs(&self, node: &NodeName, act: impl Fn(&Link)) {
+    pub(crate) fn for_programs(&self, node: &NodeName, act: impl Fn(&Link)) {
         self.endpoints().values().filter(|lead| lead.to.as_ref() == Some(node)).for_each(|lead| act(&lead.link));
     }
 
     /// Whether some address leads to this node.
-    pub(super) fn has_programs_for(&self, node: &NodeName) -> bool {
+    pub(crate) fn has_programs_for(&self, node: &NodeName) -> bool {
         self.endpoints().values().any(|lead| lead.to.as_ref() == Some(node))
     }
 }

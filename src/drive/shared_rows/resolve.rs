@@ -1,7 +1,8 @@
 //! Gives two servers the same rows of any table. The lab's own rows, and replication that has stopped over them, are repaired in `shared_rows`.
 
-use crate::drive::diff::{self, Compared};
-use crate::drive::{Context, Done, Failure, Steps, tables};
+use crate::drive::shared_rows::diff::{self, Compared};
+use crate::drive::shared_rows::tables;
+use crate::drive::{Context, Done, Failure, Steps};
 use crate::model::lab::messages::Happened;
 use crate::model::primaries::shared_rows::Pair;
 use crate::pg::sql::fingerprints::SESSION;

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::drive::context::Handle;
-use crate::drive::{Context, Done, Failure, Steps, links};
+use crate::drive::{Context, Done, Failure, Handle, Steps, link};
 use crate::model::lab::messages::Happened;
 use crate::model::nodes::sample::Role;
 use crate::model::primaries::subscriptions::PlacedSubscription;
@@ -25,12 +24,12 @@ const RIPE_LIMIT: Duration = Duration::from_mins(10);
 /// How often it looks: the worker that copies slots looks five times a second.
 const RIPEN_EVERY: Duration = Duration::from_millis(250);
 
-pub(super) async fn conninfo<R: Nodes>(
+pub(crate) async fn conninfo<R: Nodes>(
     lab: &Arc<Context<R>>,
     publisher: &NodeName,
     subscriber: &NodeName,
 ) -> Result<String, Failure> {
-    let from = links::link(lab, subscriber, publisher).await?;
+    let from = link::link(lab, subscriber, publisher).await?;
     let passfile = lab.runtime.path(subscriber, &Place::Private(PASSFILE.to_owned()));
     Ok(conf::subscription_conninfo(&from, &passfile))
 }
@@ -219,7 +218,7 @@ async fn repoint_subscription<R: Nodes>(
     if let Some(kept) = all.iter_mut().find(|(kept, ..)| kept == plan) {
         let old = std::mem::replace(kept, (plan.clone(), publisher.clone(), subscriber.clone()));
         if (&old.1, &old.2) != (publisher, subscriber) {
-            links::drop_link(lab, &old.2, &old.1);
+            link::drop_link(lab, &old.2, &old.1);
         }
     }
     Ok(anew)

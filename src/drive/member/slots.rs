@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, PoisonError};
 
-use crate::drive::standby::drop_slot;
+use crate::drive::member::standby::drop_slot;
 use crate::drive::{Context, Failure};
 use crate::model::NodeName;
 use crate::model::lab::messages::Msg;
@@ -13,7 +13,7 @@ use crate::runtime::Nodes;
 
 impl<R: Nodes> Context<R> {
     /// Marks slots of this name as the lab's own, on every node.
-    pub(super) fn name_slot(&self, name: impl Into<String>) {
+    pub(crate) fn name_slot(&self, name: impl Into<String>) {
         self.own_slots.lock().unwrap_or_else(PoisonError::into_inner).insert(name.into());
     }
 
@@ -22,7 +22,7 @@ impl<R: Nodes> Context<R> {
     }
 
     /// The slots of other programs. Copies don't count: PostgreSQL made them.
-    pub(super) fn other_slots(&self, sample: &Sample) -> Vec<String> {
+    pub(crate) fn other_slots(&self, sample: &Sample) -> Vec<String> {
         let others = sample.slots.iter().filter(|slot| slot.copy.is_none() && !self.is_own_slot(&slot.name));
         others.map(|slot| slot.name.clone()).collect()
     }

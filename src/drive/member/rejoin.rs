@@ -12,9 +12,11 @@ use std::time::Duration;
 use futures_util::future::try_join;
 use tokio::time::{Instant, sleep};
 
-use crate::drive::progress::Telling;
-use crate::drive::standby::{self, run_job, standby_files};
-use crate::drive::{Context, Done, Failure, Steps, links, power, replication, slots, subscription_failover};
+use crate::drive::handover::promotion::Telling;
+use crate::drive::member::slots;
+use crate::drive::member::standby::{self, run_job, standby_files};
+use crate::drive::subscriptions::failover;
+use crate::drive::{Context, Done, Failure, Steps, link, node};
 use crate::model::basics::terms::Stream;
 use crate::model::commands::Way;
 use crate::model::failover::lineage::{Pair, Parting, Rejoined, Road};
@@ -100,7 +102,7 @@ pub async fn rejoin<R: Runtime>(telling: &Telling<'_, R>, asked: &Asked<'_>, ste
     let done = bring_back(telling, asked, steps).await;
     lab.phase(Some(asked.node), "").await;
     let done = done?;
-    subscription_failover::ripen(lab, asked.source);
+    failover::ripen(lab, asked.source);
     lab.look_around().await;
     Ok(Happened::Rejoined(done))
 }
@@ -125,7 +127,7 @@ async fn bring_back<R: Runtime>(
         // To read a file from a container takes an eighth of a second: meanwhile the source gets ready.
         let ((own, readable), ()) = try_join(read_settings(lab, node), source_is_ready).await?;
         let own = conf::at_least(own, &there.altered_limits().await?);
-        let (from, whole, other_slots) = (links::link(lab, node, source).await?, readable.is_ok(), OnceLock::new());
+        let (from, whole, other_slots) = (link::link(lab, node, source).await?, readable.is_ok(), OnceLock::new());
         Ok::<_, Failure>((Return { lab, node, source, from, own, whole, histories, clients, other_slots }, readable))
     };
     let is_down = |Failure(why)| Failure(format!("{why}; {node} is down now, and `rejoin {node}` tries again"));
@@ -262,10 +264,10 @@ impl<R: Runtime> Return<'_, R> {
     }
 
     async fn own_rows(&self) -> Result<(Sample, NodeReading), Failure> {
-        power::ready(self.lab, self.node, &self.lab.control(self.node)?).await?;
+        node::ready(self.lab, self.node, &self.lab.control(self.node)?).await?;
         let sample = self.until_still().await?;
         self.other_slots.get_or_init(|| self.lab.other_slots(&sample));
-        subscription_failover::forget_slots(self.lab, self.node).await?;
+        failover::forget_slots(self.lab, self.node).await?;
         Ok((sample, self.lab.control(self.node)?.read_rows().await?))
     }
 
@@ -415,13 +417,13 @@ impl<R: Runtime> Return<'_, R> {
         lab.runtime.start(node).await?;
         let control = lab.control(node)?;
         control.set_address(lab.runtime.control_address(node).await?).await;
-        links::dial(lab, node).await?;
-        power::ready(lab, node, &control).await?;
+        link::dial(lab, node).await?;
+        node::ready(lab, node, &control).await?;
         standby::until_followed(lab, node, self.source, STREAM_LIMIT).await?;
         self.same_timeline().await?;
         let old = lab.nodes().get_mut(node).and_then(|h| h.upstream.replace(self.source.clone()));
         if let Some(old) = old.filter(|o| o != self.source) {
-            replication::forsake(lab, node, &old, steps).await;
+            standby::forsake(lab, node, &old, steps).await;
         }
         control.alter_system("wal_retrieve_retry_interval", None).await?;
         slots::tidy(lab, node, self.source, self.other_slots.get().map_or(&[], Vec::as_slice)).await
@@ -465,7 +467,7 @@ pub async fn follow_straight<R: Runtime>(
 ) -> Result<(), Failure> {
     let (own, _) = read_settings(lab, node).await?;
     let own = conf::at_least(own, &lab.control(source)?.altered_limits().await?);
-    let (from, histories, other_slots) = (links::link(lab, node, source).await?, &Pair::default(), OnceLock::new());
+    let (from, histories, other_slots) = (link::link(lab, node, source).await?, &Pair::default(), OnceLock::new());
     let back = Return { lab, node, source, from, own, whole: true, histories, clients: &(0..=u32::MAX), other_slots };
     let mut unused_steps = Steps::new(lab.runtime.containers());
     lab.runtime.put(node, &back.files()?).await?;

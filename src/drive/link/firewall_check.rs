@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use crate::drive::Context;
-use crate::drive::links::{self, Pair};
+use crate::drive::link::{self, Pair};
 use crate::model::NodeName;
 use crate::model::lab::messages::Msg;
 use crate::model::nodes::sample::{Look, Observation};
@@ -80,7 +80,7 @@ async fn look<R: Nodes>(lab: &Context<R>, ways: &mut BTreeMap<Pair, Way>) {
             let still = lab.relays().get(&pair).is_some_and(|link| link.reading() == reading);
             way.told = connects && still;
             if let Some(command) = lab.runtime.allow().filter(|_| way.told) {
-                let why = links::dropped(&standby, &upstream, command);
+                let why = link::dropped(&standby, &upstream, command);
                 tell(lab, standby, Some(why)).await;
             }
         }

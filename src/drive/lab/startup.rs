@@ -15,8 +15,8 @@ use futures_util::future::{try_join, try_join_all};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::drive::standby::{ASK_EVERY, STREAM_LIMIT, late, launch, standby_files};
-use crate::drive::{Context, Failure, links, power};
+use crate::drive::member::standby::{ASK_EVERY, STREAM_LIMIT, late, launch, standby_files};
+use crate::drive::{Context, Failure, link, node};
 use crate::model::NodeName;
 use crate::model::nodes::topology::{GroupName, NodePlan, Topology, marker};
 use crate::pg::control::Control;
@@ -29,12 +29,12 @@ const COMING: Duration = Duration::from_secs(1);
 /// How often the lab checks whether a standby that runs can reach its upstream.
 const ASKED: Duration = Duration::from_secs(1);
 
-pub(super) struct Climb<'a, R: Runtime> {
+pub(crate) struct Climb<'a, R: Runtime> {
     lab: &'a Arc<Context<R>>,
     groups: Vec<Option<GroupName>>,
     /// `lc_messages` for the sessions of people, where it is set.
     language: Option<&'a String>,
-    pub(super) standbys: Vec<&'a NodePlan>,
+    pub(crate) standbys: Vec<&'a NodePlan>,
     /// Nodes that answer, and accept their followers.
     open: watch::Sender<BTreeSet<NodeName>>,
     begun: watch::Sender<bool>,
@@ -45,7 +45,7 @@ pub(super) struct Climb<'a, R: Runtime> {
 
 impl<'a, R: Runtime> Climb<'a, R> {
     /// An error where upstreams form a circle.
-    pub(super) fn new(lab: &'a Arc<Context<R>>, topology: &'a Topology) -> Result<Self, Failure> {
+    pub(crate) fn new(lab: &'a Arc<Context<R>>, topology: &'a Topology) -> Result<Self, Failure> {
         let (mut left, mut below): (Vec<_>, Vec<_>) = topology.nodes.iter().partition(|n| n.upstream.is_some());
         let standbys = left.clone();
         while !left.is_empty() {
@@ -75,7 +75,7 @@ impl<'a, R: Runtime> Climb<'a, R> {
     }
 
     /// Starts a primary, and waits until all its followers stream; gives the system identifier.
-    pub(super) async fn primary(&self, plan: &NodePlan) -> Result<u64, Failure> {
+    pub(crate) async fn primary(&self, plan: &NodePlan) -> Result<u64, Failure> {
         let (lab, primary) = (self.lab, &plan.name);
         lab.phase(Some(primary), "copying the template").await;
         let files = conf::primary_files(primary, &lab.passwords, &lab.settings(), &[]);
@@ -83,7 +83,7 @@ impl<'a, R: Runtime> Climb<'a, R> {
         lab.phase(Some(primary), "starting").await;
         self.begun.send_replace(true);
         let control = self.start(primary, None, lab.template_keys()).await?;
-        power::ready(lab, primary, &control).await?;
+        node::ready(lab, primary, &control).await?;
         let group = plan.group.as_ref().filter(|_| self.groups.len() > 1);
         let (marker, followers) = (marker(&lab.id, group), self.followers(primary));
         let mut statements = lab.passwords.statements()?;
@@ -97,15 +97,15 @@ impl<'a, R: Runtime> Climb<'a, R> {
     }
 
     /// Starts a standby, and waits until all its followers stream. Its upstream checks that the standby itself streams.
-    pub(super) async fn standby(&self, plan: &NodePlan) -> Result<(), Failure> {
+    pub(crate) async fn standby(&self, plan: &NodePlan) -> Result<(), Failure> {
         let (lab, name) = (self.lab, &plan.name);
         let Some(upstream) = &plan.upstream else { return Ok(()) };
         lab.phase(Some(name), "copying the template").await;
         // Meanwhile the engine makes the lab's network: the link needs it, the container doesn't yet.
         let made = async { Ok(lab.runtime.create(name, self.template(plan), &[]).await?) };
-        let (from, ()) = try_join(links::lay(lab, name, upstream), made).await?;
+        let (from, ()) = try_join(link::lay(lab, name, upstream), made).await?;
         lab.runtime.put(name, &standby_files(lab, name, &from, &[])?).await?;
-        if links::direct(lab).is_some() {
+        if link::direct(lab).is_some() {
             lab.phase(Some(name), &format!("waiting for {upstream}")).await;
             until_all_in(&self.open, &[upstream.as_str()]).await;
         }
@@ -119,13 +119,13 @@ impl<'a, R: Runtime> Climb<'a, R> {
             let all: Vec<&str> = self.standbys.iter().map(|plan| plan.name.as_str()).collect();
             tokio::select! {
                 () = until_all_in(&self.streaming, &all) => {}
-                failure = power::ended(lab, name) => return Err(failure),
+                failure = node::ended(lab, name) => return Err(failure),
             }
-            power::ready(lab, name, &control).await?;
+            node::ready(lab, name, &control).await?;
             return Ok(());
         }
         let control = self.start(name, Some(upstream), lab.template_keys()).await?;
-        power::ready(lab, name, &control).await?;
+        node::ready(lab, name, &control).await?;
         control.execute(&sql::create_slots(&followers)).await?;
         self.open(name).await?;
         self.until_followed(name, &control).await
@@ -144,7 +144,7 @@ impl<'a, R: Runtime> Climb<'a, R> {
     }
 
     async fn open(&self, node: &NodeName) -> Result<(), Failure> {
-        links::dial(self.lab, node).await?;
+        link::dial(self.lab, node).await?;
         add_node(&self.open, node);
         Ok(())
     }
@@ -194,7 +194,7 @@ impl<'a, R: Runtime> Climb<'a, R> {
             Doubt::Reaches => {
                 for name in late {
                     let probe = Control::new(self.lab.control(name)?.address(), self.lab.template_keys());
-                    changed |= links::straighten(self.lab, &probe, name, upstream).await?;
+                    changed |= link::straighten(self.lab, &probe, name, upstream).await?;
                 }
             }
         }
@@ -204,7 +204,7 @@ impl<'a, R: Runtime> Climb<'a, R> {
     /// Waits until a standby answers, on a separate connection: it may have nothing but the template's passwords yet.
     async fn answers(&self, name: &NodeName) -> Result<(), Failure> {
         let probe = Control::new(self.lab.control(name)?.address(), self.lab.template_keys());
-        power::ready(self.lab, name, &probe).await
+        node::ready(self.lab, name, &probe).await
     }
 }
 

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::drive::context::{Context, Failure, Handle};
-use crate::drive::{links, standby};
+use crate::drive::{Context, Failure, Handle, Steps, link};
 use crate::model::NodeName;
 use crate::pg::conf::{self, PASSFILE, Setting, Upstream};
 use crate::pg::control::Control;
@@ -14,10 +13,12 @@ use crate::pg::secret::Secret;
 use crate::pg::sql;
 use crate::runtime::{Job, NodeFile, Nodes, Place, Power, Provision};
 
-pub(super) const STREAM_LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const UPSTREAM: &str = "primary_conninfo";
+
+pub(crate) const STREAM_LIMIT: Duration = Duration::from_secs(30);
 
 /// PostgreSQL doesn't report when a standby streams: its upstream is asked this often.
-pub(super) const ASK_EVERY: Duration = Duration::from_millis(5);
+pub(crate) const ASK_EVERY: Duration = Duration::from_millis(5);
 
 /// If a new standby accepts no connections for so long, a transaction may be the cause. After [`CLOSED_LIMIT`] the lab gives up.
 const CLOSED: Duration = Duration::from_secs(5);
@@ -25,7 +26,7 @@ const CLOSED_LIMIT: Duration = Duration::from_secs(50);
 
 /// Returns when a new standby has accepted no connections for long, because of an open transaction on its upstream: with many subtransactions
 /// it can't tell which rows are visible before that has ended (manual 26.4.2). Reports such a transaction early; without one it never returns.
-pub(super) async fn stays_closed<R: Nodes>(lab: &Arc<Context<R>>, name: &NodeName, upstream: &NodeName) -> Failure {
+pub(crate) async fn stays_closed<R: Nodes>(lab: &Arc<Context<R>>, name: &NodeName, upstream: &NodeName) -> Failure {
     let began = Instant::now();
     loop {
         sleep(CLOSED).await;
@@ -40,10 +41,10 @@ pub(super) async fn stays_closed<R: Nodes>(lab: &Arc<Context<R>>, name: &NodeNam
 }
 
 /// While starting, a standby that finds its upstream not ready tries again after this long (facts, "Speed").
-pub(super) const EAGER: &str = "20ms";
+pub(crate) const EAGER: &str = "20ms";
 
 /// Starts a node, and doesn't wait until it answers.
-pub(super) async fn launch<R: Power>(
+pub(crate) async fn launch<R: Power>(
     lab: &Arc<Context<R>>,
     node: &NodeName,
     upstream: Option<&NodeName>,
@@ -60,7 +61,7 @@ pub(super) async fn launch<R: Power>(
     Ok(control)
 }
 
-pub(super) fn standby_files<R: Nodes>(
+pub(crate) fn standby_files<R: Nodes>(
     lab: &Context<R>,
     node: &NodeName,
     from: &Upstream,
@@ -72,11 +73,11 @@ pub(super) fn standby_files<R: Nodes>(
     Ok(conf::standby_files(node, from, &passfile, &lab.passwords, &lab.settings(), &own))
 }
 
-pub(super) fn late(standby: &str, upstream: &NodeName, limit: Duration) -> Failure {
+pub(crate) fn late(standby: &str, upstream: &NodeName, limit: Duration) -> Failure {
     Failure(format!("{standby} does not stream from {upstream} after {} s; its log says why", limit.as_secs()))
 }
 
-pub(super) async fn run_job<R: Provision>(lab: &Arc<Context<R>>, name: &NodeName, job: &Job) -> Result<(), Failure> {
+pub(crate) async fn run_job<R: Provision>(lab: &Arc<Context<R>>, name: &NodeName, job: &Job) -> Result<(), Failure> {
     let done = lab.runtime.run(name, job).await?;
     if done.code == Some(0) {
         return Ok(());
@@ -87,7 +88,7 @@ pub(super) async fn run_job<R: Provision>(lab: &Arc<Context<R>>, name: &NodeName
 
 /// Drops a slot, once its WAL sender has ended (55006 until then): that takes moments when the node is gone.
 /// A subscriber connects again and again until it knows the new primary, so its connection is ended here.
-pub(super) async fn drop_slot(control: &Control, slot: &str) -> Result<(), Failure> {
+pub(crate) async fn drop_slot(control: &Control, slot: &str) -> Result<(), Failure> {
     let end = Instant::now() + Duration::from_secs(5);
     loop {
         match control.execute(&sql::drop_slot(slot)).await {
@@ -100,7 +101,7 @@ pub(super) async fn drop_slot(control: &Control, slot: &str) -> Result<(), Failu
     }
 }
 
-pub(super) async fn until_followed<R: Nodes>(
+pub(crate) async fn until_followed<R: Nodes>(
     lab: &Arc<Context<R>>,
     standby: &NodeName,
     upstream: &NodeName,
@@ -108,16 +109,34 @@ pub(super) async fn until_followed<R: Nodes>(
 ) -> Result<(), Failure> {
     let control = lab.control(upstream)?;
     let end = Instant::now() + limit;
-    let came = links::arrivals(lab, standby, upstream);
+    let came = link::arrivals(lab, standby, upstream);
     loop {
         if control.texts(sql::STREAMING).await?.iter().any(|name| name == standby.as_str()) {
             return Ok(());
         }
         if Instant::now() >= end {
-            let late = standby::late(standby.as_str(), upstream, limit);
-            let why = links::kept_away(lab, standby, upstream, came);
+            let late = late(standby.as_str(), upstream, limit);
+            let why = link::kept_away(lab, standby, upstream, came);
             return Err(why.map_or(late, Failure));
         }
-        sleep(standby::ASK_EVERY).await;
+        sleep(ASK_EVERY).await;
+    }
+}
+
+/// Points a standby to an upstream; gives its `primary_conninfo`. `primary_slot_name` never changes: the slot has one name on every upstream.
+pub(crate) async fn point<R: Nodes>(lab: &Context<R>, standby: &NodeName, from: &Upstream) -> Result<String, Failure> {
+    let passfile = lab.runtime.path(standby, &Place::Private(PASSFILE.to_owned()));
+    let conninfo = conf::primary_conninfo(standby, from, &passfile);
+    lab.control(standby)?.alter_system(UPSTREAM, Some(&conninfo)).await?;
+    Ok(conninfo)
+}
+
+/// Drops a standby's slot on its old upstream, which would keep WAL for it. If that server is down, the slot goes when it comes back as a standby.
+pub(crate) async fn forsake<R: Nodes>(lab: &Arc<Context<R>>, standby: &NodeName, old: &NodeName, steps: &mut Steps) {
+    link::drop_link(lab, standby, old);
+    let Ok(control) = lab.control(old) else { return };
+    steps.sql(old, sql::drop_slot(standby.as_str()));
+    if let Err(Failure(why)) = drop_slot(&control, standby.as_str()).await {
+        steps.note(format!("{old} keeps the slot {standby}: {why}"));
     }
 }

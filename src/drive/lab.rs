@@ -1,24 +1,26 @@
-//! Adds and removes nodes: bring-up from the template, reset, a standby from a base backup, a fresh server, removal.
+//! The lab as a whole: bring-up from the template, reset, the rows for the verdict, the end.
 
+pub mod consoles;
+pub mod keep_running;
+mod startup;
+
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
 use futures_util::future::{join_all, try_join, try_join_all};
 use tokio::time::Instant;
 
-use crate::drive::standby::{self, STREAM_LIMIT, drop_slot, launch, run_job, standby_files};
-use crate::drive::startup::Climb;
-use crate::drive::{Context, Done, Failure, Steps, links, power, subscription_failover, subscriptions};
+use crate::drive::lab::startup::Climb;
+use crate::drive::subscriptions::{self, failover};
+use crate::drive::{Context, Done, Failure, Steps, link, member};
 use crate::model::NodeName;
 use crate::model::lab::messages::{Happened, Platform};
 use crate::model::nodes::limits::ORIGINS;
 use crate::model::nodes::topology::{NodePlan, Topology};
-use crate::observe;
+use crate::model::work::node_rows::{NodeReading, Reading};
 use crate::pg::conf::{self, Setting};
-use crate::pg::control::Control;
-use crate::pg::secret::Secret;
-use crate::pg::sql;
-use crate::runtime::{Origin, Runtime, Template};
+use crate::runtime::{Nodes, Runtime, Template};
 
 /// With this setting a server knows when a row was written, and by which origin (manual 19.6.1).
 const TIMES_OF_COMMITS: &str = "track_commit_timestamp";
@@ -53,7 +55,7 @@ async fn start_cluster<R: Runtime>(lab: &Arc<Context<R>>, topology: &Topology, s
         settings.extend(SYNCED_SLOTS.iter().flat_map(|name| Setting::new(name, "on")));
     }
     *lab.settings.lock().unwrap_or_else(PoisonError::into_inner) = settings;
-    links::settle(lab, topology);
+    link::settle(lab, topology);
     prepare_templates(lab, groups.len()).await?;
     let began = Instant::now();
     let climb = Climb::new(lab, topology)?;
@@ -70,12 +72,12 @@ async fn start_cluster<R: Runtime>(lab: &Arc<Context<R>>, topology: &Topology, s
         steps.node(&plan.name, "run", "postgres on a copy of the template, with standby.signal and primary_conninfo");
     }
     subscriptions::join(lab, topology, steps).await?;
-    topology.primaries().for_each(|primary| subscription_failover::ripen(lab, primary));
+    topology.primaries().for_each(|primary| failover::ripen(lab, primary));
     let ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     reset_retry_interval(lab, &climb.standbys);
     // The next command may name any node, and needs to know its role.
     lab.look_around().await;
-    topology.nodes.iter().for_each(|plan| watch(lab, &plan.name));
+    topology.nodes.iter().for_each(|plan| member::watch(lab, &plan.name));
     lab.reroute_clients(steps).await?;
     Ok(Happened::BroughtUp {
         ms,
@@ -83,7 +85,7 @@ async fn start_cluster<R: Runtime>(lab: &Arc<Context<R>>, topology: &Topology, s
         system_identifier: *first,
         others: others.to_vec(),
         platform: Platform {
-            direct_links: links::direct(lab),
+            direct_links: link::direct(lab),
             relays_beside: lab.runtime.beside(),
             no_freezer: lab.runtime.no_freezer(),
         },
@@ -107,25 +109,6 @@ async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, groups: usize) -> 
     Ok(done?)
 }
 
-/// Starts a node, and returns its control connection once it answers. New links to the node stay closed until [`links::dial`].
-async fn start<R: Runtime>(
-    lab: &Arc<Context<R>>,
-    node: &NodeName,
-    upstream: Option<&NodeName>,
-    keys: Vec<Secret>,
-) -> Result<Control, Failure> {
-    let control = launch(lab, node, upstream, keys).await?;
-    power::ready(lab, node, &control).await?;
-    Ok(control)
-}
-
-pub(super) fn watch<R: Runtime>(lab: &Arc<Context<R>>, node: &NodeName) {
-    if let Some(handle) = lab.nodes().get(node) {
-        let subscribes = lab.groups.load(Ordering::Relaxed) > 1;
-        observe::watch(node.clone(), handle.control.clone(), subscribes, lab.out.clone(), handle.watched.clone());
-    }
-}
-
 /// Bring-up is over: standbys no longer need to retry every 20 ms. Nothing waits for this change.
 fn reset_retry_interval<R: Runtime>(lab: &Arc<Context<R>>, standbys: &[&NodePlan]) {
     for plan in standbys {
@@ -146,7 +129,7 @@ pub async fn reset<R: Runtime>(lab: &Arc<Context<R>>, topology: &Topology, steps
     for handle in std::mem::take(&mut *lab.nodes()).into_values() {
         handle.watched.cancel();
     }
-    links::clear(lab).await;
+    link::clear(lab).await;
     let gone = join_all(names.iter().map(|name| lab.runtime.destroy(name))).await;
     gone.into_iter().collect::<Result<Vec<()>, _>>()?;
     for name in &names {
@@ -157,112 +140,22 @@ pub async fn reset<R: Runtime>(lab: &Arc<Context<R>>, topology: &Topology, steps
     done
 }
 
-pub async fn add<R: Runtime>(lab: &Arc<Context<R>>, name: &NodeName, upstream: &NodeName, steps: &mut Steps) -> Done {
-    lab.control(upstream)?;
-    links::join(lab, name, upstream);
-    lab.execute(upstream, &sql::create_slots(&[name.as_str()]), steps).await?;
-    let made = make_standby(lab, name, upstream, steps).await;
-    if made.is_err() {
-        undo_add(lab, name, Some(upstream)).await;
+pub async fn verify<R: Nodes>(lab: &Arc<Context<R>>, nodes: &[NodeName], steps: &mut Steps) -> Done {
+    steps.note("every node: the rows of replab.writes as unbroken runs; its system_identifier and the marker row");
+    let read = join_all(nodes.iter().map(|node| async {
+        let read = async { Ok::<_, Failure>(lab.control(node)?.read_rows().await?) };
+        (node.clone(), read.await.unwrap_or_else(|Failure(why)| NodeReading::Unreadable(why)))
+    }));
+    let read = read.await;
+    let mut written = BTreeMap::new();
+    for (node, reading) in &read {
+        if matches!(reading, NodeReading::Rows { .. })
+            && let Ok(own) = lab.control(node)?.written().await
+        {
+            written.insert(node.clone(), own);
+        }
     }
-    made?;
-    lab.reroute_clients(steps).await?;
-    lab.look_around().await;
-    Ok(Happened::Plain)
-}
-
-async fn make_standby<R: Runtime>(
-    lab: &Arc<Context<R>>,
-    name: &NodeName,
-    upstream: &NodeName,
-    steps: &mut Steps,
-) -> Result<(), Failure> {
-    lab.phase(Some(name), "pg_basebackup").await;
-    lab.runtime.create(name, Origin::Empty, &[conf::passfile(&lab.passwords.replication)]).await?;
-    let from = links::link(lab, name, upstream).await?;
-    let job = conf::base_backup_job(&from);
-    steps.program(name, &job);
-    let came = links::arrivals(lab, name, upstream);
-    run_job(lab, name, &job)
-        .await
-        .map_err(|failure| links::kept_away(lab, name, upstream, came).map_or(failure, Failure))?;
-    let needed = lab.control(upstream)?.altered_limits().await?;
-    let files = standby_files(lab, name, &from, &needed)?;
-    steps.files(name, &files);
-    lab.runtime.put(name, &files).await?;
-    lab.phase(Some(name), "starting").await;
-    let started = tokio::select! {
-        started = start(lab, name, Some(upstream), lab.keys()) => started,
-        why = standby::stays_closed(lab, name, upstream) => Err(why),
-    };
-    let control = started?;
-    watch(lab, name);
-    links::dial(lab, name).await?;
-    standby::until_followed(lab, name, upstream, STREAM_LIMIT).await?;
-    subscription_failover::ripen(lab, upstream);
-    control.alter_system("wal_retrieve_retry_interval", None).await?;
-    Ok(())
-}
-
-pub async fn add_fresh<R: Runtime>(lab: &Arc<Context<R>>, name: &NodeName, steps: &mut Steps) -> Done {
-    let made = make_fresh(lab, name, steps).await;
-    if made.is_err() {
-        undo_add(lab, name, None).await;
-    }
-    made?;
-    lab.look_around().await;
-    Ok(Happened::Plain)
-}
-
-async fn make_fresh<R: Runtime>(lab: &Arc<Context<R>>, name: &NodeName, steps: &mut Steps) -> Result<(), Failure> {
-    lab.phase(Some(name), "initdb").await;
-    lab.runtime.create(name, Origin::Empty, &[conf::superuser_file(&lab.passwords)]).await?;
-    let job = conf::initdb_job(&lab.key);
-    steps.program(name, &job);
-    run_job(lab, name, &job).await?;
-    lab.runtime.put(name, &conf::fresh_files(name, &lab.passwords, &lab.settings(), &[])).await?;
-    lab.phase(Some(name), "starting").await;
-    start(lab, name, None, lab.keys()).await?;
-    watch(lab, name);
-    links::dial(lab, name).await?;
-    Ok(())
-}
-
-async fn undo_add<R: Runtime>(lab: &Arc<Context<R>>, name: &NodeName, upstream: Option<&NodeName>) {
-    if let Err(Failure(why)) = remove_node(lab, name, upstream).await {
-        tracing::warn!(%name, %why, "what a failed add left could not be removed");
-    }
-}
-
-pub async fn remove<R: Runtime>(
-    lab: &Arc<Context<R>>,
-    node: &NodeName,
-    upstream: Option<&NodeName>,
-    steps: &mut Steps,
-) -> Done {
-    steps.node(node, "rm -f -v", "stopped and its folder removed");
-    if let Some(up) = upstream {
-        steps.sql(up, sql::drop_slot(node.as_str()));
-    }
-    remove_node(lab, node, upstream).await?;
-    lab.look_around().await;
-    Ok(Happened::Plain)
-}
-
-async fn remove_node<R: Runtime>(
-    lab: &Arc<Context<R>>,
-    node: &NodeName,
-    upstream: Option<&NodeName>,
-) -> Result<(), Failure> {
-    if let Some(handle) = lab.nodes().remove(node) {
-        handle.watched.cancel();
-    }
-    lab.runtime.destroy(node).await?;
-    links::forget(lab, node);
-    if let Some(control) = upstream.and_then(|u| lab.control(u).ok()) {
-        drop_slot(&control, node.as_str()).await?;
-    }
-    Ok(())
+    Ok(Happened::Verified(Reading { nodes: read.into_iter().collect(), written }))
 }
 
 /// Removes everything of the lab, when it closes.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join;
 
-use super::{Context, Failure};
+use crate::drive::{Context, Failure};
 use crate::model::NodeName;
 use crate::pg::console::{Console, Limits, Rights};
 use crate::pg::control::Control;
@@ -18,22 +18,22 @@ const PASS: Duration = Duration::from_mins(2);
 /// The most characters of a value that is only compared or shown.
 const SHOWN: usize = 300;
 
-pub(super) type Rows = rows::Texts;
+pub(crate) type Rows = rows::Texts;
 
-pub(super) struct Side<'a> {
-    pub(super) name: &'a NodeName,
-    pub(super) control: Control,
+pub(crate) struct Side<'a> {
+    pub(crate) name: &'a NodeName,
+    pub(crate) control: Control,
     console: Console,
 }
 
 impl Side<'_> {
     /// Rows to compare or show: long values are cut.
-    pub(super) async fn ask(&mut self, text: &str) -> Result<Rows, Failure> {
+    pub(crate) async fn ask(&mut self, text: &str) -> Result<Rows, Failure> {
         self.read(text, SHOWN).await
     }
 
     /// Whole rows, to write them to another server.
-    pub(super) async fn take(&mut self, rows: &rows::Rows) -> Result<Rows, Failure> {
+    pub(crate) async fn take(&mut self, rows: &rows::Rows) -> Result<Rows, Failure> {
         let answer = self.read(&rows.take(), usize::MAX).await?;
         rows::read(&answer).ok_or_else(|| Failure(format!("{}: its rows could not be read", self.name)))
     }
@@ -52,22 +52,22 @@ impl Side<'_> {
 
 /// A table as both servers have it.
 #[derive(Clone, Debug)]
-pub(super) struct Shared {
+pub(crate) struct Shared {
     /// Its full name, quoted where necessary.
-    pub(super) name: String,
-    pub(super) columns: Table,
-    pub(super) is_lessons: bool,
+    pub(crate) name: String,
+    pub(crate) columns: Table,
+    pub(crate) is_lessons: bool,
 }
 
 impl Shared {
-    pub(super) fn rows(&self, within: String) -> rows::Rows {
+    pub(crate) fn rows(&self, within: String) -> rows::Rows {
         let columns = self.columns.names().into_iter().map(str::to_owned).collect();
         rows::Rows { table: self.name.clone(), columns, within }
     }
 }
 
 /// Opens a session on both servers, and looks for a table that both have with the same columns.
-pub(super) async fn open<'a, R: Nodes>(
+pub(crate) async fn open<'a, R: Nodes>(
     lab: &Context<R>,
     [a, b]: &'a [NodeName; 2],
     table: &str,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::drive::links::{self, Link, Pair, in_words};
+use crate::drive::link::{self, Link, Pair, in_words};
 use crate::drive::{Context, Failure, Steps};
 use crate::model::NodeName;
 use crate::model::lab::messages::WriterPlan;
@@ -157,8 +157,8 @@ impl<R: Nodes> Context<R> {
         link.obey(pair, &told);
         self.relays().insert(pair.clone(), link);
         // The server may have started or ended meanwhile.
-        if links::dial(self, node).await.is_err() {
-            links::dial_again(self, node).await;
+        if link::dial(self, node).await.is_err() {
+            link::dial_again(self, node).await;
         }
         steps.note(format!("relay client to {node}: {}", in_words(pair, &told.links)));
         Ok(())
