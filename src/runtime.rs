@@ -1,12 +1,27 @@
-//! Runs nodes as containers or as processes. A node is one PostgreSQL data directory that can be filled, started, stopped,
-//! frozen and removed. The runtime chooses paths, ports and users; the caller supplies the text of the files.
+//! Runs nodes as containers or as processes. A node is one PostgreSQL data directory with its server. The runtime chooses paths, ports
+//! and users; the caller supplies the text of the files.
+//!
+//! A [`Runtime`] has three parts, and a new kind of backend implements those that it can:
+//!
+//! | part          | what it does                             | a cluster that exists | a failover manager (Patroni) | a new engine |
+//! |---------------|------------------------------------------|-----------------------|------------------------------|--------------|
+//! | [`Nodes`]     | finds nodes, reports states and logs     | yes                   | yes                          | yes          |
+//! | [`Power`]     | starts, stops, kills and freezes them    | no                    | yes                          | yes          |
+//! | [`Provision`] | makes and removes them, with their files | no                    | no                           | yes          |
+//!
+//! The engines `docker` and `process` have all three, each in a file of the part's name. An act in `drive` asks only for the parts that it
+//! needs; starting a lab still needs all three.
 
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use rustix::process::geteuid;
 use tokio::sync::mpsc;
 
 pub mod docker;
+mod hash;
 pub mod install;
 mod log_line;
 mod nodes;
@@ -49,8 +64,26 @@ impl RuntimeError {
 /// Bytes free below `path`, or below its nearest parent that exists.
 pub fn free_bytes(path: &Path) -> std::io::Result<u64> {
     let there = path.ancestors().find(|p| p.exists()).unwrap_or(Path::new("/"));
-    let fs = rustix::fs::statvfs(there)?;
-    Ok(fs.f_bavail * fs.f_frsize)
+    let disk = rustix::fs::statvfs(there)?;
+    Ok(disk.f_bavail * disk.f_frsize)
+}
+
+/// The paths in a folder; none if it can't be read.
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+/// Whether this is a real folder that belongs to this user and that no other user may write to.
+fn is_own_folder(path: &Path) -> bool {
+    fs::symlink_metadata(path)
+        .is_ok_and(|meta| meta.is_dir() && meta.uid() == geteuid().as_raw() && meta.mode() & 0o022 == 0)
+}
+
+/// The user id and group id of an account, from the text of `/etc/passwd`.
+fn account_ids(passwd: &str, name: &str) -> Option<(u32, u32)> {
+    let line = passwd.lines().find(|line| line.split(':').next() == Some(name))?;
+    let mut ids = line.split(':').skip(2).map(|id| id.parse().ok());
+    ids.next()?.zip(ids.next()?)
 }
 
 /// The lock is held for short reads and changes only, so after a panic elsewhere the value is still valid.
@@ -71,7 +104,7 @@ pub trait Runtime: Power + Provision {}
 impl<T: Power + Provision> Runtime for T {}
 
 /// The replab process that owns a lab: enough to tell a live lab from an orphan.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Owner {
     /// The lab's id: 8 lower-case hexadecimal digits.
     pub lab: String,
@@ -94,8 +127,7 @@ pub struct Owner {
 impl Owner {
     /// The owner of something that no lab made: only the user is known.
     pub fn of_user(uid: u32) -> Self {
-        let [lab, boot_id, pid_ns, machine] = [(); 4].map(|()| String::new());
-        Self { lab, pid: 0, pid_start: 0, boot_id, pid_ns, machine, uid }
+        Self { uid, ..Self::default() }
     }
 }
 
@@ -112,6 +144,19 @@ pub struct Leftover {
     pub owner: Option<Owner>,
     /// Whether the owner still runs.
     pub alive: bool,
+}
+
+impl Leftover {
+    /// Something that all labs share, and that no lab owns.
+    fn cached(kind: &str, id: String, name: String) -> Self {
+        Self { kind: kind.to_owned(), id, name, owner: None, alive: false }
+    }
+
+    /// A folder of this user that no program uses any more.
+    fn abandoned(kind: &str, folder: &Path) -> Self {
+        let path = folder.to_string_lossy().into_owned();
+        Self { owner: Some(Owner::of_user(geteuid().as_raw())), ..Self::cached(kind, path.clone(), path) }
+    }
 }
 
 /// Folders of a runtime on this machine.

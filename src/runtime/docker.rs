@@ -2,29 +2,28 @@
 //! (`labels`), and nothing without them is touched.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 use tokio::sync::{OnceCell, mpsc};
 use tokio::task::JoinHandle;
-use tokio_util::sync::{CancellationToken, DropGuard};
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::model::NodeName;
-use crate::model::nodes::sample::NodeState;
 use crate::runtime::{Owner, Result, RuntimeEvent, locked};
-use containers::{Containers, Node};
+use archive::Pack;
+use container::Container;
 use failure::plain;
-use kept_container::Held;
-use network::Coming;
-use reachability::Reach;
-use relay_place::Aside;
-use template::Prepared;
+use network::PendingNetwork;
+use reachability::Reachability;
+use relay_container::RelayContainer;
+use table::{Node, Table};
+use template::TemplateImage;
 
 mod archive;
 mod builds;
 mod confine;
 mod connection;
-mod containers;
+mod container;
 mod failure;
 mod free_space;
 mod freezer;
@@ -50,14 +49,13 @@ mod relay_place;
 #[cfg(test)]
 mod scripted;
 mod ssh;
+mod table;
 mod template;
 mod text;
 mod tunnel;
-mod wait;
 mod watch;
 
 pub use builds::{BUILD, abandoned_builds, remove_build};
-pub use confine::Limits;
 pub use connection::Engine;
 pub use freezer::{CHECK as FREEZER_CHECK, cannot_freeze, no_freezer};
 pub use image::{Image, ImageChoice, find_image};
@@ -76,111 +74,109 @@ pub struct DockerRuntime {
     engine: Engine,
     owner: Owner,
     image: Image,
-    limits: Limits,
-    nodes: Containers,
+    nodes: Table,
     /// The engine's data folder, if this machine can see it; asked once.
     root: OnceCell<Option<PathBuf>>,
-    /// Requests that create something, tracked until they are answered.
-    flights: TaskTracker,
-    /// Held by a node's first start, see `node::first_start`. True once a node was started since `prepare`.
-    turns: tokio::sync::Mutex<bool>,
-    ground: Mutex<Option<Ground>>,
-    reach: tokio::sync::Mutex<Option<Reach>>,
+    /// Work that makes or removes something. It must end before the lab's things are removed.
+    tasks: TaskTracker,
+    /// Whether a node was started since `prepare`. Locked by a node's first start, see `start_with_script`.
+    any_started: tokio::sync::Mutex<bool>,
+    prepared: Mutex<Option<Prepared>>,
+    reachability: tokio::sync::Mutex<Option<Reachability>>,
     relays: Relays,
     /// The program that runs relays in a container, if it isn't this one.
     program: Option<PathBuf>,
-    aside: Mutex<Option<Aside>>,
+    relay_container: Mutex<Option<RelayContainer>>,
     /// The lab's network, if it was requested for the relay container: the next call of `network` takes it.
-    coming: Mutex<Option<Coming>>,
+    early_network: Mutex<Option<PendingNetwork>>,
     /// The removal of the container that tried the connections (`reachability`).
-    probe: tokio::sync::Mutex<Option<JoinHandle<()>>>,
-    events: Mutex<Option<mpsc::Receiver<RuntimeEvent>>>,
-    /// For events that the watch can't see: servers in held containers.
-    tell: mpsc::Sender<RuntimeEvent>,
-    _watching: DropGuard,
+    probe_removal: tokio::sync::Mutex<Option<JoinHandle<()>>>,
+    /// For events that the watch can't see: those of kept containers and of the relay container.
+    events: Events,
+    receiver: Mutex<Option<mpsc::Receiver<RuntimeEvent>>>,
+    _watch: AbortOnDropHandle<()>,
 }
 
 /// What `prepare` made.
 #[derive(Clone, Debug)]
-struct Ground {
+struct Prepared {
     /// The first template; its account, version and freezer hold for all.
-    prepared: Prepared,
+    template: TemplateImage,
+    /// The image ids of all templates.
     images: Vec<String>,
-    network: Coming,
+    network: PendingNetwork,
+}
+
+/// The sending side of the runtime's stream of events.
+#[derive(Clone, Debug)]
+struct Events(mpsc::Sender<RuntimeEvent>);
+
+impl Events {
+    async fn send(&self, event: RuntimeEvent) {
+        // Fails only when the lab is ending and nobody receives events.
+        let _ = self.0.send(event).await;
+    }
 }
 
 impl DockerRuntime {
     /// A lab on this engine with nodes made from this image. Starts to watch the engine, so call it inside tokio.
     pub fn new(owner: Owner, engine: Engine, image: Image) -> Self {
-        let nodes = Containers::default();
-        let (tell, events) = mpsc::channel(EVENTS);
-        let watch = watch::Watch::new(engine.docker.clone(), owner.lab.clone(), nodes.clone(), tell.clone());
-        let token = CancellationToken::new();
-        tokio::spawn(token.clone().run_until_cancelled_owned(watch.run()));
+        let (sender, receiver) = mpsc::channel(EVENTS);
+        let (nodes, events) = (Table::default(), Events(sender));
+        let watch = watch::Watch::new(engine.docker.clone(), &owner.lab, nodes.clone(), events.clone());
         Self {
             engine,
             owner,
             image,
-            limits: Limits::default(),
             nodes,
             root: OnceCell::new(),
-            flights: TaskTracker::new(),
-            turns: tokio::sync::Mutex::default(),
-            ground: Mutex::new(None),
-            reach: tokio::sync::Mutex::default(),
+            tasks: TaskTracker::new(),
+            any_started: tokio::sync::Mutex::default(),
+            prepared: Mutex::default(),
+            reachability: tokio::sync::Mutex::default(),
             relays: Relays::default(),
             program: None,
-            aside: Mutex::default(),
-            coming: Mutex::default(),
-            probe: tokio::sync::Mutex::default(),
-            events: Mutex::new(Some(events)),
-            tell,
-            _watching: token.drop_guard(),
+            relay_container: Mutex::default(),
+            early_network: Mutex::default(),
+            probe_removal: tokio::sync::Mutex::default(),
+            events,
+            receiver: Mutex::new(Some(receiver)),
+            _watch: AbortOnDropHandle::new(tokio::spawn(watch.run())),
         }
-    }
-
-    /// Sets other limits for nodes made from now on.
-    #[must_use]
-    pub fn with_limits(mut self, limits: Limits) -> Self {
-        self.limits = limits;
-        self
     }
 
     /// The id of the template image; None before `prepare`.
     pub fn template_image(&self) -> Option<String> {
-        locked(&self.ground).as_ref().map(|ground| ground.prepared.image.clone())
+        locked(&self.prepared).as_ref().map(|prepared| prepared.template.id.clone())
     }
 
     /// Bytes free where containers are, asked of the first container that answers.
     pub async fn free_bytes_from_inside(&self) -> Option<u64> {
         for id in self.nodes.ids() {
             // A frozen or stopped container refuses; another one will do.
-            if let Some(free) = free_space::ask(&self.engine, &id).await {
+            if let Some(free) = free_space::ask(&self.engine.docker, &id).await {
                 return Some(free);
             }
         }
         None
     }
 
-    fn ground(&self, what: &str) -> Result<Ground> {
-        locked(&self.ground).clone().ok_or_else(|| plain(what, "the template isn't prepared yet"))
+    fn prepared(&self, what: &str) -> Result<Prepared> {
+        locked(&self.prepared).clone().ok_or_else(|| plain(what, "the template isn't prepared yet"))
     }
 
-    fn node(&self, name: &NodeName, what: &str) -> Result<Node> {
-        self.nodes.get(name).ok_or_else(|| plain(what, format!("there is no node {name}")))
+    /// An empty archive whose files will belong to the server's account.
+    fn pack(&self, what: &str) -> Result<Pack> {
+        Ok(Pack::new(self.prepared(what)?.template.account))
     }
 
-    fn held_idle(&self, node: &NodeName) -> Option<Arc<Held>> {
-        self.nodes.held(node).filter(|held| held.is_idle())
+    fn node(&self, name: &NodeName, what: &str) -> Result<(Node, Container)> {
+        let node = self.nodes.get(name).ok_or_else(|| plain(what, format!("there is no node {name}")))?;
+        let container = Container::new(&self.engine.docker, &node.id, what);
+        Ok((node, container))
     }
 
-    fn place<'a>(&'a self, node: &'a NodeName, here: &'a Node, what: &str) -> Result<job::Place<'a>> {
-        let account = self.ground(what)?.prepared.account;
-        Ok(job::Place { docker: &self.engine.docker, nodes: &self.nodes, node, id: &here.id, account })
-    }
-
-    async fn tell_running(&self, node: &NodeName) {
-        // Fails only when the lab is ending and nobody receives events.
-        let _ = self.tell.send(RuntimeEvent::State(node.clone(), NodeState::Running)).await;
+    fn container(&self, name: &NodeName, what: &str) -> Result<Container> {
+        self.node(name, what).map(|(_, container)| container)
     }
 }

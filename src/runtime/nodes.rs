@@ -1,4 +1,7 @@
-//! Finds nodes and follows what happens to them: the part of a runtime that every lab needs.
+//! Finds nodes and follows what happens to them: the first of a runtime's three parts.
+//!
+//! Every backend provides this part. A cluster that exists provides this part alone: the lab watches its servers and runs SQL on them,
+//! but can't start, stop or make them.
 
 use std::fmt::Debug;
 use std::net::SocketAddr;

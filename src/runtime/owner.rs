@@ -12,6 +12,7 @@ use rustix::system::uname;
 use sha2::{Digest as _, Sha256};
 
 use super::Owner;
+use super::hash::hex;
 
 /// Label keys of containers and networks.
 pub mod label {
@@ -47,7 +48,7 @@ pub fn current(lab: impl Into<String>) -> Owner {
     Owner {
         lab: lab.into(),
         pid,
-        pid_start: start_time(pid).unwrap_or_default(),
+        pid_start: Stat::of_living(pid).map_or(0, |stat| stat.start),
         boot_id: boot_id(),
         pid_ns: pid_namespace(),
         machine: machine(),
@@ -63,7 +64,7 @@ pub fn current(lab: impl Into<String>) -> Owner {
 pub fn alive(owner: &Owner) -> bool {
     let here = boot_id();
     // Without a boot id only the machine is known.
-    if (here.is_empty() || owner.boot_id != here) && is_of_another_machine(owner) {
+    if (here.is_empty() || owner.boot_id != here) && is_known_to_differ(&owner.machine, &machine()) {
         return true;
     }
     if !cfg!(target_os = "linux") {
@@ -72,10 +73,10 @@ pub fn alive(owner: &Owner) -> bool {
     if owner.boot_id != here {
         return false;
     }
-    if is_elsewhere(owner) {
-        return pid_namespace() != FIRST_NAMESPACE || is_below(Path::new("/proc"), owner);
+    if is_known_to_differ(&owner.pid_ns, &pid_namespace()) {
+        return pid_namespace() != FIRST_NAMESPACE || runs_in_inner_namespace(Path::new("/proc"), owner);
     }
-    start_time(owner.pid) == Some(owner.pid_start)
+    Stat::of_living(owner.pid).is_some_and(|stat| stat.start == owner.pid_start)
 }
 
 /// The initial PID namespace, which contains all others (`PROC_PID_INIT_INO`).
@@ -83,7 +84,7 @@ const FIRST_NAMESPACE: &str = "pid:[4026531836]";
 
 /// Whether any process has the owner's id in its own, inner namespace. Start times are the same in all PID
 /// namespaces; a time namespace may change them, and then the PID namespace decides, if it is readable.
-fn is_below(proc: &Path, owner: &Owner) -> bool {
+fn runs_in_inner_namespace(proc: &Path, owner: &Owner) -> bool {
     let Ok(all) = fs::read_dir(proc) else { return true };
     // If other users' processes are hidden (hidepid), even process 1 is invisible, and nothing is known.
     if !proc.join("1/status").exists() {
@@ -106,21 +107,16 @@ fn inner_id(status: &str) -> Option<i32> {
     ids.split_whitespace().skip(1).last()?.parse().ok()
 }
 
-fn is_elsewhere(owner: &Owner) -> bool {
-    let here = pid_namespace();
-    !owner.pid_ns.is_empty() && !here.is_empty() && owner.pid_ns != here
-}
-
-fn is_of_another_machine(owner: &Owner) -> bool {
-    let here = machine();
-    !owner.machine.is_empty() && !here.is_empty() && owner.machine != here
+/// An empty value is unknown.
+fn is_known_to_differ(theirs: &str, ours: &str) -> bool {
+    !theirs.is_empty() && !ours.is_empty() && theirs != ours
 }
 
 /// A hash of this machine's id (machine-id(5)), or else of its name: neither is for others to read.
 pub(super) fn machine() -> String {
     let id = fs::read_to_string("/etc/machine-id").ok().filter(|id| !id.trim().is_empty());
     let id = id.unwrap_or_else(|| uname().nodename().to_string_lossy().into_owned());
-    Sha256::digest(format!("replab {}", id.trim())).iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    hex(&Sha256::digest(format!("replab {}", id.trim()))[..8])
 }
 
 /// The owner as labels, for containers and networks.
@@ -162,19 +158,13 @@ fn pid_namespace() -> String {
 }
 
 /// Whether a process with this id exists, of any user.
-pub fn exists(pid: i32) -> bool {
+fn exists(pid: i32) -> bool {
     let Some(pid) = Pid::from_raw(pid).filter(|pid| pid.as_raw_pid() > 0) else { return false };
     matches!(test_kill_process(pid), Ok(()) | Err(rustix::io::Errno::PERM))
 }
 
-/// In clock ticks since boot; None if the process is gone, a zombie, or unreadable.
-fn start_time(pid: i32) -> Option<u64> {
-    let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    Stat::parse(&text).filter(|stat| !stat.is_dead()).map(|stat| stat.start)
-}
-
 /// Fields of `/proc/PID/stat` (proc(5)).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stat {
     /// Field 2: the program's name, at most 15 bytes.
     pub name: String,
@@ -191,6 +181,11 @@ pub struct Stat {
 }
 
 impl Stat {
+    /// None if the process is gone, a zombie, or unreadable.
+    pub(super) fn of_living(pid: i32) -> Option<Self> {
+        Self::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?).filter(|stat| !stat.is_dead())
+    }
+
     /// Parses the line. The name is in brackets, and may itself contain brackets and blanks.
     pub fn parse(line: &str) -> Option<Self> {
         let open = line.find('(')?;
@@ -208,7 +203,7 @@ impl Stat {
     }
 
     /// Whether the process has ended, and only its parent has yet to notice.
-    pub fn is_dead(&self) -> bool {
+    fn is_dead(&self) -> bool {
         matches!(self.state, 'Z' | 'X' | 'x')
     }
 }
@@ -261,11 +256,11 @@ mod tests {
         ] {
             let namespace = if other.3.is_empty() { "hidden" } else { other.3 };
             let proc = processes(&[here, (other.0, other.1, other.2, namespace)]);
-            assert_eq!(is_below(proc.path(), &owner), lives, "{other:?}");
+            assert_eq!(runs_in_inner_namespace(proc.path(), &owner), lives, "{other:?}");
         }
         let hidden = processes(&[("40", "40", 3, FIRST_NAMESPACE)]);
-        assert!(is_below(hidden.path(), &owner), "where processes are hidden nothing is known");
-        assert!(is_below(Path::new("/nowhere"), &owner));
+        assert!(runs_in_inner_namespace(hidden.path(), &owner), "where processes are hidden nothing is known");
+        assert!(runs_in_inner_namespace(Path::new("/nowhere"), &owner));
     }
 
     #[test]

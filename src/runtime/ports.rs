@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -20,10 +20,6 @@ const OUTGOING: u16 = 32_768;
 /// Ports of all labs in this process.
 static CLAIMED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
-fn claimed() -> MutexGuard<'static, BTreeSet<u16>> {
-    locked(&CLAIMED)
-}
-
 /// The ports of one lab; released when dropped.
 #[derive(Debug, Default)]
 pub struct Ports(BTreeSet<u16>);
@@ -35,7 +31,7 @@ impl Ports {
     }
 
     fn claim_of(&mut self, ports: Range<u16>) -> Result<u16> {
-        let mut claimed = claimed();
+        let mut claimed = locked(&CLAIMED);
         let free = |port: &u16| !claimed.contains(port) && is_free(*port);
         let found = std::iter::repeat_with(|| fastrand::u16(ports.clone())).take(TRIES).find(free);
         let why = || format!("{TRIES} ports of 127.0.0.1 from {} to {} are all taken", ports.start, ports.end - 1);
@@ -46,30 +42,22 @@ impl Ports {
     }
 
     /// Claims a released port again.
-    pub fn keep(&mut self, port: u16) {
-        claimed().insert(port);
+    pub fn reclaim(&mut self, port: u16) {
+        locked(&CLAIMED).insert(port);
         self.0.insert(port);
     }
 
     /// Releases a port.
-    pub fn give_back(&mut self, port: u16) {
+    pub fn release(&mut self, port: u16) {
         if self.0.remove(&port) {
-            claimed().remove(&port);
-        }
-    }
-
-    /// Releases all ports.
-    pub fn clear(&mut self) {
-        let mut claimed = claimed();
-        for port in std::mem::take(&mut self.0) {
-            claimed.remove(&port);
+            locked(&CLAIMED).remove(&port);
         }
     }
 }
 
 impl Drop for Ports {
     fn drop(&mut self) {
-        self.clear();
+        locked(&CLAIMED).retain(|port| !self.0.contains(port));
     }
 }
 
@@ -79,9 +67,9 @@ pub fn is_free(port: u16) -> bool {
 }
 
 /// Waits until the port is free, but not for long. Podman's monitor of a killed container holds its port for up to some seconds more.
-pub async fn freed(port: u16) {
-    let asks = Instant::now() + FREED_LIMIT;
-    while !is_free(port) && Instant::now() < asks {
+pub async fn until_free(port: u16) {
+    let deadline = Instant::now() + FREED_LIMIT;
+    while !is_free(port) && Instant::now() < deadline {
         sleep(FREED_EVERY).await;
     }
 }
@@ -111,9 +99,9 @@ mod tests {
         all.insert(first);
         assert_eq!(all, [14_990, 14_991, 14_993, 14_994].into());
         assert_eq!(claim(&mut other), Err("500 ports of 127.0.0.1 from 14990 to 14994 are all taken".to_owned()));
-        other.give_back(first);
+        other.release(first);
         assert!(claim(&mut other).is_err(), "it wasn't its own");
-        one.give_back(first);
+        one.release(first);
         assert_eq!(claim(&mut other), Ok(first));
         drop(one);
         assert!(claim(&mut other).is_ok());
@@ -123,7 +111,7 @@ mod tests {
     #[tokio::test]
     async fn a_port_that_is_let_go_soon_is_waited_for() {
         let held = TcpListener::bind((Ipv4Addr::LOCALHOST, 14_996)).expect("free");
-        let waits = tokio::spawn(freed(14_996));
+        let waits = tokio::spawn(until_free(14_996));
         sleep(3 * FREED_EVERY).await;
         assert!(!waits.is_finished());
         drop(held);

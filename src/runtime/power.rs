@@ -1,4 +1,7 @@
-//! Starts and stops nodes: the part of a runtime that needs power over them, but hasn't made them.
+//! Starts and stops nodes: the second of a runtime's three parts.
+//!
+//! A failover manager such as Patroni provides [`Nodes`] and this part: it makes its nodes itself, and the lab only breaks them. An engine
+//! provides it too; a cluster that exists doesn't.
 
 use std::time::Duration;
 

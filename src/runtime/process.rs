@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -39,9 +40,9 @@ mod tree;
 
 const DROP_LIMIT: Duration = Duration::from_secs(2);
 
-/// What all parts of the runtime share.
+/// What the template and all nodes of a lab use of this machine.
 #[derive(Debug)]
-struct Ground {
+struct Machine {
     owner: Owner,
     programs: Programs,
     account: Account,
@@ -49,17 +50,22 @@ struct Ground {
     ports: Mutex<Ports>,
 }
 
-impl Ground {
-    /// Mode of the folders above the data: the servers' user must be able to pass through them.
-    fn open_mode(&self) -> u32 {
-        if self.account.steps_down() { 0o711 } else { 0o700 }
+impl Machine {
+    /// The command that starts a server with these settings; it logs to standard error.
+    fn server(&self, data: &Path, settings: &[&str]) -> Command {
+        let mut command = self.account.command(&self.programs.path("postgres"), data);
+        command.arg("-D").arg(data);
+        for setting in settings.iter().chain(&["logging_collector=off", "log_destination=stderr"]) {
+            command.args(["-c", setting]);
+        }
+        command
     }
 }
 
 /// Runs nodes as processes of this machine.
 #[derive(Debug)]
 pub struct ProcessRuntime {
-    ground: Ground,
+    machine: Arc<Machine>,
     lab: PathBuf,
     templates: Mutex<Vec<template::Ready>>,
     nodes: Mutex<BTreeMap<NodeName, Arc<Node>>>,
@@ -80,18 +86,17 @@ impl ProcessRuntime {
             let why = format!("the servers' user may not enter {}", programs.folder().display());
             return Err(failed("make the lab", why).hinted("run replab as the user who owns these programs"));
         }
-        let dirs = folders::settle(dirs, &account)?;
-        let ground = Ground { owner, programs, account, dirs, ports: Mutex::default() };
-        let lab = folders::labs(&ground.dirs).join(&ground.owner.lab);
-        let mode = ground.open_mode();
+        let dirs = folders::choose(dirs, &account)?;
+        let lab = folders::labs(&dirs).join(&owner.lab);
+        let mode = account.open_mode();
         folders::make_folder(&lab, mode).failed(format!("make {}", lab.display()))?;
-        LabFile::write(&ground.owner, &lab)?;
+        LabFile::write(&owner, &lab)?;
         for below in ["nodes", "trash"] {
             folders::make_folder(&lab.join(below), mode).failed("make the lab's folders")?;
         }
         let (events, receiver) = Events::new();
         Ok(Self {
-            ground,
+            machine: Arc::new(Machine { owner, programs, account, dirs, ports: Mutex::default() }),
             lab,
             templates: Mutex::default(),
             nodes: Mutex::default(),
@@ -103,7 +108,7 @@ impl ProcessRuntime {
     }
 
     /// The lab's folder.
-    pub fn folder(&self) -> &std::path::Path {
+    pub fn folder(&self) -> &Path {
         &self.lab
     }
 
@@ -141,9 +146,7 @@ impl<T, E: Display> Failed<T> for std::result::Result<T, E> {
     }
 }
 
-async fn blocking<T: Send + 'static>(
-    what: impl Into<String>,
-    work: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.failed(what)?
+/// Runs work on a thread that may block. An error means that the work panicked.
+async fn blocking<T: Send + 'static>(what: &str, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.failed(what)
 }

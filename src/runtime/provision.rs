@@ -1,4 +1,7 @@
-//! Makes nodes, with their files: the part of a runtime that clusters which exist don't need.
+//! Makes and removes nodes, with their files: the third of a runtime's three parts.
+//!
+//! Only an engine provides this part: containers and processes today, and a new one such as Kubernetes. A cluster that exists and a
+//! failover manager such as Patroni don't, because the lab doesn't make their nodes.
 
 use std::time::Duration;
 
@@ -27,6 +30,19 @@ pub enum Place {
     Data(String),
     /// Next to the data directory, readable by the server's user only (mode 0600), e.g. `passfile`.
     Private(String),
+}
+
+impl Place {
+    /// The file's name below its folder.
+    pub(super) fn name(&self) -> &str {
+        let (Self::Data(name) | Self::Private(name)) = self;
+        name
+    }
+
+    /// Whether the name stays inside its folder.
+    pub(super) fn is_inside(&self) -> bool {
+        self.name().split('/').all(|part| !matches!(part, "" | "." | ".."))
+    }
 }
 
 /// How the cluster template is made. Its hash is the cache key, together with the server's version and the recipe.

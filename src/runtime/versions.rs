@@ -51,6 +51,12 @@ pub fn major_of(version: &str) -> Option<u32> {
     version[..end].parse().ok()
 }
 
+/// The version and its major version in the output of `postgres --version`: "postgres (PostgreSQL) 17.11 (Debian 17.11-1)".
+pub(super) fn parse_version(output: &str) -> Option<(&str, u32)> {
+    let version = output.split("(PostgreSQL)").nth(1)?.split_whitespace().next()?;
+    Some((version, major_of(version)?))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

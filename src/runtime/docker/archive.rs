@@ -1,28 +1,28 @@
 //! Copies files into and out of containers as tar archives.
 
-use std::fmt::Write as _;
 use std::io::Read;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bollard::Docker;
 use bollard::errors::Error;
 use bollard::query_parameters::{DownloadFromContainerOptionsBuilder, UploadToContainerOptionsBuilder};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 
-use super::failure::{self, plain};
-use super::node::{self, DATA};
+use super::container::Container;
+use super::failure::{Failed as _, plain, unless_missing};
 use super::text::quoted;
 use crate::runtime::{NodeFile, Place, Result};
 
-pub(super) const ROOT: &str = "/replab";
+/// The first process of a node's container.
+pub(super) const ENTRYPOINT: [&str; 2] = ["/bin/sh", "/replab/node.sh"];
+pub(super) const DATA: &str = "/replab/data";
 /// A new data directory, until it replaces the node's.
 pub(super) const NEW_DATA: &str = "/replab/data.new";
 pub(super) const PRIVATE: &str = "/replab/private";
 /// Exists once a node's first files are written: see `node.sh`.
 const LAID: &str = "/replab/laid";
-/// Not empty if the container is to be held when it starts: see `node.sh`.
-const HELD: &str = "/replab/held";
+/// Not empty if the container is to be kept when it starts: see `node.sh`.
+const KEPT_MARK: &str = "/replab/held";
 const READ_BYTES: usize = 16 * 1024 * 1024;
 /// How often a file is requested if the answer makes no sense, and the pause between.
 const READ_TRIES: usize = 5;
@@ -31,8 +31,8 @@ const READ_AGAIN: Duration = Duration::from_millis(200);
 /// The server's account in the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Account {
-    pub(super) uid: u64,
-    pub(super) gid: u64,
+    pub(super) uid: u32,
+    pub(super) gid: u32,
 }
 
 pub(super) fn path(place: &Place) -> String {
@@ -42,14 +42,12 @@ pub(super) fn path(place: &Place) -> String {
     }
 }
 
-fn check(place: &Place) -> Result<()> {
-    let (Place::Data(name) | Place::Private(name)) = place;
-    let good = |part: &str| !part.is_empty() && part != "." && part != ".." && !part.contains('\0');
-    if name.split('/').all(good) {
-        Ok(())
-    } else {
-        Err(plain("place a file", format!("`{name}` leaves the node's folder")))
+/// The path of a place, unless its name leads out of its folder.
+fn checked_path(place: &Place) -> Result<String> {
+    if !place.is_inside() || place.name().contains('\0') {
+        return Err(plain("place a file", format!("`{}` leaves the node's folder", place.name())));
     }
+    Ok(path(place))
 }
 
 /// An archive under construction; one account owns all its entries.
@@ -65,61 +63,59 @@ impl Pack {
         Self { tar: tar::Builder::new(Vec::new()), account, now }
     }
 
-    pub(super) fn dir(&mut self, path: &str, mode: u32) -> Result<()> {
-        self.entry(path, mode, tar::EntryType::Directory, &[])
+    pub(super) fn dir(self, path: &str) -> Result<Self> {
+        self.entry(path, 0o700, tar::EntryType::Directory, "")
     }
 
-    pub(super) fn file(&mut self, path: &str, mode: u32, text: &str) -> Result<()> {
-        self.entry(path, mode, tar::EntryType::Regular, text.as_bytes())
+    pub(super) fn file(self, path: &str, text: &str) -> Result<Self> {
+        self.entry(path, 0o600, tar::EntryType::Regular, text)
     }
 
-    pub(super) fn node_files(&mut self, files: &[NodeFile]) -> Result<()> {
+    pub(super) fn node_files(mut self, files: &[NodeFile]) -> Result<Self> {
         for NodeFile { place, text } in files {
-            check(place)?;
-            let path = path(place);
-            let (Place::Data(name) | Place::Private(name)) = place;
-            let base = path.len() - name.len();
-            for (at, _) in name.match_indices('/') {
-                self.dir(&path[..base + at], 0o700)?;
+            let path = checked_path(place)?;
+            let base = path.len() - place.name().len();
+            for (at, _) in place.name().match_indices('/') {
+                self = self.dir(&path[..base + at])?;
             }
-            self.file(&path, 0o600, text)?;
+            self = self.file(&path, text)?;
         }
-        Ok(())
+        Ok(self)
+    }
+
+    pub(super) fn first_files(self, files: &[NodeFile]) -> Result<Self> {
+        self.node_files(files)?.file(LAID, "")
     }
 
     /// The folders of a node without data, and the script of its first process.
-    pub(super) fn skeleton(&mut self) -> Result<()> {
-        for dir in [ROOT, DATA, PRIVATE] {
-            self.dir(dir, 0o700)?;
-        }
-        self.file("/replab/node.sh", 0o500, include_str!("node.sh"))
+    pub(super) fn skeleton(self) -> Result<Self> {
+        let folders = self.dir("/replab")?.dir(DATA)?.dir(PRIVATE)?;
+        folders.entry("/replab/node.sh", 0o500, tar::EntryType::Regular, include_str!("node.sh"))
     }
 
-    pub(super) fn laid(&mut self) -> Result<()> {
-        self.file(LAID, 0o600, "")
+    pub(super) fn mark_kept(self, kept: bool) -> Result<Self> {
+        self.file(KEPT_MARK, if kept { "held" } else { "" })
     }
 
-    pub(super) fn held(&mut self, held: bool) -> Result<()> {
-        self.file(HELD, 0o600, if held { "held" } else { "" })
-    }
-
-    fn entry(&mut self, path: &str, mode: u32, kind: tar::EntryType, bytes: &[u8]) -> Result<()> {
+    fn entry(mut self, path: &str, mode: u32, kind: tar::EntryType, text: &str) -> Result<Self> {
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(kind);
         header.set_mode(mode);
-        header.set_uid(self.account.uid);
-        header.set_gid(self.account.gid);
+        header.set_uid(self.account.uid.into());
+        header.set_gid(self.account.gid.into());
         header.set_mtime(self.now);
-        header.set_size(bytes.len() as u64);
-        let name = path.trim_start_matches('/');
-        self.tar.append_data(&mut header, name, bytes).map_err(|err| plain(format!("pack {path}"), err.to_string()))
+        header.set_size(text.len() as u64);
+        self.tar
+            .append_data(&mut header, path.trim_start_matches('/'), text.as_bytes())
+            .failed(&format!("pack {path}"))?;
+        Ok(self)
     }
 
-    pub(super) async fn upload(self, docker: &Docker, id: &str, what: &str) -> Result<()> {
-        let bytes = self.tar.into_inner().map_err(|err| plain(what, err.to_string()))?;
+    pub(super) async fn upload(self, container: &Container) -> Result<()> {
+        let Container { docker, id, what } = container;
+        let bytes = Bytes::from(self.tar.into_inner().failed(what)?);
         let options = UploadToContainerOptionsBuilder::new().path("/").build();
-        let sent = docker.upload_to_container(id, Some(options), bollard::body_full(Bytes::from(bytes))).await;
-        sent.map_err(|err| failure::engine(what, &err))
+        docker.upload_to_container(id, Some(options), bollard::body_full(bytes)).await.failed(what)
     }
 }
 
@@ -127,54 +123,46 @@ impl Pack {
 pub(super) fn script(files: &[NodeFile]) -> Result<String> {
     let mut script = String::new();
     for NodeFile { place, text } in files {
-        check(place)?;
+        let path = checked_path(place)?;
         if text.contains('\0') {
             return Err(plain("place a file", "its text has a zero byte"));
         }
-        let path = path(place);
-        let (Place::Data(name) | Place::Private(name)) = place;
-        // Writing to a String can't fail.
-        if let Some((folder, _)) = path.rsplit_once('/').filter(|_| name.contains('/')) {
-            let _ = writeln!(script, "mkdir -p {} || exit 125", quoted(folder));
+        if let Some((folder, _)) = path.rsplit_once('/').filter(|_| place.name().contains('/')) {
+            script += &format!("mkdir -p {} || exit 125\n", quoted(folder));
         }
-        let _ = writeln!(script, "printf %s {} >{} || exit 125", quoted(text), quoted(&path));
+        script += &format!("printf %s {} >{} || exit 125\n", quoted(text), quoted(&path));
     }
-    let _ = writeln!(script, ": >{LAID}");
-    Ok(script)
+    Ok(format!("{script}: >{LAID}\n"))
 }
 
 /// The text of one file of a container. None only if the engine answers "not found". An answer without
 /// a complete file is requested again, and in the end it is an error.
-pub(super) async fn read(docker: &Docker, id: &str, path: &str, what: &str) -> Result<Option<String>> {
-    let mut left = READ_TRIES;
+pub(super) async fn read(container: &Container, path: &str) -> Result<Option<String>> {
+    let (what, mut left) = (&container.what, READ_TRIES);
     loop {
         left -= 1;
-        match fetch(docker, id, path).await {
-            Ok(packed) if packed.len() > READ_BYTES => {
-                return Err(plain(what, format!("{path} has more than {READ_BYTES} bytes")));
+        let Some(packed) = unless_missing(fetch(container, path).await, what)? else {
+            // The container itself may be the missing thing.
+            return container.inspect().await.map(|_| None);
+        };
+        if packed.len() > READ_BYTES {
+            return Err(plain(what, format!("{path} has more than {READ_BYTES} bytes")));
+        }
+        match only_file(&packed) {
+            Ok(text) => return Ok(Some(text)),
+            Err(why) if left == 0 => {
+                return Err(plain(what, format!("the engine's answer can't be understood: {why}")));
             }
-            Ok(packed) => match only_file(&packed) {
-                Ok(text) => return Ok(Some(text)),
-                Err(why) if left == 0 => {
-                    return Err(plain(what, format!("the engine's answer can't be understood: {why}")));
-                }
-                Err(why) => tracing::debug!(what, path, %why, "the engine's answer can't be understood"),
-            },
-            Err(err) if failure::is_missing(&err) => {
-                // The container itself may be the missing thing.
-                node::state(docker, id, what).await?;
-                return Ok(None);
-            }
-            Err(err) => return Err(failure::engine(what, &err)),
+            Err(why) => tracing::debug!(what, path, %why, "the engine's answer can't be understood"),
         }
         tokio::time::sleep(READ_AGAIN).await;
     }
 }
 
 /// The engine's answer, cut soon after the size that may be read.
-async fn fetch(docker: &Docker, id: &str, path: &str) -> std::result::Result<Vec<u8>, Error> {
+async fn fetch(container: &Container, path: &str) -> std::result::Result<Vec<u8>, Error> {
     let options = DownloadFromContainerOptionsBuilder::new().path(path).build();
-    let mut parts = Box::pin(docker.download_from_container(id, Some(options)));
+    let mut parts = Box::pin(container.docker.download_from_container(&container.id, Some(options)));
     let mut packed = Vec::new();
     while let Some(part) = parts.try_next().await? {
         packed.extend_from_slice(&part);
@@ -212,9 +200,8 @@ mod tests {
 
     #[test]
     fn files_belong_to_the_server_alone() {
-        let mut pack = Pack::new(Account { uid: 70, gid: 71 });
-        pack.node_files(&[file(Place::Data("conf.d/a.conf".into())), file(Place::Private("passfile".into()))])
-            .expect("good names");
+        let files = [file(Place::Data("conf.d/a.conf".into())), file(Place::Private("passfile".into()))];
+        let pack = Pack::new(Account { uid: 70, gid: 71 }).node_files(&files).expect("good names");
         let bytes = pack.tar.into_inner().expect("in memory");
         let mut archive = tar::Archive::new(bytes.as_slice());
         let told = archive.entries().expect("entries").map(|entry| {
@@ -242,8 +229,7 @@ mod tests {
     }
 
     fn packed(text: &str) -> Vec<u8> {
-        let mut pack = Pack::new(Account { uid: 1, gid: 1 });
-        pack.file("/replab/x", 0o600, text).expect("a file");
+        let pack = Pack::new(Account { uid: 1, gid: 1 }).file("/replab/x", text).expect("a file");
         pack.tar.into_inner().expect("in memory")
     }
 
@@ -251,7 +237,7 @@ mod tests {
         let mut all: Vec<_> =
             answers.into_iter().map(|(status, body)| ("GET", "/containers/c1/archive", status, body)).collect();
         all.push(("GET", "/containers/c1/json", container, br#"{"Id":"c1"}"#.to_vec()));
-        read(&Scripted::new(all).docker, "c1", "/replab/x", "read x").await
+        read(&Scripted::new(all).container(), "/replab/x").await
     }
 
     #[tokio::test]
@@ -273,7 +259,7 @@ mod tests {
     #[test]
     fn no_name_leads_out_of_the_node() {
         for name in ["", "../x", "/etc/passwd", "a/../../b", "a//b", "."] {
-            assert!(check(&Place::Data(name.into())).is_err(), "{name}");
+            assert!(checked_path(&Place::Data(name.into())).is_err(), "{name}");
         }
     }
 }

@@ -1,17 +1,13 @@
 //! Finds and removes the working folders that killed image builds left, up to 1 GB each.
 //! The recipe and all its child processes hold a lock for each image, so a folder whose lock is free belongs to no running build.
 
-use std::fs::{self, File, read_dir};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use rustix::fs::{FlockOperation, flock};
-use rustix::process::geteuid;
-
-use super::failure::plain;
-use crate::runtime::{Leftover, Owner, Result};
+use super::failure::{Failed as _, plain};
+use crate::runtime::{Leftover, Result, entries, is_own_folder};
 
 /// The kind of these leftovers.
 pub const BUILD: &str = "image build";
@@ -29,16 +25,9 @@ pub fn abandoned_builds() -> Vec<Leftover> {
     let mut places: Vec<PathBuf> = named.iter().filter_map(|place| fs::canonicalize(place).ok()).collect();
     places.sort();
     places.dedup();
-    let inside = places.into_iter().flat_map(|place| read_dir(place).into_iter().flatten().flatten());
-    let folders = inside.map(|entry| entry.path()).filter(|folder| is_ours(folder));
+    let folders = places.iter().flat_map(|place| entries(place)).filter(|folder| is_ours(folder));
     let over = folders.filter(|folder| matches!(lock_of(Path::new(LOCKS), folder), Ok(Lock::Free(_))));
-    over.map(|folder| leftover(&folder)).collect()
-}
-
-fn leftover(folder: &Path) -> Leftover {
-    let path = folder.to_string_lossy().into_owned();
-    let owner = Owner::of_user(geteuid().as_raw());
-    Leftover { kind: BUILD.to_owned(), id: path.clone(), name: path, owner: Some(owner), alive: false }
+    over.map(|folder| Leftover::abandoned(BUILD, &folder)).collect()
 }
 
 /// Removes one after checking it again, while no build of that image can begin.
@@ -50,20 +39,17 @@ pub fn remove_build(left: &Leftover) -> Result<()> {
     if !is_ours(folder) {
         return Err(plain(what, "it isn't an image build's folder, or not this user's"));
     }
-    let failed = |e: io::Error| plain(&what, e.to_string());
-    let Lock::Free(lock) = lock_of(Path::new(LOCKS), folder).map_err(failed)? else {
+    let Lock::Free(lock) = lock_of(Path::new(LOCKS), folder).failed(&what)? else {
         return Err(plain(what, "a build of this image is under way"));
     };
-    unmount_below(folder).map_err(failed)?;
-    fs::remove_dir_all(folder).map_err(failed)?;
+    unmount_below(folder).failed(&what)?;
+    fs::remove_dir_all(folder).failed(&what)?;
     drop(lock);
     Ok(())
 }
 
 fn is_ours(folder: &Path) -> bool {
-    image_of(folder).is_some()
-        && fs::symlink_metadata(folder)
-            .is_ok_and(|meta| meta.is_dir() && meta.uid() == geteuid().as_raw() && meta.mode() & 0o022 == 0)
+    image_of(folder).is_some() && is_own_folder(folder)
 }
 
 fn image_of(folder: &Path) -> Option<&str> {
@@ -83,10 +69,10 @@ fn lock_of(locks: &Path, folder: &Path) -> io::Result<Lock> {
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(Lock::Free(None)),
         file => file?,
     };
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+    match file.try_lock() {
         Ok(()) => Ok(Lock::Free(Some(file))),
-        Err(rustix::io::Errno::WOULDBLOCK) => Ok(Lock::Taken),
-        Err(e) => Err(e.into()),
+        Err(TryLockError::WouldBlock) => Ok(Lock::Taken),
+        Err(TryLockError::Error(e)) => Err(e),
     }
 }
 
@@ -128,7 +114,7 @@ mod tests {
         assert!(matches!(lock_of(locks.path(), folder), Ok(Lock::Free(None))), "there never was a build");
         let file = File::create(locks.path().join("x_1.lock")).expect("a lock");
         assert!(matches!(lock_of(locks.path(), folder), Ok(Lock::Free(Some(_)))), "nobody has it");
-        flock(&file, FlockOperation::LockExclusive).expect("locked");
+        file.lock().expect("locked");
         assert!(matches!(lock_of(locks.path(), folder), Ok(Lock::Taken)), "a build has it");
     }
 }

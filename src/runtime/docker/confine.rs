@@ -1,31 +1,31 @@
 //! Limits and rights of every container that replab makes: no more than a server needs.
 
 use std::collections::HashMap;
+use std::net::Ipv4Addr;
 
-use bollard::models::{HostConfig, HostConfigLogConfig, RestartPolicy, RestartPolicyNameEnum};
+use bollard::models::{
+    ContainerCreateBody, HealthConfig, HostConfig, HostConfigLogConfig, PortBinding, RestartPolicy,
+    RestartPolicyNameEnum,
+};
 
-use super::failure::plain;
-use super::labels::{self, Labels};
-use crate::runtime::{Owner, Result};
+use super::labels;
+use crate::runtime::Owner;
 
 pub(super) const USER: &str = "postgres";
+/// The server's port in its container.
+pub(super) const PORT: u16 = 5432;
+/// The same, as engines name it.
+pub(super) const TCP_PORT: &str = "5432/tcp";
+/// Limits of every container with PostgreSQL.
+pub(super) const SERVER_LIMITS: Limits = Limits { memory_mb: 512, processes: 512, shared_mb: 128 };
 const MEGABYTE: i64 = 1024 * 1024;
 
-/// Limits of a container.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
-    /// Memory in megabytes, including the page cache of its files.
-    pub memory_mb: u32,
-    /// Number of processes.
-    pub processes: u32,
-    /// Shared memory in megabytes.
-    pub shared_mb: u32,
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self { memory_mb: 512, processes: 512, shared_mb: 128 }
-    }
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    /// Includes the page cache of the container's files.
+    pub(super) memory_mb: u32,
+    pub(super) processes: u32,
+    pub(super) shared_mb: u32,
 }
 
 /// No capabilities, no new privileges, and these limits. The caller adds network and mounts.
@@ -44,12 +44,40 @@ pub(super) fn host_config(limits: Limits) -> HostConfig {
     }
 }
 
-pub(super) fn alone() -> HostConfig {
-    HostConfig { network_mode: Some("none".to_owned()), ..host_config(Limits::default()) }
+/// A container of an image with PostgreSQL. The folders that the image declares as `volumes` get small empty tmpfs
+/// mounts: without them each container would get volumes that nothing uses.
+fn of_image(image: &str, volumes: &[String], entrypoint: &[&str], host: HostConfig) -> ContainerCreateBody {
+    let tmpfs = volumes.iter().map(|folder| (folder.clone(), "size=64k".to_owned())).collect();
+    ContainerCreateBody {
+        image: Some(image.to_owned()),
+        user: Some(USER.to_owned()),
+        entrypoint: Some(entrypoint.iter().map(|word| (*word).to_owned()).collect()),
+        cmd: Some(Vec::new()),
+        host_config: Some(HostConfig { tmpfs: Some(tmpfs), ..host }),
+        ..ContainerCreateBody::default()
+    }
 }
 
-/// The label of a container that isn't a node, by which `clean` finds it once its owner is gone.
-pub(super) fn maker(owner: &Owner, what: &str) -> Result<Labels> {
-    let owner = serde_json::to_string(owner).map_err(|err| plain(what, err.to_string()))?;
-    Ok(HashMap::from([(labels::MAKER.to_owned(), owner)]))
+/// A container without a network that isn't a node. `clean` finds it by its label once its maker is gone.
+pub(super) fn offline(image: &str, volumes: &[String], entrypoint: &[&str], maker: &Owner) -> ContainerCreateBody {
+    let host = HostConfig { network_mode: Some("none".to_owned()), ..host_config(SERVER_LIMITS) };
+    ContainerCreateBody { labels: Some(labels::of_maker(maker)), ..of_image(image, volumes, entrypoint, host) }
+}
+
+/// A container in a lab's network. `host_port` publishes the server's port at 127.0.0.1; if it is empty, the engine chooses one.
+pub(super) fn online(
+    image: &str,
+    volumes: &[String],
+    entrypoint: &[&str],
+    network: String,
+    host_port: Option<String>,
+) -> ContainerCreateBody {
+    let binding = |port| PortBinding { host_ip: Some(Ipv4Addr::LOCALHOST.to_string()), host_port: Some(port) };
+    let port_bindings = host_port.map(|port| HashMap::from([(TCP_PORT.to_owned(), Some(vec![binding(port)]))]));
+    let host = HostConfig { network_mode: Some(network), port_bindings, ..host_config(SERVER_LIMITS) };
+    ContainerCreateBody {
+        exposed_ports: Some(vec![TCP_PORT.to_owned()]),
+        healthcheck: Some(HealthConfig { test: Some(vec!["NONE".to_owned()]), ..HealthConfig::default() }),
+        ..of_image(image, volumes, entrypoint, host)
+    }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use bollard::models::{SystemInfo, SystemInfoCgroupDriverEnum, SystemInfoCgroupVersionEnum};
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
 
-use crate::runtime::docker::failure::{self, hinted};
-use crate::runtime::docker::host::{self, DEFAULT_SOCKET, Host};
-use crate::runtime::docker::network;
-use crate::runtime::docker::ssh::Forward;
+use super::failure::{Cause as _, Failed as _, hinted};
+use super::host::{self, DEFAULT_SOCKET, Host};
+use super::network;
+use super::ssh::Forward;
 use crate::runtime::{Result, RuntimeError};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
@@ -58,12 +58,11 @@ impl Engine {
             }
             Host::Tcp(..) => (PathBuf::new(), None),
         };
-        let docker = reach(&host, &socket, API_DEFAULT_VERSION)?;
+        let docker = client(&host, &socket, API_DEFAULT_VERSION)?;
         let negotiated = tokio::time::timeout(CONNECT_LIMIT, docker.negotiate_version()).await;
-        let restart = if forward.is_some() || socket.as_os_str().is_empty() {
-            "check that an engine listens there"
-        } else {
-            "restart it: sudo systemctl restart docker"
+        let restart = match host {
+            Host::Socket(_) => "restart it: sudo systemctl restart docker",
+            Host::Ssh(_) | Host::Tcp(..) => "check that an engine listens there",
         };
         let docker = negotiated
             .map_err(|_| hinted(WHAT, format!("{host} doesn't answer"), restart))?
@@ -78,7 +77,7 @@ impl Engine {
 
     /// A new connection that shares nothing with the existing ones, for the calling thread.
     pub(super) fn anew(&self) -> Result<Docker> {
-        reach(&self.host, &self.socket, &self.docker.client_version())
+        client(&self.host, &self.socket, &self.docker.client_version())
     }
 
     /// The engine's socket on this machine, or the local end of the ssh connection; empty if there is none.
@@ -99,7 +98,7 @@ impl Engine {
     }
 
     /// Whether its address is on another machine, or may be.
-    pub fn is_far(&self) -> bool {
+    pub(super) fn is_far(&self) -> bool {
         !matches!(self.host, Host::Socket(_))
     }
 
@@ -127,9 +126,8 @@ impl Engine {
 
     /// Why containers can't be limited to a share of the processors, and what helps, if that is known beforehand.
     pub async fn no_shares(&self) -> Option<(&'static str, &'static str)> {
-        let parts = self.docker.version().await.ok().and_then(|version| version.components).unwrap_or_default();
-        let podman = parts.iter().find(|part| part.name.contains("Podman")).map(|part| part.version.as_str());
-        no_shares(&self.docker.info().await.unwrap_or_default(), podman)
+        let podman = podman_version(&self.docker).await;
+        no_shares(&self.docker.info().await.unwrap_or_default(), podman.as_deref())
     }
 
     pub(super) fn patient(&self, limit: Duration) -> Docker {
@@ -137,28 +135,20 @@ impl Engine {
     }
 }
 
-fn reach(host: &Host, socket: &Path, version: &ClientVersion) -> Result<Docker> {
-    if let Host::Tcp(address, certificates) = host {
-        return over_network(address, certificates.as_deref(), version);
-    }
-    Docker::connect_with_unix(&socket.to_string_lossy(), REQUEST_LIMIT.as_secs(), version)
-        .map_err(|err| failure::engine(WHAT, &err))
-}
-
-/// With TLS if there are certificates, else unencrypted, as docker does it.
-fn over_network(address: &str, certificates: Option<&Path>, version: &ClientVersion) -> Result<Docker> {
+/// Over the network with TLS if there are certificates, else unencrypted, as docker does it.
+fn client(host: &Host, socket: &Path, version: &ClientVersion) -> Result<Docker> {
     let limit = REQUEST_LIMIT.as_secs();
-    let made = match certificates {
-        Some(folder) => with_certificates(address, folder, limit, version)?,
-        None => Docker::connect_with_http(address, limit, version),
-    };
-    made.map_err(|err| failure::engine(WHAT, &err))
+    match host {
+        Host::Tcp(address, Some(certificates)) => with_certificates(address, certificates, limit, version),
+        Host::Tcp(address, None) => Docker::connect_with_http(address, limit, version).failed(WHAT),
+        Host::Socket(_) | Host::Ssh(_) => {
+            Docker::connect_with_unix(&socket.to_string_lossy(), limit, version).failed(WHAT)
+        }
+    }
 }
-
-type Made = std::result::Result<Docker, bollard::errors::Error>;
 
 #[cfg(feature = "tls")]
-fn with_certificates(address: &str, folder: &Path, limit: u64, version: &ClientVersion) -> Result<Made> {
+fn with_certificates(address: &str, folder: &Path, limit: u64, version: &ClientVersion) -> Result<Docker> {
     let [key, certificate, authority] = ["key.pem", "cert.pem", "ca.pem"].map(|name| folder.join(name));
     // An engine may not ask for a client certificate: then there is neither a key nor a certificate.
     let has_own = key.exists() || certificate.exists();
@@ -168,17 +158,17 @@ fn with_certificates(address: &str, folder: &Path, limit: u64, version: &ClientV
             "name the folder that has ca.pem, and cert.pem and key.pem if the engine wants them: DOCKER_CERT_PATH=DIR";
         return Err(hinted(WHAT, format!("there is no certificate {}", missing.display()), hint));
     }
-    Ok(Docker::connect_with_ssl(address, &key, &certificate, &authority, limit, version))
+    Docker::connect_with_ssl(address, &key, &certificate, &authority, limit, version).failed(WHAT)
 }
 
 #[cfg(not(feature = "tls"))]
-fn with_certificates(address: &str, _folder: &Path, _limit: u64, _version: &ClientVersion) -> Result<Made> {
+fn with_certificates(address: &str, _folder: &Path, _limit: u64, _version: &ClientVersion) -> Result<Docker> {
     let why = format!("tcp://{address} needs certificates, but this replab was built without TLS");
     Err(hinted(WHAT, why, "install it again with its default features; or use ssh://USER@HOST"))
 }
 
 fn refused(host: &Host, err: &bollard::errors::Error) -> RuntimeError {
-    let engine_error = failure::engine(WHAT, err);
+    let engine_error = err.of(WHAT);
     match host {
         Host::Socket(_) => engine_error,
         Host::Ssh(login) => {
@@ -221,6 +211,12 @@ fn no_shares(info: &SystemInfo, podman: Option<&str>) -> Option<(&'static str, &
     (info.cpu_cfs_quota == Some(false)).then_some(("it has no cpu controller", hint))
 }
 
+/// None if the engine isn't Podman.
+pub(super) async fn podman_version(docker: &Docker) -> Option<String> {
+    let parts = docker.version().await.ok()?.components?;
+    parts.into_iter().find(|part| part.name.contains("Podman")).map(|part| part.version)
+}
+
 fn is_rootless(info: &SystemInfo) -> bool {
     info.security_options.iter().flatten().any(|option| option.contains("rootless"))
 }
@@ -234,6 +230,7 @@ pub(super) async fn never_freezes(docker: &Docker) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::super::failure::START_HINT;
     use super::*;
 
     #[test]
@@ -268,6 +265,6 @@ mod tests {
     #[tokio::test]
     async fn a_missing_socket_says_how_to_start_the_engine() {
         let err = Engine::at(Path::new("/nowhere/docker.sock")).await.expect_err("no engine");
-        assert_eq!(err.hint.as_deref(), Some(failure::START_HINT));
+        assert_eq!(err.hint.as_deref(), Some(START_HINT));
     }
 }

@@ -1,9 +1,13 @@
 //! Turns the engine's errors into messages for people, with the next step if one is known.
 
-use std::error::Error as _;
+use std::fmt::Display;
+use std::io;
+use std::iter::successors;
 use std::time::Duration;
 
 use bollard::errors::Error;
+use tokio::sync::oneshot::error::RecvError;
+use tokio::task::JoinError;
 
 use super::text::safe_text;
 use crate::runtime::{RuntimeError, install};
@@ -29,10 +33,35 @@ pub(super) fn too_late(what: impl Into<String>, limit: Duration) -> RuntimeError
     plain(what, format!("not done after {} s", limit.as_secs_f32()))
 }
 
-pub(super) fn engine(what: impl Into<String>, err: &Error) -> RuntimeError {
-    let why = reason(err);
-    let hint = hint_for(&why);
-    RuntimeError { what: what.into(), why: safe_text(&why), hint }
+/// An error that can be the cause of a runtime's error.
+pub(super) trait Cause: Display {
+    fn of(&self, what: &str) -> RuntimeError {
+        plain(what, self.to_string())
+    }
+}
+
+impl Cause for io::Error {}
+
+impl Cause for JoinError {}
+
+impl Cause for RecvError {}
+
+impl Cause for Error {
+    fn of(&self, what: &str) -> RuntimeError {
+        let why = reason(self);
+        RuntimeError { hint: hint_for(&why), ..plain(what, why) }
+    }
+}
+
+pub(super) trait Failed<T> {
+    /// Names the operation that failed.
+    fn failed(self, what: &str) -> Result<T, RuntimeError>;
+}
+
+impl<T, E: Cause> Failed<T> for Result<T, E> {
+    fn failed(self, what: &str) -> Result<T, RuntimeError> {
+        self.map_err(|cause| cause.of(what))
+    }
 }
 
 pub(super) fn reason(err: &Error) -> String {
@@ -48,21 +77,16 @@ pub(super) fn reason(err: &Error) -> String {
 
 /// For a failed connection, the innermost cause says most.
 fn lost(err: &Error) -> String {
-    let mut innermost = err.to_string();
-    let mut next = err.source();
-    while let Some(cause) = next {
-        innermost = cause.to_string();
-        next = cause.source();
-    }
+    let causes = successors(Some(err as &dyn std::error::Error), |cause| cause.source());
+    let innermost = causes.last().unwrap_or(err);
     format!("the connection to the engine failed: {innermost}")
 }
 
 /// Known error texts and their next steps. Only hints may depend on texts: each engine has its own.
 fn hint_for(why: &str) -> Option<String> {
     if why.contains("no socket") {
-        return Some(
-            install::docker().map_or_else(|| START_HINT.to_owned(), |command| format!("install it: {command}")),
-        );
+        let install = install::docker().map(|command| format!("install it: {command}"));
+        return install.or_else(|| Some(START_HINT.to_owned()));
     }
     let table = [
         ("Permission denied", "let your user use the engine: sudo usermod -aG docker $USER, then log in again"),
@@ -73,8 +97,7 @@ fn hint_for(why: &str) -> Option<String> {
         ("is already in use by container", "remove what an earlier lab left: replab clean"),
         ("has active endpoints", ENDPOINTS_HINT),
     ];
-    let wanted = |(sign, _): &&(&str, &str)| why.contains(sign);
-    table.iter().find(wanted).map(|(_, hint)| (*hint).to_owned())
+    table.into_iter().find(|(sign, _)| why.contains(sign)).map(|(_, hint)| hint.to_owned())
 }
 
 pub(super) fn status(err: &Error) -> Option<u16> {
@@ -84,14 +107,20 @@ pub(super) fn status(err: &Error) -> Option<u16> {
     }
 }
 
+/// Whether the engine answered with a refusal; else the connection failed.
+pub(super) fn is_refusal(err: &Error) -> bool {
+    status(err).is_some()
+}
+
 pub(super) fn is_missing(err: &Error) -> bool {
     status(err) == Some(404)
 }
 
-pub(super) fn gone_is_fine(result: Result<(), Error>, what: impl Into<String>) -> Result<(), RuntimeError> {
-    match result {
-        Err(err) if !is_missing(&err) => Err(engine(what, &err)),
-        _ => Ok(()),
+/// The engine's answer; None if that is "not found".
+pub(super) fn unless_missing<T>(answer: Result<T, Error>, what: &str) -> Result<Option<T>, RuntimeError> {
+    match answer {
+        Err(err) if is_missing(&err) => Ok(None),
+        answer => answer.map(Some).failed(what),
     }
 }
 
@@ -102,7 +131,7 @@ mod tests {
     #[test]
     fn an_answer_is_told_plainly_with_the_next_step() {
         let message = "driver failed: listen tcp4 127.0.0.1:23999: bind: address already in use\n".to_owned();
-        let err = engine("start p", &Error::DockerResponseServerError { status_code: 500, message });
+        let err = Error::DockerResponseServerError { status_code: 500, message }.of("start p");
         assert_eq!(err.why, "driver failed: listen tcp4 127.0.0.1:23999: bind: address already in use");
         assert!(err.hint.is_some_and(|hint| hint.contains("port")));
     }
@@ -110,7 +139,7 @@ mod tests {
     #[test]
     fn an_engine_that_lost_count_of_endpoints_is_told_of() {
         let message = "error while removing network: network replab-0011aabb id 5f has active endpoints\n".to_owned();
-        let err = engine("remove network 5f", &Error::DockerResponseServerError { status_code: 403, message });
+        let err = Error::DockerResponseServerError { status_code: 403, message }.of("remove network 5f");
         let hint = err.hint.expect("a hint");
         assert!(hint.contains("only a restart of the engine helps") && hint.contains("replab clean"), "{hint}");
     }

@@ -1,19 +1,19 @@
 //! Asks a running container how much disk space is free, for engines whose folder this machine can't see.
 
+use bollard::Docker;
 use bollard::exec::{CreateExecOptions, StartExecOptions, StartExecResults};
 use futures_util::StreamExt;
 
-use crate::runtime::docker::Engine;
-use crate::runtime::docker::node::DATA;
+use super::archive::DATA;
 
-pub(super) async fn ask(engine: &Engine, id: &str) -> Option<u64> {
+pub(super) async fn ask(docker: &Docker, id: &str) -> Option<u64> {
     let options = CreateExecOptions {
         attach_stdout: Some(true),
         cmd: Some(vec!["df", "-P", "-k", DATA]),
         ..CreateExecOptions::default()
     };
-    let exec = engine.docker.create_exec(id, options).await.ok()?;
-    let started = engine.docker.start_exec(&exec.id, None::<StartExecOptions>).await.ok()?;
+    let exec = docker.create_exec(id, options).await.ok()?;
+    let started = docker.start_exec(&exec.id, None::<StartExecOptions>).await.ok()?;
     let StartExecResults::Attached { mut output, .. } = started else { return None };
     let mut text = String::new();
     while let Some(Ok(part)) = output.next().await {

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use bollard::Docker;
-use bollard::models::{ContainerCreateBody, HostConfig};
-use bollard::query_parameters::CreateContainerOptions;
 
-use crate::runtime::docker::connection::{self, Engine};
-use crate::runtime::docker::failure::{self, plain};
-use crate::runtime::docker::image::{self, Image};
-use crate::runtime::docker::{confine, node, wait};
+use super::confine;
+use super::connection::{self, Engine};
+use super::container::Container;
+use super::failure::{self, Cause as _};
+use super::image::Image;
+use super::text::safe_text;
 use crate::runtime::{Result, owner};
 
 const WHAT: &str = "try to freeze a container";
@@ -37,17 +37,12 @@ const UNKNOWN: &str = "?";
 
 impl Freezer {
     /// The result to store: success, or a refusal that is final.
-    pub(super) async fn to_keep(docker: &Docker, refusal: Option<String>) -> Self {
+    pub(super) async fn to_store(docker: &Docker, refusal: Option<String>) -> Self {
         match refusal {
             None => Self::Works,
             Some(why) if connection::never_freezes(docker).await => Self::Refuses(why),
             Some(_) => Self::Unknown,
         }
-    }
-
-    /// The result for the lab that tried it.
-    pub(super) fn tried(refusal: Option<String>) -> Self {
-        refusal.map_or(Self::Works, Self::Refuses)
     }
 
     /// The text of the label, without characters that a Dockerfile would interpret.
@@ -71,39 +66,28 @@ impl Freezer {
 
 /// Why containers of this image can't be frozen, if so. Makes a container to try it, and removes it.
 pub async fn no_freezer(engine: &Engine, image: &Image) -> Result<Option<String>> {
-    let docker = &engine.docker;
-    let body = ContainerCreateBody {
-        image: Some(image.id.clone()),
-        entrypoint: Some(vec!["sleep".to_owned(), STAYS.to_owned()]),
-        cmd: Some(Vec::new()),
-        user: Some(confine::USER.to_owned()),
-        labels: Some(confine::maker(&owner::current(owner::new_lab_id()), WHAT)?),
-        host_config: Some(HostConfig { tmpfs: Some(image::instead_of_volumes(&image.volumes)), ..confine::alone() }),
-        ..ContainerCreateBody::default()
-    };
-    let made = docker.create_container(None::<CreateContainerOptions>, body).await;
-    let id = made.map_err(|err| failure::engine(WHAT, &err))?.id;
+    let body = confine::offline(&image.id, &image.volumes, &["sleep", STAYS], &owner::current(owner::new_lab_id()));
+    let container = Container::create(&engine.docker, body, WHAT).await?;
     let tried = tokio::time::timeout(LIMIT, async {
-        docker.start_container(&id, None).await.map_err(|err| failure::engine(WHAT, &err))?;
-        refusal(docker, &id).await
+        container.start().await?;
+        refusal(&engine.docker, &container.id).await
     });
     let tried = tried.await.unwrap_or_else(|_| Err(failure::too_late(WHAT, LIMIT)));
-    wait::remove(docker, &id, WHAT).await?;
+    container.remove().await?;
     tried
 }
 
 /// Why this running container can't be frozen, if so. One that has ended meanwhile proves nothing, and counts as one that can.
 pub(super) async fn refusal(docker: &Docker, id: &str) -> Result<Option<String>> {
+    let container = Container::new(docker, id, WHAT);
     let asked = docker.pause_container(id).await;
-    let state = node::state(docker, id, WHAT).await?;
+    let state = container.state().await?;
     match asked {
-        Ok(()) if state.paused == Some(true) => node::pause(docker, id, false, WHAT).await.map(|()| None),
-        Ok(()) if state.running == Some(true) => {
-            Ok(Some("it says that a container is frozen, and it is not".to_owned()))
-        }
-        Err(err) if failure::status(&err).is_none() => Err(failure::engine(WHAT, &err)),
-        Err(err) if state.running == Some(true) => Ok(Some(plain(WHAT, failure::reason(&err)).why)),
-        _ => Ok(None),
+        Ok(()) if state.paused == Some(true) => container.set_frozen(false).await.map(|()| None),
+        Err(err) if !failure::is_refusal(&err) => Err(err.of(WHAT)),
+        _ if state.running != Some(true) => Ok(None),
+        Ok(()) => Ok(Some("it says that a container is frozen, and it is not".to_owned())),
+        Err(err) => Ok(Some(safe_text(&failure::reason(&err)))),
     }
 }
 
@@ -122,13 +106,13 @@ mod tests {
             (r#"{"CgroupDriver":"none"}"#, "nie ma  jak"),
         ] {
             let engine = Scripted::new(vec![("GET", "/info", 200, info.as_bytes().to_vec())]);
-            let freezer = Freezer::to_keep(&engine.docker, Some("nie ma $jak".to_owned())).await;
+            let freezer = Freezer::to_store(&engine.docker, Some("nie ma $jak".to_owned())).await;
             assert_eq!(freezer.label(), kept, "{info}");
             assert_eq!(Freezer::of_label(Some(kept)).label(), kept);
         }
         let silent = Scripted::new(Vec::new());
-        assert_eq!(Freezer::to_keep(&silent.docker, Some("x".to_owned())).await, Freezer::Unknown);
-        assert_eq!(Freezer::to_keep(&silent.docker, None).await.label(), "");
+        assert_eq!(Freezer::to_store(&silent.docker, Some("x".to_owned())).await, Freezer::Unknown);
+        assert_eq!(Freezer::to_store(&silent.docker, None).await.label(), "");
         assert_eq!(Freezer::of_label(None), Freezer::Works);
     }
 

@@ -1,14 +1,15 @@
 //! Chooses the engine as `docker` itself would: by the environment and by docker's own files. Connects to nothing.
 
 use std::env;
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::failure::hinted;
-use crate::runtime::Result;
+use crate::runtime::hash::hex;
+use crate::runtime::{Result, entries};
 
 pub(super) const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 const WHAT: &str = "find the Docker engine";
@@ -53,10 +54,8 @@ impl fmt::Display for Host {
 }
 
 pub(super) fn chosen() -> Result<Host> {
-    let folder = match env::var_os("DOCKER_CONFIG") {
-        Some(folder) => Some(PathBuf::from(folder)),
-        None => etcetera::home_dir().ok().map(|home| home.join(".docker")),
-    };
+    let usual = || etcetera::home_dir().ok().map(|home| home.join(".docker"));
+    let folder = env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(usual);
     choose(|name| env::var(name).ok().filter(|value| !value.is_empty()), folder.as_deref())
 }
 
@@ -69,11 +68,7 @@ fn choose(var: impl Fn(&str) -> Option<String>, folder: Option<&Path>) -> Result
     }
     let context = var("DOCKER_CONTEXT").or_else(|| current_context(folder?));
     match (context, folder) {
-        (Some(name), Some(folder)) if name != "default" => {
-            let (endpoint, source) = (endpoint_of(folder, &name)?, format!("the Docker context {name}"));
-            let host = parse(&endpoint.host, &source, certificates_of(folder, &name))?;
-            checked(host, endpoint.is_unchecked, &source)
-        }
+        (Some(name), Some(folder)) if name != "default" => of_context(folder, &name),
         _ => Ok(Host::Socket(PathBuf::from(DEFAULT_SOCKET))),
     }
 }
@@ -105,25 +100,17 @@ fn parse(host: &str, source: &str, certificates: Option<PathBuf>) -> Result<Host
 
 /// Parses `[HOST][:PORT][/PATH]`, with docker's defaults for missing parts.
 fn address(text: &str) -> Option<String> {
-    let (place, path) = text.find('/').map_or((text, ""), |at| text.split_at(at));
-    let (host, port) = match place.rsplit_once(':') {
-        // Colons within brackets belong to an IPv6 address.
-        Some((host, port)) if !port.ends_with(']') => (host, port),
-        _ => (place, ""),
-    };
-    let (host, port) = (if host.is_empty() { "localhost" } else { host }, if port.is_empty() { "2375" } else { port });
+    let (host, port, path) = split_address(text);
+    let (host, port) =
+        (if host.is_empty() { "localhost" } else { host }, port.filter(|port| !port.is_empty()).unwrap_or("2375"));
     let is_name = !host.contains(char::is_whitespace) && (host.starts_with('[') || !host.contains(':'));
     (is_name && port.parse::<u16>().is_ok()).then(|| format!("{host}:{port}{}", path.trim_end_matches('/')))
 }
 
 /// Parses `[USER@]HOST[:PORT][/PATH]`.
 fn login(text: &str) -> Option<Login> {
-    let (to, path) = text.find('/').map_or((text, ""), |at| text.split_at(at));
-    let (to, port) = match to.rsplit_once(':') {
-        // Colons within brackets belong to an IPv6 address.
-        Some((to, port)) if !port.ends_with(']') => (to, Some(port.parse().ok()?)),
-        _ => (to, None),
-    };
+    let (to, port, path) = split_address(text);
+    let port = port.map(str::parse).transpose().ok()?;
     let to = to.replace(['[', ']'], "");
     // ssh would take a name that begins with `-` for an option.
     let named = !to.is_empty() && !to.starts_with('-') && !to.ends_with('@') && !to.contains(char::is_whitespace);
@@ -131,57 +118,37 @@ fn login(text: &str) -> Option<Login> {
     named.then(|| Login { to, port, socket: PathBuf::from(socket) })
 }
 
-#[derive(Deserialize)]
-struct ClientConfig {
-    #[serde(rename = "currentContext")]
-    current_context: Option<String>,
+/// Splits `HOST[:PORT][/PATH]`.
+fn split_address(text: &str) -> (&str, Option<&str>, &str) {
+    let (place, path) = text.find('/').map_or((text, ""), |at| text.split_at(at));
+    match place.rsplit_once(':') {
+        // Colons within brackets belong to an IPv6 address.
+        Some((host, port)) if !port.ends_with(']') => (host, Some(port), path),
+        _ => (place, None, path),
+    }
+}
+
+fn read_json(file: &Path) -> Option<Value> {
+    serde_json::from_str(&std::fs::read_to_string(file).ok()?).ok()
 }
 
 fn current_context(folder: &Path) -> Option<String> {
-    let text = std::fs::read_to_string(folder.join("config.json")).ok()?;
-    let config: ClientConfig = serde_json::from_str(&text).ok()?;
-    config.current_context.filter(|name| !name.is_empty())
+    let config = read_json(&folder.join("config.json"))?;
+    config["currentContext"].as_str().filter(|name| !name.is_empty()).map(str::to_owned)
 }
 
-#[derive(Deserialize)]
-struct ContextMeta {
-    #[serde(rename = "Name")]
-    name: String,
-    #[serde(rename = "Endpoints")]
-    endpoints: Endpoints,
-}
-
-#[derive(Deserialize)]
-struct Endpoints {
-    docker: Option<Endpoint>,
-}
-
-#[derive(Deserialize)]
-struct Endpoint {
-    #[serde(rename = "Host", default)]
-    host: String,
-    #[serde(rename = "SkipTLSVerify", default)]
-    is_unchecked: bool,
-}
-
-/// The folders' names are hashes; each `meta.json` has the name of its context.
-fn endpoint_of(folder: &Path, name: &str) -> Result<Endpoint> {
-    let metas = std::fs::read_dir(folder.join("contexts").join("meta")).into_iter().flatten().flatten();
-    let texts = metas.filter_map(|entry| std::fs::read_to_string(entry.path().join("meta.json")).ok());
-    let mut contexts = texts.filter_map(|text| serde_json::from_str::<ContextMeta>(&text).ok());
-    let context = contexts.find(|context| context.name == name);
-    let endpoint = context.and_then(|context| context.endpoints.docker).filter(|endpoint| !endpoint.host.is_empty());
-    let why = || format!("the Docker context {name} isn't known, or names no engine");
-    endpoint.ok_or_else(|| hinted(WHAT, why(), "docker context ls shows the contexts"))
-}
-
-fn certificates_of(folder: &Path, name: &str) -> Option<PathBuf> {
-    let mut hash = String::new();
-    for byte in Sha256::digest(name) {
-        // Writing to a String can't fail.
-        let _ = write!(hash, "{byte:02x}");
-    }
-    Some(folder.join("contexts/tls").join(hash).join("docker")).filter(|folder| folder.exists())
+/// The engine of a context. The contexts' folders have hashes as names; each `meta.json` has the name of its context.
+fn of_context(folder: &Path, name: &str) -> Result<Host> {
+    let mut contexts = entries(&folder.join("contexts/meta")).filter_map(|one| read_json(&one.join("meta.json")));
+    let context = contexts.find(|context| context["Name"] == name).unwrap_or_default();
+    let (endpoint, source) = (&context["Endpoints"]["docker"], format!("the Docker context {name}"));
+    let Some(host) = endpoint["Host"].as_str().filter(|host| !host.is_empty()) else {
+        let why = format!("{source} isn't known, or names no engine");
+        return Err(hinted(WHAT, why, "docker context ls shows the contexts"));
+    };
+    let certificates = folder.join("contexts/tls").join(hex(&Sha256::digest(name))).join("docker");
+    let host = parse(host, &source, certificates.exists().then_some(certificates))?;
+    checked(host, endpoint["SkipTLSVerify"] == true, &source)
 }
 
 #[cfg(test)]

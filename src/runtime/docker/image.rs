@@ -1,16 +1,17 @@
 //! Finds and checks the base image.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
-use bollard::models::{ContainerCreateBody, HostConfig, ImageConfig, ImageInspect};
-use bollard::query_parameters::{CreateContainerOptions, LogsOptionsBuilder};
+use bollard::Docker;
+use bollard::models::{ContainerCreateBody, ImageInspect};
+use bollard::query_parameters::LogsOptionsBuilder;
 use futures_util::StreamExt;
 
+use super::confine;
+use super::connection::Engine;
+use super::container::Container;
+use super::failure::{hinted, plain, unless_missing};
 use crate::model::POSTGRES;
-use crate::runtime::docker::connection::Engine;
-use crate::runtime::docker::failure::{self, hinted, plain};
-use crate::runtime::docker::{confine, wait};
 use crate::runtime::{Result, owner, versions};
 
 const ASK_LIMIT: Duration = Duration::from_secs(30);
@@ -32,10 +33,8 @@ impl Default for ImageChoice {
 
 impl ImageChoice {
     fn names(&self) -> Vec<String> {
-        match &self.explicit {
-            Some(name) => vec![name.clone()],
-            None => vec![format!("postgres:{}", self.major), self.built_name()],
-        }
+        let built = self.explicit.is_none().then(|| self.built_name());
+        [self.pulled_name()].into_iter().chain(built).collect()
     }
 
     pub(super) fn pulled_name(&self) -> String {
@@ -70,72 +69,47 @@ pub struct Image {
 /// The image if this machine has it; an error if it can't be used.
 pub async fn find_image(engine: &Engine, choice: &ImageChoice) -> Result<Option<Image>> {
     for name in choice.names() {
-        match engine.docker.inspect_image(&name).await {
-            Ok(found) => return look_into(engine, name, found).await.map(Some),
-            Err(err) if failure::is_missing(&err) => {}
-            Err(err) => return Err(failure::engine(format!("look for image {name}"), &err)),
+        let found = engine.docker.inspect_image(&name).await;
+        if let Some(found) = unless_missing(found, &format!("look for image {name}"))? {
+            return check(&engine.docker, name, found).await.map(Some);
         }
     }
     Ok(None)
 }
 
-async fn look_into(engine: &Engine, name: String, found: ImageInspect) -> Result<Image> {
+async fn check(docker: &Docker, name: String, found: ImageInspect) -> Result<Image> {
     let what = format!("use image {name}");
     let id = found.id.ok_or_else(|| plain(&what, "the engine told no id"))?;
     let config = found.config.unwrap_or_default();
-    let major = match major_of_env(&config) {
+    let volumes = config.volumes.unwrap_or_default();
+    let declared = config.env.iter().flatten().find_map(|pair| pair.strip_prefix("PG_MAJOR="));
+    let major = match declared.and_then(|major| major.parse().ok()) {
         Some(major) => major,
-        None => ask_major(engine, &id, config.volumes.as_deref().unwrap_or_default(), &what).await?,
+        None => ask_major(docker, &id, &volumes, &what).await?,
     };
     let warning = versions::judge(major).map_err(|why| hinted(&what, why, "choose another version: --postgres 18"))?;
-    Ok(Image { name, id, major, warning, volumes: config.volumes.unwrap_or_default() })
-}
-
-fn major_of_env(config: &ImageConfig) -> Option<u32> {
-    let mut values = config.env.iter().flatten().filter_map(|pair| pair.strip_prefix("PG_MAJOR="));
-    values.next()?.parse().ok()
+    Ok(Image { name, id, major, warning, volumes })
 }
 
 /// Runs `postgres --version` in a container of that image. There is no lab yet, so this process alone is the container's owner.
-async fn ask_major(engine: &Engine, image: &str, volumes: &[String], what: &str) -> Result<u32> {
-    let docker = &engine.docker;
-    let body = ContainerCreateBody {
-        image: Some(image.to_owned()),
-        entrypoint: Some(vec!["postgres".to_owned()]),
-        cmd: Some(vec!["--version".to_owned()]),
-        user: Some(confine::USER.to_owned()),
-        labels: Some(confine::maker(&owner::current(owner::new_lab_id()), what)?),
-        host_config: Some(HostConfig { tmpfs: Some(instead_of_volumes(volumes)), ..confine::alone() }),
-        ..ContainerCreateBody::default()
-    };
-    let made = docker.create_container(None::<CreateContainerOptions>, body).await;
-    let id = made.map_err(|err| failure::engine(what, &err))?.id;
-    let version_text = ask_version(engine, &id, what).await;
-    wait::remove(docker, &id, what).await?;
-    let version_text = version_text?;
-    version_number(&version_text)
-        .and_then(versions::major_of)
-        .ok_or_else(|| plain(what, format!("`postgres --version` says: {version_text}")))
+async fn ask_major(docker: &Docker, image: &str, volumes: &[String], what: &str) -> Result<u32> {
+    let body = confine::offline(image, volumes, &["postgres"], &owner::current(owner::new_lab_id()));
+    let body = ContainerCreateBody { cmd: Some(vec!["--version".to_owned()]), ..body };
+    let container = Container::create(docker, body, what).await?;
+    let output = output_of(&container).await;
+    container.remove().await?;
+    let output = output?;
+    let major = versions::parse_version(&output).map(|(_, major)| major);
+    major.ok_or_else(|| plain(what, format!("`postgres --version` says: {output}")))
 }
 
-async fn ask_version(engine: &Engine, id: &str, what: &str) -> Result<String> {
-    let docker = &engine.docker;
-    docker.start_container(id, None).await.map_err(|err| failure::engine(what, &err))?;
-    wait::until_stopped(docker, id, ASK_LIMIT, what).await?;
+/// Runs the container to its end.
+async fn output_of(container: &Container) -> Result<String> {
+    container.start().await?;
+    container.stopped_within(ASK_LIMIT).await?;
     let options = LogsOptionsBuilder::new().stdout(true).stderr(true).build();
-    let parts = docker.logs(id, Some(options)).filter_map(async |part| part.ok()).map(|part| part.to_string());
-    Ok(parts.collect::<Vec<_>>().await.concat().trim().to_owned())
-}
-
-/// Parses "17.11" from "postgres (PostgreSQL) 17.11 (Debian 17.11-1)".
-pub(super) fn version_number(version_text: &str) -> Option<&str> {
-    let number = version_text.split("(PostgreSQL) ").nth(1)?.split_whitespace().next()?;
-    number.starts_with(|c: char| c.is_ascii_digit()).then_some(number)
-}
-
-/// Small empty tmpfs mounts for the folders that the image declares as volumes: without them each container would get volumes that nothing uses.
-pub(super) fn instead_of_volumes(volumes: &[String]) -> HashMap<String, String> {
-    volumes.iter().map(|folder| (folder.clone(), "size=64k".to_owned())).collect()
+    let parts = container.docker.logs(&container.id, Some(options)).filter_map(async |part| part.ok());
+    Ok(parts.map(|part| part.to_string()).collect::<String>().await.trim().to_owned())
 }
 
 #[cfg(test)]
@@ -153,8 +127,8 @@ mod tests {
 
     #[test]
     fn a_version_is_read() {
-        assert_eq!(version_number("postgres (PostgreSQL) 17.11 (Debian 17.11-1)"), Some("17.11"));
-        assert_eq!(version_number("postgres (PostgreSQL) 19beta1"), Some("19beta1"));
-        assert_eq!(version_number("sh: postgres: not found"), None);
+        assert_eq!(versions::parse_version("postgres (PostgreSQL) 17.11 (Debian 17.11-1)"), Some(("17.11", 17)));
+        assert_eq!(versions::parse_version("postgres (PostgreSQL) 19beta1"), Some(("19beta1", 19)));
+        assert_eq!(versions::parse_version("sh: postgres: not found"), None);
     }
 }

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use bollard::Docker;
+use tokio::time::timeout;
 
+use super::DockerRuntime;
+use super::archive::{self, DATA, NEW_DATA, PRIVATE};
+use super::container::Container;
+use super::failure::hinted;
+use super::kept_container::KeptContainer;
+use super::text::{quoted, safe_lines};
 use crate::model::NodeName;
-use crate::runtime::docker::archive::{self, Account, NEW_DATA, PRIVATE, Pack};
-use crate::runtime::docker::containers::Containers;
-use crate::runtime::docker::kept_container::Held;
-use crate::runtime::docker::node::DATA;
-use crate::runtime::docker::text::{quoted, safe_lines};
-use crate::runtime::docker::{failure, wait};
-use crate::runtime::{Job, JobOutput, NodeFile, Result};
+use crate::runtime::{Job, JobOutput, Result};
 
 /// The job file that the container's first process looks for.
 pub(super) const FILE: &str = "/replab/job";
@@ -22,99 +22,70 @@ pub(super) const OUTPUT: &str = "/replab/job.out";
 const OUTPUT_CHARS: usize = 64 * 1024;
 /// In a shell, exit codes above this mean a signal.
 const SIGNAL_BASE: i64 = 128;
-const KILL_LIMIT: Duration = Duration::from_secs(10);
+/// The last event of a job comes within this time after its end, unless the engine's event stream is broken.
+const LAST_EVENT_LIMIT: Duration = Duration::from_secs(2);
 
-/// A container in which a job runs.
-#[derive(Debug)]
-pub(super) struct Place<'a> {
-    pub(super) docker: &'a Docker,
-    pub(super) nodes: &'a Containers,
-    pub(super) node: &'a NodeName,
-    pub(super) id: &'a str,
-    pub(super) account: Account,
-}
-
-impl Place<'_> {
-    /// Removes the mark that holds the container at its next start. The mark may still be there if the first process was killed before it read it.
-    pub(super) async fn no_more_held(&self, what: &str) -> Result<()> {
-        if !self.nodes.untell_to_hold(self.node) {
-            return Ok(());
+impl DockerRuntime {
+    pub(super) async fn run_job(&self, node: &NodeName, container: &Container, job: &Job) -> Result<JobOutput> {
+        let code = match self.nodes.kept_idle(node) {
+            Some(kept) => self.run_in_kept(node, container, &kept, job).await?,
+            None => self.run_in_stopped(node, container, job).await?,
+        };
+        if code == 0 && job.silent {
+            return Ok(JobOutput { code: Some(0), output: String::new() });
         }
-        let mut pack = Pack::new(self.account);
-        pack.held(false)?;
-        let laid = pack.upload(self.docker, self.id, what).await;
-        if laid.is_err() {
-            self.nodes.tell_to_hold(self.node);
+        let output = archive::read(container, OUTPUT).await?.unwrap_or_default();
+        Ok(JobOutput { code: (code <= SIGNAL_BASE).then_some(code), output: safe_lines(end_of(&output)) })
+    }
+
+    /// Returns the job's exit code. If the job is cut short, the container is killed and no longer kept.
+    async fn run_in_kept(
+        &self,
+        node: &NodeName,
+        container: &Container,
+        kept: &KeptContainer,
+        job: &Job,
+    ) -> Result<i64> {
+        let run = async {
+            if !job.before.is_empty() {
+                self.pack(&container.what)?.node_files(&job.before)?.upload(container).await?;
+            }
+            kept.run(&kept_script(job)?, job.limit, &container.what).await
+        };
+        let code = run.await;
+        if code.is_err() {
+            self.nodes.with(node, |entry| entry.kept = None);
+            container.kill().await?;
         }
-        laid
+        code
     }
-}
 
-/// Runs the job in a held container. If it is cut short, the container is killed and no longer held.
-pub(super) async fn run_held(place: &Place<'_>, held: &Held, job: &Job) -> Result<JobOutput> {
-    let what = format!("run {} on {}", job.program, place.node);
-    let ran = async {
-        if !job.before.is_empty() {
-            let mut pack = Pack::new(place.account);
-            pack.node_files(&job.before)?;
-            pack.upload(place.docker, place.id, &what).await?;
+    /// Returns the job's exit code. The container's events meanwhile don't concern the server, so they are kept back.
+    async fn run_in_stopped(&self, node: &NodeName, container: &Container, job: &Job) -> Result<i64> {
+        let what = &container.what;
+        self.remove_mark(node, container).await?;
+        if container.is_running().await? {
+            return Err(hinted(what, "the server runs", format!("stop it first: stop {node}")));
         }
-        held.run(&held_script(job)?, job.limit, &what).await
-    };
-    let ran = ran.await;
-    if ran.is_err() {
-        place.nodes.let_go(place.node);
-        super::node::kill(place.docker, place.id, KILL_LIMIT, &what).await?;
+        let pack = self.pack(what)?.file(FILE, &script(job)?)?.file(OUTPUT, "")?;
+        pack.node_files(&job.before)?.upload(container).await?;
+        // An empty file means that there is no job.
+        let withdrawal = self.pack(what)?.file(FILE, "")?;
+        let end_reported = self.nodes.begin_job(&container.id);
+        if let Err(err) = container.start().await {
+            self.nodes.forget_job(&container.id);
+            withdrawal.upload(container).await?;
+            return Err(err);
+        }
+        let code = container.stopped_within(job.limit).await;
+        if code.is_err() {
+            container.kill().await?;
+            withdrawal.upload(container).await?;
+        }
+        // The job's end must not be taken for the server's. If the event stream is broken, the watch reports a fresh state later.
+        let _ = timeout(LAST_EVENT_LIMIT, end_reported).await;
+        code
     }
-    output(place, job, ran?, &what).await
-}
-
-/// Runs the job. The container's events meanwhile don't concern the server, so they are kept back.
-pub(super) async fn run(place: &Place<'_>, job: &Job) -> Result<JobOutput> {
-    let what = format!("run {} on {}", job.program, place.node);
-    refuse_running(place, &what).await?;
-    lay(place, &script(job)?, &job.before, &what).await?;
-    let quiet = place.nodes.begin_job(place.node);
-    if let Err(err) = place.docker.start_container(place.id, None).await {
-        place.nodes.forget_job(place.id);
-        lay(place, "", &[], &what).await?;
-        return Err(failure::engine(what, &err));
-    }
-    let waited = wait::until_stopped(place.docker, place.id, job.limit, &what).await;
-    if waited.is_err() {
-        super::node::kill(place.docker, place.id, KILL_LIMIT, &what).await?;
-        lay(place, "", &[], &what).await?;
-    }
-    quiet.ended().await;
-    output(place, job, waited?, &what).await
-}
-
-async fn output(place: &Place<'_>, job: &Job, code: i64, what: &str) -> Result<JobOutput> {
-    if code == 0 && job.silent {
-        return Ok(JobOutput { code: Some(0), output: String::new() });
-    }
-    let output_text = archive::read(place.docker, place.id, OUTPUT, what).await?.unwrap_or_default();
-    Ok(JobOutput { code: (code <= SIGNAL_BASE).then_some(code), output: safe_lines(end_of(&output_text)) })
-}
-
-async fn refuse_running(place: &Place<'_>, what: &str) -> Result<()> {
-    let found = place.docker.inspect_container(place.id, None).await;
-    let state = found.map_err(|err| failure::engine(what, &err))?.state.unwrap_or_default();
-    if state.running == Some(true) {
-        return Err(failure::hinted(what, "the server runs", format!("stop it first: stop {}", place.node)));
-    }
-    Ok(())
-}
-
-/// Writes the job and its files into the container. An empty script means that there is no job.
-async fn lay(place: &Place<'_>, script: &str, files: &[NodeFile], what: &str) -> Result<()> {
-    let mut pack = Pack::new(place.account);
-    pack.file(FILE, 0o600, script)?;
-    if !script.is_empty() {
-        pack.file(OUTPUT, 0o600, "")?;
-    }
-    pack.node_files(files)?;
-    pack.upload(place.docker, place.id, what).await
 }
 
 /// `exec` makes the program the container's first process. If files must be written after it, the shell
@@ -141,8 +112,8 @@ fn work(job: &Job) -> String {
     )
 }
 
-/// The script for a held container, whose first process goes on and reports the end.
-fn held_script(job: &Job) -> Result<String> {
+/// The script for a kept container, whose first process goes on and reports the end.
+fn kept_script(job: &Job) -> Result<String> {
     let (work, after) = (work(job), archive::script(&job.after)?);
     Ok(format!("(\nrm -f {DATA}/postmaster.pid\n{work}{after}) >{OUTPUT} 2>&1 </dev/null\necho \"ended $?\"\n"))
 }
@@ -165,7 +136,7 @@ fn end_of(output_text: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::Place as Wherever;
+    use crate::runtime::{NodeFile, Place};
 
     #[test]
     fn placeholders_and_quotes_are_filled_in() {
@@ -182,7 +153,7 @@ mod tests {
 
     #[test]
     fn files_that_come_after_are_laid_only_where_it_succeeds() {
-        let file = NodeFile { place: Wherever::Data("standby.signal".into()), text: String::new() };
+        let file = NodeFile { place: Place::Data("standby.signal".into()), text: String::new() };
         let job = Job { program: "pg_rewind".into(), after: vec![file], ..Job::default() };
         let script = script(&job).unwrap();
         let at = |part: &str| script.find(part).unwrap_or_else(|| panic!("{part} is not in {script}"));
@@ -194,7 +165,7 @@ mod tests {
     #[test]
     fn a_directory_filled_anew_takes_its_place_only_where_that_succeeded() {
         let job = Job { program: "pg_basebackup".into(), args: vec!["-D{data}".into()], anew: true, ..Job::default() };
-        for script in [script(&job).unwrap(), held_script(&job).unwrap()] {
+        for script in [script(&job).unwrap(), kept_script(&job).unwrap()] {
             let at = |part: &str| script.find(part).unwrap_or_else(|| panic!("{part} is not in {script}"));
             let (call, gone) =
                 (at("'pg_basebackup' '-D/replab/data.new'"), at("find /replab/data -mindepth 1 -delete"));

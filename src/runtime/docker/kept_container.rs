@@ -7,23 +7,24 @@
 //! When a connection is closed, an engine may discard data that it has not passed on yet (Docker from 25 on
 //! does). So a container is released only after its first process has confirmed the command.
 
+use std::fmt;
 use std::pin::Pin;
 use std::time::Duration;
 
-use bollard::Docker;
 use bollard::container::{AttachContainerResults, LogOutput};
 use bollard::errors::Error;
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use futures_util::{Stream, StreamExt};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
-use tokio::sync::{Mutex, mpsc, watch};
+use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::AbortOnDropHandle;
 
+use super::Events;
+use super::container::Container;
+use super::failure::{self, Failed as _, plain};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeState;
-use crate::runtime::docker::failure::{self, plain};
-use crate::runtime::docker::node;
 use crate::runtime::{Result, RuntimeEvent};
 
 /// Ends each command for the first process: see `node.sh`.
@@ -32,7 +33,7 @@ const THAT_IS_ALL: &str = "# replab: that is all";
 const ENDED: &str = "ended ";
 /// The first process confirms its release with this word.
 const FREE: &str = "free";
-const LET_GO_LIMIT: Duration = Duration::from_secs(10);
+const RELEASE_LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -47,40 +48,39 @@ enum Phase {
     Gone,
 }
 
-/// A container whose first process waits for commands.
-pub(super) struct Held {
+/// A container whose first process waits for commands; `node.sh` calls it held.
+pub(super) struct KeptContainer {
+    node: NodeName,
+    events: Events,
     input: Mutex<Pin<Box<dyn AsyncWrite + Send>>>,
     phase: watch::Sender<Phase>,
-    _listening: DropGuard,
+    _listener: AbortOnDropHandle<()>,
 }
 
-impl std::fmt::Debug for Held {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Held").field("phase", &*self.phase.borrow()).finish_non_exhaustive()
+impl fmt::Debug for KeptContainer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeptContainer").field("phase", &*self.phase.borrow()).finish_non_exhaustive()
     }
 }
 
-impl Held {
-    /// Starts a container that is marked to be held, and its server. `tell` receives the server's end.
-    pub(super) async fn start(
-        docker: &Docker,
-        id: &str,
-        name: &NodeName,
-        tell: mpsc::Sender<RuntimeEvent>,
-    ) -> std::result::Result<Self, Error> {
+impl KeptContainer {
+    /// Starts a container that is marked to be kept, and its server. The engine doesn't see that server's states, so they go to `events`.
+    pub(super) async fn start(container: &Container, node: &NodeName, events: &Events) -> Result<Self> {
+        let Container { docker, id, what } = container;
         let options = AttachContainerOptionsBuilder::new().stdin(true).stdout(true).stream(true).build();
-        let AttachContainerResults { input, output } = docker.attach_container(id, Some(options)).await?;
-        docker.start_container(id, None).await?;
-        let (phase, end) = (watch::Sender::new(Phase::Serves), CancellationToken::new());
-        let listening = listen(output, phase.clone(), name.clone(), tell);
-        tokio::spawn(end.clone().run_until_cancelled_owned(listening));
-        Ok(Self { input: Mutex::new(input), phase, _listening: end.drop_guard() })
+        let AttachContainerResults { input, output } = docker.attach_container(id, Some(options)).await.failed(what)?;
+        container.start().await?;
+        let phase = watch::Sender::new(Phase::Serves);
+        let listener =
+            AbortOnDropHandle::new(tokio::spawn(listen(output, phase.clone(), node.clone(), events.clone())));
+        Ok(Self { node: node.clone(), events: events.clone(), input: Mutex::new(input), phase, _listener: listener })
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        matches!(*self.phase.borrow(), Phase::Idle(_))
+    pub(super) async fn report_running(&self) {
+        self.events.send(RuntimeEvent::State(self.node.clone(), NodeState::Running)).await;
     }
 
+    /// The exit code of the last server or program; None unless the container is idle.
     pub(super) fn exit_code(&self) -> Option<i64> {
         match *self.phase.borrow() {
             Phase::Idle(code) => Some(code),
@@ -96,8 +96,12 @@ impl Held {
         *self.phase.borrow() == Phase::Gone
     }
 
-    pub(super) async fn stop(&self, docker: &Docker, id: &str, limit: Duration, what: &str) -> Result<()> {
-        node::ask_to_stop(docker, id, limit, what, || self.phase_after(Phase::Serves)).await.map(drop)
+    /// Stops the server; fine if the container is idle.
+    pub(super) async fn stop(&self, container: &Container, limit: Duration) -> Result<()> {
+        if self.exit_code().is_none() {
+            container.ask_to_stop(limit, || self.phase_after(Phase::Serves)).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn run(&self, script: &str, limit: Duration, what: &str) -> Result<i64> {
@@ -110,17 +114,19 @@ impl Held {
         }
     }
 
-    /// Starts the server again, in a container that stays held.
+    /// Starts the server again, in a container that stays kept.
     pub(super) async fn serve(&self, what: &str) -> Result<()> {
         self.phase.send_replace(Phase::Serves);
-        self.send_script("serve \"$@\"\n", what).await
+        self.send_script("serve \"$@\"\n", what).await?;
+        self.report_running().await;
+        Ok(())
     }
 
     /// Starts the server in place of the first process and releases the container. After success no command is still on its way.
-    pub(super) async fn let_go(&self, what: &str) -> Result<()> {
+    pub(super) async fn release(&self, what: &str) -> Result<()> {
         self.phase.send_replace(Phase::Leaves);
         self.send_script(&format!("trap - INT\necho '{FREE}'\nexec postgres \"$@\" </dev/null\n"), what).await?;
-        match timeout(LET_GO_LIMIT, self.phase_after(Phase::Leaves)).await {
+        match timeout(RELEASE_LIMIT, self.phase_after(Phase::Leaves)).await {
             Ok(Phase::Free) => Ok(()),
             Ok(_) => Err(plain(what, "its container went down before it was told to serve")),
             Err(_) => Err(plain(what, "its container does not say that it was told to serve")),
@@ -148,7 +154,7 @@ async fn listen(
     mut output: Pin<Box<dyn Stream<Item = std::result::Result<LogOutput, Error>> + Send>>,
     phase: watch::Sender<Phase>,
     node: NodeName,
-    tell: mpsc::Sender<RuntimeEvent>,
+    events: Events,
 ) {
     let mut said = String::new();
     while let Some(Ok(part)) = output.next().await {
@@ -157,8 +163,7 @@ async fn listen(
         while let Some(next) = next_phase(&mut said) {
             let before = phase.send_replace(next);
             if let (Phase::Serves, Phase::Idle(code)) = (before, next) {
-                // Fails only when the lab is ending and nobody receives events.
-                let _ = tell.send(RuntimeEvent::State(node.clone(), NodeState::Exited(Some(code)))).await;
+                events.send(RuntimeEvent::State(node.clone(), NodeState::Exited(Some(code)))).await;
             }
         }
     }
@@ -169,13 +174,11 @@ async fn listen(
 fn next_phase(said: &mut String) -> Option<Phase> {
     while let Some(end) = said.find('\n') {
         let line: String = said.drain(..=end).collect();
-        match line.trim() {
-            FREE => return Some(Phase::Free),
-            line => {
-                if let Some(code) = line.strip_prefix(ENDED).and_then(|code| code.parse().ok()) {
-                    return Some(Phase::Idle(code));
-                }
-            }
+        if line.trim() == FREE {
+            return Some(Phase::Free);
+        }
+        if let Some(code) = line.trim().strip_prefix(ENDED).and_then(|code| code.parse().ok()) {
+            return Some(Phase::Idle(code));
         }
     }
     None

@@ -26,6 +26,10 @@ pub(super) fn of_node(owner: &Owner, node: &NodeName) -> Labels {
     labels
 }
 
+pub(super) fn of_maker(owner: &Owner) -> Labels {
+    HashMap::from([(MAKER.to_owned(), serde_json::to_string(owner).expect("an owner is plain data"))])
+}
+
 pub(super) fn owner_of(labels: &Labels) -> Option<Owner> {
     if let Some(json) = labels.get(MAKER).filter(|json| !json.is_empty()) {
         return serde_json::from_str(json).ok();
@@ -42,8 +46,13 @@ pub(super) fn is_ours(labels: &Labels) -> bool {
 }
 
 /// An engine's filter for this label, or for this label and value (`key=value`).
-pub(super) fn filter(label: impl Into<String>) -> HashMap<String, Vec<String>> {
-    HashMap::from([("label".to_owned(), vec![label.into()])])
+pub(super) fn filter(label: &str) -> HashMap<String, Vec<String>> {
+    HashMap::from([("label".to_owned(), vec![label.to_owned()])])
+}
+
+/// The label and value of a lab, for `filter`.
+pub(super) fn with_lab(lab: &str) -> String {
+    format!("{LAB}={lab}")
 }
 
 #[cfg(test)]
@@ -58,8 +67,7 @@ mod tests {
     #[test]
     fn an_owner_survives_the_labels() {
         assert_eq!(owner_of(&of_lab(&someone())), Some(someone()));
-        let maker = HashMap::from([(MAKER.to_owned(), serde_json::to_string(&someone()).expect("plain data"))]);
-        assert_eq!(owner_of(&maker), Some(someone()));
+        assert_eq!(owner_of(&of_maker(&someone())), Some(someone()));
     }
 
     #[test]

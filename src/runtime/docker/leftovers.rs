@@ -1,14 +1,14 @@
 //! Finds and removes what labs left on an engine. Everything is inspected again by its exact id before it is removed.
 
 use bollard::Docker;
-use bollard::query_parameters::{
-    ListContainersOptionsBuilder, ListImagesOptionsBuilder, ListNetworksOptionsBuilder, RemoveImageOptionsBuilder,
-};
+use bollard::query_parameters::{ListImagesOptionsBuilder, RemoveImageOptionsBuilder};
+use futures_util::future::join_all;
 
-use crate::runtime::docker::connection::Engine;
-use crate::runtime::docker::failure::{self, plain};
-use crate::runtime::docker::labels::{self, Labels};
-use crate::runtime::docker::{listing, network, wait};
+use super::connection::Engine;
+use super::container::Container;
+use super::failure::{Failed as _, plain, unless_missing};
+use super::labels::{self, Labels};
+use super::{listing, network};
 use crate::runtime::{Leftover, Owner, Result};
 
 const CONTAINER: &str = "container";
@@ -18,25 +18,28 @@ const TEMPLATE_IMAGE: &str = "template image";
 /// The containers and networks of all labs, containers first, because a network in use can't be removed. `alive` tells whether an owner still runs.
 pub async fn leftovers(engine: &Engine, alive: impl Fn(&Owner) -> bool) -> Result<Vec<Leftover>> {
     let docker = &engine.docker;
-    let (nodes, makers, networks) =
-        tokio::try_join!(containers(docker, labels::LAB), containers(docker, labels::MAKER), networks(docker))?;
+    let (nodes, makers, networks) = tokio::try_join!(
+        containers(docker, labels::LAB),
+        containers(docker, labels::MAKER),
+        networks(docker, labels::LAB)
+    )?;
     // Nodes have a blank `MAKER` label and are in the first list already.
-    let makers = makers.into_iter().filter(|(.., labels)| labels::filled(labels, labels::MAKER).is_some());
-    let containers = nodes.into_iter().chain(makers).map(|(id, name, labels)| (CONTAINER, id, name, labels));
-    let networks = networks.into_iter().map(|(id, name, labels)| (NETWORK, id, name, labels));
-    let ours = containers.chain(networks).filter(|(.., labels)| labels::is_ours(labels));
-    Ok(ours.map(|(kind, id, name, labels)| leftover(kind, id, name, &labels, &alive)).collect())
+    let makers = makers.into_iter().filter(|found| labels::filled(&found.labels, labels::MAKER).is_some());
+    let ours = nodes.into_iter().chain(makers).chain(networks).filter(|found| labels::is_ours(&found.labels));
+    let leftover = |Found { kind, id, name, labels }| {
+        let owner = labels::owner_of(&labels);
+        Leftover { kind: kind.to_owned(), id, name, alive: owner.as_ref().is_some_and(&alive), owner }
+    };
+    Ok(ours.map(leftover).collect())
 }
 
 /// The template images and relay images, a cache that all labs share.
 pub async fn templates(engine: &Engine) -> Result<Vec<Leftover>> {
-    let filters = labels::filter(labels::TEMPLATE);
-    let options = ListImagesOptionsBuilder::new().filters(&filters).build();
-    let found = engine.docker.list_images(Some(options)).await;
-    let found = found.map_err(|err| failure::engine("list images", &err))?;
+    let options = ListImagesOptionsBuilder::new().filters(&labels::filter(labels::TEMPLATE)).build();
+    let found = engine.docker.list_images(Some(options)).await.failed("list images")?;
     let listed = found.into_iter().map(|image| {
         let name = image.repo_tags.first().cloned().unwrap_or_else(|| "(without a name)".to_owned());
-        Leftover { kind: TEMPLATE_IMAGE.to_owned(), id: image.id, name, owner: None, alive: false }
+        Leftover::cached(TEMPLATE_IMAGE, image.id, name)
     });
     Ok(listed.collect())
 }
@@ -45,81 +48,69 @@ pub async fn templates(engine: &Engine) -> Result<Vec<Leftover>> {
 pub async fn remove(engine: &Engine, leftover: &Leftover) -> Result<()> {
     let docker = &engine.docker;
     match leftover.kind.as_str() {
-        CONTAINER => container(docker, &leftover.id, labels::is_ours).await,
+        CONTAINER => remove_container(docker, &leftover.id, labels::is_ours).await,
         NETWORK => network::remove(docker, &leftover.id, labels::is_ours).await,
-        TEMPLATE_IMAGE => template_image(docker, &leftover.id).await,
+        TEMPLATE_IMAGE => remove_template(docker, &leftover.id).await,
         kind => Err(plain(format!("remove {}", leftover.name), format!("a {kind} is nothing of Docker's"))),
     }
 }
 
 pub(super) async fn remove_lab(docker: &Docker, lab: &str) -> Result<()> {
     let ours = |labels: &Labels| labels::filled(labels, labels::LAB) == Some(lab);
-    let found = containers(docker, &format!("{}={lab}", labels::LAB)).await?;
-    let removals = found.iter().map(|(id, ..)| container(docker, id, ours));
-    let removed: Vec<Result<()>> = futures_util::future::join_all(removals).await;
-    for id in network::of_lab(docker, lab).await? {
-        network::remove(docker, &id, ours).await?;
+    let label = labels::with_lab(lab);
+    let found = containers(docker, &label).await?;
+    let removed = join_all(found.iter().map(|container| remove_container(docker, &container.id, ours))).await;
+    for found in networks(docker, &label).await? {
+        network::remove(docker, &found.id, ours).await?;
     }
     removed.into_iter().collect()
 }
 
-type Found = (String, String, Labels);
+/// A container or a network.
+struct Found {
+    kind: &'static str,
+    id: String,
+    name: String,
+    labels: Labels,
+}
 
 async fn containers(docker: &Docker, label: &str) -> Result<Vec<Found>> {
-    let filters = labels::filter(label);
-    let options = ListContainersOptionsBuilder::new().all(true).filters(&filters).build();
-    let found = listing::containers(docker, options).await;
-    let found = found.map_err(|err| failure::engine("list containers", &err))?;
-    let listed = found.into_iter().filter_map(|container| {
+    let listed = listing::containers(docker, label).await.failed("list containers")?;
+    let found = listed.into_iter().filter_map(|container| {
         let name = container.names.unwrap_or_default().into_iter().next().unwrap_or_default();
-        Some((container.id?, name.trim_start_matches('/').to_owned(), container.labels.unwrap_or_default()))
+        let (name, labels) = (name.trim_start_matches('/').to_owned(), container.labels.unwrap_or_default());
+        Some(Found { kind: CONTAINER, id: container.id?, name, labels })
     });
-    Ok(listed.collect())
+    Ok(found.collect())
 }
 
-async fn networks(docker: &Docker) -> Result<Vec<Found>> {
-    let filters = labels::filter(labels::LAB);
-    let options = ListNetworksOptionsBuilder::new().filters(&filters).build();
-    let found = docker.list_networks(Some(options)).await;
-    let found = found.map_err(|err| failure::engine("list networks", &err))?;
-    let listed = found.into_iter().filter_map(|network| {
-        Some((network.id?, network.name.unwrap_or_default(), network.labels.unwrap_or_default()))
+async fn networks(docker: &Docker, label: &str) -> Result<Vec<Found>> {
+    let found = network::list(docker, label).await?.into_iter().filter_map(|network| {
+        let (name, labels) = (network.name.unwrap_or_default(), network.labels.unwrap_or_default());
+        Some(Found { kind: NETWORK, id: network.id?, name, labels })
     });
-    Ok(listed.collect())
+    Ok(found.collect())
 }
 
-fn leftover(kind: &str, id: String, name: String, labels: &Labels, alive: impl Fn(&Owner) -> bool) -> Leftover {
-    let owner = labels::owner_of(labels);
-    let alive = owner.as_ref().is_some_and(alive);
-    Leftover { kind: kind.to_owned(), id, name, owner, alive }
-}
-
-async fn container(docker: &Docker, id: &str, ours: impl Fn(&Labels) -> bool) -> Result<()> {
-    let what = format!("remove container {id}");
-    let found = match docker.inspect_container(id, None).await {
-        Err(err) if failure::is_missing(&err) => return Ok(()),
-        found => found.map_err(|err| failure::engine(&what, &err))?,
-    };
-    if found.id.as_deref() != Some(id) {
-        return Err(plain(what, "that is not its exact id"));
+async fn remove_container(docker: &Docker, id: &str, ours: impl Fn(&Labels) -> bool) -> Result<()> {
+    let container = Container::new(docker, id, &format!("remove container {id}"));
+    let Some((exact_id, labels)) = container.find().await? else { return Ok(()) };
+    if exact_id.as_deref() != Some(id) {
+        return Err(plain(container.what, "that is not its exact id"));
     }
-    if !ours(&found.config.and_then(|config| config.labels).unwrap_or_default()) {
-        return Err(plain(what, "it doesn't carry replab's label"));
+    if !ours(&labels) {
+        return Err(plain(container.what, "it doesn't carry replab's label"));
     }
-    wait::remove(docker, id, &what).await
+    container.remove().await
 }
 
-async fn template_image(docker: &Docker, id: &str) -> Result<()> {
+async fn remove_template(docker: &Docker, id: &str) -> Result<()> {
     let what = format!("remove template image {id}");
-    let found = match docker.inspect_image(id).await {
-        Err(err) if failure::is_missing(&err) => return Ok(()),
-        found => found.map_err(|err| failure::engine(&what, &err))?,
-    };
+    let Some(found) = unless_missing(docker.inspect_image(id).await, &what)? else { return Ok(()) };
     let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
     if found.id.as_deref() != Some(id) || labels::filled(&labels, labels::TEMPLATE).is_none() {
         return Err(plain(what, "it doesn't carry replab's label"));
     }
     let options = RemoveImageOptionsBuilder::new().force(false).build();
-    let removed = docker.remove_image(id, Some(options), None).await.map(|_| ());
-    failure::gone_is_fine(removed, what)
+    unless_missing(docker.remove_image(id, Some(options), None).await, &what).map(drop)
 }

@@ -3,10 +3,14 @@
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::models::ContainerSummary;
-use bollard::query_parameters::ListContainersOptions;
+use bollard::query_parameters::ListContainersOptionsBuilder;
 use serde_json::Value;
 
-pub(super) async fn containers(docker: &Docker, which: ListContainersOptions) -> Result<Vec<ContainerSummary>, Error> {
+use super::labels;
+
+/// All containers with this label, running or not.
+pub(super) async fn containers(docker: &Docker, label: &str) -> Result<Vec<ContainerSummary>, Error> {
+    let which = ListContainersOptionsBuilder::new().all(true).filters(&labels::filter(label)).build();
     match docker.list_containers(Some(which)).await {
         Err(Error::JsonDataError { message, contents, column }) => {
             read(&contents).ok_or(Error::JsonDataError { message, contents, column })

@@ -1,18 +1,18 @@
 //! Follows the server logs of containers and reports them in batches, thinned if there are too many lines.
 
 use std::cmp::Ordering;
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bollard::Docker;
 use bollard::query_parameters::LogsOptionsBuilder;
 use futures_util::StreamExt;
 use jiff::Timestamp;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::AbortOnDropHandle;
 
+use super::Events;
+use super::container::Container;
 use crate::model::NodeName;
 use crate::model::nodes::sample::LogLine;
 use crate::runtime::{RuntimeEvent, log_line};
@@ -22,48 +22,32 @@ const BATCH_TIME: Duration = Duration::from_millis(100);
 /// Further lines of a batch are only counted.
 const BATCH_LINES: usize = 200;
 
+/// Follows the log of one container, as long as this value exists.
 #[derive(Debug)]
-pub(super) struct Followers {
-    docker: Docker,
-    tell: mpsc::Sender<RuntimeEvent>,
-    all: HashMap<String, (Arc<Notify>, DropGuard)>,
+pub(super) struct Follower {
+    started: Arc<Notify>,
+    _task: AbortOnDropHandle<()>,
 }
 
-impl Followers {
-    pub(super) fn new(docker: Docker, tell: mpsc::Sender<RuntimeEvent>) -> Self {
-        Self { docker, tell, all: HashMap::new() }
-    }
-
-    /// Follows a container that was started, from where the last log ended.
-    pub(super) fn started(&mut self, node: &NodeName, id: &str) {
-        let (docker, tell) = (&self.docker, &self.tell);
-        let (wake, _) = self.all.entry(id.to_owned()).or_insert_with(|| {
-            let (wake, cancel) = (Arc::new(Notify::new()), CancellationToken::new());
-            let follower = Follower {
-                docker: docker.clone(),
-                id: id.to_owned(),
-                node: node.clone(),
-                tell: tell.clone(),
-                seen: Seen::default(),
-            };
-            tokio::spawn(cancel.clone().run_until_cancelled_owned(follower.run(Arc::clone(&wake))));
-            (wake, cancel.drop_guard())
+impl Follower {
+    pub(super) fn new(container: Container, node: NodeName, events: Events) -> Self {
+        let started = Arc::new(Notify::new());
+        let starts = Arc::clone(&started);
+        let task = tokio::spawn(async move {
+            let mut seen = Seen::default();
+            // The stream of lines ends when the container stops, and a new one begins at each start.
+            loop {
+                starts.notified().await;
+                follow(&container, &node, &events, &mut seen).await;
+            }
         });
-        wake.notify_one();
+        Self { started, _task: AbortOnDropHandle::new(task) }
     }
 
-    pub(super) fn gone(&mut self, id: &str) {
-        self.all.remove(id);
+    /// The container was started: goes on from where the last log ended.
+    pub(super) fn resume(&self) {
+        self.started.notify_one();
     }
-}
-
-#[derive(Debug)]
-struct Follower {
-    docker: Docker,
-    id: String,
-    node: NodeName,
-    tell: mpsc::Sender<RuntimeEvent>,
-    seen: Seen,
 }
 
 /// Recognises lines that were read before. The engine's `since` has whole seconds only, so the last lines come again;
@@ -98,49 +82,29 @@ impl Seen {
     }
 }
 
-impl Follower {
-    /// The stream of lines ends when the container stops, and a new one begins at each start.
-    async fn run(mut self, wake: Arc<Notify>) {
-        loop {
-            wake.notified().await;
-            self.follow().await;
+/// Reports the lines of the container's log until it stops.
+async fn follow(container: &Container, node: &NodeName, events: &Events, seen: &mut Seen) {
+    seen.again = 0;
+    let options = LogsOptionsBuilder::new()
+        .follow(true)
+        // Servers log to standard error; standard output has the reports to `kept_container`.
+        .stderr(true)
+        .timestamps(true)
+        .since(i32::try_from(seen.stamp.as_second()).unwrap_or(0))
+        .build();
+    let mut parts = Box::pin(container.docker.logs(&container.id, Some(options)));
+    let mut batch = Batch::default();
+    loop {
+        let part = match batch.due {
+            Some(due) => timeout_at(due, parts.next()).await,
+            None => Ok(parts.next().await),
+        };
+        match part {
+            Ok(Some(Ok(part))) => batch.add(seen, &String::from_utf8_lossy(part.as_ref())),
+            Ok(_) => return batch.report(node, events).await,
+            Err(_due) => batch.report(node, events).await,
         }
     }
-
-    async fn follow(&mut self) {
-        self.seen.again = 0;
-        let options = LogsOptionsBuilder::new()
-            .follow(true)
-            // Servers log to standard error; standard output has the reports to `kept_container`.
-            .stderr(true)
-            .timestamps(true)
-            .since(i32::try_from(self.seen.stamp.as_second()).unwrap_or(0))
-            .build();
-        let mut parts = Box::pin(self.docker.logs(&self.id, Some(options)));
-        let mut batch = Batch::default();
-        loop {
-            match batch.wait(parts.next()).await {
-                Next::Part(Ok(part)) => batch.add(&mut self.seen, &String::from_utf8_lossy(part.as_ref())),
-                Next::Due => self.flush(&mut batch).await,
-                Next::Part(Err(_)) | Next::End => break,
-            }
-        }
-        self.flush(&mut batch).await;
-    }
-
-    async fn flush(&self, batch: &mut Batch) {
-        let lines = batch.take();
-        if !lines.is_empty() {
-            // Fails only when the lab is ending and nobody receives events.
-            let _ = self.tell.send(RuntimeEvent::Log(self.node.clone(), lines)).await;
-        }
-    }
-}
-
-enum Next<T> {
-    Part(T),
-    End,
-    Due,
 }
 
 #[derive(Debug, Default)]
@@ -151,15 +115,11 @@ struct Batch {
 }
 
 impl Batch {
-    async fn wait<T>(&self, next: impl Future<Output = Option<T>>) -> Next<T> {
-        let part = match self.due {
-            Some(due) => match timeout_at(due, next).await {
-                Ok(part) => part,
-                Err(_) => return Next::Due,
-            },
-            None => next.await,
-        };
-        part.map_or(Next::End, Next::Part)
+    async fn report(&mut self, node: &NodeName, events: &Events) {
+        let lines = self.take();
+        if !lines.is_empty() {
+            events.send(RuntimeEvent::Log(node.clone(), lines)).await;
+        }
     }
 
     /// Adds a line, which begins with the engine's timestamp, unless it was read before.

@@ -5,13 +5,15 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::pin::pin;
 
 use bollard::Docker;
-use bollard::models::{EventMessage, Ipam, IpamConfig, NetworkCreateRequest, NetworkInspect};
-use bollard::query_parameters::{EventsOptionsBuilder, InspectNetworkOptions, ListNetworksOptionsBuilder};
-use futures_util::future::{BoxFuture, Shared, ready};
+use bollard::models::{
+    EndpointSettings, Ipam, IpamConfig, Network, NetworkCreateRequest, NetworkInspect, NetworkingConfig,
+};
+use bollard::query_parameters::{EventsOptionsBuilder, ListNetworksOptionsBuilder};
+use futures_util::future::{BoxFuture, Shared};
 use futures_util::{FutureExt as _, StreamExt as _};
 use tokio_util::task::TaskTracker;
 
-use super::failure::{self, hinted, plain};
+use super::failure::{Cause as _, Failed as _, hinted, is_refusal, plain, unless_missing};
 use super::labels;
 use crate::relay::{Door, Subnet};
 use crate::runtime::{Owner, Result};
@@ -37,36 +39,37 @@ impl LabNetwork {
 }
 
 /// The network while it is being made. That takes an engine an eighth of a second, and only the start of a container has to wait for it.
-pub(super) type Coming = Shared<BoxFuture<'static, Result<LabNetwork>>>;
+pub(super) type PendingNetwork = Shared<BoxFuture<'static, Result<LabNetwork>>>;
 
 pub(super) fn name(owner: &Owner) -> String {
     format!("replab-{}", owner.lab)
 }
 
-/// Finds or makes the lab's network in the background, tracked by `flights`.
-pub(super) fn begin(docker: &Docker, owner: &Owner, flights: &TaskTracker) -> Coming {
-    let (docker, owner) = (docker.clone(), owner.clone());
-    let flight = flights.spawn(async move { ensure(&docker, &owner).await });
-    let landed = async { flight.await.map_err(|err| plain("make the lab's network", err.to_string()))? };
-    landed.boxed().shared()
+/// Gives a container this host name in the lab's network.
+pub(super) fn with_alias(owner: &Owner, alias: &str) -> NetworkingConfig {
+    let endpoint = EndpointSettings { aliases: Some(vec![alias.to_owned()]), ..EndpointSettings::default() };
+    NetworkingConfig { endpoints_config: Some(HashMap::from([(name(owner), endpoint)])) }
 }
 
-async fn ensure(docker: &Docker, owner: &Owner) -> Result<LabNetwork> {
-    let name = name(owner);
-    let what = format!("make network {name}");
-    let id = match of_lab(docker, &owner.lab).await?.into_iter().next() {
+/// Finds or makes the lab's network in the background, tracked by `tasks`.
+pub(super) fn begin(docker: &Docker, owner: &Owner, tasks: &TaskTracker) -> PendingNetwork {
+    let task = tasks.spawn(ensure(docker.clone(), owner.clone()));
+    async { task.await.failed("make the lab's network")? }.boxed().shared()
+}
+
+async fn ensure(docker: Docker, owner: Owner) -> Result<LabNetwork> {
+    let what = format!("make network {}", name(&owner));
+    let id = match list(&docker, &labels::with_lab(&owner.lab)).await?.into_iter().find_map(|network| network.id) {
         Some(id) => id,
-        None => make(docker, owner, &name, &what).await?,
+        None => make(&docker, &owner, &what).await?,
     };
-    let found = docker.inspect_network(&id, None::<InspectNetworkOptions>).await;
-    let found = found.map_err(|err| failure::engine(&what, &err))?;
+    let found = docker.inspect_network(&id, None).await.failed(&what)?;
     Ok(LabNetwork { id, gateway: gateway(&found), shared: is_here(&found) })
 }
 
 /// Whether the engine's default network is on this host: then its other networks are too.
 pub(super) async fn is_near(docker: &Docker) -> bool {
-    let found = docker.inspect_network("bridge", None::<InspectNetworkOptions>).await;
-    found.is_ok_and(|found| is_here(&found))
+    docker.inspect_network("bridge", None).await.is_ok_and(|found| is_here(&found))
 }
 
 /// Whether a network's bridge and gateway address are on this host. The address alone proves nothing: two engines may use the same.
@@ -97,28 +100,27 @@ fn gateway(found: &NetworkInspect) -> Option<(IpAddr, Subnet)> {
     })
 }
 
-async fn make(docker: &Docker, owner: &Owner, name: &str, what: &str) -> Result<String> {
-    let refused = match docker.create_network(request(owner, name, None)).await {
-        Ok(made) => return Ok(made.id),
-        Err(err) if failure::status(&err).is_none() => return Err(failure::engine(what, &err)),
-        Err(err) => failure::engine(what, &err),
+async fn make(docker: &Docker, owner: &Owner, what: &str) -> Result<String> {
+    let refused = match docker.create_network(request(owner, None)).await {
+        Err(err) if is_refusal(&err) => err.of(what),
+        made => return Ok(made.failed(what)?.id),
     };
     // Most likely the engine has no subnet left, or its subnet overlaps with another. Each engine words that differently, so try other subnets.
     for _ in 0..SUBNET_TRIES {
-        match docker.create_network(request(owner, name, Some(random_subnet()))).await {
-            Ok(made) => return Ok(made.id),
-            Err(err) if failure::status(&err).is_none() => return Err(failure::engine(what, &err)),
-            Err(_) => {}
+        let subnet = format!("10.{}.{}.0/24", fastrand::u8(100..=250), fastrand::u8(..));
+        match docker.create_network(request(owner, Some(subnet))).await {
+            Err(err) if is_refusal(&err) => {}
+            made => return Ok(made.failed(what)?.id),
         }
     }
     let why = format!("{}; nor does it take any of {SUBNET_TRIES} other subnets", refused.why);
     Err(hinted(what, why, refused.hint.as_deref().unwrap_or("remove networks that nothing uses: docker network prune")))
 }
 
-fn request(owner: &Owner, name: &str, subnet: Option<String>) -> NetworkCreateRequest {
+fn request(owner: &Owner, subnet: Option<String>) -> NetworkCreateRequest {
     let config = |subnet| IpamConfig { subnet: Some(subnet), ..IpamConfig::default() };
     NetworkCreateRequest {
-        name: name.to_owned(),
+        name: name(owner),
         driver: Some("bridge".to_owned()),
         internal: Some(false),
         attachable: Some(false),
@@ -128,42 +130,31 @@ fn request(owner: &Owner, name: &str, subnet: Option<String>) -> NetworkCreateRe
     }
 }
 
-fn random_subnet() -> String {
-    format!("10.{}.{}.0/24", fastrand::u8(100..=250), fastrand::u8(..))
-}
-
-pub(super) async fn of_lab(docker: &Docker, lab: &str) -> Result<Vec<String>> {
-    let filters = labels::filter(format!("{}={lab}", labels::LAB));
-    let options = ListNetworksOptionsBuilder::new().filters(&filters).build();
-    let found = docker.list_networks(Some(options)).await;
-    let found = found.map_err(|err| failure::engine("list networks", &err))?;
-    Ok(found.into_iter().filter_map(|network| network.id).collect())
+/// The networks with this label.
+pub(super) async fn list(docker: &Docker, label: &str) -> Result<Vec<Network>> {
+    let options = ListNetworksOptionsBuilder::new().filters(&labels::filter(label)).build();
+    docker.list_networks(Some(options)).await.failed("list networks")
 }
 
 /// Waits until the engine reports that the container has joined the network, or until its events end.
 pub(super) async fn joined(docker: &Docker, network: &str, container: &str) {
-    let filters = [("type", "network"), ("event", "connect"), ("network", network)];
-    let filters: HashMap<String, Vec<String>> =
-        filters.map(|(key, value)| (key.to_owned(), vec![value.to_owned()])).into();
-    let events = docker.events(Some(EventsOptionsBuilder::new().filters(&filters).build()));
-    let it = |event: &EventMessage| {
-        let attributes = event.actor.as_ref().and_then(|actor| actor.attributes.as_ref());
-        attributes.and_then(|attributes| attributes.get("container")).is_some_and(|id| id == container)
-    };
-    let mut joined = pin!(events.filter(|event| ready(!event.as_ref().is_ok_and(|event| !it(event)))));
-    joined.next().await;
+    let filters = HashMap::from([("type", vec!["network"]), ("event", vec!["connect"]), ("network", vec![network])]);
+    let mut events = pin!(docker.events(Some(EventsOptionsBuilder::new().filters(&filters).build())));
+    while let Some(Ok(event)) = events.next().await {
+        let attributes = event.actor.and_then(|actor| actor.attributes).unwrap_or_default();
+        if attributes.get("container").is_some_and(|id| id == container) {
+            return;
+        }
+    }
 }
 
 pub(super) async fn remove(docker: &Docker, id: &str, ours: impl Fn(&labels::Labels) -> bool) -> Result<()> {
     let what = format!("remove network {id}");
-    let found = match docker.inspect_network(id, None::<InspectNetworkOptions>).await {
-        Err(err) if failure::is_missing(&err) => return Ok(()),
-        found => found.map_err(|err| failure::engine(&what, &err))?,
-    };
+    let Some(found) = unless_missing(docker.inspect_network(id, None).await, &what)? else { return Ok(()) };
     if !ours(&found.labels.unwrap_or_default()) {
-        return Err(failure::plain(what, "it doesn't carry replab's label"));
+        return Err(plain(what, "it doesn't carry replab's label"));
     }
-    failure::gone_is_fine(docker.remove_network(id).await, what)
+    unless_missing(docker.remove_network(id).await, &what).map(drop)
 }
 
 #[cfg(test)]
@@ -179,11 +170,11 @@ mod tests {
         for status in [400, 403, 409, 500] {
             let made = ("POST", "/networks/create", 201, br#"{"Id":"n1","Warning":""}"#.to_vec());
             let engine = Scripted::new(vec![refusal(status), made]);
-            assert_eq!(make(&engine.docker, &owner, "n", "make n").await.unwrap(), "n1");
+            assert_eq!(make(&engine.docker, &owner, "make n").await.unwrap(), "n1");
             let subnets: Vec<bool> = engine.asked().iter().map(|body| body.contains("Subnet")).collect();
             assert_eq!(subnets, [false, true], "{status}");
         }
-        let why = make(&Scripted::new(vec![refusal(500)]).docker, &owner, "n", "make n").await.unwrap_err();
+        let why = make(&Scripted::new(vec![refusal(500)]).docker, &owner, "make n").await.unwrap_err();
         assert!(why.why.contains("nie ma wolnych") && why.hint.is_some(), "{why}");
     }
 

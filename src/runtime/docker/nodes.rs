@@ -4,33 +4,29 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use tokio::sync::mpsc;
 
+use super::confine::PORT;
+use super::failure::plain;
+use super::relay_container::{self, Carries};
+use super::{DockerRuntime, archive, reachability};
 use crate::model::NodeName;
 use crate::relay::{Dialled, Site};
-use crate::runtime::docker::failure::plain;
-use crate::runtime::docker::network::Coming;
-use crate::runtime::docker::relay_place::Share;
-use crate::runtime::docker::{DockerRuntime, archive, node, reachability, relay_container};
 use crate::runtime::{self, Nodes, Place, Result, RuntimeEvent, locked};
 
 impl Nodes for DockerRuntime {
     fn postgres(&self) -> String {
-        let version = locked(&self.ground).as_ref().map(|ground| ground.prepared.version.clone());
+        let version = locked(&self.prepared).as_ref().map(|prepared| prepared.template.version.clone());
         version.filter(|version| !version.is_empty()).unwrap_or_else(|| self.image.major.to_string())
     }
 
     async fn is_up(&self, node: &NodeName) -> Result<bool> {
-        let what = format!("look at {node}");
-        let here = self.node(node, &what)?;
-        if self.held_idle(node).is_some() {
-            return Ok(false);
-        }
-        Ok(node::state(&self.engine.docker, &here.id, &what).await?.running.unwrap_or(false))
+        let container = self.container(node, &format!("look at {node}"))?;
+        Ok(self.nodes.kept_idle(node).is_none() && container.is_running().await?)
     }
 
     async fn control_address(&self, node: &NodeName) -> Result<SocketAddr> {
         // The port stays the same for the container's whole life, so the engine needn't be asked.
-        let here = self.node(node, &format!("find {node}"))?;
-        Ok(SocketAddr::from((Ipv4Addr::LOCALHOST, here.port)))
+        let (found, _) = self.node(node, &format!("find {node}"))?;
+        Ok(SocketAddr::from((Ipv4Addr::LOCALHOST, found.port)))
     }
 
     fn containers(&self) -> Option<String> {
@@ -44,51 +40,46 @@ impl Nodes for DockerRuntime {
 
     async fn peer_address(&self, node: &NodeName) -> Result<Dialled> {
         let what = format!("find {node}'s address");
-        let (network, here) = (self.ground(&what)?.network.await?, self.node(node, &what)?);
-        if self.nodes.runs_job(&here.id) {
+        let (network, (found, container)) = (self.prepared(&what)?.network.await?, self.node(node, &what)?);
+        if self.nodes.runs_job(&found.id) {
             return Err(plain(what, "a program runs in its place"));
         }
         // If this host reaches the nodes itself, clients needn't go through the relay container.
         let helper = self.helper_for_all().or_else(|| self.helper().filter(|_| !network.shared));
         if helper.is_none() && !network.shared {
-            return Ok(SocketAddr::from((Ipv4Addr::LOCALHOST, here.port)).into());
+            return Ok(SocketAddr::from((Ipv4Addr::LOCALHOST, found.port)).into());
         }
-        let address = node::address(&self.engine.docker, &here.id, &network.id, &what).await?;
-        let address = SocketAddr::new(address, node::PORT);
+        let address = SocketAddr::new(container.address(Some(&network.id)).await?, PORT);
         Ok(helper.map_or(Dialled::Tcp(address), |helper| helper.reaches(address)))
     }
 
     async fn direct_address(&self, node: &NodeName) -> Result<(String, u16)> {
         // Without the network no address works, and its error is the one to report.
-        self.ground(&format!("find {node}"))?.network.await?;
+        self.prepared(&format!("find {node}"))?.network.await?;
         // A name, because another container may get the address after a restart, and because a standby's files
         // are written while its container is being made.
-        Ok((node.to_string(), node::PORT))
+        Ok((node.to_string(), PORT))
     }
 
     async fn relay_host(&self) -> Result<(Site, String)> {
         if let Some(helper) = self.helper() {
             return Ok((Site::Beside(helper), relay_container::HOST.to_owned()));
         }
-        let network = self.ground("find the relays' address")?.network.await?;
-        let site = match network.door().filter(|_| network.shared) {
-            Some(site) => Ok(site),
-            None => self.reach(&network).await?.way,
+        let network = self.prepared("find the relays' address")?.network.await?;
+        let (door, host) = match network.door().filter(|_| network.shared) {
+            Some(door) => door,
+            None => self.reachability(&network).await?.door?,
         };
-        site.map(|(door, host)| (door.into(), host))
+        Ok((door.into(), host))
     }
 
     async fn move_relays(&self, why: &str) -> Result<()> {
-        self.go_beside(Share::Links, why).await?;
-        let there = self.until_beside().await;
-        if there.is_err() {
-            *locked(&self.aside) = None;
-        }
-        there
+        self.use_relay_container(Carries::Links, why).await?;
+        self.until_relay_container_runs().await.inspect_err(|_| *locked(&self.relay_container) = None)
     }
 
     fn beside(&self) -> Option<String> {
-        locked(&self.aside).as_ref().map(|aside| aside.why.clone())
+        locked(&self.relay_container).as_ref().map(|container| container.why.clone())
     }
 
     fn allow(&self) -> Option<&'static str> {
@@ -96,10 +87,8 @@ impl Nodes for DockerRuntime {
             return None;
         }
         // Before the network exists, no firewall can have blocked it.
-        let network = locked(&self.ground).as_ref().map(|ground| ground.network.clone());
-        let shared =
-            network.as_ref().and_then(Coming::peek).and_then(|made| made.as_ref().ok().map(|made| made.shared));
-        Some(reachability::allow(shared.unwrap_or(true)))
+        let network = locked(&self.prepared).as_ref().and_then(|prepared| prepared.network.peek()?.clone().ok());
+        Some(reachability::firewall_command(network.is_none_or(|network| network.shared)))
     }
 
     fn path(&self, _node: &NodeName, place: &Place) -> String {
@@ -114,6 +103,6 @@ impl Nodes for DockerRuntime {
     }
 
     fn events(&self) -> Option<mpsc::Receiver<RuntimeEvent>> {
-        locked(&self.events).take()
+        locked(&self.receiver).take()
     }
 }

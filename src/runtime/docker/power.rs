@@ -2,158 +2,119 @@
 
 use std::time::Duration;
 
+use super::DockerRuntime;
+use super::container::Container;
+use super::failure::{PORT_HINT, hinted};
+use super::freezer::{Freezer, cannot_freeze};
 use crate::model::NodeName;
-use crate::runtime::docker::archive;
-use crate::runtime::docker::containers::Node;
-use crate::runtime::docker::failure::{self, hinted};
-use crate::runtime::docker::freezer::Freezer;
-use crate::runtime::docker::{DockerRuntime, node, wait};
-use crate::runtime::ports::{freed, is_free};
-use crate::runtime::{NodeFile, Power, Result, locked};
-
-/// Another program may take a node's port before the node starts. Then another port is tried, this often.
-const PORT_TRIES: usize = 5;
-const KILL_LIMIT: Duration = Duration::from_secs(10);
-
-pub(super) async fn until_freed(here: &Node) {
-    if let Some(port) = here.published() {
-        freed(port).await;
-    }
-}
+use crate::runtime::ports::is_free;
+use crate::runtime::{Power, Result, locked};
 
 impl Power for DockerRuntime {
     async fn start(&self, node: &NodeName) -> Result<()> {
-        let Err(why) = self.start_there(node).await else { return Ok(()) };
-        let Ok(here) = self.node(node, &why.what) else { return Err(why) };
-        match self.engine.docker.inspect_container(&here.id, None).await {
-            // As after `docker container prune`.
-            Err(err) if failure::is_missing(&err) => {
-                let gone = "its container was removed, and its data with it";
-                Err(hinted(
-                    why.what,
-                    gone,
-                    format!("`remove {node}`, then `add {node}`; promote a standby first if it is the primary"),
-                ))
-            }
-            _ => Err(why),
+        let Err(why) = self.start_server(node).await else { return Ok(()) };
+        let Ok(container) = self.container(node, &why.what) else { return Err(why) };
+        // As after `docker container prune`.
+        if matches!(container.find().await, Ok(None)) {
+            let hint = format!("`remove {node}`, then `add {node}`; promote a standby first if it is the primary");
+            return Err(hinted(why.what, "its container was removed, and its data with it", hint));
         }
+        Err(why)
     }
 
     async fn stop(&self, node: &NodeName, limit: Duration) -> Result<()> {
-        let what = format!("stop {node}");
-        let here = self.node(node, &what)?;
-        match self.nodes.held(node) {
-            Some(held) if held.is_idle() => Ok(()),
-            Some(held) => held.stop(&self.engine.docker, &here.id, limit, &what).await,
-            None => node::stop(&self.engine.docker, &here.id, limit, &what).await,
+        let container = self.container(node, &format!("stop {node}"))?;
+        match self.nodes.kept(node) {
+            Some(kept) => kept.stop(&container, limit).await,
+            None => container.stop(limit).await,
         }
     }
 
     async fn kill(&self, node: &NodeName) -> Result<()> {
-        let what = format!("kill {node}");
-        let here = self.node(node, &what)?;
-        self.nodes.let_go(node);
-        node::kill(&self.engine.docker, &here.id, KILL_LIMIT, &what).await
+        let container = self.container(node, &format!("kill {node}"))?;
+        self.nodes.with(node, |entry| entry.kept = None);
+        container.kill().await
     }
 
     async fn freeze(&self, node: &NodeName) -> Result<()> {
-        let what = format!("freeze {node}");
-        let here = self.node(node, &what)?;
-        node::pause(&self.engine.docker, &here.id, true, &what).await
+        self.container(node, &format!("freeze {node}"))?.set_frozen(true).await
     }
 
     async fn thaw(&self, node: &NodeName) -> Result<()> {
-        let what = format!("thaw {node}");
-        let here = self.node(node, &what)?;
-        node::pause(&self.engine.docker, &here.id, false, &what).await
+        self.container(node, &format!("thaw {node}"))?.set_frozen(false).await
     }
 
     fn no_freezer(&self) -> Option<String> {
-        match locked(&self.ground).as_ref().map(|ground| &ground.prepared.freezer) {
-            Some(Freezer::Refuses(why)) => Some(format!("this engine can't freeze containers: {why}")),
-            _ => None,
+        match &locked(&self.prepared).as_ref()?.template.freezer {
+            Freezer::Refuses(why) => Some(cannot_freeze(why)),
+            Freezer::Works | Freezer::Unknown => None,
         }
     }
 
     async fn share(&self, node: &NodeName, thousandths: Option<u32>) -> Result<bool> {
-        let what = format!("give {node} its share of the processors");
-        let here = self.node(node, &what)?;
-        node::share(&self.engine.docker, &here.id, thousandths, &what).await
+        self.container(node, &format!("give {node} its share of the processors"))?.share(thousandths).await
     }
 }
 
 impl DockerRuntime {
-    /// Starts a copy of the template for the first time, on another port if its own was taken meanwhile.
-    async fn first_start(&self, name: &NodeName, files: &[NodeFile], what: &str) -> Result<()> {
-        let ground = self.ground(what)?;
-        let network = ground.network.clone().await?.id;
-        let script = archive::script(files)?;
-        let mut left = PORT_TRIES;
-        loop {
-            let here = self.node(name, what)?;
-            let started = node::first_start(&self.engine.docker, &here.id, script.clone(), &network, &self.turns).await;
-            left -= 1;
-            let Err(refused) = started.map_err(|err| failure::engine(what, &err)) else { return Ok(()) };
-            // Engines word this differently, so try whether the port is free. If the container runs, the port is in use by the container itself.
-            let state = node::state(&self.engine.docker, &here.id, what).await;
-            let down = state.is_ok_and(|state| state.running != Some(true));
-            if left == 0 || !down || here.published().is_none_or(is_free) {
-                return Err(refused);
-            }
-            // The node stays in the table meanwhile, because other tasks look it up.
-            wait::remove(&self.engine.docker, &here.id, what).await?;
-            let other = self.make(&ground, name, here.origin, what).await?;
-            self.nodes.remove(name);
-            self.nodes.insert(name.clone(), other);
-        }
-    }
-
-    /// Releases a held container, or starts a stopped one, the first time with its first files.
-    async fn start_there(&self, node: &NodeName) -> Result<()> {
-        let what = format!("start {node}");
-        let here = self.node(node, &what)?;
-        if let Some(held) = self.held_idle(node) {
-            let gone = held.let_go(&what).await;
-            self.nodes.let_go(node);
-            self.nodes.untell_to_hold(node);
-            gone?;
-            self.tell_running(node).await;
+    /// Releases a kept container, or starts a stopped one, the first time with its first files.
+    async fn start_server(&self, name: &NodeName) -> Result<()> {
+        let what = format!("start {name}");
+        let (node, container) = self.node(name, &what)?;
+        if let Some(kept) = self.nodes.kept_idle(name) {
+            let released = kept.release(&what).await;
+            self.nodes.with(name, |entry| {
+                entry.kept = None;
+                entry.is_marked = false;
+            });
+            released?;
+            kept.report_running().await;
             return Ok(());
         }
-        self.place(node, &here, &what)?.no_more_held(&what).await?;
+        self.remove_mark(name, &container).await?;
         self.until_probe_is_gone().await;
-        let files = self.nodes.take_files(node);
-        let started = match &files {
-            Some(files) => self.first_start(node, files, &what).await,
+        let started = match self.nodes.take_first_files(name) {
+            Some(files) => {
+                self.first_start(name, &files, &what).await.inspect_err(|_| self.nodes.set_first_files(name, files))
+            }
             None => {
-                until_freed(&here).await;
-                self.engine.docker.start_container(&here.id, None).await.map_err(|err| failure::engine(&what, &err))
+                node.until_port_is_free().await;
+                container.start().await
             }
         };
-        if let Some(files) = files.filter(|_| started.is_err() && self.nodes.get(node).is_some()) {
-            self.nodes.keep_files(node.clone(), files);
-        }
-        let Err(err) = started else { return self.connect_tunnel(node, &what).await };
+        let Err(err) = started else { return self.connect_tunnel(name, &what).await };
         // Engines word errors differently, but the container's state can be checked if the engine answers.
-        let Ok(state) = node::state(&self.engine.docker, &here.id, &what).await else { return Err(err) };
+        let Ok(state) = container.state().await else { return Err(err) };
         if state.paused == Some(true) {
-            Err(hinted(what, "it is frozen", format!("thaw {node}")))
-        } else if err.hint.is_none() && state.running != Some(true) && !here.published().is_none_or(is_free) {
-            Err(hinted(what, err.why, failure::PORT_HINT))
+            Err(hinted(what, "it is frozen", format!("thaw {name}")))
+        } else if err.hint.is_none() && state.running != Some(true) && !node.published().is_none_or(is_free) {
+            Err(hinted(what, err.why, PORT_HINT))
         } else {
             Err(err)
         }
     }
 
+    /// Removes the mark that keeps the container at its next start. The mark may still be there if the first process was killed before it read it.
+    pub(super) async fn remove_mark(&self, node: &NodeName, container: &Container) -> Result<()> {
+        if self.nodes.with(node, |entry| std::mem::take(&mut entry.is_marked)) != Some(true) {
+            return Ok(());
+        }
+        let removed = self.pack(&container.what)?.mark_kept(false)?.upload(container).await;
+        if removed.is_err() {
+            self.nodes.with(node, |entry| entry.is_marked = true);
+        }
+        removed
+    }
+
     /// Directs the tunnel of a node without a port on this host to its newly started container.
     pub(super) async fn connect_tunnel(&self, name: &NodeName, what: &str) -> Result<()> {
-        let here = self.node(name, what)?;
-        let Some(tunnel) = &here.tunnel else { return Ok(()) };
-        self.until_beside().await?;
-        let network = self.ground(what)?.network.await?;
+        let (node, container) = self.node(name, what)?;
+        let Some(tunnel) = node.tunnel else { return Ok(()) };
+        self.until_relay_container_runs().await?;
+        let network = self.prepared(what)?.network.await?;
         // A container that has already ended has no address, and its end is reported as an event.
-        if let Ok(address) = node::address(&self.engine.docker, &here.id, &network.id, what).await {
-            tunnel.lead(Some(address));
+        if let Ok(address) = container.address(Some(&network.id)).await {
+            tunnel.point_to(Some(address));
         }
         Ok(())
     }

@@ -2,17 +2,20 @@
 
 use std::env;
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use bollard::models::ImageInspect;
 use bollard::query_parameters::{CreateImageOptionsBuilder, RemoveImageOptionsBuilder};
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use sha2::{Digest as _, Sha256};
 
-use crate::runtime::docker::connection::Engine;
-use crate::runtime::docker::failure::{self, hinted, plain};
-use crate::runtime::docker::{labels, leftovers};
+use super::connection::Engine;
+use super::failure::{Failed as _, hinted, plain, unless_missing};
+use super::{labels, leftovers};
+use crate::runtime::hash::hex;
 use crate::runtime::{Result, RuntimeError, owner};
 
 const REPOSITORY: &str = "replab/relay";
@@ -38,24 +41,16 @@ struct Parts {
 
 /// Finds or makes the image of this program, or of the `named` one, and removes older ones.
 pub(super) async fn ensure(engine: &Engine, named: Option<&Path>) -> Result<Program> {
-    let engine_version = engine.docker.version().await.map_err(|err| failure::engine(WHAT, &err))?;
-    let parts = parts(&engine_version.arch.unwrap_or_default(), named)?;
-    // Images of other machines that share the engine must stay.
-    let machine = owner::machine();
-    let name = name(&parts).map_err(|err| plain(WHAT, err.to_string()))?;
-    let name = format!("{machine}-{name}");
+    let arch = engine.docker.version().await.failed(WHAT)?.arch.unwrap_or_default();
+    let parts = parts(&arch, named)?;
+    let (machine, entrypoint) = (owner::machine(), parts.entrypoint.clone());
+    let name = format!("{machine}-{}", hash(&parts).failed(WHAT)?);
     let tagged = format!("{REPOSITORY}:{name}");
-    let entrypoint = parts.entrypoint.clone();
-    match engine.docker.inspect_image(&tagged).await {
-        Ok(found) => {
-            let image = found.id.ok_or_else(|| plain(WHAT, "the engine told no id"))?;
-            return Ok(Program { image, entrypoint });
-        }
-        Err(err) if failure::is_missing(&err) => {}
-        Err(err) => return Err(failure::engine(WHAT, &err)),
+    let id_of = |found: ImageInspect| found.id.ok_or_else(|| plain(WHAT, "the engine told no id"));
+    if let Some(found) = unless_missing(engine.docker.inspect_image(&tagged).await, WHAT)? {
+        return Ok(Program { image: id_of(found)?, entrypoint });
     }
-    let packed = tokio::task::spawn_blocking(move || pack(&parts)).await.map_err(|err| plain(WHAT, err.to_string()))?;
-    let packed = packed.map_err(|err| plain(WHAT, err.to_string()))?;
+    let packed = tokio::task::spawn_blocking(move || pack(&parts)).await.failed(WHAT)?.failed(WHAT)?;
     let options = CreateImageOptionsBuilder::new()
         .from_src("-")
         .repo(REPOSITORY)
@@ -64,14 +59,14 @@ pub(super) async fn ensure(engine: &Engine, named: Option<&Path>) -> Result<Prog
         .build();
     let docker = engine.patient(LIMIT);
     let made = docker.create_image(Some(options), Some(bollard::body_full(Bytes::from(packed))), None);
-    made.try_collect::<Vec<_>>().await.map_err(|err| failure::engine(WHAT, &err))?;
-    let found = engine.docker.inspect_image(&tagged).await.map_err(|err| failure::engine(WHAT, &err))?;
-    let image = found.id.ok_or_else(|| plain(WHAT, "the engine told no id"))?;
-    sweep(engine, &format!("{REPOSITORY}:{machine}-"), &image).await;
+    made.try_collect::<Vec<_>>().await.failed(WHAT)?;
+    let image = id_of(engine.docker.inspect_image(&tagged).await.failed(WHAT)?)?;
+    // Images of other machines that share the engine must stay.
+    remove_older(engine, &format!("{REPOSITORY}:{machine}-"), &image).await;
     Ok(Program { image, entrypoint })
 }
 
-async fn sweep(engine: &Engine, ours: &str, image: &str) {
+async fn remove_older(engine: &Engine, ours: &str, image: &str) {
     let all = leftovers::templates(engine).await.unwrap_or_default();
     for old in all.into_iter().filter(|old| old.name.starts_with(ours) && old.id != image) {
         let options = RemoveImageOptionsBuilder::new().force(false).build();
@@ -86,7 +81,7 @@ async fn sweep(engine: &Engine, ours: &str, image: &str) {
 fn parts(arch: &str, named: Option<&Path>) -> Result<Parts> {
     let arch = ARCHITECTURES.iter().find(|(theirs, _)| *theirs == arch).map_or(arch, |(_, ours)| ours);
     // Other programs lie next to the file itself, not next to a link to it.
-    let own = env::current_exe().and_then(fs::canonicalize).map_err(|err| plain(WHAT, err.to_string()))?;
+    let own = env::current_exe().and_then(fs::canonicalize).failed(WHAT)?;
     let alone =
         |file: PathBuf| Parts { files: vec![("replab".to_owned(), file)], entrypoint: vec!["/replab".to_owned()] };
     // Release archives have them in the folder `relays`.
@@ -98,19 +93,13 @@ fn parts(arch: &str, named: Option<&Path>) -> Result<Parts> {
             running(named.unwrap_or(Path::new("/proc/self/exe")))
                 .map_err(|err| plain(WHAT, format!("this program can't be read: {err}")))
         }
-        None => match beside.into_iter().find(|file| file.exists()) {
-            Some(file) => Ok(alone(file)),
-            None => Err(unfit(arch)),
-        },
+        None => beside.into_iter().find(|file| file.exists()).map(alone).ok_or_else(|| unfit(arch)),
     }
 }
 
 fn unfit(arch: &str) -> RuntimeError {
-    let why = format!(
-        "a container must carry the links, and it needs a replab for Linux on {arch}; this replab is for {} on {}",
-        env::consts::OS,
-        env::consts::ARCH
-    );
+    let ours = format!("this replab is for {} on {}", env::consts::OS, env::consts::ARCH);
+    let why = format!("a container must carry the links, and it needs a replab for Linux on {arch}; {ours}");
     let hint =
         format!("set {OTHER}=FILE to a static replab for Linux on {arch} (docs/platforms.md says how to build one)");
     hinted(WHAT, why, hint)
@@ -154,14 +143,13 @@ fn names_of(library: &Path) -> std::io::Result<Vec<String>> {
 }
 
 /// A hash of the files' paths, inodes, sizes and times.
-fn name(parts: &Parts) -> std::io::Result<String> {
-    use std::os::unix::fs::MetadataExt as _;
+fn hash(parts: &Parts) -> std::io::Result<String> {
     let mut sum = Sha256::new();
     for (path, file) in &parts.files {
         let meta = fs::metadata(file)?;
         sum.update(format!("{path} {} {} {}.{}\n", meta.ino(), meta.len(), meta.mtime(), meta.mtime_nsec()));
     }
-    Ok(sum.finalize().iter().take(12).map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex(&sum.finalize()[..12]))
 }
 
 fn pack(parts: &Parts) -> std::io::Result<Vec<u8>> {
@@ -213,6 +201,6 @@ mod tests {
         assert!(parts.files.iter().all(|(_, file)| file.exists()));
         let libraries = parts.files.len() - 1;
         assert_eq!(libraries > 0, parts.entrypoint.len() > 1, "{:?}", parts.entrypoint);
-        assert_eq!(name(&parts).expect("named"), name(&parts).expect("named"));
+        assert_eq!(hash(&parts).expect("named"), hash(&parts).expect("named"));
     }
 }

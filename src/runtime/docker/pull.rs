@@ -9,10 +9,10 @@ use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::{Stream, StreamExt};
 use tokio::time::timeout;
 
-use crate::runtime::docker::connection::Engine;
-use crate::runtime::docker::failure::{self, hinted};
-use crate::runtime::docker::image::{Image, ImageChoice, find_image};
-use crate::runtime::docker::text::safe_text;
+use super::connection::Engine;
+use super::failure::{self, hinted};
+use super::image::{Image, ImageChoice, find_image};
+use super::text::safe_text;
 use crate::runtime::{Progress, Result};
 
 /// How long the engine may be silent. Before its first line it gets a token, the tag and the manifest; after a broken layer it waits for up to 20 s.

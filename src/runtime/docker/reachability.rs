@@ -1,27 +1,24 @@
 //! Finds out whether this host and an engine's containers reach each other, by a container that tries if it isn't known otherwise.
 
-use std::collections::HashMap;
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bollard::Docker;
-use bollard::models::{ContainerCreateBody, HealthConfig, HostConfig, PortBinding};
-use bollard::query_parameters::CreateContainerOptions;
+use bollard::models::ContainerCreateBody;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, select_ok};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::confine::{self, TCP_PORT};
+use super::container::Container;
+use super::failure::{Failed as _, hinted};
+use super::network::{self, LabNetwork, is_own_address};
+use super::{DockerRuntime, labels};
 use crate::relay::Door;
-use crate::runtime::docker::confine::{self, Limits};
-use crate::runtime::docker::failure::{self, hinted, plain};
-use crate::runtime::docker::image::{self, Image};
-use crate::runtime::docker::network::{self, LabNetwork, is_own_address};
-use crate::runtime::docker::{DockerRuntime, labels, wait};
-use crate::runtime::{Owner, Result, RuntimeError};
+use crate::runtime::{Result, RuntimeError};
 
 const WHAT: &str = "try what containers and this host reach of each other";
 /// The name that engines on another host give to this one.
@@ -36,8 +33,6 @@ const PORT_LIMIT: Duration = Duration::from_secs(5);
 const AGAIN: Duration = Duration::from_millis(50);
 /// A connection to a port of this host succeeds or fails long before this.
 const KNOCK_LIMIT: Duration = Duration::from_millis(500);
-/// The published port of the container. No server listens there.
-const PORT: &str = "5432/tcp";
 /// How the container connects to this host: with a program that every image has.
 const TRY: &str = "pg_isready -q -t 1";
 /// Detects in the container whether a connection reached it. No server listens there, so its kernel answers each connection with a reset and
@@ -60,153 +55,120 @@ const CAME: i64 = 10;
 const NOBODY_CAME: i64 = 11;
 
 #[derive(Clone, Debug)]
-pub(super) struct Reach {
+pub(super) struct Reachability {
     /// Whether published ports of containers are at 127.0.0.1 of this host.
     pub(super) ports: bool,
     /// Where relays must listen, and the name of this host in containers; an error says why containers don't reach it.
-    pub(super) way: Result<(Door, String)>,
+    pub(super) door: Result<(Door, String)>,
 }
+
+/// A door with its listening socket, and its host name in containers.
+type OpenDoor = (TcpListener, Door, String);
 
 impl DockerRuntime {
     /// Tries whether containers and this host reach each other; the result is kept until `prepare` runs again.
-    pub(super) async fn reach(&self, network: &LabNetwork) -> Result<Reach> {
-        let mut known = self.reach.lock().await;
-        if let Some(reach) = &*known {
-            return Ok(reach.clone());
+    pub(super) async fn reachability(&self, network: &LabNetwork) -> Result<Reachability> {
+        let mut known = self.reachability.lock().await;
+        if let Some(known) = &*known {
+            return Ok(known.clone());
         }
-        let probe = Probe { docker: &self.engine.docker, owner: &self.owner, image: &self.image, network };
-        let (id, doors) = probe.make().await?;
-        let reach = probe.try_both_ways(&id, doors).await;
-        let docker = self.engine.docker.clone();
+        let (probe, doors) = self.make_probe(network).await?;
+        let found = try_both_ways(&probe, network, doors).await;
         // Remove it while nodes are being made.
-        let going = self.flights.spawn(async move {
-            if let Err(error) = wait::remove(&docker, &id, WHAT).await {
+        let removal = self.tasks.spawn(async move {
+            if let Err(error) = probe.remove().await {
                 tracing::warn!(%error, "replab clean removes what is left");
             }
         });
-        *self.probe.lock().await = Some(going);
-        *known = Some(reach.clone()?);
-        reach
+        *self.probe_removal.lock().await = Some(removal);
+        Ok(known.insert(found?).clone())
     }
 
     /// Waits until the container that tried is removed: Docker 20.10 loses count of a network's endpoints
     /// if containers join and leave it at the same moment.
     pub(super) async fn until_probe_is_gone(&self) {
-        let mut going = self.probe.lock().await;
-        if let Some(removal) = &mut *going {
+        let mut removal = self.probe_removal.lock().await;
+        if let Some(task) = &mut *removal {
             // If the removal failed, `replab clean` finds the container.
-            drop(removal.await);
-            *going = None;
+            drop(task.await);
+            *removal = None;
         }
     }
-}
 
-#[derive(Debug)]
-struct Probe<'a> {
-    docker: &'a Docker,
-    owner: &'a Owner,
-    image: &'a Image,
-    network: &'a LabNetwork,
-}
-
-/// A door with its listening socket, and its host name in containers.
-type OpenDoor = (TcpListener, Door, String);
-/// The first door that a container reached.
-type FirstConnection = BoxFuture<'static, std::io::Result<(Door, String)>>;
-
-impl Probe<'_> {
-    async fn make(&self) -> Result<(String, Vec<OpenDoor>)> {
+    /// Opens the doors, and creates a container that tries each of them.
+    async fn make_probe(&self, network: &LabNetwork) -> Result<(Container, Vec<OpenDoor>)> {
         let (mut doors, mut script) = (Vec::new(), String::new());
-        for (door, name) in self.network.ways() {
+        for (door, name) in network.ways() {
             // The bridge may appear only with the network's first container, which is this one. If it appears on another host, no connection comes.
             if let Ok(listener) = door.socket().and_then(|socket| socket.listen(16)) {
-                let port = listener.local_addr().map_err(|err| plain(WHAT, err.to_string()))?.port();
-                script += &format!("{TRY} -h {name} -p {port} &\n");
+                script += &format!("{TRY} -h {name} -p {} &\n", listener.local_addr().failed(WHAT)?.port());
                 doors.push((listener, door, name));
             }
         }
-        script += if self.network.shared { "wait" } else { WATCH };
-        let made = self.docker.create_container(None::<CreateContainerOptions>, self.container(script)).await;
-        Ok((made.map_err(|err| failure::engine(WHAT, &err))?.id, doors))
-    }
-
-    /// Starts the container and waits for the result in both directions. If only the way to this host is
-    /// unknown, the first connection ends the wait; else the end of the container's tries does.
-    async fn try_both_ways(&self, id: &str, doors: Vec<OpenDoor>) -> Result<Reach> {
-        let shared = self.network.shared;
-        let mut names: Vec<String> = doors.iter().map(|(_, _, name)| name.clone()).collect();
-        names.dedup();
-        let mut coming = first_connection(doors);
-        let elsewhere = self.network.gateway.map(|(gateway, _)| gateway).filter(|gateway| !is_own_address(*gateway));
-        self.docker.start_container(id, None).await.map_err(|err| failure::engine(WHAT, &err))?;
-        let mut end = Instant::now() + WAY_LIMIT;
-        let here = shared || elsewhere.is_some_and(is_own_address);
-        let port = if shared { None } else { self.published(id).await? };
-        let (knocked, answered) = (AtomicBool::new(false), AtomicBool::new(false));
-        let mut stopped = pin!(wait::stopped(self.docker, id));
-        let mut knocks = pin!(knock(port, &knocked, &answered));
-        let mut way = None;
-        let code = loop {
-            tokio::select! {
-                biased;
-                came = &mut coming, if way.is_none() => {
-                    way = Some(came);
-                    if shared {
-                        break None;
-                    }
-                    end = end.min(Instant::now() + PORT_LIMIT);
-                }
-                code = timeout_at(end, stopped.as_mut()) => break code.ok().and_then(std::result::Result::ok),
-                never = &mut knocks => match never {},
-            }
-        };
-        if way.is_none() {
-            way = timeout(LATE, coming).await.ok();
-        }
-        let way = way.and_then(std::result::Result::ok);
-        // A container that came through its network's own gateway shares that with this host, so ports are here too.
-        let gateway = way.as_ref().is_some_and(|(door, _)| !door.is_own() && !door.address().ip().is_unspecified());
-        let ports = match code {
-            Some(CAME) => true,
-            // If this host never tried to connect, nothing is known: a container that has ended by then has no port any more.
-            Some(NOBODY_CAME) => !knocked.load(Ordering::Relaxed),
-            _ => answered.load(Ordering::Relaxed),
-        };
-        Ok(Reach { ports: ports || shared || gateway, way: way.ok_or_else(|| no_way(here, shared, &names.join(", "))) })
-    }
-
-    async fn published(&self, id: &str) -> Result<Option<u16>> {
-        let found = self.docker.inspect_container(id, None).await.map_err(|err| failure::engine(WHAT, &err))?;
-        let mut ports = found.network_settings.and_then(|settings| settings.ports).unwrap_or_default();
-        let bindings = ports.remove(PORT).flatten().unwrap_or_default();
-        Ok(bindings.into_iter().find_map(|binding| binding.host_port?.parse().ok()))
-    }
-
-    fn container(&self, script: String) -> ContainerCreateBody {
-        let binding = PortBinding { host_ip: Some(Ipv4Addr::LOCALHOST.to_string()), host_port: Some(String::new()) };
-        let ports = HashMap::from([(PORT.to_owned(), Some(vec![binding]))]);
-        ContainerCreateBody {
-            image: Some(self.image.id.clone()),
-            user: Some(confine::USER.to_owned()),
-            entrypoint: Some(["/bin/sh", "-c"].map(str::to_owned).to_vec()),
-            cmd: Some(vec![script]),
-            labels: Some(labels::of_lab(self.owner)),
-            exposed_ports: Some(vec![PORT.to_owned()]),
-            healthcheck: Some(HealthConfig { test: Some(vec!["NONE".to_owned()]), ..HealthConfig::default() }),
-            host_config: Some(HostConfig {
-                network_mode: Some(network::name(self.owner)),
-                // If the network is on this host, so are its ports, and none must be published.
-                port_bindings: (!self.network.shared).then_some(ports),
-                tmpfs: Some(image::instead_of_volumes(&self.image.volumes)),
-                ..confine::host_config(Limits::default())
-            }),
-            ..ContainerCreateBody::default()
-        }
+        script += if network.shared { "wait" } else { WATCH };
+        // If the network is on this host, so are its ports, and none must be published. No server listens at that port.
+        let any_port = (!network.shared).then(String::new);
+        let (image, name) = (&self.image, network::name(&self.owner));
+        let body = confine::online(&image.id, &image.volumes, &["/bin/sh", "-c"], name, any_port);
+        let body = ContainerCreateBody { cmd: Some(vec![script]), labels: Some(labels::of_lab(&self.owner)), ..body };
+        Ok((Container::create(&self.engine.docker, body, WHAT).await?, doors))
     }
 }
 
-/// Waits for the first container at any of these doors.
-fn first_connection(doors: Vec<OpenDoor>) -> FirstConnection {
+/// Starts the container and waits for the result in both directions. If only the way to this host is
+/// unknown, the first connection ends the wait; else the end of the container's tries does.
+async fn try_both_ways(probe: &Container, network: &LabNetwork, doors: Vec<OpenDoor>) -> Result<Reachability> {
+    let shared = network.shared;
+    let mut names: Vec<String> = doors.iter().map(|(_, _, name)| name.clone()).collect();
+    names.dedup();
+    let mut coming = first_connection(doors);
+    let elsewhere = network.gateway.map(|(gateway, _)| gateway).filter(|gateway| !is_own_address(*gateway));
+    probe.start().await?;
+    let mut end = Instant::now() + WAY_LIMIT;
+    let here = shared || elsewhere.is_some_and(is_own_address);
+    let port = if shared { None } else { published_port(probe).await? };
+    let (knocked, answered) = (AtomicBool::new(false), AtomicBool::new(false));
+    let mut stopped = pin!(probe.stopped());
+    let mut knocks = pin!(knock(port, &knocked, &answered));
+    let mut way = None;
+    let code = loop {
+        tokio::select! {
+            biased;
+            came = &mut coming, if way.is_none() => {
+                way = Some(came);
+                if shared {
+                    break None;
+                }
+                end = end.min(Instant::now() + PORT_LIMIT);
+            }
+            code = timeout_at(end, stopped.as_mut()) => break code.ok().and_then(Result::ok),
+            never = &mut knocks => match never {},
+        }
+    };
+    if way.is_none() {
+        way = timeout(LATE, coming).await.ok();
+    }
+    let way = way.and_then(std::io::Result::ok);
+    // A container that came through its network's own gateway shares that with this host, so ports are here too.
+    let gateway = way.as_ref().is_some_and(|(door, _)| !door.is_own() && !door.address().ip().is_unspecified());
+    let ports = match code {
+        Some(CAME) => true,
+        // If this host never tried to connect, nothing is known: a container that has ended by then has no port any more.
+        Some(NOBODY_CAME) => !knocked.load(Ordering::Relaxed),
+        _ => answered.load(Ordering::Relaxed),
+    };
+    let door = way.ok_or_else(|| no_way(here, shared, &names.join(", ")));
+    Ok(Reachability { ports: ports || shared || gateway, door })
+}
+
+async fn published_port(probe: &Container) -> Result<Option<u16>> {
+    let mut ports = probe.inspect().await?.network_settings.and_then(|settings| settings.ports).unwrap_or_default();
+    let bindings = ports.remove(TCP_PORT).flatten().unwrap_or_default();
+    Ok(bindings.into_iter().find_map(|binding| binding.host_port?.parse().ok()))
+}
+
+/// Waits for the first container at any of these doors, and returns that door.
+fn first_connection(doors: Vec<OpenDoor>) -> BoxFuture<'static, std::io::Result<(Door, String)>> {
     let comes = |(listener, door, name): OpenDoor| {
         async move {
             loop {
@@ -250,41 +212,32 @@ impl LabNetwork {
 }
 
 pub(super) fn no_ports(engine: &str) -> RuntimeError {
-    hinted(
-        "reach a container's port",
-        format!(
-            "containers run, but their ports are not at 127.0.0.1 here: the engine ({engine}) is on another machine, or replab \
-             runs in a container"
-        ),
-        "leave out --relays here; or --runtime process",
-    )
+    let why = format!(
+        "containers run, but their ports are not at 127.0.0.1 here: the engine ({engine}) is on another machine, or replab \
+         runs in a container"
+    );
+    hinted("reach a container's port", why, "leave out --relays here; or --runtime process")
 }
 
 /// `here`: the network may be on this host.
 fn no_way(here: bool, shared: bool, names: &str) -> RuntimeError {
-    let what = "link nodes through this host";
+    let (what, why) = ("link nodes through this host", "no connection of a container reaches this host");
     if here {
-        let why =
-            format!("no connection of a container reaches this host at {names}: a firewall drops it, most likely");
-        return hinted(
-            what,
-            why,
-            format!("allow it: {}; or leave out --relays here, or --runtime process", allow(shared)),
-        );
+        let hint = format!("allow it: {}; or leave out --relays here, or --runtime process", firewall_command(shared));
+        return hinted(what, format!("{why} at {names}: a firewall drops it, most likely"), hint);
     }
-    let why = format!("no connection of a container reaches this host (tried: {names})");
-    hinted(what, why, "leave out --relays here; or --runtime process")
+    hinted(what, format!("{why} (tried: {names})"), "leave out --relays here; or --runtime process")
 }
 
 /// The command that lets containers through this host's firewall until the next boot.
-pub(super) fn allow(shared: bool) -> &'static str {
-    if shared { ALLOW } else { ALLOW_LATE }
+pub(super) fn firewall_command(shared: bool) -> &'static str {
+    if shared {
+        "sudo iptables -I INPUT -i br-+ -p tcp -j ACCEPT"
+    } else {
+        // Podman makes a bridge only with the network's first container.
+        "sudo iptables -I INPUT -i podman+ -p tcp -j ACCEPT"
+    }
 }
-
-/// For engines that make a bridge with its network.
-const ALLOW: &str = "sudo iptables -I INPUT -i br-+ -p tcp -j ACCEPT";
-/// For engines that make a bridge with its first container: Podman.
-const ALLOW_LATE: &str = "sudo iptables -I INPUT -i podman+ -p tcp -j ACCEPT";
 
 #[cfg(test)]
 mod tests {

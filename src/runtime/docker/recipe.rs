@@ -8,10 +8,10 @@ use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-use crate::runtime::docker::connection::Engine;
-use crate::runtime::docker::failure::{hinted, plain};
-use crate::runtime::docker::image::{Image, ImageChoice, find_image};
-use crate::runtime::docker::text::safe_text;
+use super::connection::Engine;
+use super::failure::{Failed as _, hinted, plain};
+use super::image::{Image, ImageChoice, find_image};
+use super::text::safe_text;
 use crate::runtime::{Progress, Result};
 
 const SCRIPTS: [(&str, &str); 2] = [
@@ -60,18 +60,16 @@ pub async fn build(engine: &Engine, choice: &ImageChoice, progress: &Progress) -
     if let Some(why) = build_refusal(choice) {
         return Err(plain(what, why));
     }
-    let folder = tempfile::tempdir().map_err(|err| plain(&what, err.to_string()))?;
-    let child = laid_out(folder.path(), choice, &engine.docker_host())
-        .map_err(|err| plain(&what, err.to_string()))?
-        .spawn()
-        .map_err(|err| plain(&what, format!("bash can't be run: {err}")))?;
+    let folder = tempfile::tempdir().failed(&what)?;
+    let mut recipe = write_recipe(folder.path(), choice, &engine.docker_host()).failed(&what)?;
+    let child = recipe.spawn().map_err(|err| plain(&what, format!("bash can't be run: {err}")))?;
     follow(Building(child), &what, &name, progress).await?;
     let found = find_image(engine, &ImageChoice { explicit: Some(name), ..choice.clone() }).await?;
     found.ok_or_else(|| plain(what, "the recipe ended well, but the image isn't here"))
 }
 
 /// Writes the recipe into this folder, which is gone when the user reads the recipe's messages: so they name replab's own command for another try.
-fn laid_out(folder: &Path, choice: &ImageChoice, host: &str) -> io::Result<Command> {
+fn write_recipe(folder: &Path, choice: &ImageChoice, host: &str) -> io::Result<Command> {
     for (file, text) in SCRIPTS {
         std::fs::write(folder.join(file), text)?;
     }
@@ -92,8 +90,7 @@ struct Building(Child);
 
 impl Drop for Building {
     fn drop(&mut self) {
-        let pid = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-        if let Some(pid) = pid {
+        if let Some(pid) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
             // Fails if the build has just ended.
             let _ = kill_process(pid, Signal::TERM);
         }
@@ -113,7 +110,7 @@ async fn follow(mut building: Building, what: &str, name: &str, progress: &Progr
             }
         }
     }
-    let status = building.0.wait().await.map_err(|err| plain(what, err.to_string()))?;
+    let status = building.0.wait().await.failed(what)?;
     if status.success() {
         return Ok(());
     }
@@ -162,7 +159,7 @@ mod tests {
     async fn what_is_to_be_run_again_is_still_there() {
         let folder = tempfile::tempdir().expect("a folder");
         let choice = ImageChoice { explicit: None, major: 17 };
-        let mut command = laid_out(folder.path(), &choice, "unix:///nowhere").expect("written");
+        let mut command = write_recipe(folder.path(), &choice, "unix:///nowhere").expect("written");
         // Whoever runs it: that it needs root is what the recipe says before it does anything.
         let child = command.env("BASH_FUNC_id%%", "() { echo 1000; }").spawn().expect("bash");
         let (progress, _phases) = tokio::sync::mpsc::unbounded_channel();

@@ -3,12 +3,12 @@
 
 use std::path::PathBuf;
 
+use super::failure::{hinted, plain};
+use super::network::{self, PendingNetwork};
+use super::relay_container::{Carries, RelayContainer};
+use super::{DockerRuntime, program, reachability};
 use crate::relay::helper::Helper;
-use crate::runtime::Result;
-use crate::runtime::docker::failure::{hinted, plain};
-use crate::runtime::docker::network::{self, Coming};
-use crate::runtime::docker::relay_container::{self, Beside};
-use crate::runtime::docker::{DockerRuntime, locked, program, reachability};
+use crate::runtime::{Result, locked};
 
 /// A reason for relays in a container, found by a try.
 pub const NO_PORTS: &str = "this host does not reach the ports of containers";
@@ -25,22 +25,6 @@ pub enum Relays {
     Here,
     /// In a container on the nodes' network, even if nodes reach this host.
     Beside,
-}
-
-/// Which connections go through the relay container.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Share {
-    /// Links between nodes; the nodes' ports are on this host.
-    Links,
-    /// All connections, because no port of a node is on this host.
-    All,
-}
-
-#[derive(Debug)]
-pub(super) struct Aside {
-    beside: Beside,
-    share: Share,
-    pub(super) why: String,
 }
 
 impl DockerRuntime {
@@ -63,7 +47,7 @@ impl DockerRuntime {
     /// then on instead. May make the lab's network, which `destroy_all` removes.
     pub async fn prove(&self, links: bool) -> Result<()> {
         if let Some(why) = self.untried() {
-            return self.go_beside(Share::All, &why).await;
+            return self.use_relay_container(Carries::All, &why).await;
         }
         let may_move = self.relays == Relays::Auto;
         // If so, the first standby's own connection proves the rest.
@@ -75,12 +59,12 @@ impl DockerRuntime {
         if enough && network.shared {
             return Ok(());
         }
-        let found = self.reach(&network).await?;
-        match found.way {
-            _ if !found.ports && may_move => self.go_beside(Share::All, NO_PORTS).await,
+        let found = self.reachability(&network).await?;
+        match found.door {
+            _ if !found.ports && may_move => self.use_relay_container(Carries::All, NO_PORTS).await,
             _ if !found.ports => Err(reachability::no_ports(&self.engine.place())),
-            Err(_) if may_move => self.go_beside(Share::All, NO_WAY).await,
-            way if links => way.map(drop),
+            Err(_) if may_move => self.use_relay_container(Carries::All, NO_WAY).await,
+            door if links => door.map(drop),
             _ => Ok(()),
         }
     }
@@ -104,59 +88,55 @@ impl DockerRuntime {
             return Ok((Err(why.clone()), Err(why)));
         }
         let network = self.network().await?;
-        let found = self.reach(&network).await?;
+        let found = self.reachability(&network).await?;
         let ports = if found.ports { Ok(()) } else { Err(reachability::no_ports(&self.engine.place())) };
-        Ok((ports, found.way.map(drop)))
+        Ok((ports, found.door.map(drop)))
     }
 
     /// Starts the relay container and waits until it runs.
     pub async fn try_beside(&self) -> Result<()> {
-        self.go_beside(Share::All, "it is tried").await?;
-        self.until_beside().await
+        self.use_relay_container(Carries::All, "it is tried").await?;
+        self.until_relay_container_runs().await
     }
 
     /// Makes relays run in a container from now on. Returns once the image exists; the container starts in the background.
-    pub(super) async fn go_beside(&self, share: Share, why: &str) -> Result<()> {
+    pub(super) async fn use_relay_container(&self, carries: Carries, why: &str) -> Result<()> {
         if self.relays == Relays::Here {
             let hint = "leave --relays out, or --relays beside";
             return Err(hinted("run relays beside the nodes", "`--relays here` keeps them in this program", hint));
         }
         program::ensure(&self.engine, self.program.as_deref()).await?;
         let network = self.network();
-        let mut aside = locked(&self.aside);
-        if aside.is_none() {
-            *locked(&self.coming) = Some(network.clone());
-            let (engine, owner) = (self.engine.clone(), self.owner.clone());
-            let (flights, tell, program) = (self.flights.clone(), self.tell.clone(), self.program.clone());
-            let beside = Beside::begin(relay_container::Maker { engine, owner, network, program, flights, tell });
-            *aside = Some(Aside { beside, share, why: why.to_owned() });
-        }
+        locked(&self.relay_container).get_or_insert_with(|| {
+            *locked(&self.early_network) = Some(network.clone());
+            RelayContainer::begin(self, network, carries, why)
+        });
         Ok(())
     }
 
     /// Waits until the relay container runs, if one is needed.
-    pub(super) async fn until_beside(&self) -> Result<()> {
-        let there = locked(&self.aside).as_ref().map(|aside| aside.beside.there());
-        match there {
-            Some(there) => there.await,
-            None => Ok(()),
-        }
+    pub(super) async fn until_relay_container_runs(&self) -> Result<()> {
+        let Some(started) = locked(&self.relay_container).as_ref().map(RelayContainer::started) else { return Ok(()) };
+        started.await
     }
 
     /// The relay container, if links go through one.
     pub(super) fn helper(&self) -> Option<Helper> {
-        locked(&self.aside).as_ref().map(|aside| aside.beside.helper.clone())
+        locked(&self.relay_container).as_ref().map(|container| container.helper.clone())
     }
 
     /// The relay container, if all connections go through it.
     pub(super) fn helper_for_all(&self) -> Option<Helper> {
-        let aside = locked(&self.aside);
-        aside.as_ref().filter(|aside| aside.share == Share::All).map(|aside| aside.beside.helper.clone())
+        let container = locked(&self.relay_container);
+        container
+            .as_ref()
+            .filter(|container| container.carries == Carries::All)
+            .map(|container| container.helper.clone())
     }
 
     /// The lab's network: the one that is being made, else it is looked up, or made if it doesn't exist.
-    pub(super) fn network(&self) -> Coming {
-        let begun = locked(&self.coming).take();
-        begun.unwrap_or_else(|| network::begin(&self.engine.docker, &self.owner, &self.flights))
+    pub(super) fn network(&self) -> PendingNetwork {
+        let begun = locked(&self.early_network).take();
+        begun.unwrap_or_else(|| network::begin(&self.engine.docker, &self.owner, &self.tasks))
     }
 }

@@ -2,9 +2,12 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bollard::{API_DEFAULT_VERSION, Docker};
+
+use super::container::Container;
+use crate::runtime::locked;
 
 /// The request's method and the end of its path, then the status and body of the answer.
 pub(super) type Answer = (&'static str, &'static str, u16, Vec<u8>);
@@ -33,8 +36,13 @@ impl Scripted {
         Self { _folder: folder, docker, asked }
     }
 
+    /// The container that the tests' answers name.
+    pub(super) fn container(&self) -> Container {
+        Container::new(&self.docker, "c1", "test")
+    }
+
     pub(super) fn asked(&self) -> Vec<String> {
-        self.asked.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        locked(&self.asked).clone()
     }
 }
 
@@ -54,7 +62,7 @@ fn answer(mut stream: &UnixStream, answers: &mut Vec<Answer>, heard: &Mutex<Vec<
     }
     let mut body = vec![0; length];
     reader.read_exact(&mut body)?;
-    heard.lock().unwrap_or_else(PoisonError::into_inner).push(String::from_utf8_lossy(&body).into_owned());
+    locked(heard).push(String::from_utf8_lossy(&body).into_owned());
     let mut words = asked.split([' ', '?']);
     let (method, path) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
     let fits = |answer: &Answer| answer.0 == method && path.ends_with(answer.1);

@@ -17,9 +17,9 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, copy, sink};
 use tokio::process::{ChildStdin, Command};
 use tokio::time::timeout;
 
-use super::failure::{hinted, plain};
+use super::failure::{Failed as _, hinted, plain};
 use super::host::Login;
-use crate::runtime::{Leftover, Owner, Result, RuntimeError};
+use crate::runtime::{Leftover, Result, RuntimeError, entries};
 
 /// The kind of these leftovers.
 pub const FORWARD: &str = "ssh socket";
@@ -75,15 +75,14 @@ pub(super) struct Forward {
 impl Forward {
     pub(super) async fn open(login: &Login) -> Result<Self> {
         let what = format!("reach the engine at {}", login.to);
-        let failed = |err: io::Error| plain(&what, err.to_string());
-        let folder = folder().map_err(failed)?;
-        let mut ssh = command(login, folder.path()).spawn().map_err(failed)?;
+        let folder = folder().failed(&what)?;
+        let mut ssh = command(login, folder.path()).spawn().failed(&what)?;
         // From now on the shell removes it.
         let folder = folder.keep();
         let socket = folder.join(SOCKET);
         let (input, output, errors) = (ssh.stdin.take(), ssh.stdout.take(), ssh.stderr.take());
-        let mut errors = errors.ok_or_else(|| plain(&what, "ssh has no errors"))?;
-        let mut said = BufReader::new(output.ok_or_else(|| plain(&what, "ssh has no output"))?).lines();
+        let (output, mut errors) = output.zip(errors).expect("both are pipes");
+        let mut said = BufReader::new(output).lines();
         let there = async {
             while let Ok(Some(line)) = said.next_line().await {
                 // The login's greeting may come first.
@@ -95,7 +94,7 @@ impl Forward {
         };
         let logged_in = timeout(LIMIT, there).await;
         if logged_in == Ok(true) && socket.exists() {
-            fs::write(folder.join(LOGGED_IN), "").map_err(failed)?;
+            fs::write(folder.join(LOGGED_IN), "").failed(&what)?;
             // Later output must be read, so that ssh doesn't block; nothing uses it.
             tokio::spawn(async move {
                 let (mut said, mut here, mut there) = (said.into_inner(), sink(), sink());
@@ -151,8 +150,8 @@ fn refusal(what: &str, to: &str, said: &str) -> RuntimeError {
 
 /// Folders of this user whose ssh has ended.
 pub fn abandoned_forwards() -> Vec<Leftover> {
-    let all = fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten().map(|entry| entry.path());
-    all.filter(|folder| is_abandoned(folder)).map(|folder| leftover(&folder)).collect()
+    let abandoned = entries(&std::env::temp_dir()).filter(|folder| is_abandoned(folder));
+    abandoned.map(|folder| Leftover::abandoned(FORWARD, &folder)).collect()
 }
 
 fn is_abandoned(folder: &Path) -> bool {
@@ -161,26 +160,17 @@ fn is_abandoned(folder: &Path) -> bool {
         .is_ok_and(|meta| meta.is_dir() && meta.uid() == geteuid().as_raw() && meta.mode().trailing_zeros() >= 6);
     // There is no socket yet during the log-in, which doesn't take long.
     let socket = folder.join(SOCKET);
-    let is_old = || {
-        fs::metadata(folder)
-            .and_then(|meta| meta.modified())
-            .is_ok_and(|at| at.elapsed().is_ok_and(|age| age > 2 * LIMIT))
-    };
-    named && ours && if socket.exists() { UnixStream::connect(socket).is_err() } else { is_old() }
-}
-
-fn leftover(folder: &Path) -> Leftover {
-    let (path, uid) = (folder.to_string_lossy().into_owned(), geteuid().as_raw());
-    Leftover { kind: FORWARD.to_owned(), id: path.clone(), name: path, owner: Some(Owner::of_user(uid)), alive: false }
+    let age = || fs::metadata(folder).ok()?.modified().ok()?.elapsed().ok();
+    named && ours && if socket.exists() { UnixStream::connect(socket).is_err() } else { age() > Some(2 * LIMIT) }
 }
 
 /// Removes one after checking it again.
 pub fn remove_forward(left: &Leftover) -> Result<()> {
-    let folder = Path::new(&left.id);
+    let (folder, what) = (Path::new(&left.id), format!("remove {}", left.name));
     if !is_abandoned(folder) {
-        return Err(plain(format!("remove {}", left.name), "it isn't an ssh socket that nobody has any more"));
+        return Err(plain(what, "it isn't an ssh socket that nobody has any more"));
     }
-    fs::remove_dir_all(folder).map_err(|err| plain(format!("remove {}", left.name), err.to_string()))
+    fs::remove_dir_all(folder).failed(&what)
 }
 
 #[cfg(test)]
@@ -204,7 +194,7 @@ mod tests {
         let listener = std::os::unix::net::UnixListener::bind(folder.path().join(SOCKET)).expect("bound");
         assert!(!is_abandoned(folder.path()), "somebody listens");
         drop(listener);
-        let left = leftover(folder.path());
+        let left = Leftover::abandoned(FORWARD, folder.path());
         // A program that another test starts just now may have it for a moment longer.
         let end = std::time::Instant::now() + Duration::from_secs(10);
         while !is_abandoned(folder.path()) && std::time::Instant::now() < end {

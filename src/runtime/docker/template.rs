@@ -1,25 +1,27 @@
 //! Makes the cluster template, an image with a cleanly stopped data directory, once for all labs.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use bollard::Docker;
-use bollard::models::{ContainerConfig, ContainerCreateBody, HostConfig};
+use bollard::models::ContainerConfig;
 use bollard::query_parameters::{CommitContainerOptionsBuilder, CreateContainerOptionsBuilder};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
-use crate::runtime::docker::archive::{self, Account, Pack};
-use crate::runtime::docker::connection::Engine;
-use crate::runtime::docker::failure::{self, plain};
-use crate::runtime::docker::freezer::{self, Freezer};
-use crate::runtime::docker::image::{Image, instead_of_volumes, version_number};
-use crate::runtime::docker::labels::{self, filled};
-use crate::runtime::docker::node::entrypoint;
-use crate::runtime::docker::text::{self, safe_lines};
-use crate::runtime::docker::{confine, job, wait};
-use crate::runtime::{Owner, Progress, Result, Template, owner};
+use super::archive::{self, Account, ENTRYPOINT, Pack};
+use super::connection::Engine;
+use super::container::Container;
+use super::failure::{self, Failed as _, plain, unless_missing};
+use super::freezer::{self, Freezer};
+use super::image::Image;
+use super::labels::{self, filled};
+use super::text::{quoted, safe_lines};
+use super::{DockerRuntime, confine, job};
+use crate::runtime::hash::{FNV_BASIS, fnv};
+use crate::runtime::versions::parse_version;
+use crate::runtime::{Owner, Progress, Result, Template, account_ids, owner};
 
+const WHAT: &str = "make the template";
+const REMOVAL: &str = "remove the template's container";
 /// Raise this when templates are made differently, so that old ones aren't used any more.
 const RECIPE: u32 = 5;
 const MAKE: &str = include_str!("make.sh");
@@ -36,176 +38,140 @@ const NO_FREEZER: &str = "replab.no-freezer";
 
 /// A template image on the engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Prepared {
-    pub(super) image: String,
+pub(super) struct TemplateImage {
+    pub(super) id: String,
     pub(super) account: Account,
     pub(super) version: String,
     pub(super) freezer: Freezer,
 }
 
-#[derive(Debug)]
-pub(super) struct Maker<'a> {
-    pub(super) engine: &'a Engine,
-    pub(super) base: &'a Image,
-    pub(super) owner: &'a Owner,
-    pub(super) template: &'a Template,
-    pub(super) progress: &'a Progress,
-    /// Tracks work that must end before the lab's things are removed.
-    pub(super) flights: &'a TaskTracker,
+/// Finds the template, or makes it. Tries whether containers can be frozen if that is unknown.
+pub(super) async fn ensure(runtime: &DockerRuntime, template: &Template, progress: &Progress) -> Result<TemplateImage> {
+    let mut found = find_or_make(runtime, template, progress).await?;
+    if found.freezer == Freezer::Unknown {
+        let (engine, base) = (runtime.engine.clone(), runtime.image.clone());
+        let tried = runtime.tasks.spawn(async move { freezer::no_freezer(&engine, &base).await });
+        match tried.await.failed("try the engine")? {
+            Ok(refusal) => found.freezer = refusal.map_or(Freezer::Works, Freezer::Refuses),
+            // A lab doesn't fail without an answer: then the first `freeze` shows it.
+            Err(error) => tracing::warn!(%error, "whether containers can be frozen isn't known"),
+        }
+    }
+    Ok(found)
 }
 
-impl Maker<'_> {
-    /// Finds the template, or makes it. Tries whether containers can be frozen if that is unknown.
-    pub(super) async fn ensure(&self) -> Result<Prepared> {
-        let prepared = self.find_or_make().await?;
-        if prepared.freezer != Freezer::Unknown {
-            return Ok(prepared);
+/// The replab that creates the container of that name makes the template; others wait. All of it runs as a
+/// tracked task, so that the container is removed even if the caller is cancelled.
+async fn find_or_make(runtime: &DockerRuntime, template: &Template, progress: &Progress) -> Result<TemplateImage> {
+    let maker = Maker {
+        engine: runtime.engine.clone(),
+        base: runtime.image.clone(),
+        owner: runtime.owner.clone(),
+        template: template.clone(),
+        progress: progress.clone(),
+        hash: hash(&runtime.image, template),
+        cancelled: CancellationToken::new(),
+    };
+    let _cancels = maker.cancelled.clone().drop_guard();
+    loop {
+        if let Some(found) = find(&maker.engine.docker, &maker.hash).await? {
+            return Ok(found);
         }
-        let (engine, base) = (self.engine.clone(), self.base.clone());
-        let tried = self.flights.spawn(async move { freezer::no_freezer(&engine, &base).await });
-        let tried = tried.await.map_err(|err| plain("try the engine", err.to_string()))?;
-        // A lab doesn't fail without an answer: then the first `freeze` shows it.
-        let refusal = tried.inspect_err(|error| tracing::warn!(%error, "whether containers can be frozen isn't known"));
-        Ok(Prepared { freezer: refusal.map_or(Freezer::Unknown, Freezer::tried), ..prepared })
-    }
-
-    /// The replab that creates the container of that name makes the template; others wait. All of it runs as a
-    /// tracked task, so that the container is removed even if the caller is cancelled.
-    async fn find_or_make(&self) -> Result<Prepared> {
-        let hash = hash(self.base, self.template);
-        loop {
-            if let Some(prepared) = find(&self.engine.docker, &hash).await? {
-                return Ok(prepared);
-            }
-            let given_up = CancellationToken::new();
-            let _gives_up = given_up.clone().drop_guard();
-            let (engine, base, owner) = (self.engine.clone(), self.base.clone(), self.owner.clone());
-            let (template, progress, flights) = (self.template.clone(), self.progress.clone(), self.flights.clone());
-            let hash = hash.clone();
-            let making = self.flights.spawn(async move {
-                let (engine, base, owner) = (&engine, &base, &owner);
-                let (template, progress, flights) = (&template, &progress, &flights);
-                Maker { engine, base, owner, template, progress, flights }.make_if_first(&hash, &given_up).await
-            });
-            let made = making.await.map_err(|err| plain("make the template", err.to_string()))?;
-            if let Some(prepared) = made? {
-                return Ok(prepared);
-            }
+        if let Some(made) = runtime.tasks.spawn(maker.clone().make_if_first()).await.failed(WHAT)?? {
+            return Ok(made);
         }
     }
+}
 
-    async fn make_if_first(&self, hash: &str, given_up: &CancellationToken) -> Result<Option<Prepared>> {
-        let Some(id) = self.begin(hash, given_up).await? else { return Ok(None) };
-        let made = tokio::select! {
-            made = self.make(&id, hash) => made.map(Some),
-            () = given_up.cancelled() => Ok(None),
-        };
-        let removed = wait::remove(&self.engine.docker, &id, "remove the template's container").await;
-        made.and_then(|prepared| removed.map(|()| prepared))
-    }
+#[derive(Clone)]
+struct Maker {
+    engine: Engine,
+    base: Image,
+    owner: Owner,
+    template: Template,
+    progress: Progress,
+    hash: String,
+    /// The caller has gone.
+    cancelled: CancellationToken,
+}
 
-    /// Creates the container that becomes the template; None if another replab was making it and has finished.
-    async fn begin(&self, hash: &str, given_up: &CancellationToken) -> Result<Option<String>> {
-        let docker = &self.engine.docker;
-        let name = format!("replab-template-{hash}");
+impl Maker {
+    /// None if another replab was making the template, or if the caller has gone.
+    async fn make_if_first(self) -> Result<Option<TemplateImage>> {
+        let (docker, name) = (&self.engine.docker, format!("replab-template-{}", self.hash));
         let options = CreateContainerOptionsBuilder::new().name(&name).build();
-        match docker.create_container(Some(options), self.container()?).await {
-            Ok(made) => return Ok(Some(made.id)),
-            Err(err) if failure::status(&err) == Some(409) => {}
-            Err(err) => return Err(failure::engine("make the template", &err)),
-        }
-        if let Some(id) = self.of_a_dead_maker(&name).await {
-            wait::remove(docker, &id, "remove the template's container").await?;
-            return Ok(None);
+        let body = confine::offline(&self.base.id, &self.base.volumes, &ENTRYPOINT, &self.owner);
+        let id = match docker.create_container(Some(options), body).await {
+            Err(err) if failure::status(&err) == Some(409) => return self.wait_for_other(&name).await.map(|()| None),
+            made => made.failed(WHAT)?.id,
+        };
+        let container = Container::new(docker, &id, WHAT);
+        let made = self.cancelled.run_until_cancelled(self.make(&container)).await.transpose();
+        let removed = Container::new(docker, &id, REMOVAL).remove().await;
+        made.and_then(|made| removed.map(|()| made))
+    }
+
+    /// Waits until another replab's container of that name is gone. Removes it if that replab is dead, or takes too long.
+    async fn wait_for_other(&self, name: &str) -> Result<()> {
+        let (docker, what) = (&self.engine.docker, format!("remove {name}"));
+        let theirs = Container::new(docker, name, &what);
+        if let Ok(Some((Some(id), labels))) = theirs.find().await
+            && labels::owner_of(&labels).is_some_and(|maker| !owner::alive(&maker))
+        {
+            return Container::new(docker, &id, REMOVAL).remove().await;
         }
         self.report("another replab makes it; waiting");
-        let gone = tokio::select! {
-            gone = wait::until_removed(docker, &name, OTHERS_LIMIT) => gone,
-            () = given_up.cancelled() => true,
-        };
-        if !gone {
-            self.remove_stale(&name).await?;
+        if self.cancelled.run_until_cancelled(theirs.is_removed_within(OTHERS_LIMIT)).await != Some(false) {
+            return Ok(());
         }
-        Ok(None)
-    }
-
-    /// The container of that name if its label says that the replab that made it is dead.
-    async fn of_a_dead_maker(&self, name: &str) -> Option<String> {
-        let found = self.engine.docker.inspect_container(name, None).await.ok()?;
-        let maker = labels::owner_of(&found.config?.labels?)?;
-        found.id.filter(|_| !owner::alive(&maker))
-    }
-
-    async fn remove_stale(&self, name: &str) -> Result<()> {
-        let docker = &self.engine.docker;
-        let what = format!("remove {name}");
-        let found = match docker.inspect_container(name, None).await {
-            Err(err) if failure::is_missing(&err) => return Ok(()),
-            found => found.map_err(|err| failure::engine(&what, &err))?,
-        };
-        let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
-        match found.id.filter(|_| filled(&labels, labels::MAKER).is_some()) {
-            Some(id) => wait::remove(docker, &id, &what).await,
+        let Some((id, labels)) = theirs.find().await? else { return Ok(()) };
+        match id.filter(|_| filled(&labels, labels::MAKER).is_some()) {
+            Some(id) => Container::new(docker, &id, &what).remove().await,
             None => Err(plain(what, "another container has this name, and it isn't replab's")),
         }
     }
 
-    fn container(&self) -> Result<ContainerCreateBody> {
-        Ok(ContainerCreateBody {
-            image: Some(self.base.id.clone()),
-            user: Some(confine::USER.to_owned()),
-            entrypoint: Some(entrypoint()),
-            cmd: Some(Vec::new()),
-            labels: Some(confine::maker(self.owner, "make the template")?),
-            host_config: Some(HostConfig { tmpfs: Some(instead_of_volumes(&self.base.volumes)), ..confine::alone() }),
-            ..ContainerCreateBody::default()
-        })
-    }
-
-    async fn make(&self, id: &str, hash: &str) -> Result<Prepared> {
-        let what = "make the template";
-        let docker = &self.engine.docker;
-        let passwd = archive::read(docker, id, "/etc/passwd", what).await?.unwrap_or_default();
-        let account = account(&passwd)
-            .ok_or_else(|| plain(what, format!("image {} has no user postgres in /etc/passwd", self.base.name)))?;
-        self.pack(account)?.upload(docker, id, what).await?;
+    async fn make(&self, container: &Container) -> Result<TemplateImage> {
+        let Container { docker, id, .. } = container;
+        let passwd = archive::read(container, "/etc/passwd").await?.unwrap_or_default();
+        let no_account = || plain(WHAT, format!("image {} has no user postgres in /etc/passwd", self.base.name));
+        let account = account(&passwd).ok_or_else(no_account)?;
+        self.pack(account)?.upload(container).await?;
         self.report("initdb, settings and SQL");
-        docker.start_container(id, None).await.map_err(|err| failure::engine(what, &err))?;
-        let freezer = Freezer::to_keep(docker, freezer::refusal(docker, id).await?).await;
-        let code = wait::until_stopped(docker, id, MAKE_LIMIT, what).await?;
-        let output = archive::read(docker, id, job::OUTPUT, what).await?.unwrap_or_default();
+        container.start().await?;
+        let freezer = Freezer::to_store(docker, freezer::refusal(docker, id).await?).await;
+        let code = container.stopped_within(MAKE_LIMIT).await?;
+        let output = archive::read(container, job::OUTPUT).await?.unwrap_or_default();
         if code != 0 {
-            return Err(plain(what, format!("exit code {code}: {}", last_lines(&output))));
+            return Err(plain(WHAT, format!("exit code {code}: {}", last_lines(&output))));
         }
-        let version = output.lines().rev().find_map(version_number).unwrap_or_default().to_owned();
+        let (version, _) = output.lines().rev().find_map(parse_version).unwrap_or_default();
         self.report("saving it as an image");
-        let prepared = Prepared { image: String::new(), account, version, freezer };
-        self.commit(id, hash, &prepared).await
+        self.commit(id, account, version, &freezer).await
     }
 
     fn pack(&self, account: Account) -> Result<Pack> {
-        let mut pack = Pack::new(account);
-        pack.skeleton()?;
-        pack.dir("/replab/make", 0o700)?;
-        pack.file("/replab/make/conf", 0o600, &format!("\n{}\n", self.template.conf))?;
-        pack.file("/replab/make/hba", 0o600, &format!("{}\n", self.template.hba))?;
-        pack.file("/replab/make/sql", 0o600, &self.template.sql)?;
-        pack.file(job::FILE, 0o600, &script(self.template))?;
-        Ok(pack)
+        Pack::new(account)
+            .skeleton()?
+            .dir("/replab/make")?
+            .file("/replab/make/conf", &format!("\n{}\n", self.template.conf))?
+            .file("/replab/make/hba", &format!("{}\n", self.template.hba))?
+            .file("/replab/make/sql", &self.template.sql)?
+            .file(job::FILE, &script(&self.template))
     }
 
-    async fn commit(&self, id: &str, hash: &str, made: &Prepared) -> Result<Prepared> {
+    async fn commit(&self, id: &str, account: Account, version: &str, freezer: &Freezer) -> Result<TemplateImage> {
         let saved_labels = [
-            (labels::TEMPLATE, hash.to_owned()),
+            (labels::TEMPLATE, self.hash.clone()),
             (labels::MAKER, String::new()),
-            (UID, made.account.uid.to_string()),
-            (GID, made.account.gid.to_string()),
-            (VERSION, made.version.clone()),
-            (NO_FREEZER, made.freezer.label()),
+            (UID, account.uid.to_string()),
+            (GID, account.gid.to_string()),
+            (VERSION, version.to_owned()),
+            (NO_FREEZER, freezer.label()),
         ];
         let config = ContainerConfig {
             user: Some(confine::USER.to_owned()),
-            entrypoint: Some(entrypoint()),
+            entrypoint: Some(ENTRYPOINT.map(str::to_owned).to_vec()),
             labels: Some(saved_labels.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect()),
             ..ContainerConfig::default()
         };
@@ -214,16 +180,12 @@ impl Maker<'_> {
         let options = CommitContainerOptionsBuilder::new()
             .container(id)
             .repo("replab/template")
-            .tag(hash)
+            .tag(&self.hash)
             .pause(false)
             .changes(&changes.join("\n"))
             .build();
-        self.engine
-            .patient(COMMIT_LIMIT)
-            .commit_container(options, config)
-            .await
-            .map_err(|err| failure::engine("save the template", &err))?;
-        let found = find(&self.engine.docker, hash).await?;
+        self.engine.patient(COMMIT_LIMIT).commit_container(options, config).await.failed("save the template")?;
+        let found = find(&self.engine.docker, &self.hash).await?;
         found.ok_or_else(|| plain("save the template", "it was saved, but isn't here"))
     }
 
@@ -233,34 +195,25 @@ impl Maker<'_> {
     }
 }
 
-async fn find(docker: &Docker, hash: &str) -> Result<Option<Prepared>> {
-    let found = match docker.inspect_image(&tag(hash)).await {
-        Err(err) if failure::is_missing(&err) => return Ok(None),
-        found => found.map_err(|err| failure::engine("look for the template", &err))?,
-    };
+async fn find(docker: &Docker, hash: &str) -> Result<Option<TemplateImage>> {
+    let (what, tag) = ("look for the template", format!("replab/template:{hash}"));
+    let Some(found) = unless_missing(docker.inspect_image(&tag).await, what)? else { return Ok(None) };
     let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
     let number = |key| filled(&labels, key).and_then(|value| value.parse().ok());
     let known = filled(&labels, labels::TEMPLATE) == Some(hash);
-    let (Some(image), Some(uid), Some(gid)) = (found.id.filter(|_| known), number(UID), number(GID)) else {
-        return Err(plain("look for the template", format!("image {} isn't replab's", tag(hash))));
+    let (Some(id), Some(uid), Some(gid)) = (found.id.filter(|_| known), number(UID), number(GID)) else {
+        return Err(plain(what, format!("image {tag} isn't replab's")));
     };
     let version = filled(&labels, VERSION).unwrap_or_default().to_owned();
     let freezer = Freezer::of_label(filled(&labels, NO_FREEZER));
-    Ok(Some(Prepared { image, account: Account { uid, gid }, version, freezer }))
-}
-
-fn tag(hash: &str) -> String {
-    format!("replab/template:{hash}")
+    Ok(Some(TemplateImage { id, account: Account { uid, gid }, version, freezer }))
 }
 
 /// The job that makes the cluster. initdb sets trust, and the template's own `pg_hba.conf` replaces it before any server listens on a network.
 fn script(template: &Template) -> String {
-    let mut call = "initdb -D /replab/data -U postgres -k -E UTF8 --locale=C --no-sync -A trust".to_owned();
-    for arg in &template.initdb {
-        call.push(' ');
-        call.push_str(&text::quoted(arg));
-    }
-    format!("set -eu\n{call} </dev/null\n{MAKE}")
+    let call = "initdb -D /replab/data -U postgres -k -E UTF8 --locale=C --no-sync -A trust";
+    let args: String = template.initdb.iter().map(|arg| format!(" {}", quoted(arg))).collect();
+    format!("set -eu\n{call}{args} </dev/null\n{MAKE}")
 }
 
 fn last_lines(output: &str) -> String {
@@ -269,29 +222,17 @@ fn last_lines(output: &str) -> String {
 }
 
 fn account(passwd: &str) -> Option<Account> {
-    let line = passwd.lines().find(|line| line.starts_with("postgres:"))?;
-    let mut fields = line.split(':').skip(2);
-    Some(Account { uid: fields.next()?.parse().ok()?, gid: fields.next()?.parse().ok()? })
+    account_ids(passwd, "postgres").map(|(uid, gid)| Account { uid, gid })
 }
 
-/// The template's name: it changes with the base image, the settings and the recipe. FNV-1a, with each part's length before it. It
-/// guards against accidents, not against attackers: a user who can make images controls the engine anyway.
+/// The template's name: it changes with the base image, the settings and the recipe. Each part's length goes before it. A weak hash
+/// is enough: a user who can make images controls the engine anyway.
 fn hash(base: &Image, template: &Template) -> String {
-    let mut parts = vec![RECIPE.to_string(), base.id.clone(), MAKE.to_owned(), NODE.to_owned()];
-    parts.extend([template.conf.clone(), template.hba.clone(), template.sql.clone()]);
-    parts.extend(template.initdb.iter().cloned());
-    let mut name = String::new();
-    for seed in [0xcbf2_9ce4_8422_2325_u64, 0x9e37_79b9_7f4a_7c15] {
-        let mut sum = seed;
-        for part in &parts {
-            for byte in (part.len() as u64).to_le_bytes().iter().chain(part.as_bytes()) {
-                sum = (sum ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
-            }
-        }
-        // Writing to a String can't fail.
-        let _ = write!(name, "{sum:016x}");
-    }
-    name
+    let recipe = RECIPE.to_string();
+    let mut parts = vec![recipe.as_str(), &base.id, MAKE, NODE, &template.conf, &template.hba, &template.sql];
+    parts.extend(template.initdb.iter().map(String::as_str));
+    let add = |sum: u64, part: &&str| fnv(fnv(sum, &(part.len() as u64).to_le_bytes()), part.as_bytes());
+    format!("{:016x}{:016x}", parts.iter().fold(FNV_BASIS, add), parts.iter().fold(0x9e37_79b9_7f4a_7c15, add))
 }
 
 #[cfg(test)]

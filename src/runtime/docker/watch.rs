@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use bollard::Docker;
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum, EventMessage};
-use bollard::query_parameters::{EventsOptionsBuilder, ListContainersOptionsBuilder};
+use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::StreamExt;
 use jiff::Timestamp;
-use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
+use super::confine::SERVER_LIMITS;
+use super::container::Container;
+use super::logs::Follower;
+use super::table::Table;
+use super::text::safe_text;
+use super::{Events, failure, labels, listing};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeState;
 use crate::runtime::RuntimeEvent;
-use crate::runtime::docker::confine::Limits;
-use crate::runtime::docker::containers::{Containers, Heard};
-use crate::runtime::docker::logs::Followers;
-use crate::runtime::docker::text::safe_text;
-use crate::runtime::docker::{failure, labels, listing, node};
 
 const PING_EVERY: Duration = Duration::from_millis(700);
 /// Time for an answer to a ping. With `PING_EVERY` this means that a hanging engine is reported and shown within two seconds.
@@ -33,10 +33,11 @@ const ACTIONS: [&str; 7] = ["start", "die", "oom", "pause", "unpause", "destroy"
 #[derive(Debug)]
 pub(super) struct Watch {
     docker: Docker,
-    lab: String,
-    nodes: Containers,
-    tell: mpsc::Sender<RuntimeEvent>,
-    followers: Followers,
+    /// The label of the lab's containers, with its value.
+    label: String,
+    nodes: Table,
+    events: Events,
+    followers: HashMap<String, Follower>,
     /// The containers that were last reported as running.
     up: HashSet<String>,
     /// Those of them that a list showed as ended, without an event so far.
@@ -50,23 +51,22 @@ struct Broken {
 }
 
 impl Watch {
-    pub(super) fn new(docker: Docker, lab: String, nodes: Containers, tell: mpsc::Sender<RuntimeEvent>) -> Self {
-        let followers = Followers::new(docker.clone(), tell.clone());
-        Self { docker, lab, nodes, tell, followers, up: HashSet::new(), missed: HashSet::new() }
+    pub(super) fn new(docker: Docker, lab: &str, nodes: Table, events: Events) -> Self {
+        let label = labels::with_lab(lab);
+        Self { docker, label, nodes, events, followers: HashMap::new(), up: HashSet::new(), missed: HashSet::new() }
     }
 
     pub(super) async fn run(mut self) {
         // The engine's clock may differ from this one, but there are no older events of this lab.
         let mut since = Timestamp::now();
-        let mut retry = interval(RETRY_EVERY);
-        retry.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut retry = every(RETRY_EVERY);
         loop {
             let broken = self.listen(since).await;
-            self.nodes.forget_given_up_jobs();
+            self.nodes.forget_cancelled_jobs();
             // An event stream may end although the engine answers, so check that first. After a lost ping there is nothing to check.
             let mut is_reported = broken.is_lost;
             if is_reported {
-                self.tell_lost(&broken.why, "a ping got no answer").await;
+                self.report_lost(&broken.why, "a ping got no answer").await;
             }
             let states = loop {
                 retry.tick().await;
@@ -77,22 +77,22 @@ impl Watch {
                     }
                     Err(why) if is_reported => tracing::debug!(why, "the engine is still away"),
                     Err(why) => {
-                        self.tell_lost(&broken.why, &why).await;
+                        self.report_lost(&broken.why, &why).await;
                         is_reported = true;
                     }
                 }
             };
             if is_reported {
-                self.send(RuntimeEvent::Engine(None)).await;
+                self.events.send(RuntimeEvent::Engine(None)).await;
             }
             for (name, id, state) in states {
-                self.tell_state(&name, &id, state).await;
+                self.report_state(&name, &id, state).await;
             }
         }
     }
 
     async fn listen(&mut self, since: Timestamp) -> Broken {
-        let mut filters = labels::filter(format!("{}={}", labels::LAB, self.lab));
+        let mut filters = labels::filter(&self.label);
         filters.insert("type".to_owned(), vec!["container".to_owned()]);
         filters.insert("event".to_owned(), ACTIONS.map(str::to_owned).to_vec());
         let since = format!("{}.{:09}", since.as_second(), since.subsec_nanosecond());
@@ -100,8 +100,7 @@ impl Watch {
         let docker = self.docker.clone();
         let mut events = Box::pin(docker.events(Some(options)));
         let mut pings = Box::pin(ping_until_lost(docker.clone()));
-        let mut counts = interval(COUNT_EVERY);
-        counts.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut counts = every(COUNT_EVERY);
         loop {
             tokio::select! {
                 biased;
@@ -126,7 +125,7 @@ impl Watch {
         for (name, id, state) in ended {
             if before.contains(&id) {
                 tracing::info!(%name, "the engine told of no end");
-                self.tell_state(&name, &id, state).await;
+                self.report_state(&name, &id, state).await;
             } else {
                 self.missed.insert(id);
             }
@@ -136,44 +135,41 @@ impl Watch {
     async fn handle_event(&mut self, event: EventMessage) {
         let (Some(action), Some(actor)) = (event.action, event.actor) else { return };
         let (id, attributes) = (actor.id.unwrap_or_default(), actor.attributes.unwrap_or_default());
-        let name = attributes.get(labels::NODE).and_then(|name| name.parse::<NodeName>().ok());
-        if let Some(name) = name.as_ref().filter(|_| action == "oom") {
-            return self.send(RuntimeEvent::OutOfMemory(name.clone(), Limits::default().memory_mb)).await;
+        let Some(name) = attributes.get(labels::NODE).and_then(|name| name.parse().ok()) else { return };
+        if action == "oom" {
+            return self.events.send(RuntimeEvent::OutOfMemory(name, SERVER_LIMITS.memory_mb)).await;
         }
-        let (Some(name), Some(state)) = (name, state_after(&action, &attributes)) else { return };
+        let Some(state) = state_after(&action, &attributes) else { return };
         if action == "destroy" || action == "remove" {
-            self.followers.gone(&id);
+            self.followers.remove(&id);
         }
-        if self.nodes.hear(&name, &id, &action) == Heard::Tell {
-            self.tell_state(&name, &id, state).await;
+        if self.nodes.concerns_server(&name, &id, &action) {
+            self.report_state(&name, &id, state).await;
         }
     }
 
-    async fn tell_state(&mut self, name: &NodeName, id: &str, state: NodeState) {
+    async fn report_state(&mut self, name: &NodeName, id: &str, state: NodeState) {
+        let container = || Container::new(&self.docker, id, "watch a node");
         self.missed.remove(id);
         if matches!(state, NodeState::Running | NodeState::Frozen) {
-            self.followers.started(name, id);
+            let follower = || Follower::new(container(), name.clone(), self.events.clone());
+            self.followers.entry(id.to_owned()).or_insert_with(follower).resume();
             self.up.insert(id.to_owned());
         } else {
             self.up.remove(id);
         }
-        self.update_tunnel(name, id, &state).await;
-        self.send(RuntimeEvent::State(name.clone(), state)).await;
-    }
-
-    /// Directs the node's tunnel to its container, or nowhere, whichever program started or stopped that.
-    async fn update_tunnel(&self, name: &NodeName, id: &str, state: &NodeState) {
-        let Some(tunnel) = self.nodes.get(name).and_then(|node| node.tunnel) else { return };
-        match state {
+        // The node's tunnel leads to its container, or nowhere, whichever program started or stopped that.
+        match (self.nodes.get(name).and_then(|node| node.tunnel), &state) {
             // The ping reports an engine that doesn't answer.
-            NodeState::Running => {
-                if let Ok(Some(address)) = timeout(PING_LIMIT, node::first_address(&self.docker, id)).await {
-                    tunnel.lead(Some(address));
+            (Some(tunnel), NodeState::Running) => {
+                if let Ok(Ok(address)) = timeout(PING_LIMIT, container().address(None)).await {
+                    tunnel.point_to(Some(address));
                 }
             }
-            NodeState::Exited(_) => tunnel.lead(None),
-            NodeState::Created | NodeState::Frozen | NodeState::Unknown => {}
+            (Some(tunnel), NodeState::Exited(_)) => tunnel.point_to(None),
+            _ => {}
         }
+        self.events.send(RuntimeEvent::State(name.clone(), state)).await;
     }
 
     /// The time on the engine's clock and the states of all nodes, after the event stream broke.
@@ -186,26 +182,26 @@ impl Watch {
     /// The current states of all nodes. The ping before notices a lost engine faster than the list, which may take long.
     async fn node_states(&self) -> Result<Vec<(NodeName, String, NodeState)>, String> {
         ping(&self.docker).await?;
-        let filters = labels::filter(format!("{}={}", labels::LAB, self.lab));
-        let options = ListContainersOptionsBuilder::new().all(true).filters(&filters).build();
-        let listed = timeout(LIST_LIMIT, listing::containers(&self.docker, options)).await;
+        let listed = timeout(LIST_LIMIT, listing::containers(&self.docker, &self.label)).await;
         let listed = listed.map_err(|_| "the engine doesn't list its containers in time".to_owned())?;
         let listed = listed.map_err(|err| failure::reason(&err))?;
-        // The state of a held container says nothing about its server.
-        let worked_on = |name: &NodeName| self.nodes.held(name).is_some_and(|held| !held.serves());
+        // The state of a kept container says nothing about its server.
+        let worked_on = |name: &NodeName| self.nodes.kept(name).is_some_and(|kept| !kept.serves());
         let known = listed.into_iter().filter_map(read_summary).filter(|(name, ..)| !worked_on(name));
-        Ok(known.filter(|(name, id, _)| self.nodes.hear(name, id, "look") == Heard::Tell).collect())
+        Ok(known.filter(|(name, id, _)| self.nodes.concerns_server(name, id, "look")).collect())
     }
 
-    async fn tell_lost(&self, broken: &str, why: &str) {
+    async fn report_lost(&self, broken: &str, why: &str) {
         tracing::warn!(broken, why, "the engine is away");
-        self.send(RuntimeEvent::Engine(Some(broken.to_owned()))).await;
+        self.events.send(RuntimeEvent::Engine(Some(broken.to_owned()))).await;
     }
+}
 
-    async fn send(&self, event: RuntimeEvent) {
-        // Fails only when the lab is ending and nobody receives events.
-        let _ = self.tell.send(event).await;
-    }
+/// Ticks at once and then regularly; a late tick delays those after it.
+fn every(period: Duration) -> Interval {
+    let mut ticks = interval(period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
 }
 
 /// The time on the engine's clock, which its events use; another machine's clock may differ.
@@ -215,8 +211,7 @@ async fn engine_time(docker: &Docker) -> Timestamp {
 }
 
 async fn ping_until_lost(docker: Docker) -> String {
-    let mut ticks = interval(PING_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = every(PING_EVERY);
     loop {
         ticks.tick().await;
         if let Err(why) = ping(&docker).await {

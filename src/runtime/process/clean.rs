@@ -1,12 +1,11 @@
 //! Finds and removes what labs left on this machine. Without replab's own `lab.json`, nothing is touched.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::folders::{self, LabFile, MAKING, TEMPLATE_FILE};
 use super::{Failed, failed, fetch, template, tree};
-use crate::runtime::{Dirs, Leftover, Result, owner};
+use crate::runtime::{Dirs, Leftover, Result, entries, owner};
 
 /// The folder of a lab whose servers still run.
 const TREE: &str = "process tree";
@@ -20,9 +19,9 @@ const KILL_LIMIT: Duration = Duration::from_secs(10);
 pub fn leftovers(dirs: &Dirs) -> Vec<Leftover> {
     let mut found = Vec::new();
     for dirs in folders::candidates(dirs) {
-        found.extend(below(&folders::labs(&dirs)).iter().filter_map(|folder| lab(folder)));
+        found.extend(sorted_entries(&folders::labs(&dirs)).iter().filter_map(|folder| lab(folder)));
         found.extend(fetch::leftovers(&dirs));
-        let templates = below(&folders::templates(&dirs));
+        let templates = sorted_entries(&folders::templates(&dirs));
         let (unfinished, finished): (Vec<_>, Vec<_>) = templates.iter().partition(|folder| is_unfinished(folder));
         found.extend(unfinished.into_iter().filter_map(|folder| lab(folder)));
         found.extend(finished.into_iter().filter_map(|folder| finished_template(folder)));
@@ -30,9 +29,8 @@ pub fn leftovers(dirs: &Dirs) -> Vec<Leftover> {
     found
 }
 
-fn below(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten();
-    let mut found: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
+fn sorted_entries(folder: &Path) -> Vec<PathBuf> {
+    let mut found: Vec<PathBuf> = entries(folder).collect();
     found.sort();
     found
 }
@@ -50,24 +48,16 @@ fn lab(folder: &Path) -> Option<Leftover> {
         1 => format!("{what} {} with 1 running server", file.owner.lab),
         many => format!("{what} {} with {many} running servers", file.owner.lab),
     };
-    Some(Leftover {
-        kind: if servers > 0 { TREE } else { FOLDER }.to_owned(),
-        id: folder.to_string_lossy().into_owned(),
-        name,
-        alive: owner::alive(&file.owner),
-        owner: Some(file.owner),
-    })
+    Some(file.into_leftover(if servers > 0 { TREE } else { FOLDER }, name))
 }
 
 fn finished_template(folder: &Path) -> Option<Leftover> {
-    let name = template::name_of(folder)?;
-    let id = folder.to_string_lossy().into_owned();
-    Some(Leftover { kind: TEMPLATE.to_owned(), id, name, owner: None, alive: false })
+    Some(Leftover::cached(TEMPLATE, folder.to_string_lossy().into_owned(), template::name_of(folder)?))
 }
 
 /// Every data directory in a lab's folder: those of nodes, of the trash, or of an unfinished template.
 fn data_folders(lab: &Path) -> Vec<PathBuf> {
-    let nodes = ["nodes", "trash"].into_iter().flat_map(|part| below(&lab.join(part)));
+    let nodes = ["nodes", "trash"].into_iter().flat_map(|part| sorted_entries(&lab.join(part)));
     nodes.chain([lab.to_owned()]).map(|node| node.join("data")).filter(|data| data.is_dir()).collect()
 }
 
@@ -98,13 +88,11 @@ pub fn remove(leftover: &Leftover) -> Result<()> {
     remove_lab_folder(folder)
 }
 
-/// `template.json` goes first, in one step, so that no lab copies half a template.
 fn remove_template(folder: &Path, what: String) -> Result<()> {
     if template::name_of(folder).is_none() {
         return Err(failed(what, "it isn't a template of replab's, or not this user's"));
     }
-    fs::remove_file(folder.join(TEMPLATE_FILE)).failed(&what)?;
-    folders::remove_tree(folder).failed(what)
+    folders::remove_cached(folder, TEMPLATE_FILE).failed(what)
 }
 
 /// Kills the processes in a lab's folder and removes it; fine if it is gone.

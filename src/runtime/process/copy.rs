@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::runtime::process::folders::make_folder;
+use crate::runtime::process::folders::make_private_folder;
 use crate::runtime::process::os_user::Account;
 
 /// Files that mean something only to the next start in the same directory.
@@ -33,8 +33,7 @@ impl Size {
 /// never hard links: PostgreSQL writes into its files.
 pub fn copy_tree(from: &Path, to: &Path, account: &Account) -> io::Result<Size> {
     let mut size = Size::default();
-    make_folder(to, 0o700)?;
-    account.take_folder(to)?;
+    make_private_folder(to, account)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let name = entry.file_name();

@@ -19,13 +19,14 @@ use crate::runtime::process::folders::{self, LAB_FILE, LabFile};
 use crate::runtime::process::os_user::Account;
 use crate::runtime::process::{Failed, Programs, failed};
 use crate::runtime::versions::Wanted;
-use crate::runtime::{Dirs, Leftover, Owner, Progress, Result, free_bytes, owner};
+use crate::runtime::{Dirs, Leftover, Owner, Progress, Result, entries, free_bytes};
 
 mod clients;
 
 pub use clients::Client;
 
-const WHOLE: &str = "programs.json";
+const WHAT: &str = "fetch PostgreSQL";
+const PROGRAMS_FILE: &str = "programs.json";
 /// The kind of an installation in the list of `clean`.
 pub const PROGRAMS: &str = "programs";
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -34,7 +35,7 @@ const TELL_EVERY: Duration = Duration::from_secs(5);
 const ROOM: u64 = 400 * 1024 * 1024;
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Whole {
+struct ProgramsFile {
     /// The folder with the programs, relative to the installation's folder.
     folder: PathBuf,
     name: String,
@@ -42,7 +43,7 @@ struct Whole {
 
 /// The newest programs with an accepted version that were fetched earlier.
 pub fn fetched(dirs: &Dirs, wanted: Wanted) -> Option<Programs> {
-    let folders = folders::candidates(dirs).into_iter().flat_map(|dirs| below(&installations(&dirs)));
+    let folders = folders::candidates(dirs).into_iter().flat_map(|dirs| subfolders(&installations(&dirs)));
     let found = folders.filter_map(|folder| Programs::find(Some(&folder.join(read(&folder)?.folder)), wanted).ok());
     found.max_by_key(Programs::major)
 }
@@ -60,8 +61,7 @@ pub async fn fetch(
         return client.install(wanted).await;
     }
     let account = Account::pick()?;
-    let settled = folders::settle(dirs, &account)?;
-    let (above, mode) = (installations(&settled), if account.steps_down() { 0o711 } else { 0o700 });
+    let (above, mode) = (installations(&folders::choose(dirs, &account)?), account.open_mode());
     folders::make_folders(&above, mode).failed(format!("make {}", above.display()))?;
     let held_lock = wait_for_lock(&above, progress).await?;
     remove_unfinished(&above)?;
@@ -70,13 +70,11 @@ pub async fn fetch(
     }
     if free_bytes(&above).is_ok_and(|free| free < ROOM) {
         let why = format!("less than {} MB are free at {}", ROOM / 1_000_000, above.display());
-        return Err(
-            failed("fetch PostgreSQL", why).hinted("free some room, or name another folder: XDG_CACHE_HOME=DIR")
-        );
+        return Err(failed(WHAT, why).hinted("free some room, or name another folder: XDG_CACHE_HOME=DIR"));
     }
-    runs_programs(&above)?;
+    refuse_noexec(&above)?;
     let folder = above.join(format!("{}-{:08x}", client.name, fastrand::u32(..)));
-    folders::make_folder(&folder, mode).failed("fetch PostgreSQL")?;
+    folders::make_folder(&folder, mode).failed(WHAT)?;
     let mut making = Making { folder, is_whole: false };
     LabFile::write(owner, &making.folder)?;
     let bin = report_size(&making.folder, progress, client.fetch(&held_lock, &making.folder, wanted)).await?;
@@ -106,23 +104,21 @@ struct Making {
 impl Making {
     fn finish(&mut self, client: &Client, bin: &Path, wanted: Wanted) -> Result<Programs> {
         let folder = self.folder.join(bin);
-        let programs = Programs::find(Some(&folder), wanted).map_err(|why| {
-            failed("fetch PostgreSQL", format!("{} fetched what doesn't do: {}", client.name, why.why))
-        })?;
+        let programs = Programs::find(Some(&folder), wanted)
+            .map_err(|why| failed(WHAT, format!("{} fetched what doesn't do: {}", client.name, why.why)))?;
         for program in ["initdb", "psql"] {
             let tried = Command::new(programs.path(program)).arg("--version").envs(programs.environment()).output();
-            let tried = tried.failed("fetch PostgreSQL")?;
+            let tried = tried.failed(WHAT)?;
             if !tried.status.success() {
                 let why = format!("{program} doesn't start: {}", String::from_utf8_lossy(&tried.stderr).trim());
-                return Err(failed("fetch PostgreSQL", why));
+                return Err(failed(WHAT, why));
             }
         }
-        let whole =
-            Whole { folder: bin.to_owned(), name: format!("PostgreSQL {}, by {}", programs.version(), client.name) };
-        let text = serde_json::to_string(&whole).failed("fetch PostgreSQL")?;
-        folders::write_whole(&self.folder.join(WHOLE), text.as_bytes(), 0o644, None).failed("fetch PostgreSQL")?;
+        let name = format!("PostgreSQL {}, by {}", programs.version(), client.name);
+        let text = serde_json::to_string(&ProgramsFile { folder: bin.to_owned(), name }).failed(WHAT)?;
+        folders::write_whole(&self.folder.join(PROGRAMS_FILE), text.as_bytes(), 0o644, None).failed(WHAT)?;
         self.is_whole = true;
-        fs::remove_file(self.folder.join(LAB_FILE)).failed("fetch PostgreSQL")?;
+        fs::remove_file(self.folder.join(LAB_FILE)).failed(WHAT)?;
         Ok(programs)
     }
 }
@@ -141,28 +137,25 @@ fn installations(dirs: &Dirs) -> PathBuf {
     dirs.cache.join("programs")
 }
 
-fn below(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    entries.filter(|path| path.is_dir()).collect()
+fn subfolders(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    entries(folder).filter(|path| path.is_dir())
 }
 
-fn read(folder: &Path) -> Option<Whole> {
-    let text = folders::is_own_folder(folder).then(|| fs::read_to_string(folder.join(WHOLE)).ok())??;
-    serde_json::from_str(&text).ok()
+fn read(folder: &Path) -> Option<ProgramsFile> {
+    folders::read_marker(folder, PROGRAMS_FILE)
 }
 
 /// Only one replab at a time fetches. The client inherits the lock as its standard input: a free lock
 /// means that no process works there, even after `kill -9`.
 async fn wait_for_lock(above: &Path, progress: &Progress) -> Result<File> {
     let lock = above.join("lock");
-    let file =
-        File::options().read(true).write(true).create(true).truncate(false).open(lock).failed("fetch PostgreSQL")?;
+    let file = File::options().read(true).write(true).create(true).truncate(false).open(lock).failed(WHAT)?;
     let mut is_reported = false;
     loop {
         match file.try_lock() {
             Ok(()) => return Ok(file),
             Err(TryLockError::WouldBlock) => {}
-            Err(TryLockError::Error(why)) => return Err(failed("fetch PostgreSQL", why)),
+            Err(TryLockError::Error(why)) => return Err(failed(WHAT, why)),
         }
         if !std::mem::replace(&mut is_reported, true) {
             drop(progress.send("another replab fetches PostgreSQL: waiting for it".to_owned()));
@@ -172,15 +165,15 @@ async fn wait_for_lock(above: &Path, progress: &Progress) -> Result<File> {
 }
 
 /// Refuses a file system without the right to run programs, before anything is fetched.
-fn runs_programs(above: &Path) -> Result<()> {
+fn refuse_noexec(above: &Path) -> Result<()> {
     let tried = above.join("tried");
-    folders::write_whole(&tried, b"#!/bin/sh\n", 0o700, None).failed("fetch PostgreSQL")?;
+    folders::write_whole(&tried, b"#!/bin/sh\n", 0o700, None).failed(WHAT)?;
     let ran = Command::new(&tried).output();
-    fs::remove_file(&tried).failed("fetch PostgreSQL")?;
+    fs::remove_file(&tried).failed(WHAT)?;
     match ran {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
             let why = format!("nothing may be run in {} (a file system mounted noexec)", above.display());
-            Err(failed("fetch PostgreSQL", why).hinted("name another folder: XDG_CACHE_HOME=DIR"))
+            Err(failed(WHAT, why).hinted("name another folder: XDG_CACHE_HOME=DIR"))
         }
         _ => Ok(()),
     }
@@ -194,31 +187,23 @@ pub(super) fn is_being_made(folder: &Path) -> bool {
 
 /// Removes what killed replabs left. No process works there, because this replab has the lock.
 fn remove_unfinished(above: &Path) -> Result<()> {
-    let unfinished = below(above).into_iter().filter(|folder| LabFile::read(folder).is_some());
-    unfinished
-        .filter(|folder| read(folder).is_none())
-        .try_for_each(|folder| folders::remove_busy_lab(&folder).failed("remove half of the programs"))
+    let mut unfinished = subfolders(above).filter(|folder| LabFile::read(folder).is_some() && read(folder).is_none());
+    unfinished.try_for_each(|folder| folders::remove_busy_lab(&folder)).failed("remove half of the programs")
 }
 
 pub(super) fn leftovers(dirs: &Dirs) -> Vec<Leftover> {
-    let leftover = |folder: PathBuf| {
-        let id = folder.to_string_lossy().into_owned();
-        if let Some(whole) = read(&folder) {
-            return Some(Leftover { kind: PROGRAMS.to_owned(), id, name: whole.name, owner: None, alive: false });
-        }
-        let file = LabFile::read(&folder)?;
-        let (alive, name) = (owner::alive(&file.owner), "half of PostgreSQL's programs".to_owned());
-        Some(Leftover { kind: "folder".to_owned(), id, name, alive, owner: Some(file.owner) })
+    let leftover = |folder: PathBuf| match read(&folder) {
+        Some(file) => Some(Leftover::cached(PROGRAMS, folder.to_string_lossy().into_owned(), file.name)),
+        None => Some(LabFile::read(&folder)?.into_leftover("folder", "half of PostgreSQL's programs".to_owned())),
     };
-    below(&installations(dirs)).into_iter().filter_map(leftover).collect()
+    subfolders(&installations(dirs)).filter_map(leftover).collect()
 }
 
-/// Removes an installation. `programs.json` goes first, so that it isn't used any more.
+/// Removes an installation.
 pub(super) fn remove(folder: &Path) -> Result<()> {
     let what = format!("remove {}", folder.display());
     if read(folder).is_none() {
         return Err(failed(what, "these are no programs of replab's, or not this user's"));
     }
-    fs::remove_file(folder.join(WHOLE)).failed(&what)?;
-    folders::remove_tree(folder).failed(what)
+    folders::remove_cached(folder, PROGRAMS_FILE).failed(what)
 }

@@ -10,47 +10,42 @@ use rustix::fs::OFlags;
 
 use crate::runtime::process::folders::write_whole;
 use crate::runtime::process::node::Node;
-use crate::runtime::process::os_user::Account;
 use crate::runtime::process::{Failed, blocking, failed};
 use crate::runtime::{NodeFile, Place, Result};
 
 /// Larger files are cut.
 const READ_BYTES: u64 = 4 * 1024 * 1024;
 
-/// Writes these files, each whole or not at all.
-pub async fn put(node: &Node, account: &Account, files: &[NodeFile]) -> Result<()> {
-    if files.is_empty() {
-        return Ok(());
-    }
-    let mut ready = Vec::new();
-    for file in files {
-        ready.push((place(node, &file.place)?, file.text.clone()));
-    }
-    let account = *account;
-    blocking(format!("write files of {}", node.name), move || {
-        for (path, text) in ready {
+impl Node {
+    /// Writes these files, each whole or not at all.
+    pub async fn put(&self, files: &[NodeFile]) -> Result<()> {
+        if files.is_empty() {
+            return Ok(());
+        }
+        let with_paths = files.iter().map(|file| Ok((self.path(&file.place)?, file.text.clone())));
+        let (files, account) = (with_paths.collect::<Result<Vec<_>>>()?, self.machine.account);
+        let write = move |(path, text): (PathBuf, String)| {
             let what = format!("write {}", path.display());
             refuse_linked_folder(&path).failed(&what)?;
-            write_whole(&path, text.as_bytes(), 0o600, Some(&account)).failed(&what)?;
+            write_whole(&path, text.as_bytes(), 0o600, Some(&account)).failed(what)
+        };
+        blocking(&format!("write files of {}", self.name), move || files.into_iter().try_for_each(write)).await?
+    }
+
+    /// Reads a file; None if it doesn't exist.
+    pub async fn read(&self, place: &Place) -> Result<Option<String>> {
+        let path = self.path(place)?;
+        let what = format!("read {}", path.display());
+        match blocking(&format!("read a file of {}", self.name), move || read_plain(&path)).await? {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            text => text.map(Some).failed(what),
         }
-        Ok(())
-    })
-    .await
-}
+    }
 
-/// Reads a file; None if it doesn't exist.
-pub async fn read(node: &Node, at: &Place) -> Result<Option<String>> {
-    let path = place(node, at)?;
-    blocking(format!("read a file of {}", node.name), move || match read_plain(&path) {
-        Ok(text) => Ok(Some(text)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(failed(format!("read {}", path.display()), error)),
-    })
-    .await
-}
-
-fn place(node: &Node, place: &Place) -> Result<PathBuf> {
-    node.folders.place(place).ok_or_else(|| failed(format!("find {place:?} of {}", node.name), "not a name inside it"))
+    fn path(&self, place: &Place) -> Result<PathBuf> {
+        let outside = || failed(format!("find {place:?} of {}", self.name), "not a name inside it");
+        self.folders.place(place).ok_or_else(outside)
+    }
 }
 
 fn read_plain(path: &Path) -> io::Result<String> {

@@ -4,18 +4,19 @@
 //! folders lie in one that is closed to that user (`/root`), a folder in `/var/tmp` is used instead.
 
 use std::fs::{self, DirBuilder, Permissions};
-use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rustix::process::geteuid;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::model::NodeName;
 use crate::runtime::process::os_user::Account;
 use crate::runtime::process::{Failed, failed};
-use crate::runtime::{Dirs, Owner, Place, Result};
+use crate::runtime::{Dirs, Leftover, Owner, Place, Result, is_own_folder, owner};
 
 /// The file that marks a folder as replab's. Nothing without it is ever removed.
 pub const LAB_FILE: &str = "lab.json";
@@ -45,12 +46,22 @@ impl LabFile {
 
     /// Reads `lab.json`; None unless it was written for this very folder, which must be a real one that belongs to this user.
     pub fn read(folder: &Path) -> Option<Self> {
-        if !is_own_folder(folder) {
-            return None;
-        }
-        let file: Self = serde_json::from_str(&fs::read_to_string(folder.join(LAB_FILE)).ok()?).ok()?;
-        (file.folder == folder).then_some(file)
+        read_marker(folder, LAB_FILE).filter(|file: &Self| file.folder == folder)
     }
+
+    /// The folder as an entry in the list of `clean`.
+    pub fn into_leftover(self, kind: &str, name: String) -> Leftover {
+        let id = self.folder.to_string_lossy().into_owned();
+        Leftover { kind: kind.to_owned(), id, name, alive: owner::alive(&self.owner), owner: Some(self.owner) }
+    }
+}
+
+/// Reads the JSON file that marks a folder as replab's; None unless the folder is a real one that belongs to this user.
+pub fn read_marker<T: DeserializeOwned>(folder: &Path, file: &str) -> Option<T> {
+    if !is_own_folder(folder) {
+        return None;
+    }
+    serde_json::from_str(&fs::read_to_string(folder.join(file)).ok()?).ok()
 }
 
 /// The folders of one node.
@@ -73,12 +84,8 @@ impl NodeFolders {
 
     /// The real path of a place; None if the name would lead out of the folder.
     pub fn place(&self, place: &Place) -> Option<PathBuf> {
-        let (folder, name) = match place {
-            Place::Data(name) => (&self.data, name),
-            Place::Private(name) => (&self.private, name),
-        };
-        let inside = !name.is_empty() && name.split('/').all(|part| !matches!(part, "" | "." | ".."));
-        inside.then(|| folder.join(name))
+        let folder = if matches!(place, Place::Data(_)) { &self.data } else { &self.private };
+        place.is_inside().then(|| folder.join(place.name()))
     }
 
     /// Replaces `{data}` and `{private}` by the paths.
@@ -88,14 +95,11 @@ impl NodeFolders {
 }
 
 /// Chooses and makes the folders: those requested, or one in /var/tmp if the servers' user can't reach them.
-pub fn settle(asked: &Dirs, account: &Account) -> Result<Dirs> {
-    let mode = if account.steps_down() { 0o711 } else { 0o700 };
-    let dirs = Dirs {
-        cache: reachable(&asked.cache, account, mode, "cache")?,
-        state: reachable(&asked.state, account, mode, "state")?,
-    };
+pub fn choose(asked: &Dirs, account: &Account) -> Result<Dirs> {
+    let dirs =
+        Dirs { cache: reachable(&asked.cache, account, "cache")?, state: reachable(&asked.state, account, "state")? };
     for folder in [templates(&dirs), labs(&dirs)] {
-        make_folders(&folder, mode).failed(format!("make {}", folder.display()))?;
+        make_folders(&folder, account.open_mode()).failed(format!("make {}", folder.display()))?;
         spread_below(&folder);
     }
     Ok(dirs)
@@ -145,19 +149,18 @@ fn resolved(path: &Path) -> PathBuf {
     fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())
 }
 
-fn reachable(asked: &Path, account: &Account, mode: u32, part: &str) -> Result<PathBuf> {
+fn reachable(asked: &Path, account: &Account, part: &str) -> Result<PathBuf> {
     let asked = std::path::absolute(asked).failed(format!("make {}", asked.display()))?;
     if !account.steps_down() || entry_allowed(&asked, account).unwrap_or(false) {
-        make_folders(&asked, mode).failed(format!("make {}", asked.display()))?;
+        make_folders(&asked, account.open_mode()).failed(format!("make {}", asked.display()))?;
         return Ok(resolved(&asked));
     }
     let own = fallback();
     make_folders(&own, 0o711).failed(format!("make {}", own.display()))?;
     if !is_own_folder(&own) {
         let why = "it is a link, or belongs to or can be written by somebody else";
-        return Err(
-            failed(format!("use {}", own.display()), why).hinted("look at it, and remove it if it isn't needed")
-        );
+        let hint = "look at it, and remove it if it isn't needed";
+        return Err(failed(format!("use {}", own.display()), why).hinted(hint));
     }
     make_folders(&own.join(part), 0o711).failed(format!("make {}", own.display()))?;
     Ok(own.join(part))
@@ -194,26 +197,24 @@ pub fn make_folder(path: &Path, mode: u32) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
-/// Whether this is a real folder that belongs to this user and that no other user may write to.
-pub fn is_own_folder(path: &Path) -> bool {
-    fs::symlink_metadata(path)
-        .is_ok_and(|meta| meta.is_dir() && meta.uid() == geteuid().as_raw() && meta.mode() & 0o022 == 0)
+/// Makes one folder that only the account may use; an error if it exists.
+pub fn make_private_folder(path: &Path, account: &Account) -> io::Result<()> {
+    make_folder(path, 0o700)?;
+    account.take_folder(path)
 }
 
 /// Writes a file completely or not at all. A link in its place is replaced, never followed.
 pub fn write_whole(path: &Path, text: &[u8], mode: u32, account: Option<&Account>) -> io::Result<()> {
-    use std::io::Write;
-    use std::os::unix::fs::OpenOptionsExt;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let beside = path.with_file_name(format!(".{name}.{:08x}", fastrand::u32(..)));
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&beside)?;
+    let temporary = path.with_file_name(format!(".{name}.{:08x}", fastrand::u32(..)));
+    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
     let written = file
         .set_permissions(Permissions::from_mode(mode))
         .and_then(|()| account.map_or(Ok(()), |account| account.take(&file)))
         .and_then(|()| file.write_all(text))
-        .and_then(|()| fs::rename(&beside, path));
+        .and_then(|()| fs::rename(&temporary, path));
     if written.is_err() {
-        drop(fs::remove_file(&beside));
+        drop(fs::remove_file(&temporary));
     }
     written
 }
@@ -243,6 +244,12 @@ pub fn remove_busy_lab(lab: &Path) -> io::Result<()> {
     }
 }
 
+/// Removes a template or an installation. Its marker file goes first, in one step, so that no lab uses half of it.
+pub fn remove_cached(folder: &Path, marker: &str) -> io::Result<()> {
+    fs::remove_file(folder.join(marker))?;
+    remove_tree(folder)
+}
+
 /// Removes a folder with its contents; fine if it is gone. Links in it are removed, never followed.
 pub fn remove_tree(folder: &Path) -> io::Result<()> {
     match fs::remove_dir_all(folder) {
@@ -264,7 +271,6 @@ pub fn take_place(new: &Path, place: &Path, old: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::owner;
 
     #[test]
     fn what_cannot_be_replaced_is_put_back() {

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -10,19 +11,16 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 
 use crate::model::basics::text::safe_lines;
-use crate::runtime::process::os_user::Account;
-use crate::runtime::process::programs::Programs;
-use crate::runtime::process::{Failed, blocking, failed, tree};
+use crate::runtime::process::{Failed, Machine, blocking, failed, tree};
 use crate::runtime::{JobOutput, Result};
 
 /// Only the end of a longer output is kept.
 const OUTPUT_BYTES: usize = 64 * 1024;
 /// Time for the rest of the output after the program's end: a child of it may hold the pipe open.
 const REST: Duration = Duration::from_millis(500);
-
 const KILL_LIMIT: Duration = Duration::from_secs(5);
 
 /// A program to run, with all placeholders replaced.
@@ -40,34 +38,34 @@ pub struct Call<'a> {
     pub limit: Duration,
 }
 
-/// Runs the program as the account. An exit code other than 0 is not an error here.
-pub async fn run(programs: &Programs, account: &Account, call: Call<'_>) -> Result<JobOutput> {
+/// Runs the program as the servers' user. An exit code other than 0 is not an error here.
+pub async fn run(machine: &Machine, call: Call<'_>) -> Result<JobOutput> {
     let what = format!("run {}", call.program);
     if call.program.is_empty() || call.program.contains('/') {
         return Err(failed(what, "a program is named without its folder"));
     }
-    let mut command = account.command(&programs.path(call.program), call.folder);
-    command.args(&call.args).envs(call.env.iter().map(|(key, value)| (key, value)));
+    let mut command = machine.account.command(&machine.programs.path(call.program), call.folder);
+    command.args(&call.args).envs(call.env);
     let (reader, writer) = io::pipe().failed(&what)?;
     command.stdout(writer.try_clone().failed(&what)?).stderr(writer);
-    let mut group = Group::spawn(command).failed(&what)?;
+    let mut group = Group(Command::from(command).kill_on_drop(true).spawn().failed(&what)?);
     let mut pipe = pipe::Receiver::from_owned_fd(reader.into()).failed(&what)?;
     let mut kept = VecDeque::new();
     let end = tokio::select! {
-        end = timeout(call.limit, group.child.wait()) => end,
-        () = collect(&mut pipe, &mut kept) => timeout(call.limit, group.child.wait()).await,
+        end = timeout(call.limit, group.0.wait()) => end,
+        () = collect(&mut pipe, &mut kept) => timeout(call.limit, group.0.wait()).await,
     };
     let Ok(end) = end else {
         group.kill();
         let folder = call.folder.to_owned();
         // It may have started a server itself (pg_rewind does): no process may be left in the folder when this returns.
-        blocking(&what, move || Ok(tree::kill(&folder, KILL_LIMIT))).await?;
+        blocking(&what, move || tree::kill(&folder, KILL_LIMIT)).await?;
         let output = text(&kept);
         return Err(failed(what, format!("not done after {} s; it was killed. {output}", call.limit.as_secs_f32())));
     };
     let status = end.failed(&what)?;
     // An empty pipe doesn't mean the end of the output, so this waits for the end, but not for long.
-    let rest = timeout_at(Instant::now() + REST, collect(&mut pipe, &mut kept)).await;
+    let rest = timeout(REST, collect(&mut pipe, &mut kept)).await;
     tracing::debug!(program = call.program, ?status, complete = rest.is_ok(), "program ended");
     Ok(JobOutput { code: status.code().map(i64::from), output: text(&kept) })
 }
@@ -89,23 +87,16 @@ fn text(kept: &VecDeque<u8>) -> String {
 
 /// The exit code as a shell reports it: 128 plus the signal's number if a signal ended the process.
 pub fn exit_code(status: ExitStatus) -> Option<i64> {
-    use std::os::unix::process::ExitStatusExt;
     status.code().or_else(|| status.signal().map(|signal| 128 + signal)).map(i64::from)
 }
 
 /// A child and its process group; dropping this before the child's end kills both.
-struct Group {
-    child: Child,
-}
+struct Group(Child);
 
 impl Group {
-    fn spawn(command: std::process::Command) -> io::Result<Self> {
-        Ok(Self { child: Command::from(command).kill_on_drop(true).spawn()? })
-    }
-
     /// The id can't be reused before the child was waited for.
     fn kill(&self) {
-        if let Some(group) = self.child.id().and_then(|id| Pid::from_raw(id.cast_signed()))
+        if let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed()))
             && let Err(error) = kill_process_group(group, Signal::KILL)
         {
             tracing::debug!(%error, "a program ended by itself before it was killed");

@@ -5,8 +5,8 @@ use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
@@ -18,12 +18,11 @@ use tokio::time::{sleep, timeout};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeState;
 use crate::runtime::process::events::Events;
-use crate::runtime::process::folders::NodeFolders;
+use crate::runtime::process::folders::{NodeFolders, make_private_folder, remove_tree, take_place};
 use crate::runtime::process::job::{self, Call};
 use crate::runtime::process::log::Cutter;
-use crate::runtime::process::os_user::Account;
 use crate::runtime::process::tree::{self, Process};
-use crate::runtime::process::{Failed, Ground, blocking, failed};
+use crate::runtime::process::{Failed, Machine, ProcessRuntime, blocking, failed};
 use crate::runtime::{Job, JobOutput, Result, locked, ports};
 
 /// Time for SIGKILL, SIGSTOP and SIGCONT to take effect on a busy machine.
@@ -35,7 +34,7 @@ const LISTEN_POLL: Duration = Duration::from_millis(3);
 /// The server's log file doesn't grow beyond this; log events go on.
 const LOG_FILE_BYTES: u64 = 16 * 1024 * 1024;
 /// A socket's whole path must be shorter than 108 bytes on Linux, and 104 on other systems.
-const SOCKET_PATH_BYTES: usize = 103;
+pub const SOCKET_PATH_BYTES: usize = 103;
 
 /// A node of this lab.
 #[derive(Debug)]
@@ -44,6 +43,8 @@ pub struct Node {
     pub name: NodeName,
     /// Its folders.
     pub folders: NodeFolders,
+    pub(super) machine: Arc<Machine>,
+    events: Events,
     port: AtomicU16,
     frozen: AtomicBool,
     server: Mutex<Option<Server>>,
@@ -53,27 +54,29 @@ pub struct Node {
     killed: tokio::sync::Mutex<bool>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct End {
-    code: Option<i64>,
-}
-
-/// A postmaster that was started. `ended` is set once its end was noticed and reported.
+/// A postmaster that was started. `state` is `Exited` once its end was noticed and reported.
 #[derive(Clone, Debug)]
 struct Server {
     process: Process,
-    ended: watch::Receiver<Option<End>>,
+    state: watch::Receiver<NodeState>,
+}
+
+impl Server {
+    async fn ends_within(mut self, limit: Duration) -> bool {
+        matches!(timeout(limit, self.state.wait_for(|state| *state != NodeState::Running)).await, Ok(Ok(_)))
+    }
 }
 
 impl Node {
     /// A node without a server.
-    pub fn new(name: NodeName, folders: NodeFolders, port: u16) -> Self {
-        let (port, frozen) = (AtomicU16::new(port), AtomicBool::new(false));
+    pub fn new(runtime: &ProcessRuntime, name: &NodeName, port: u16) -> Self {
         Self {
-            name,
-            folders,
-            port,
-            frozen,
+            name: name.clone(),
+            folders: NodeFolders::below(&runtime.lab, name),
+            machine: Arc::clone(&runtime.machine),
+            events: runtime.events.clone(),
+            port: AtomicU16::new(port),
+            frozen: AtomicBool::new(false),
             server: Mutex::default(),
             gate: tokio::sync::Mutex::default(),
             killed: tokio::sync::Mutex::default(),
@@ -92,8 +95,7 @@ impl Node {
     }
 
     fn server(&self) -> Option<Server> {
-        let server = locked(&self.server);
-        server.clone().filter(|server| server.ended.borrow().is_none())
+        locked(&self.server).clone().filter(|server| *server.state.borrow() == NodeState::Running)
     }
 
     /// Whether its server was started and hasn't ended, as far as is known.
@@ -103,37 +105,37 @@ impl Node {
 
     /// The exit code of its last server, as a shell reports it; None while one runs, or if there was none.
     pub fn exit_code(&self) -> Option<i64> {
-        let server = locked(&self.server);
-        server.as_ref().and_then(|server| (*server.ended.borrow())?.code)
+        let NodeState::Exited(code) = *locked(&self.server).as_ref()?.state.borrow() else { return None };
+        code
     }
 
     /// Starts the server; fine if it already runs.
-    pub async fn start(&self, ground: &Ground, events: &Events) -> Result<()> {
-        let _at_rest = self.gate.lock().await;
-        if self.server().is_some() {
+    pub async fn start(&self) -> Result<()> {
+        let _idle = self.gate.lock().await;
+        if self.is_up() {
             return Ok(());
         }
         self.clear_remains().await?;
         let what = format!("start {}", self.name);
-        let (mut child, process) = self.launch(ground, events, &what).await?;
-        let (tell, ended) = watch::channel(None);
-        *locked(&self.server) = Some(Server { process, ended });
+        let (mut child, process) = self.launch(&what).await?;
+        let (state_sender, state) = watch::channel(NodeState::Running);
+        *locked(&self.server) = Some(Server { process, state });
         self.frozen.store(false, Ordering::Relaxed);
-        events.state(&self.name, NodeState::Running).await;
+        self.events.state(&self.name, NodeState::Running).await;
         if let Some(stderr) = child.stderr.take() {
             let log = File::create(self.folders.root.join("log")).failed(&what)?;
-            tokio::spawn(read_log(stderr, log, self.name.clone(), events.clone()));
+            tokio::spawn(read_log(stderr, log, self.name.clone(), self.events.clone()));
         }
-        tokio::spawn(wait_for_end(child, tell, self.name.clone(), events.clone()));
+        tokio::spawn(wait_for_end(child, state_sender, self.name.clone(), self.events.clone()));
         Ok(())
     }
 
     /// Starts the server program, on another port if its own was taken just before it listened.
-    async fn launch(&self, ground: &Ground, events: &Events, what: &str) -> Result<(Child, Process)> {
+    async fn launch(&self, what: &str) -> Result<(Child, Process)> {
         let mut left = PORT_TRIES;
         loop {
-            self.settle_port(ground, events).await?;
-            let mut child = self.spawn(ground).failed(what)?;
+            self.keep_or_move_port().await?;
+            let mut child = self.spawn().failed(what)?;
             let Some(process) = child.id().map(u32::cast_signed).and_then(Process::with_id) else {
                 return Err(failed(what, "the server ended at once; its log tells why"));
             };
@@ -162,44 +164,43 @@ impl Node {
 
     /// A server whose postmaster was killed from outside may have left child processes, and a lock file that blocks the next start.
     async fn clear_remains(&self) -> Result<()> {
-        let (data, what) = (self.folders.data.clone(), format!("start {}", self.name));
-        blocking("clear what an earlier server left", move || {
-            if !tree::kill(&data, SIGNAL_LIMIT) {
-                return Err(failed(what, "processes of an earlier server are still there"));
+        let clear = |data: &Path| {
+            let gone = tree::kill(data, SIGNAL_LIMIT);
+            if gone {
+                tree::clear_stale_lock(data);
             }
-            tree::clear_stale_lock(&data);
-            Ok(())
-        })
-        .await
+            gone
+        };
+        if !self.in_data("clear what an earlier server left", clear).await? {
+            return Err(failed(format!("start {}", self.name), "processes of an earlier server are still there"));
+        }
+        Ok(())
+    }
+
+    /// Runs blocking work on the data directory.
+    async fn in_data<T: Send + 'static>(&self, what: &str, work: fn(&Path) -> T) -> Result<T> {
+        let data = self.folders.data.clone();
+        blocking(what, move || work(&data)).await
     }
 
     /// Keeps the node's port unless another program took it while the server was down. That is reported,
     /// because a user's psql would now reach that program.
-    async fn settle_port(&self, ground: &Ground, events: &Events) -> Result<()> {
+    async fn keep_or_move_port(&self) -> Result<()> {
         if ports::is_free(self.address().port()) {
             return Ok(());
         }
-        let new = locked(&ground.ports).claim()?;
+        let new = locked(&self.machine.ports).claim()?;
         let old = self.port.swap(new, Ordering::Relaxed);
-        locked(&ground.ports).give_back(old);
-        events.moved(&self.name, old, new).await;
+        locked(&self.machine.ports).release(old);
+        self.events.moved(&self.name, old, new).await;
         Ok(())
     }
 
-    fn spawn(&self, ground: &Ground) -> std::io::Result<Child> {
-        let folders = &self.folders;
-        let mut command = ground.account.command(&ground.programs.path("postgres"), &folders.data);
-        let sockets = self.socket().map(|_| quoted(&folders.private)).unwrap_or_default();
-        command.arg("-D").arg(&folders.data);
-        for (name, value) in [
-            ("port", self.address().port().to_string()),
-            ("listen_addresses", "127.0.0.1".to_owned()),
-            ("unix_socket_directories", sockets),
-            ("logging_collector", "off".to_owned()),
-            ("log_destination", "stderr".to_owned()),
-        ] {
-            command.arg("-c").arg(format!("{name}={value}"));
-        }
+    fn spawn(&self) -> std::io::Result<Child> {
+        let sockets = self.socket().map(|_| quoted(&self.folders.private)).unwrap_or_default();
+        let port = format!("port={}", self.address().port());
+        let sockets = format!("unix_socket_directories={sockets}");
+        let mut command = self.machine.server(&self.folders.data, &[&port, "listen_addresses=127.0.0.1", &sockets]);
         command.stdout(Stdio::null()).stderr(Stdio::piped());
         // Dropping the handle doesn't kill the server: the runtime's `Drop` decides, and a kept lab goes on.
         Command::from(command).kill_on_drop(false).spawn()
@@ -207,14 +208,14 @@ impl Node {
 
     /// Fast shutdown; fine if no server runs.
     pub async fn stop(&self, limit: Duration) -> Result<()> {
-        let Some(mut server) = self.server() else { return Ok(()) };
+        let Some(server) = self.server() else { return Ok(()) };
         let what = format!("stop {}", self.name);
         if self.frozen.load(Ordering::Relaxed) {
             let error = failed(what, "it is frozen, and a frozen server can't stop");
             return Err(error.hinted(format!("thaw {name} first, or kill {name}", name = self.name)));
         }
         server.process.signal(Signal::INT);
-        if ended(&mut server, limit).await {
+        if server.ends_within(limit).await {
             return Ok(());
         }
         let why = format!("not stopped after {} s (it may still be stopping)", limit.as_secs_f32());
@@ -224,58 +225,47 @@ impl Node {
     /// Kills the server or job in the data directory. A second call during the first only waits for it: a
     /// failover fences a primary that the user has just killed.
     pub async fn kill(&self) -> Result<()> {
-        let mut killed = match self.killed.try_lock() {
-            Ok(killed) => killed,
-            Err(_) => {
-                let killed = self.killed.lock().await;
-                if *killed {
-                    return Ok(());
-                }
-                killed
-            }
+        let (mut killed, has_waited) = match self.killed.try_lock() {
+            Ok(killed) => (killed, false),
+            Err(_) => (self.killed.lock().await, true),
         };
+        if has_waited && *killed {
+            return Ok(());
+        }
         *killed = false;
-        self.kill_all().await?;
-        *killed = true;
-        Ok(())
-    }
-
-    async fn kill_all(&self) -> Result<()> {
-        let server = self.server();
-        let (data, what) = (self.folders.data.clone(), format!("kill {}", self.name));
-        let gone = blocking(&what, move || Ok(tree::kill(&data, SIGNAL_LIMIT))).await?;
+        let (server, what) = (self.server(), format!("kill {}", self.name));
+        let gone = self.in_data(&what, |data| tree::kill(data, SIGNAL_LIMIT)).await?;
         let noticed = match server {
-            Some(mut server) => ended(&mut server, SIGNAL_LIMIT).await,
+            Some(server) => server.ends_within(SIGNAL_LIMIT).await,
             None => true,
         };
         self.frozen.store(false, Ordering::Relaxed);
-        if gone && noticed { Ok(()) } else { Err(failed(what, "some processes are still there")) }
+        *killed = gone && noticed;
+        if *killed { Ok(()) } else { Err(failed(what, "some processes are still there")) }
     }
 
     /// Stops every process of the server with SIGSTOP.
-    pub async fn freeze(&self, events: &Events) -> Result<()> {
+    pub async fn freeze(&self) -> Result<()> {
         let what = format!("freeze {}", self.name);
         self.running_server(&what)?;
-        let data = self.folders.data.clone();
-        let frozen = blocking(&what, move || Ok(tree::freeze(&data, SIGNAL_LIMIT))).await?;
+        let frozen = self.in_data(&what, |data| tree::freeze(data, SIGNAL_LIMIT)).await?;
         self.frozen.store(true, Ordering::Relaxed);
         if !frozen {
             return Err(failed(what, "not every process stopped").hinted(format!("thaw {}", self.name)));
         }
-        events.state(&self.name, NodeState::Frozen).await;
+        self.events.state(&self.name, NodeState::Frozen).await;
         Ok(())
     }
 
     /// Lets every process of the server continue.
-    pub async fn thaw(&self, events: &Events) -> Result<()> {
+    pub async fn thaw(&self) -> Result<()> {
         let what = format!("thaw {}", self.name);
         self.running_server(&what)?;
-        let data = self.folders.data.clone();
-        if !blocking(&what, move || Ok(tree::thaw(&data, SIGNAL_LIMIT))).await? {
+        if !self.in_data(&what, |data| tree::thaw(data, SIGNAL_LIMIT)).await? {
             return Err(failed(what, "some processes stay stopped"));
         }
         if self.frozen.swap(false, Ordering::Relaxed) {
-            events.state(&self.name, NodeState::Running).await;
+            self.events.state(&self.name, NodeState::Running).await;
         }
         Ok(())
     }
@@ -285,69 +275,63 @@ impl Node {
     }
 
     /// Runs a program while no server runs.
-    pub async fn run(&self, ground: &Ground, job: &Job) -> Result<JobOutput> {
-        let _at_rest = self.gate.lock().await;
-        if self.server().is_some() {
+    pub async fn run(&self, job: &Job) -> Result<JobOutput> {
+        let _idle = self.gate.lock().await;
+        if self.is_up() {
             let error = failed(format!("run {} on {}", job.program, self.name), "the server is running");
             return Err(error.hinted(format!("stop {}", self.name)));
         }
         self.clear_remains().await?;
-        let target = if job.anew { self.data_beside(&ground.account).await? } else { self.folders.clone() };
-        let fill_in = |text: &String| target.fill_in(text);
+        let mut target = self.folders.clone();
+        if job.anew {
+            target.data = self.make_new_data().await?;
+        }
         let call = Call {
             program: &job.program,
-            args: job.args.iter().map(fill_in).collect(),
-            env: job.env.iter().map(|(key, value)| (key.clone(), fill_in(value))).collect(),
+            args: job.args.iter().map(|arg| target.fill_in(arg)).collect(),
+            env: job.env.iter().map(|(key, value)| (key.clone(), target.fill_in(value))).collect(),
             folder: &self.folders.data,
             limit: job.limit,
         };
-        let done = job::run(&ground.programs, &ground.account, call).await;
+        let done = job::run(&self.machine, call).await;
         if job.anew {
             self.replace_data(target.data, done.as_ref().is_ok_and(|done| done.code == Some(0))).await?;
         }
         done
     }
 
-    /// The node's folders, but with a new, empty data directory next to the node's own.
-    async fn data_beside(&self, account: &Account) -> Result<NodeFolders> {
-        let (what, account) = (format!("make room for {}", self.name), *account);
-        let beside = NodeFolders { data: self.folders.root.join("data.new"), ..self.folders.clone() };
-        let data = beside.data.clone();
-        blocking(what.clone(), move || {
-            super::folders::remove_tree(&data).failed(&what)?;
-            super::folders::make_folder(&data, 0o700).failed(&what)?;
-            account.take_folder(&data).failed(&what)
-        })
-        .await?;
-        Ok(beside)
+    /// Makes a new, empty data directory next to the node's own.
+    async fn make_new_data(&self) -> Result<PathBuf> {
+        let what = format!("make room for {}", self.name);
+        let (new, account) = (self.folders.root.join("data.new"), self.machine.account);
+        let make = move || {
+            remove_tree(&new)?;
+            make_private_folder(&new, &account).map(|()| new)
+        };
+        blocking(&what, make).await?.failed(what)
     }
 
     /// Puts the new data directory in place of the node's, or removes it if the job failed.
-    async fn replace_data(&self, filled: PathBuf, good: bool) -> Result<()> {
+    async fn replace_data(&self, new: PathBuf, succeeded: bool) -> Result<()> {
         let what = format!("replace the data of {}", self.name);
         let (data, old) = (self.folders.data.clone(), self.folders.root.join("data.old"));
-        blocking(what.clone(), move || {
-            if !good {
-                return super::folders::remove_tree(&filled).failed(&what);
+        let replace = move || {
+            if !succeeded {
+                return remove_tree(&new);
             }
-            super::folders::remove_tree(&old).failed(&what)?;
-            super::folders::take_place(&filled, &data, &old).failed(&what)?;
-            super::folders::remove_tree(&old).failed(&what)
-        })
-        .await
+            remove_tree(&old)?;
+            take_place(&new, &data, &old)?;
+            remove_tree(&old)
+        };
+        blocking(&what, replace).await?.failed(what)
     }
 
     /// Kills the server or job and waits until nothing uses the folders. The guard keeps it so.
-    pub async fn lay_to_rest(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
+    pub async fn kill_and_lock(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
         self.kill().await?;
         let guard = self.gate.lock().await;
         self.kill().await?;
-        let data = self.folders.data.clone();
-        blocking("release shared memory", move || {
-            tree::release_shared_memory(&data);
-            Ok(())
-        })
-        .await?;
+        self.in_data("release shared memory", tree::release_shared_memory).await?;
         Ok(guard)
     }
 }
@@ -357,14 +341,10 @@ pub(super) fn quoted(folder: &Path) -> String {
     format!("\"{}\"", folder.display().to_string().replace('"', "\"\""))
 }
 
-async fn ended(server: &mut Server, limit: Duration) -> bool {
-    matches!(timeout(limit, server.ended.wait_for(Option::is_some)).await, Ok(Ok(_)))
-}
-
-async fn wait_for_end(mut child: Child, tell: watch::Sender<Option<End>>, name: NodeName, events: Events) {
+async fn wait_for_end(mut child: Child, state: watch::Sender<NodeState>, name: NodeName, events: Events) {
     let code = child.wait().await.ok().and_then(job::exit_code);
     events.state(&name, NodeState::Exited(code)).await;
-    tell.send_replace(Some(End { code }));
+    state.send_replace(NodeState::Exited(code));
 }
 
 /// Reads the log as fast as the server writes it, so that the server never waits for this program.

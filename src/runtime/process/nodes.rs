@@ -12,7 +12,7 @@ use crate::runtime::{Nodes, Place, Result, RuntimeEvent, free_bytes, locked};
 
 impl Nodes for ProcessRuntime {
     fn postgres(&self) -> String {
-        self.ground.programs.version().to_owned()
+        self.machine.programs.version().to_owned()
     }
 
     async fn is_up(&self, node: &NodeName) -> Result<bool> {

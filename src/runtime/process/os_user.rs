@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use rustix::process::{getegid, geteuid};
 
 use crate::runtime::process::programs;
-use crate::runtime::{Result, RuntimeError};
+use crate::runtime::{Result, RuntimeError, account_ids};
 
 /// The variables that programs inherit. PG* variables are left out, because they would change what the programs do.
 const PASSED_ON: [&str; 5] = ["PATH", "TZ", "LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH", "TMPDIR"];
@@ -34,17 +34,22 @@ impl Account {
         }
         let passwd = fs::read_to_string("/etc/passwd").unwrap_or_default();
         let found = ["postgres", "nobody"].into_iter().find_map(|name| entry(&passwd, name));
-        let (uid, gid) = found.ok_or_else(|| RuntimeError {
-            what: "choose a user for the servers".to_owned(),
-            why: "PostgreSQL refuses to run as root, and /etc/passwd has neither `postgres` nor `nobody`".to_owned(),
-            hint: Some("run replab as an ordinary user, or: useradd --system postgres".to_owned()),
-        })?;
+        let Some((uid, gid)) = found else {
+            let why = "PostgreSQL refuses to run as root, and /etc/passwd has neither `postgres` nor `nobody`";
+            let hint = "run replab as an ordinary user, or: useradd --system postgres";
+            return Err(RuntimeError::new("choose a user for the servers", why).hinted(hint));
+        };
         Ok(Self { uid, gid, steps_down: true })
     }
 
     /// Whether servers run as another user than this process.
     pub fn steps_down(&self) -> bool {
         self.steps_down
+    }
+
+    /// Mode of the folders above the data: the account must be able to pass through them.
+    pub fn open_mode(&self) -> u32 {
+        if self.steps_down { 0o711 } else { 0o700 }
     }
 
     /// Makes the account the owner of an open file.
@@ -74,11 +79,7 @@ impl Account {
     pub fn command(&self, program: &Path, work_folder: &Path) -> Command {
         let mut command = Command::new(program);
         command.env_clear().env("LC_ALL", "C").env("HOME", work_folder);
-        for name in PASSED_ON {
-            if let Some(value) = env::var_os(name) {
-                command.env(name, value);
-            }
-        }
+        command.envs(PASSED_ON.into_iter().filter_map(|name| Some((name, env::var_os(name)?))));
         command.envs(program.parent().map(programs::environment).unwrap_or_default());
         command.current_dir(work_folder).stdin(Stdio::null()).process_group(0);
         if self.steps_down {
@@ -88,12 +89,9 @@ impl Account {
     }
 }
 
+/// The ids of an account, unless it is root under another name.
 fn entry(passwd: &str, name: &str) -> Option<(u32, u32)> {
-    let line = passwd.lines().find(|line| line.split(':').next() == Some(name))?;
-    let mut fields = line.split(':').skip(2);
-    let uid: u32 = fields.next()?.parse().ok()?;
-    let gid = fields.next()?.parse().ok()?;
-    (uid != 0).then_some((uid, gid))
+    account_ids(passwd, name).filter(|(uid, _)| *uid != 0)
 }
 
 #[cfg(test)]

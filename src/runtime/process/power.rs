@@ -8,7 +8,7 @@ use crate::runtime::{Power, Result};
 
 impl Power for ProcessRuntime {
     async fn start(&self, node: &NodeName) -> Result<()> {
-        self.node(node)?.start(&self.ground, &self.events).await
+        self.node(node)?.start().await
     }
 
     async fn stop(&self, node: &NodeName, limit: Duration) -> Result<()> {
@@ -20,10 +20,10 @@ impl Power for ProcessRuntime {
     }
 
     async fn freeze(&self, node: &NodeName) -> Result<()> {
-        self.node(node)?.freeze(&self.events).await
+        self.node(node)?.freeze().await
     }
 
     async fn thaw(&self, node: &NodeName) -> Result<()> {
-        self.node(node)?.thaw(&self.events).await
+        self.node(node)?.thaw().await
     }
 }

@@ -1,13 +1,12 @@
 //! Finds the PostgreSQL programs on this machine.
 
 use std::env;
-use std::ffi::OsString;
-use std::fs;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::runtime::versions::{self, Wanted};
-use crate::runtime::{Result, RuntimeError, install};
+use crate::runtime::versions::{self, Wanted, parse_version};
+use crate::runtime::{Result, RuntimeError, entries, install};
 
 /// The programs that a lab needs, all in one folder.
 const NEEDED: [&str; 6] = ["postgres", "initdb", "pg_basebackup", "pg_rewind", "pg_controldata", "psql"];
@@ -92,51 +91,36 @@ impl Programs {
     }
 }
 
-/// Checks one folder, and adds what was found there, or what is wrong with it, to `seen`. None if a program is missing or the version is too old.
+/// Checks one folder, and adds what was found there, or what is wrong with it, to `seen`.
 fn look(folder: &Path, seen: &mut Vec<String>) -> Option<Programs> {
+    let found = programs_in(folder);
+    seen.push(format!("{}: {}", folder.display(), found.as_ref().map_or_else(|why| why, |found| &found.version)));
+    found.ok()
+}
+
+/// An error says that a program is missing, or that the version is too old.
+fn programs_in(folder: &Path) -> std::result::Result<Programs, String> {
     let missing: Vec<&str> = NEEDED.into_iter().filter(|name| !folder.join(name).is_file()).collect();
     if missing.len() == NEEDED.len() {
-        seen.push(format!("{}: nothing there", folder.display()));
-        return None;
+        return Err("nothing there".to_owned());
     }
     if !missing.is_empty() {
-        seen.push(format!("{}: no {}", folder.display(), missing.join(", ")));
-        return None;
+        return Err(format!("no {}", missing.join(", ")));
     }
-    let mut command = Command::new(folder.join("postgres"));
-    command.arg("--version").envs(environment(folder));
-    let version = command.output();
-    let text = version.map(|out| String::from_utf8_lossy(&out.stdout).into_owned()).unwrap_or_default();
-    let Some((version, major)) = parse_version(&text) else {
-        seen.push(format!("{}: `postgres --version` says nothing useful", folder.display()));
-        return None;
-    };
-    match versions::judge(major) {
-        Ok(warning) => {
-            seen.push(format!("{}: {version}", folder.display()));
-            Some(Programs { folder: folder.to_owned(), version, major, warning })
-        }
-        Err(why) => {
-            seen.push(format!("{}: {why}", folder.display()));
-            None
-        }
-    }
+    let output = Command::new(folder.join("postgres")).arg("--version").envs(environment(folder)).output();
+    let text = output.map(|out| String::from_utf8_lossy(&out.stdout).into_owned()).unwrap_or_default();
+    let (version, major) = parse_version(&text).ok_or("`postgres --version` says nothing useful")?;
+    Ok(Programs { folder: folder.to_owned(), version: version.to_owned(), major, warning: versions::judge(major)? })
 }
 
 /// Environment of fetched programs: the library path, if they are packages unpacked into a folder (`DIR/usr/lib/postgresql/15/bin`).
 pub fn environment(folder: &Path) -> Vec<(&'static str, OsString)> {
     let usr = folder.ancestors().nth(4).filter(|usr| usr.ends_with("usr") && *usr != Path::new("/usr"));
     let Some(root) = usr.and_then(Path::parent) else { return Vec::new() };
-    let libraries = ["lib", "usr/lib"].into_iter().flat_map(|part| fs::read_dir(root.join(part)).into_iter().flatten());
+    let libraries = ["lib", "usr/lib"].into_iter().flat_map(|part| entries(&root.join(part)));
     let of_machine = |path: &PathBuf| path.to_string_lossy().contains("-linux-");
-    let libraries = env::join_paths(libraries.flatten().map(|entry| entry.path()).filter(of_machine));
+    let libraries = env::join_paths(libraries.filter(of_machine));
     libraries.ok().filter(|path| !path.is_empty()).map(|path| ("LD_LIBRARY_PATH", path)).into_iter().collect()
-}
-
-/// Parses "postgres (PostgreSQL) 15.18 (Debian …)".
-fn parse_version(text: &str) -> Option<(String, u32)> {
-    let version = text.split("(PostgreSQL)").nth(1)?.split_whitespace().next()?;
-    Some((version.to_owned(), versions::major_of(version)?))
 }
 
 fn minor(version: &str) -> u32 {
@@ -145,11 +129,11 @@ fn minor(version: &str) -> u32 {
 
 fn usual_folders() -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for (above, begin, below) in USUAL {
-        let Ok(entries) = fs::read_dir(above) else { continue };
-        let fits = |name: &OsString| name.to_str().is_some_and(|name| name.starts_with(begin));
-        let versions = entries.filter_map(std::result::Result::ok).filter(|entry| fits(&entry.file_name()));
-        found.extend(versions.map(|entry| entry.path().join(below)).filter(|folder| folder.is_dir()));
+    for (above, prefix, below) in USUAL {
+        let fits =
+            |path: &PathBuf| path.file_name().and_then(OsStr::to_str).is_some_and(|name| name.starts_with(prefix));
+        let versions = entries(Path::new(above)).filter(fits);
+        found.extend(versions.map(|version| version.join(below)).filter(|folder| folder.is_dir()));
     }
     found.sort();
     found
@@ -188,8 +172,8 @@ mod tests {
     #[test]
     fn versions_are_read() {
         let debian = "postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)\n";
-        assert_eq!(parse_version(debian), Some(("15.18".to_owned(), 15)));
-        assert_eq!(parse_version("postgres (PostgreSQL) 19devel\n"), Some(("19devel".to_owned(), 19)));
+        assert_eq!(parse_version(debian), Some(("15.18", 15)));
+        assert_eq!(parse_version("postgres (PostgreSQL) 19devel\n"), Some(("19devel", 19)));
         assert_eq!(parse_version("bash: no such thing"), None);
     }
 

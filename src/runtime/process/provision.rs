@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 use futures_util::future::join_all;
 
 use crate::model::NodeName;
-use crate::runtime::process::folders::{self, NodeFolders};
+use crate::runtime::process::folders::{self, make_folder, make_private_folder};
 use crate::runtime::process::node::Node;
-use crate::runtime::process::{Failed, ProcessRuntime, blocking, clean, copy, failed, files, template};
+use crate::runtime::process::{Failed, ProcessRuntime, blocking, clean, copy, failed, template};
 use crate::runtime::provision::is_own_failure;
 use crate::runtime::{Job, JobOutput, NodeFile, Origin, Place, Power, Progress, Provision, Result, Template, locked};
 
@@ -19,7 +19,7 @@ impl Provision for ProcessRuntime {
     async fn prepare(&self, templates: &[Template], progress: &Progress) -> Result<()> {
         let mut ready = Vec::new();
         for template in templates {
-            ready.push(template::prepare(&self.ground, template, progress).await?);
+            ready.push(template::prepare(&self.machine, template, progress).await?);
         }
         *locked(&self.templates) = ready;
         Ok(())
@@ -38,19 +38,19 @@ impl Provision for ProcessRuntime {
     }
 
     async fn put(&self, node: &NodeName, files: &[NodeFile]) -> Result<()> {
-        files::put(&*self.node(node)?, &self.ground.account, files).await
+        self.node(node)?.put(files).await
     }
 
     async fn read(&self, node: &NodeName, place: &Place) -> Result<Option<String>> {
-        files::read(&*self.node(node)?, place).await
+        self.node(node)?.read(place).await
     }
 
     async fn run(&self, node: &NodeName, job: &Job) -> Result<JobOutput> {
-        let (here, account) = (self.node(node)?, &self.ground.account);
-        files::put(&here, account, &job.before).await?;
-        let done = here.run(&self.ground, job).await?;
+        let node = self.node(node)?;
+        node.put(&job.before).await?;
+        let done = node.run(job).await?;
         if done.code == Some(0) {
-            files::put(&here, account, &job.after).await?;
+            node.put(&job.after).await?;
         }
         Ok(done)
     }
@@ -66,7 +66,7 @@ impl Provision for ProcessRuntime {
 
     async fn destroy(&self, node: &NodeName) -> Result<()> {
         let Ok(found) = self.node(node) else { return Ok(()) };
-        let _at_rest = found.lay_to_rest().await?;
+        let _idle = found.kill_and_lock().await?;
         self.move_to_trash(&found)?;
         self.forget_node(node);
         Ok(())
@@ -74,11 +74,12 @@ impl Provision for ProcessRuntime {
 
     async fn destroy_all(&self) -> Result<()> {
         let nodes: Vec<Arc<Node>> = locked(&self.nodes).values().cloned().collect();
-        let rested: Result<Vec<_>> = join_all(nodes.iter().map(|node| node.lay_to_rest())).await.into_iter().collect();
-        let _at_rest = rested?;
+        let killed: Result<Vec<_>> =
+            join_all(nodes.iter().map(|node| node.kill_and_lock())).await.into_iter().collect();
+        let _idle = killed?;
         locked(&self.nodes).clear();
         let lab = self.lab.clone();
-        blocking("remove the lab's folder", move || clean::remove_lab_folder(&lab)).await
+        blocking("remove the lab's folder", move || clean::remove_lab_folder(&lab)).await?
     }
 
     fn keep(&self) {
@@ -93,13 +94,13 @@ impl ProcessRuntime {
         if nodes.contains_key(name) {
             return Err(failed(format!("create {name}"), "there is a node of that name already"));
         }
-        let port = locked(&self.ground.ports).claim()?;
-        let node = Arc::new(Node::new(name.clone(), NodeFolders::below(&self.lab, name), port));
+        let port = locked(&self.machine.ports).claim()?;
+        let node = Arc::new(Node::new(self, name, port));
         nodes.insert(name.clone(), Arc::clone(&node));
         Ok(node)
     }
 
-    async fn fill_folders(&self, node: &Node, origin: Origin, new: &[NodeFile]) -> Result<()> {
+    async fn fill_folders(&self, node: &Node, origin: Origin, files: &[NodeFile]) -> Result<()> {
         let what = format!("create {}", node.name);
         let template = match origin {
             Origin::Empty => None,
@@ -108,21 +109,22 @@ impl ProcessRuntime {
                 Some(template.ok_or_else(|| failed(&what, "no template was prepared"))?)
             }
         };
-        let (folders, account, mode) = (node.folders.clone(), self.ground.account, self.ground.open_mode());
-        blocking(what.clone(), move || {
-            folders::make_folder(&folders.root, mode).failed(&what)?;
-            folders::make_folder(&folders.private, 0o700).failed(&what)?;
-            account.take_folder(&folders.private).failed(&what)?;
-            if let Some(template) = template {
-                let copied = copy::copy_tree(&template.data, &folders.data, &account).failed(&what)?;
-                let changed = || failed(&what, "the template changed while it was copied").hinted("try again");
-                return if copied == template.size { Ok(()) } else { Err(changed()) };
+        let (folders, account) = (node.folders.clone(), self.machine.account);
+        // Whether the data directory is complete.
+        let fill = move || {
+            make_folder(&folders.root, account.open_mode())?;
+            make_private_folder(&folders.private, &account)?;
+            match template {
+                Some(template) => {
+                    copy::copy_tree(&template.data, &folders.data, &account).map(|size| size == template.size)
+                }
+                None => make_private_folder(&folders.data, &account).map(|()| true),
             }
-            folders::make_folder(&folders.data, 0o700).failed(&what)?;
-            account.take_folder(&folders.data).failed(&what)
-        })
-        .await?;
-        files::put(node, &self.ground.account, new).await
+        };
+        if !blocking(&what, fill).await?.failed(&what)? {
+            return Err(failed(what, "the template changed while it was copied").hinted("try again"));
+        }
+        node.put(files).await
     }
 
     /// Moves a node's folder to the trash, which is deleted at the end of the lab, or from the oldest on when it holds too many.
@@ -148,7 +150,7 @@ impl ProcessRuntime {
 
     fn forget_node(&self, node: &NodeName) {
         if let Some(gone) = locked(&self.nodes).remove(node) {
-            locked(&self.ground.ports).give_back(gone.address().port());
+            locked(&self.machine.ports).release(gone.address().port());
         }
     }
 }

@@ -21,13 +21,9 @@ const POLL: Duration = Duration::from_millis(1);
 /// One process. Its start time distinguishes it from a later one with the same id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
-    /// The process id.
-    pub pid: i32,
-    /// Start time in clock ticks since boot; 0 if the system doesn't report it.
-    pub start: u64,
-    parent: i32,
-    state: char,
-    name: String,
+    pid: i32,
+    /// Its start time is 0 if the system doesn't report it.
+    stat: Stat,
 }
 
 impl Process {
@@ -37,13 +33,12 @@ impl Process {
     }
 
     fn is_stopped(&self) -> bool {
-        matches!(self.state, 'T' | 't')
+        matches!(self.stat.state, 'T' | 't')
     }
 
     /// Sends a signal if this is still the same process; false if it is gone or the signal was refused.
     pub fn signal(&self, signal: Signal) -> bool {
-        let Some(pid) = Pid::from_raw(self.pid) else { return false };
-        send(pid, self, signal)
+        Pid::from_raw(self.pid).is_some_and(|pid| send(pid, self, signal))
     }
 }
 
@@ -52,7 +47,7 @@ impl Process {
 fn send(pid: Pid, process: &Process, signal: Signal) -> bool {
     use rustix::process::{PidfdFlags, pidfd_open, pidfd_send_signal};
     let handle = pidfd_open(pid, PidfdFlags::empty());
-    if from_proc(process.pid).is_none_or(|now| now.start != process.start) {
+    if from_proc(process.pid).is_none_or(|now| now.stat.start != process.stat.start) {
         return false;
     }
     match handle {
@@ -70,21 +65,17 @@ fn send(pid: Pid, _process: &Process, signal: Signal) -> bool {
 /// All processes in this data directory and their descendants, the postmaster first.
 pub fn of(data: &Path) -> Vec<Process> {
     let everyone = if cfg!(target_os = "linux") { all_in_proc() } else { from_ps() };
-    let mut inside: BTreeSet<i32> =
-        everyone.iter().filter(|one| is_program(&one.name) && works_in(one.pid, data)).map(|one| one.pid).collect();
-    loop {
-        let more: Vec<i32> = everyone
-            .iter()
-            .filter(|one| inside.contains(&one.parent) && !inside.contains(&one.pid))
-            .map(|one| one.pid)
-            .collect();
-        if more.is_empty() {
-            break;
-        }
-        inside.extend(more);
+    let mut inside: BTreeSet<i32> = everyone
+        .iter()
+        .filter(|one| is_program(&one.stat.name) && works_in(one.pid, data))
+        .map(|one| one.pid)
+        .collect();
+    while let Some(child) = everyone.iter().find(|one| inside.contains(&one.stat.parent) && !inside.contains(&one.pid))
+    {
+        inside.insert(child.pid);
     }
     let mut tree: Vec<Process> = everyone.into_iter().filter(|one| inside.contains(&one.pid)).collect();
-    tree.sort_by_key(|one| (inside.contains(&one.parent), one.pid));
+    tree.sort_by_key(|one| (inside.contains(&one.stat.parent), one.pid));
     tree
 }
 
@@ -109,14 +100,7 @@ fn all_in_proc() -> Vec<Process> {
 }
 
 fn from_proc(pid: i32) -> Option<Process> {
-    let stat = Stat::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?;
-    (!stat.is_dead()).then_some(Process {
-        pid,
-        start: stat.start,
-        parent: stat.parent,
-        state: stat.state,
-        name: stat.name,
-    })
+    Stat::of_living(pid).map(|stat| Process { pid, stat })
 }
 
 /// For systems without /proc: `ps`, which reports no start time that could be compared.
@@ -127,48 +111,46 @@ fn from_ps() -> Vec<Process> {
         let mut fields = line.split_whitespace();
         let (pid, parent) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
         let state = fields.next()?.chars().next()?;
-        (state != 'Z').then(|| Process { pid, start: 0, parent, state, name: fields.collect::<Vec<_>>().join(" ") })
+        let name = fields.collect::<Vec<_>>().join(" ");
+        (state != 'Z').then(|| Process { pid, stat: Stat { name, state, parent, ..Stat::default() } })
     };
     text.lines().filter_map(read).collect()
 }
 
 /// Stops every process in the directory, the postmaster first, so that it forks no new one. False if there is none, or if some didn't stop in time.
 pub fn freeze(data: &Path, limit: Duration) -> bool {
-    let mut seen_any = false;
-    until(limit, || {
-        let tree = of(data);
-        seen_any = !tree.is_empty();
-        let moving: Vec<&Process> = tree.iter().filter(|one| !one.is_stopped()).collect();
-        for one in &moving {
-            one.signal(Signal::STOP);
-        }
-        moving.is_empty()
-    }) && seen_any
+    signal_all(data, Signal::STOP, limit)
 }
 
 /// Lets every process in the directory continue, the postmaster last. False if there is none, or if some stay stopped.
 pub fn thaw(data: &Path, limit: Duration) -> bool {
-    let mut seen_any = false;
-    until(limit, || {
-        let tree = of(data);
+    signal_all(data, Signal::CONT, limit)
+}
+
+/// Sends SIGSTOP or SIGCONT until it has taken effect in every process.
+fn signal_all(data: &Path, signal: Signal, limit: Duration) -> bool {
+    let (stops, mut seen_any) = (signal == Signal::STOP, false);
+    let done = until(limit, || {
+        let mut tree = of(data);
         seen_any = !tree.is_empty();
-        let stopped: Vec<&Process> = tree.iter().rev().filter(|one| one.is_stopped()).collect();
-        for one in &stopped {
-            one.signal(Signal::CONT);
+        tree.retain(|one| one.is_stopped() != stops);
+        if !stops {
+            tree.reverse();
         }
-        stopped.is_empty()
-    }) && seen_any
+        for one in &tree {
+            one.signal(signal);
+        }
+        tree.is_empty()
+    });
+    done && seen_any
 }
 
 /// Kills every process in the directory. The postmaster is stopped first, so that it neither forks nor cleans up meanwhile. Also
 /// removes the shared memory that the processes had mapped. False if some were still there at the limit.
 pub fn kill(data: &Path, limit: Duration) -> bool {
+    let Some(postmaster) = of(data).into_iter().next() else { return true };
+    postmaster.signal(Signal::STOP);
     let mut segments = BTreeSet::new();
-    let first = of(data);
-    if first.is_empty() {
-        return true;
-    }
-    first[0].signal(Signal::STOP);
     let gone = until(limit, || {
         let tree = of(data);
         segments.extend(tree.iter().flat_map(|one| mapped_segments(one.pid)));
@@ -288,7 +270,7 @@ mod tests {
     fn a_signal_does_not_go_to_a_later_process() {
         let me = Process::with_id(std::process::id().cast_signed()).expect("this process");
         if cfg!(target_os = "linux") {
-            assert!(!Process { start: me.start + 1, ..me }.signal(Signal::CONT));
+            assert!(!Process { stat: Stat { start: me.stat.start + 1, ..me.stat }, ..me }.signal(Signal::CONT));
         }
     }
 }

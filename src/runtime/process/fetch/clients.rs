@@ -1,20 +1,20 @@
 //! How each package client installs PostgreSQL.
 
 use std::fs::{self, File};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
-use std::os::unix::process::CommandExt as _;
 use tokio::time::timeout;
 
+use super::WHAT;
 use crate::model::POSTGRES;
 use crate::runtime::process::{Failed, Programs, blocking, failed, folders};
 use crate::runtime::versions::Wanted;
 use crate::runtime::{Result, install};
 
-const WHAT: &str = "fetch PostgreSQL";
 /// A client that takes longer probably has no network.
 const LIMIT: Duration = Duration::from_mins(10);
 
@@ -109,14 +109,11 @@ async fn run(mut command: Command, client: &Client, lock: &File) -> Result<Strin
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = tokio::process::Command::from(command).kill_on_drop(true).spawn().failed(WHAT)?;
     let mut group = Group(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
-    let ended = timeout(LIMIT, child.wait_with_output()).await;
-    let output = match ended {
-        Ok(output) => {
-            group.0 = None;
-            output.failed(WHAT)?
-        }
-        Err(_) => return Err(failed(WHAT, format!("{} did not finish within 10 minutes", client.name))),
+    let Ok(output) = timeout(LIMIT, child.wait_with_output()).await else {
+        return Err(failed(WHAT, format!("{} did not finish within 10 minutes", client.name)));
     };
+    group.0 = None;
+    let output = output.failed(WHAT)?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let (out, err) = (text(&output.stdout), text(&output.stderr));
     if output.status.success() {
@@ -157,7 +154,7 @@ async fn conda(client: &Client, lock: &File, folder: &Path, wanted: Wanted) -> R
     command.args(["--override-channels", "--channel", "conda-forge", &format!("postgresql={}", major(wanted))]);
     command.env("CONDA_PKGS_DIRS", &packages).env("MAMBA_ROOT_PREFIX", &root);
     run(command, client, lock).await?;
-    remove([packages, root]).await?;
+    remove_caches([packages, root]).await?;
     Ok("pg/bin".into())
 }
 
@@ -175,14 +172,13 @@ async fn pixi(client: &Client, lock: &File, folder: &Path, wanted: Wanted) -> Re
     let mut add = pixi(&["add", "--manifest-path"]);
     add.arg(project.join("pixi.toml")).arg(format!("postgresql={}", major(wanted)));
     run(add, client, lock).await?;
-    remove([packages, root]).await?;
+    remove_caches([packages, root]).await?;
     Ok("pg/.pixi/envs/default/bin".into())
 }
 
-/// Removes the client's caches.
-async fn remove(folders: [PathBuf; 2]) -> Result<()> {
+async fn remove_caches(folders: [PathBuf; 2]) -> Result<()> {
     for folder in folders.into_iter().filter(|folder| folder.exists()) {
-        blocking(WHAT, move || folders::remove_tree(&folder).failed(WHAT)).await?;
+        blocking(WHAT, move || folders::remove_tree(&folder)).await?.failed(WHAT)?;
     }
     Ok(())
 }
@@ -200,10 +196,8 @@ async fn apt(client: &Client, lock: &File, folder: &Path, wanted: Wanted) -> Res
         command.arg("-o").arg(format!("Dir::State={}", work.join("state").display()));
         command.arg("-o").arg(format!("Dir::Cache={}", work.join("cache").display()));
         command.args(["-o", "Dir::State::status=/var/lib/dpkg/status", "-o", "Debug::NoLocking=1"]);
-        command
-            .args(["-o", "APT::Sandbox::User=root", "-o", "APT::Update::Error-Mode=any"])
-            .args(words)
-            .current_dir(&archives);
+        command.args(["-o", "APT::Sandbox::User=root", "-o", "APT::Update::Error-Mode=any"]);
+        command.args(words).current_dir(&archives);
         command
     };
     run(apt(&["update"]), client, lock).await?;

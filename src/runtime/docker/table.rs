@@ -1,0 +1,195 @@
+//! The table of this lab's nodes: their containers, ports and running jobs. Shared by the runtime's methods and the watch.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::oneshot;
+
+use super::kept_container::KeptContainer;
+use super::tunnel::Tunnel;
+use crate::model::NodeName;
+use crate::runtime::ports::{Ports, until_free};
+use crate::runtime::{NodeFile, Origin, Result, locked};
+
+#[derive(Clone, Debug)]
+pub(super) struct Node {
+    /// The id of its container.
+    pub(super) id: String,
+    /// The port on 127.0.0.1, the same for the container's whole life.
+    pub(super) port: u16,
+    /// Listens on that port if the container's own port isn't on this host.
+    pub(super) tunnel: Option<Arc<Tunnel>>,
+    pub(super) origin: Origin,
+}
+
+impl Node {
+    pub(super) fn published(&self) -> Option<u16> {
+        self.tunnel.is_none().then_some(self.port)
+    }
+
+    pub(super) async fn until_port_is_free(&self) {
+        if let Some(port) = self.published() {
+            until_free(port).await;
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Entry {
+    node: Node,
+    /// The files of a node that was never started.
+    first_files: Option<Vec<NodeFile>>,
+    pub(super) kept: Option<Arc<KeptContainer>>,
+    /// The container is marked to be kept at its start, and may not have read the mark yet.
+    pub(super) is_marked: bool,
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    nodes: HashMap<NodeName, Entry>,
+    /// Ports of all nodes, including those that are being made.
+    ports: Ports,
+    /// Containers that run a job, with the channel that reports its end. If the caller is cancelled, a job
+    /// stays here until the engine reports its end.
+    jobs: HashMap<String, oneshot::Sender<()>>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Table(Arc<Mutex<Inner>>);
+
+impl Table {
+    /// Reads or changes a node's entry; None if there is no such node.
+    pub(super) fn with<T>(&self, name: &NodeName, change: impl FnOnce(&mut Entry) -> T) -> Option<T> {
+        locked(&self.0).nodes.get_mut(name).map(change)
+    }
+
+    pub(super) fn get(&self, name: &NodeName) -> Option<Node> {
+        self.with(name, |entry| entry.node.clone())
+    }
+
+    pub(super) fn take_first_files(&self, name: &NodeName) -> Option<Vec<NodeFile>> {
+        self.with(name, |entry| entry.first_files.take())?
+    }
+
+    pub(super) fn set_first_files(&self, name: &NodeName, files: Vec<NodeFile>) {
+        self.with(name, |entry| entry.first_files = Some(files));
+    }
+
+    /// Adds to the first files of a node; false if the node was started already.
+    pub(super) fn add_first_files(&self, name: &NodeName, files: &[NodeFile]) -> bool {
+        let add = |entry: &mut Entry| entry.first_files.as_mut().map(|first| first.extend_from_slice(files));
+        self.with(name, add).flatten().is_some()
+    }
+
+    /// The node's kept container, if it is still up.
+    pub(super) fn kept(&self, name: &NodeName) -> Option<Arc<KeptContainer>> {
+        self.with(name, |entry| {
+            entry.kept.take_if(|kept| kept.is_gone());
+            entry.kept.clone()
+        })?
+    }
+
+    /// The node's kept container, if nothing runs in it.
+    pub(super) fn kept_idle(&self, name: &NodeName) -> Option<Arc<KeptContainer>> {
+        self.kept(name).filter(|kept| kept.exit_code().is_some())
+    }
+
+    pub(super) fn insert(&self, name: &NodeName, node: Node, first_files: Option<Vec<NodeFile>>) {
+        let mut inner = locked(&self.0);
+        inner.ports.reclaim(node.port);
+        inner.nodes.insert(name.clone(), Entry { node, first_files, kept: None, is_marked: false });
+    }
+
+    pub(super) fn remove(&self, name: &NodeName) -> Option<Node> {
+        let mut inner = locked(&self.0);
+        let node = inner.nodes.remove(name)?.node;
+        inner.ports.release(node.port);
+        Some(node)
+    }
+
+    pub(super) fn clear(&self) {
+        let mut inner = locked(&self.0);
+        inner.nodes.clear();
+        inner.ports = Ports::default();
+    }
+
+    pub(super) fn claim_port(&self) -> Result<u16> {
+        locked(&self.0).ports.claim()
+    }
+
+    pub(super) fn release_port(&self, port: u16) {
+        locked(&self.0).ports.release(port);
+    }
+
+    pub(super) fn ids(&self) -> Vec<String> {
+        locked(&self.0).nodes.values().map(|entry| entry.node.id.clone()).collect()
+    }
+
+    /// Keeps back the events of this container until the engine reports its job's end. The channel says when it has.
+    pub(super) fn begin_job(&self, id: &str) -> oneshot::Receiver<()> {
+        let (end, ended) = oneshot::channel();
+        locked(&self.0).jobs.insert(id.to_owned(), end);
+        ended
+    }
+
+    /// Whether a job runs in this container instead of a server.
+    pub(super) fn runs_job(&self, id: &str) -> bool {
+        locked(&self.0).jobs.contains_key(id)
+    }
+
+    pub(super) fn forget_job(&self, id: &str) {
+        locked(&self.0).jobs.remove(id);
+    }
+
+    /// Forgets cancelled jobs after the event stream broke, because their ends may have been missed.
+    pub(super) fn forget_cancelled_jobs(&self) {
+        locked(&self.0).jobs.retain(|_, end| !end.is_closed());
+    }
+
+    /// Takes note of an event (`action`) of this container. False if it belongs to a job, or to a container that is no longer a node.
+    pub(super) fn concerns_server(&self, name: &NodeName, id: &str, action: &str) -> bool {
+        let mut inner = locked(&self.0);
+        if action == "die"
+            && let Some(end) = inner.jobs.remove(id)
+        {
+            // Fails if the job's caller was cancelled.
+            let _ = end.send(());
+            return false;
+        }
+        !inner.jobs.contains_key(id) && inner.nodes.get(name).is_some_and(|entry| entry.node.id == id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn one() -> (Table, NodeName) {
+        let (nodes, name) = (Table::default(), "p".parse::<NodeName>().expect("a name"));
+        nodes.insert(&name, Node { id: "c1".into(), port: 1, tunnel: None, origin: Origin::Empty }, None);
+        (nodes, name)
+    }
+
+    #[test]
+    fn a_container_of_yesterday_is_not_heard() {
+        let (nodes, name) = one();
+        assert!(nodes.concerns_server(&name, "c1", "die"));
+        assert!(!nodes.concerns_server(&name, "c0", "destroy"));
+        nodes.remove(&name);
+        assert!(!nodes.concerns_server(&name, "c1", "die"));
+    }
+
+    #[tokio::test]
+    async fn a_job_is_not_the_server() {
+        let (nodes, name) = one();
+        let ended = nodes.begin_job("c1");
+        assert!(!nodes.concerns_server(&name, "c1", "start"));
+        assert!(!nodes.concerns_server(&name, "c1", "die"));
+        ended.await.expect("its end is reported");
+        assert!(nodes.concerns_server(&name, "c1", "start"));
+        drop(nodes.begin_job("c1"));
+        assert!(!nodes.concerns_server(&name, "c1", "start"));
+        nodes.forget_cancelled_jobs();
+        assert!(nodes.concerns_server(&name, "c1", "die"));
+    }
+}
