@@ -21,6 +21,7 @@ use rustix::process::geteuid;
 use tokio::sync::mpsc;
 
 pub mod docker;
+mod events;
 mod hash;
 pub mod install;
 mod log_line;

@@ -9,6 +9,7 @@ use tokio::task::JoinHandle;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::model::NodeName;
+use crate::runtime::events::Events;
 use crate::runtime::{Owner, Result, RuntimeEvent, locked};
 use archive::Pack;
 use container::Container;
@@ -65,9 +66,6 @@ pub use recipe::{build, build_command, build_refusal};
 pub use relay_place::{NO_PORTS, NO_WAY, Relays};
 pub use ssh::{FORWARD, abandoned_forwards, remove_forward};
 
-/// How many events may wait; when the queue is full, logs wait in the engine.
-const EVENTS: usize = 1024;
-
 /// Runs one lab's nodes as containers.
 #[derive(Debug)]
 pub struct DockerRuntime {
@@ -107,22 +105,10 @@ struct Prepared {
     network: PendingNetwork,
 }
 
-/// The sending side of the runtime's stream of events.
-#[derive(Clone, Debug)]
-struct Events(mpsc::Sender<RuntimeEvent>);
-
-impl Events {
-    async fn send(&self, event: RuntimeEvent) {
-        // Fails only when the lab is ending and nobody receives events.
-        let _ = self.0.send(event).await;
-    }
-}
-
 impl DockerRuntime {
     /// A lab on this engine with nodes made from this image. Starts to watch the engine, so call it inside tokio.
     pub fn new(owner: Owner, engine: Engine, image: Image) -> Self {
-        let (sender, receiver) = mpsc::channel(EVENTS);
-        let (nodes, events) = (Table::default(), Events(sender));
+        let (nodes, (events, receiver)) = (Table::default(), Events::new());
         let watch = watch::Watch::new(engine.docker.clone(), &owner.lab, nodes.clone(), events.clone());
         Self {
             engine,

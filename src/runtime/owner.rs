@@ -14,22 +14,16 @@ use sha2::{Digest as _, Sha256};
 use super::Owner;
 use super::hash::hex;
 
-/// Label keys of containers and networks.
+/// Label keys of containers and networks: one for each field of [`Owner`].
 pub mod label {
     /// The lab's id. Nothing without this label is ever touched.
     pub const LAB: &str = "replab.lab";
-    /// The owner's process id.
-    pub const PID: &str = "replab.owner";
-    /// The owner's start time.
-    pub const START: &str = "replab.owner.start";
-    /// The kernel's boot id.
-    pub const BOOT: &str = "replab.owner.boot";
-    /// The owner's PID namespace.
-    pub const PID_NS: &str = "replab.owner.pidns";
-    /// The owner's machine.
-    pub const MACHINE: &str = "replab.owner.machine";
-    /// The owner's user id.
-    pub const UID: &str = "replab.owner.uid";
+    pub(super) const PID: &str = "replab.owner";
+    pub(super) const START: &str = "replab.owner.start";
+    pub(super) const BOOT: &str = "replab.owner.boot";
+    pub(super) const PID_NS: &str = "replab.owner.pidns";
+    pub(super) const MACHINE: &str = "replab.owner.machine";
+    pub(super) const UID: &str = "replab.owner.uid";
 }
 
 /// A new lab id: 8 lower-case hexadecimal digits.

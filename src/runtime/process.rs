@@ -13,9 +13,9 @@ use tokio::sync::mpsc;
 
 use crate::model::NodeName;
 use crate::model::basics::text::safe_prose;
+use crate::runtime::events::Events;
 use crate::runtime::ports::Ports;
 use crate::runtime::{Dirs, Owner, Result, RuntimeError, RuntimeEvent, locked};
-use events::Events;
 use folders::LabFile;
 use node::Node;
 use os_user::Account;
@@ -23,7 +23,6 @@ pub use programs::{Programs, how_to_install};
 
 pub mod clean;
 mod copy;
-mod events;
 pub mod fetch;
 mod files;
 mod folders;

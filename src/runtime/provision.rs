@@ -46,7 +46,7 @@ impl Place {
 }
 
 /// How the cluster template is made. Its hash is the cache key, together with the server's version and the recipe.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Template {
     /// Arguments for initdb besides the runtime's own (`-D`, `-U postgres`, `-A trust`, encoding, locale), e.g. `--wal-segsize=1`.
     pub initdb: Vec<String>,

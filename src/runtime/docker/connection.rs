@@ -76,7 +76,7 @@ impl Engine {
     }
 
     /// A new connection that shares nothing with the existing ones, for the calling thread.
-    pub(super) fn anew(&self) -> Result<Docker> {
+    pub(super) fn new_client(&self) -> Result<Docker> {
         client(&self.host, &self.socket, &self.docker.client_version())
     }
 
@@ -130,7 +130,7 @@ impl Engine {
         no_shares(&self.docker.info().await.unwrap_or_default(), podman.as_deref())
     }
 
-    pub(super) fn patient(&self, limit: Duration) -> Docker {
+    pub(super) fn with_timeout(&self, limit: Duration) -> Docker {
         self.docker.clone().with_timeout(limit)
     }
 }

@@ -20,12 +20,12 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Events;
 use super::container::Container;
 use super::failure::{self, Failed as _, plain};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeState;
-use crate::runtime::{Result, RuntimeEvent};
+use crate::runtime::Result;
+use crate::runtime::events::Events;
 
 /// Ends each command for the first process: see `node.sh`.
 const THAT_IS_ALL: &str = "# replab: that is all";
@@ -77,7 +77,7 @@ impl KeptContainer {
     }
 
     pub(super) async fn report_running(&self) {
-        self.events.send(RuntimeEvent::State(self.node.clone(), NodeState::Running)).await;
+        self.events.state(&self.node, NodeState::Running).await;
     }
 
     /// The exit code of the last server or program; None unless the container is idle.
@@ -163,7 +163,7 @@ async fn listen(
         while let Some(next) = next_phase(&mut said) {
             let before = phase.send_replace(next);
             if let (Phase::Serves, Phase::Idle(code)) = (before, next) {
-                events.send(RuntimeEvent::State(node.clone(), NodeState::Exited(Some(code)))).await;
+                events.state(&node, NodeState::Exited(Some(code))).await;
             }
         }
     }

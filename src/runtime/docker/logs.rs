@@ -11,10 +11,10 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Events;
 use super::container::Container;
 use crate::model::NodeName;
 use crate::model::nodes::sample::LogLine;
+use crate::runtime::events::Events;
 use crate::runtime::{RuntimeEvent, log_line};
 
 /// Lines within this time after the first are one batch.

@@ -57,7 +57,7 @@ pub(super) async fn ensure(engine: &Engine, named: Option<&Path>) -> Result<Prog
         .tag(&name)
         .changes(vec![format!("LABEL {}=\"{name}\"", labels::TEMPLATE)])
         .build();
-    let docker = engine.patient(LIMIT);
+    let docker = engine.with_timeout(LIMIT);
     let made = docker.create_image(Some(options), Some(bollard::body_full(Bytes::from(packed))), None);
     made.try_collect::<Vec<_>>().await.failed(WHAT)?;
     let image = id_of(engine.docker.inspect_image(&tagged).await.failed(WHAT)?)?;

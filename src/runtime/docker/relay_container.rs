@@ -23,8 +23,9 @@ use super::failure::{self, Failed as _, plain};
 use super::network::{self, PendingNetwork};
 use super::program::{self, Program};
 use super::text::safe_text;
-use super::{DockerRuntime, Events, labels};
+use super::{DockerRuntime, labels};
 use crate::relay::helper::Helper;
+use crate::runtime::events::Events;
 use crate::runtime::{Owner, Result, RuntimeEvent};
 
 /// The container's host name for nodes. No node can have that name.
@@ -220,7 +221,7 @@ impl Supervisor {
 async fn attach(engine: &Engine, id: &str) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>> {
     let options =
         AttachContainerOptionsBuilder::new().stdin(true).stdout(true).stderr(true).stream(true).detach_keys("").build();
-    let attached = engine.anew()?.attach_container(id, Some(options)).await;
+    let attached = engine.new_client()?.attach_container(id, Some(options)).await;
     let AttachContainerResults { input, output } = attached.failed(WHAT)?;
     let bytes = output.filter_map(async |part| match part {
         Ok(LogOutput::StdOut { message }) => Some(Ok(message)),

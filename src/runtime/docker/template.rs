@@ -184,7 +184,7 @@ impl Maker {
             .pause(false)
             .changes(&changes.join("\n"))
             .build();
-        self.engine.patient(COMMIT_LIMIT).commit_container(options, config).await.failed("save the template")?;
+        self.engine.with_timeout(COMMIT_LIMIT).commit_container(options, config).await.failed("save the template")?;
         let found = find(&self.engine.docker, &self.hash).await?;
         found.ok_or_else(|| plain("save the template", "it was saved, but isn't here"))
     }

@@ -15,10 +15,11 @@ use super::container::Container;
 use super::logs::Follower;
 use super::table::Table;
 use super::text::safe_text;
-use super::{Events, failure, labels, listing};
+use super::{failure, labels, listing};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeState;
 use crate::runtime::RuntimeEvent;
+use crate::runtime::events::Events;
 
 const PING_EVERY: Duration = Duration::from_millis(700);
 /// Time for an answer to a ping. With `PING_EVERY` this means that a hanging engine is reported and shown within two seconds.
@@ -169,7 +170,7 @@ impl Watch {
             (Some(tunnel), NodeState::Exited(_)) => tunnel.point_to(None),
             _ => {}
         }
-        self.events.send(RuntimeEvent::State(name.clone(), state)).await;
+        self.events.state(name, state).await;
     }
 
     /// The time on the engine's clock and the states of all nodes, after the event stream broke.

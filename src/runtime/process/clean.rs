@@ -69,7 +69,7 @@ pub fn remove(leftover: &Leftover) -> Result<()> {
         return Ok(());
     }
     if leftover.kind == fetch::PROGRAMS {
-        return fetch::remove(folder);
+        return fetch::remove_installation(folder);
     }
     if leftover.kind == TEMPLATE {
         return remove_template(folder, what);

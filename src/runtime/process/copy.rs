@@ -7,18 +7,16 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::runtime::process::folders::make_private_folder;
-use crate::runtime::process::os_user::Account;
+use super::folders::make_private_folder;
+use super::os_user::Account;
 
 /// Files that mean something only to the next start in the same directory.
 const SKIPPED: [&str; 2] = ["postmaster.pid", "postmaster.opts"];
 
-/// The size of a directory: enough to notice that files were removed or cut.
+/// The size of a directory: its number of plain files and their bytes, enough to notice that files were removed or cut.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Size {
-    /// Number of plain files.
     pub files: u64,
-    /// Their size in bytes.
     pub bytes: u64,
 }
 
@@ -61,7 +59,6 @@ fn copy_file(from: &Path, to: &Path, account: &Account) -> io::Result<u64> {
     io::copy(&mut source, &mut target)
 }
 
-/// The size of a directory's files.
 pub fn size_of(folder: &Path) -> io::Result<Size> {
     let mut size = Size::default();
     for entry in fs::read_dir(folder)? {

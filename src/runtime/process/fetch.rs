@@ -14,10 +14,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
-use crate::runtime::process::copy::size_of;
-use crate::runtime::process::folders::{self, LAB_FILE, LabFile};
-use crate::runtime::process::os_user::Account;
-use crate::runtime::process::{Failed, Programs, failed};
+use super::copy::size_of;
+use super::folders::{self, LAB_FILE, LabFile};
+use super::os_user::Account;
+use super::{Failed, Programs, failed};
 use crate::runtime::versions::Wanted;
 use crate::runtime::{Dirs, Leftover, Owner, Progress, Result, entries, free_bytes};
 
@@ -30,7 +30,7 @@ const PROGRAMS_FILE: &str = "programs.json";
 /// The kind of an installation in the list of `clean`.
 pub const PROGRAMS: &str = "programs";
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-const TELL_EVERY: Duration = Duration::from_secs(5);
+const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// Disk space needed for the packages and their contents.
 const ROOM: u64 = 400 * 1024 * 1024;
 
@@ -85,7 +85,7 @@ pub async fn fetch(
 async fn report_size<T>(folder: &Path, progress: &Progress, work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     loop {
-        if let Ok(done) = timeout(TELL_EVERY, &mut work).await {
+        if let Ok(done) = timeout(REPORT_EVERY, &mut work).await {
             return done;
         }
         // Fails now and then, because files come and go while they are counted.
@@ -199,8 +199,7 @@ pub(super) fn leftovers(dirs: &Dirs) -> Vec<Leftover> {
     subfolders(&installations(dirs)).filter_map(leftover).collect()
 }
 
-/// Removes an installation.
-pub(super) fn remove(folder: &Path) -> Result<()> {
+pub(super) fn remove_installation(folder: &Path) -> Result<()> {
     let what = format!("remove {}", folder.display());
     if read(folder).is_none() {
         return Err(failed(what, "these are no programs of replab's, or not this user's"));

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 
-use crate::runtime::process::folders::write_whole;
-use crate::runtime::process::node::Node;
-use crate::runtime::process::{Failed, blocking, failed};
+use super::folders::write_whole;
+use super::node::Node;
+use super::{Failed, blocking, failed};
 use crate::runtime::{NodeFile, Place, Result};
 
 /// Larger files are cut.

@@ -13,9 +13,9 @@ use rustix::process::geteuid;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::os_user::Account;
+use super::{Failed, failed};
 use crate::model::NodeName;
-use crate::runtime::process::os_user::Account;
-use crate::runtime::process::{Failed, failed};
 use crate::runtime::{Dirs, Leftover, Owner, Place, Result, is_own_folder, owner};
 
 /// The file that marks a folder as replab's. Nothing without it is ever removed.
@@ -37,7 +37,6 @@ pub struct LabFile {
 }
 
 impl LabFile {
-    /// Writes `lab.json` into a folder.
     pub fn write(owner: &Owner, folder: &Path) -> Result<()> {
         let file = Self { owner: owner.clone(), folder: folder.to_owned() };
         let text = serde_json::to_string_pretty(&file).failed("write lab.json")?;
@@ -64,12 +63,10 @@ pub fn read_marker<T: DeserializeOwned>(folder: &Path, file: &str) -> Option<T> 
     serde_json::from_str(&fs::read_to_string(folder.join(file)).ok()?).ok()
 }
 
-/// The folders of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFolders {
     /// Contains the others and the server's log.
     pub root: PathBuf,
-    /// The data directory.
     pub data: PathBuf,
     /// The socket, the passfile and the like.
     pub private: PathBuf,
@@ -130,12 +127,10 @@ pub fn candidates(asked: &Dirs) -> Vec<Dirs> {
     found
 }
 
-/// The folder of all templates.
 pub fn templates(dirs: &Dirs) -> PathBuf {
     dirs.cache.join("templates")
 }
 
-/// The folder of all labs.
 pub fn labs(dirs: &Dirs) -> PathBuf {
     dirs.state.join("labs")
 }
@@ -252,7 +247,11 @@ pub fn remove_cached(folder: &Path, marker: &str) -> io::Result<()> {
 
 /// Removes a folder with its contents; fine if it is gone. Links in it are removed, never followed.
 pub fn remove_tree(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder) {
+    gone_is_fine(fs::remove_dir_all(folder))
+}
+
+pub fn gone_is_fine(removal: io::Result<()>) -> io::Result<()> {
+    match removal {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
     }

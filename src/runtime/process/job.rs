@@ -13,9 +13,9 @@ use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
+use super::{Failed, Machine, blocking, failed, tree};
 use crate::model::basics::text::safe_lines;
-use crate::runtime::process::{Failed, Machine, blocking, failed, tree};
-use crate::runtime::{JobOutput, Result};
+use crate::runtime::{Job, JobOutput, Result};
 
 /// Only the end of a longer output is kept.
 const OUTPUT_BYTES: usize = 64 * 1024;
@@ -23,50 +23,36 @@ const OUTPUT_BYTES: usize = 64 * 1024;
 const REST: Duration = Duration::from_millis(500);
 const KILL_LIMIT: Duration = Duration::from_secs(5);
 
-/// A program to run, with all placeholders replaced.
-#[derive(Debug)]
-pub struct Call<'a> {
-    /// Its name without a folder, e.g. `pg_rewind`.
-    pub program: &'a str,
-    /// Its arguments.
-    pub args: Vec<String>,
-    /// Additional environment variables.
-    pub env: Vec<(String, String)>,
-    /// Its working directory: the data directory, by which `tree` finds it.
-    pub folder: &'a Path,
-    /// After this long it is killed, and the call fails.
-    pub limit: Duration,
-}
-
-/// Runs the program as the servers' user. An exit code other than 0 is not an error here.
-pub async fn run(machine: &Machine, call: Call<'_>) -> Result<JobOutput> {
-    let what = format!("run {}", call.program);
-    if call.program.is_empty() || call.program.contains('/') {
+/// Runs the job's program as the servers' user; its placeholders must be replaced already. An exit code other than 0 is not an error here.
+/// `folder` is its working directory: the data directory, by which `tree` finds it.
+pub async fn run(machine: &Machine, job: Job, folder: &Path) -> Result<JobOutput> {
+    let what = format!("run {}", job.program);
+    if job.program.is_empty() || job.program.contains('/') {
         return Err(failed(what, "a program is named without its folder"));
     }
-    let mut command = machine.account.command(&machine.programs.path(call.program), call.folder);
-    command.args(&call.args).envs(call.env);
+    let mut command = machine.account.command(&machine.programs.path(&job.program), folder);
+    command.args(job.args).envs(job.env);
     let (reader, writer) = io::pipe().failed(&what)?;
     command.stdout(writer.try_clone().failed(&what)?).stderr(writer);
     let mut group = Group(Command::from(command).kill_on_drop(true).spawn().failed(&what)?);
     let mut pipe = pipe::Receiver::from_owned_fd(reader.into()).failed(&what)?;
     let mut kept = VecDeque::new();
     let end = tokio::select! {
-        end = timeout(call.limit, group.0.wait()) => end,
-        () = collect(&mut pipe, &mut kept) => timeout(call.limit, group.0.wait()).await,
+        end = timeout(job.limit, group.0.wait()) => end,
+        () = collect(&mut pipe, &mut kept) => timeout(job.limit, group.0.wait()).await,
     };
     let Ok(end) = end else {
         group.kill();
-        let folder = call.folder.to_owned();
+        let folder = folder.to_owned();
         // It may have started a server itself (pg_rewind does): no process may be left in the folder when this returns.
         blocking(&what, move || tree::kill(&folder, KILL_LIMIT)).await?;
         let output = text(&kept);
-        return Err(failed(what, format!("not done after {} s; it was killed. {output}", call.limit.as_secs_f32())));
+        return Err(failed(what, format!("not done after {} s; it was killed. {output}", job.limit.as_secs_f32())));
     };
     let status = end.failed(&what)?;
     // An empty pipe doesn't mean the end of the output, so this waits for the end, but not for long.
     let rest = timeout(REST, collect(&mut pipe, &mut kept)).await;
-    tracing::debug!(program = call.program, ?status, complete = rest.is_ok(), "program ended");
+    tracing::debug!(program = job.program, ?status, complete = rest.is_ok(), "program ended");
     Ok(JobOutput { code: status.code().map(i64::from), output: text(&kept) })
 }
 

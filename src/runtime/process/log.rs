@@ -6,14 +6,13 @@ use crate::runtime::log_line;
 /// Longer lines are cut: the server may log whole statements.
 const LINE_BYTES: usize = 4 * 1024;
 
-/// Splits a stream of bytes into lines.
 #[derive(Debug, Default)]
-pub struct Cutter {
+pub struct LineSplitter {
     rest: Vec<u8>,
     too_long: bool,
 }
 
-impl Cutter {
+impl LineSplitter {
     /// Adds bytes and returns the lines that are now complete.
     pub fn push(&mut self, bytes: &[u8]) -> Vec<LogLine> {
         let mut lines = Vec::new();
@@ -50,15 +49,15 @@ mod tests {
 
     #[test]
     fn pieces_join_and_long_lines_are_cut() {
-        let mut cutter = Cutter::default();
-        assert_eq!(cutter.push(b"LOG:  one\nLOG:  tw").len(), 1);
-        assert_eq!(cutter.push(b"o\n")[0].text, "two");
-        cutter.push(&vec![b'x'; 3 * LINE_BYTES]);
-        let long = cutter.push(b"\nLOG:  after\n");
+        let mut splitter = LineSplitter::default();
+        assert_eq!(splitter.push(b"LOG:  one\nLOG:  tw").len(), 1);
+        assert_eq!(splitter.push(b"o\n")[0].text, "two");
+        splitter.push(&vec![b'x'; 3 * LINE_BYTES]);
+        let long = splitter.push(b"\nLOG:  after\n");
         assert_eq!(long[0].text.chars().count(), LINE_BYTES + 1);
         assert_eq!(long[1].text, "after");
-        cutter.push(b"unfinished");
-        assert_eq!(cutter.end().map(|line| line.text), Some("unfinished".to_owned()));
-        assert_eq!(cutter.end(), None);
+        splitter.push(b"unfinished");
+        assert_eq!(splitter.end().map(|line| line.text), Some("unfinished".to_owned()));
+        assert_eq!(splitter.end(), None);
     }
 }

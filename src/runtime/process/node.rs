@@ -15,15 +15,15 @@ use tokio::process::{Child, ChildStderr, Command};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::folders::{NodeFolders, make_private_folder, remove_tree, take_place};
+use super::job;
+use super::log::LineSplitter;
+use super::tree::{self, Process};
+use super::{Failed, Machine, ProcessRuntime, blocking, failed};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeState;
-use crate::runtime::process::events::Events;
-use crate::runtime::process::folders::{NodeFolders, make_private_folder, remove_tree, take_place};
-use crate::runtime::process::job::{self, Call};
-use crate::runtime::process::log::Cutter;
-use crate::runtime::process::tree::{self, Process};
-use crate::runtime::process::{Failed, Machine, ProcessRuntime, blocking, failed};
-use crate::runtime::{Job, JobOutput, Result, locked, ports};
+use crate::runtime::events::Events;
+use crate::runtime::{Job, JobOutput, Result, RuntimeEvent, locked, ports};
 
 /// Time for SIGKILL, SIGSTOP and SIGCONT to take effect on a busy machine.
 const SIGNAL_LIMIT: Duration = Duration::from_secs(10);
@@ -36,12 +36,9 @@ const LOG_FILE_BYTES: u64 = 16 * 1024 * 1024;
 /// A socket's whole path must be shorter than 108 bytes on Linux, and 104 on other systems.
 pub const SOCKET_PATH_BYTES: usize = 103;
 
-/// A node of this lab.
 #[derive(Debug)]
 pub struct Node {
-    /// Its name.
     pub name: NodeName,
-    /// Its folders.
     pub folders: NodeFolders,
     pub(super) machine: Arc<Machine>,
     events: Events,
@@ -148,10 +145,9 @@ impl Node {
 
     /// Waits until the server listens or has ended; false if it has ended.
     async fn wait_until_listening(&self, child: &mut Child) -> bool {
-        let (lock, began) = (self.folders.data.join("postmaster.pid"), Instant::now());
+        let began = Instant::now();
         while began.elapsed() < LISTEN_LIMIT {
-            // Line 6 of `postmaster.pid` has the listen address, and is written once the server listens.
-            if std::fs::read_to_string(&lock).is_ok_and(|text| text.lines().nth(5).is_some_and(|at| !at.is_empty())) {
+            if tree::lock_file(&self.folders.data).is_some_and(|lock| lock.listens) {
                 return true;
             }
             if !matches!(child.try_wait(), Ok(None)) {
@@ -192,7 +188,7 @@ impl Node {
         let new = locked(&self.machine.ports).claim()?;
         let old = self.port.swap(new, Ordering::Relaxed);
         locked(&self.machine.ports).release(old);
-        self.events.moved(&self.name, old, new).await;
+        self.events.send(RuntimeEvent::Moved(self.name.clone(), old, new)).await;
         Ok(())
     }
 
@@ -247,7 +243,7 @@ impl Node {
     /// Stops every process of the server with SIGSTOP.
     pub async fn freeze(&self) -> Result<()> {
         let what = format!("freeze {}", self.name);
-        self.running_server(&what)?;
+        self.refuse_if_down(&what)?;
         let frozen = self.in_data(&what, |data| tree::freeze(data, SIGNAL_LIMIT)).await?;
         self.frozen.store(true, Ordering::Relaxed);
         if !frozen {
@@ -260,7 +256,7 @@ impl Node {
     /// Lets every process of the server continue.
     pub async fn thaw(&self) -> Result<()> {
         let what = format!("thaw {}", self.name);
-        self.running_server(&what)?;
+        self.refuse_if_down(&what)?;
         if !self.in_data(&what, |data| tree::thaw(data, SIGNAL_LIMIT)).await? {
             return Err(failed(what, "some processes stay stopped"));
         }
@@ -270,8 +266,10 @@ impl Node {
         Ok(())
     }
 
-    fn running_server(&self, what: &str) -> Result<Server> {
-        self.server().ok_or_else(|| failed(what, "it isn't running").hinted(format!("start {}", self.name)))
+    fn refuse_if_down(&self, what: &str) -> Result<()> {
+        self.is_up()
+            .then_some(())
+            .ok_or_else(|| failed(what, "it isn't running").hinted(format!("start {}", self.name)))
     }
 
     /// Runs a program while no server runs.
@@ -286,14 +284,9 @@ impl Node {
         if job.anew {
             target.data = self.make_new_data().await?;
         }
-        let call = Call {
-            program: &job.program,
-            args: job.args.iter().map(|arg| target.fill_in(arg)).collect(),
-            env: job.env.iter().map(|(key, value)| (key.clone(), target.fill_in(value))).collect(),
-            folder: &self.folders.data,
-            limit: job.limit,
-        };
-        let done = job::run(&self.machine, call).await;
+        let args = job.args.iter().map(|arg| target.fill_in(arg)).collect();
+        let env = job.env.iter().map(|(key, value)| (key.clone(), target.fill_in(value))).collect();
+        let done = job::run(&self.machine, Job { args, env, ..job.clone() }, &self.folders.data).await;
         if job.anew {
             self.replace_data(target.data, done.as_ref().is_ok_and(|done| done.code == Some(0))).await?;
         }
@@ -349,7 +342,7 @@ async fn wait_for_end(mut child: Child, state: watch::Sender<NodeState>, name: N
 
 /// Reads the log as fast as the server writes it, so that the server never waits for this program.
 async fn read_log(mut stderr: ChildStderr, mut file: File, name: NodeName, events: Events) {
-    let (mut cutter, mut chunk, mut written) = (Cutter::default(), vec![0; 64 * 1024], 0);
+    let (mut splitter, mut chunk, mut written) = (LineSplitter::default(), vec![0; 64 * 1024], 0);
     let mut thinned = 0;
     while let Ok(count @ 1..) = stderr.read(&mut chunk).await {
         if written < LOG_FILE_BYTES {
@@ -359,7 +352,7 @@ async fn read_log(mut stderr: ChildStderr, mut file: File, name: NodeName, event
                 written = LOG_FILE_BYTES;
             }
         }
-        events.log(&name, cutter.push(&chunk[..count]), &mut thinned);
+        events.log(&name, splitter.push(&chunk[..count]), &mut thinned);
     }
-    events.log(&name, cutter.end().into_iter().collect(), &mut thinned);
+    events.log(&name, splitter.end().into_iter().collect(), &mut thinned);
 }

@@ -4,10 +4,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use tokio::sync::mpsc;
 
+use super::folders::NodeFolders;
+use super::{ProcessRuntime, failed};
 use crate::model::NodeName;
 use crate::relay::{Dialled, Door, Site};
-use crate::runtime::process::folders::NodeFolders;
-use crate::runtime::process::{ProcessRuntime, failed};
 use crate::runtime::{Nodes, Place, Result, RuntimeEvent, free_bytes, locked};
 
 impl Nodes for ProcessRuntime {

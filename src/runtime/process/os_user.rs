@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{getegid, geteuid};
 
-use crate::runtime::process::programs;
+use super::programs;
 use crate::runtime::{Result, RuntimeError, account_ids};
 
 /// The variables that programs inherit. PG* variables are left out, because they would change what the programs do.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use super::ProcessRuntime;
 use crate::model::NodeName;
-use crate::runtime::process::ProcessRuntime;
 use crate::runtime::{Power, Result};
 
 impl Power for ProcessRuntime {

@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 
+use super::folders::{self, make_folder, make_private_folder};
+use super::node::Node;
+use super::{Failed, ProcessRuntime, blocking, clean, copy, failed, template};
 use crate::model::NodeName;
-use crate::runtime::process::folders::{self, make_folder, make_private_folder};
-use crate::runtime::process::node::Node;
-use crate::runtime::process::{Failed, ProcessRuntime, blocking, clean, copy, failed, template};
 use crate::runtime::provision::is_own_failure;
 use crate::runtime::{Job, JobOutput, NodeFile, Origin, Place, Power, Progress, Provision, Result, Template, locked};
 

@@ -15,11 +15,10 @@ use tokio::time::{Instant, sleep};
 
 use super::copy::{Size, size_of};
 use super::folders::{self, LabFile, MAKING, TEMPLATE_FILE, make_folder, make_private_folder, write_whole};
-use super::job::{self, Call};
 use super::os_user::Account;
-use super::{Failed, Machine, blocking, failed, node, tree};
+use super::{Failed, Machine, blocking, failed, job, node, tree};
 use crate::runtime::hash::{FNV_BASIS, fnv};
-use crate::runtime::{Progress, Result, RuntimeError, Template, owner};
+use crate::runtime::{Job, Progress, Result, RuntimeError, Template, owner};
 
 /// Raise this when templates are made differently, so that old ones aren't used any more.
 const EDITION: u32 = 3;
@@ -32,10 +31,8 @@ const POLL: Duration = Duration::from_millis(5);
 struct Recipe {
     edition: u32,
     version: String,
-    initdb: Vec<String>,
-    conf: String,
-    hba: String,
-    sql: String,
+    #[serde(flatten)]
+    template: Template,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -48,7 +45,6 @@ struct TemplateFile {
 /// A template that nodes can be copied from.
 #[derive(Clone, Debug)]
 pub struct Ready {
-    /// Its data directory.
     pub data: PathBuf,
     /// The size of a complete copy.
     pub size: Size,
@@ -56,14 +52,8 @@ pub struct Ready {
 
 /// Finds the template in the cache, or makes it.
 pub async fn prepare(machine: &Machine, template: &Template, progress: &Progress) -> Result<Ready> {
-    let recipe = Recipe {
-        edition: EDITION,
-        version: machine.programs.version().to_owned(),
-        initdb: template.initdb.clone(),
-        conf: template.conf.clone(),
-        hba: template.hba.clone(),
-        sql: template.sql.clone(),
-    };
+    let recipe =
+        Recipe { edition: EDITION, version: machine.programs.version().to_owned(), template: template.clone() };
     let text = serde_json::to_string(&recipe).failed("describe the template")?;
     let place = folders::templates(&machine.dirs).join(format!("{:016x}", fnv(FNV_BASIS, text.as_bytes())));
     let (there, wanted) = (place.clone(), recipe.clone());
@@ -73,12 +63,12 @@ pub async fn prepare(machine: &Machine, template: &Template, progress: &Progress
     let making = Making::begin(machine)?;
     let report = |step: &str| drop(progress.send(format!("making the template: {step}")));
     report("initdb");
-    making.initdb(&recipe).await?;
-    let conf = format!("{}{}", few_workers(machine.programs.major()), recipe.conf);
+    making.initdb(template).await?;
+    let conf = format!("{}{}", few_workers(machine.programs.major()), template.conf);
     append_conf(&making.data.join("postgresql.conf"), &conf).failed("write the template's postgresql.conf")?;
-    if !recipe.sql.trim().is_empty() {
+    if !template.sql.trim().is_empty() {
         report("roles and tables");
-        making.run_sql(&recipe.sql).await?;
+        making.run_sql(&template.sql).await?;
     }
     report("putting it into the cache");
     making.finish(place, recipe).await
@@ -94,18 +84,15 @@ fn few_workers(major: u32) -> &'static str {
 }
 
 fn find(place: &Path, wanted: &Recipe) -> Option<Ready> {
-    let file = read(place).filter(|file| file.recipe == *wanted && file.boot_id == owner::boot_id())?;
+    let TemplateFile { recipe, boot_id, size } = folders::read_marker(place, TEMPLATE_FILE)?;
     let data = place.join("data");
-    size_of(&data).is_ok_and(|size| size == file.size).then_some(Ready { data, size: file.size })
-}
-
-fn read(place: &Path) -> Option<TemplateFile> {
-    folders::read_marker(place, TEMPLATE_FILE)
+    (recipe == *wanted && boot_id == owner::boot_id() && size_of(&data).ok()? == size).then_some(Ready { data, size })
 }
 
 /// "template for PostgreSQL 15.18", if this folder is a template of replab.
 pub fn name_of(place: &Path) -> Option<String> {
-    read(place).map(|file| format!("template for PostgreSQL {}", file.recipe.version))
+    let file: TemplateFile = folders::read_marker(place, TEMPLATE_FILE)?;
+    Some(format!("template for PostgreSQL {}", file.recipe.version))
 }
 
 /// Removes a quarter of all files, which a server makes again when it needs them: the free space maps (`_fsm`), the
@@ -122,10 +109,7 @@ fn remove_hints(data: &Path) -> io::Result<()> {
             }
         }
     }
-    match fs::remove_file(data.join("pg_stat/pgstat.stat")) {
-        Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
+    folders::gone_is_fine(fs::remove_file(data.join("pg_stat/pgstat.stat")))
 }
 
 fn append_conf(path: &Path, lines: &str) -> io::Result<()> {
@@ -156,15 +140,15 @@ impl<'a> Making<'a> {
 
     async fn call(&self, program: &str, args: &[&str]) -> Result<()> {
         let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let call = Call { program, args, env: Vec::new(), folder: &self.data, limit: LIMIT };
-        let output = job::run(self.machine, call).await?;
+        let job = Job { program: program.to_owned(), args, limit: LIMIT, ..Job::default() };
+        let output = job::run(self.machine, job, &self.data).await?;
         if output.code == Some(0) {
             return Ok(());
         }
         Err(failed(format!("make the template with {program}"), output.output))
     }
 
-    async fn initdb(&self, recipe: &Recipe) -> Result<()> {
+    async fn initdb(&self, template: &Template) -> Result<()> {
         let data = self.data.to_string_lossy().into_owned();
         let mut args = vec!["-D", &data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C"];
         args.extend(["--no-sync", "--no-instructions"]);
@@ -172,7 +156,7 @@ impl<'a> Making<'a> {
         if self.machine.programs.major() < 18 {
             args.push("-k");
         }
-        args.extend(recipe.initdb.iter().map(String::as_str));
+        args.extend(template.initdb.iter().map(String::as_str));
         self.call("initdb", &args).await
     }
 
@@ -250,7 +234,7 @@ impl<'a> Making<'a> {
 /// Writes the remaining files and moves the template to its place. If another lab has put the same one there meanwhile, that is used.
 fn move_into_cache(folder: &Path, place: &Path, recipe: Recipe, account: &Account) -> io::Result<Ready> {
     let (data, made) = (folder.join("data"), folder.join("made"));
-    write_whole(&data.join("pg_hba.conf"), recipe.hba.as_bytes(), 0o600, Some(account))?;
+    write_whole(&data.join("pg_hba.conf"), recipe.template.hba.as_bytes(), 0o600, Some(account))?;
     drop(fs::remove_file(data.join("postmaster.opts")));
     remove_hints(&data)?;
     make_folder(&made, account.open_mode())?;

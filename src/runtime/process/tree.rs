@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::runtime::entries;
 use crate::runtime::owner::Stat;
 
 const POLL: Duration = Duration::from_millis(1);
@@ -94,8 +95,7 @@ fn works_in(pid: i32, data: &Path) -> bool {
 }
 
 fn all_in_proc() -> Vec<Process> {
-    let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
-    let ids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    let ids = entries(Path::new("/proc")).filter_map(|path| path.file_name()?.to_str()?.parse().ok());
     ids.filter_map(from_proc).collect()
 }
 
@@ -196,6 +196,8 @@ fn mapped_segments(pid: i32) -> Vec<PathBuf> {
 pub struct LockFile {
     /// Line 1: the postmaster, or a single-user backend (negative in the file).
     pub pid: i32,
+    /// Line 6 has the listen address, and is written once the server listens.
+    pub listens: bool,
     /// Line 7: key and id of its small System V shared memory segment.
     shared_memory: Option<(String, String)>,
     /// Line 8: starting, ready, standby or stopping.
@@ -209,6 +211,7 @@ pub fn lock_file(data: &Path) -> Option<LockFile> {
     let memory = lines.get(6).and_then(|line| line.split_whitespace().collect::<Vec<_>>().try_into().ok());
     Some(LockFile {
         pid: lines.first()?.trim().parse::<i32>().ok()?.abs(),
+        listens: lines.get(5).is_some_and(|address| !address.is_empty()),
         shared_memory: memory.map(|[key, id]: [&str; 2]| (key.to_owned(), id.to_owned())),
         status: lines.get(7).map(|line| line.trim().to_owned()).unwrap_or_default(),
     })

@@ -1,4 +1,4 @@
-//! The runtime's stream of events: bounded and in order. States are never dropped.
+//! A runtime's stream of events: bounded and in order. States are never dropped.
 
 use tokio::sync::mpsc;
 
@@ -6,33 +6,31 @@ use crate::model::NodeName;
 use crate::model::nodes::sample::{LogLine, NodeState};
 use crate::runtime::RuntimeEvent;
 
+/// How many events may wait. When the queue is full, the logs of containers wait in the engine.
 const ROOM: usize = 1024;
-/// This much of the queue is kept free of log lines.
+/// `log` keeps this much of the queue free.
 const FOR_STATES: usize = 512;
 /// Larger batches of log lines are thinned.
 const BATCH: usize = 200;
 
 /// The sending side of the stream.
 #[derive(Clone, Debug)]
-pub struct Events {
-    sender: mpsc::Sender<RuntimeEvent>,
-}
+pub struct Events(mpsc::Sender<RuntimeEvent>);
 
 impl Events {
-    /// A new stream and its receiver.
     pub fn new() -> (Self, mpsc::Receiver<RuntimeEvent>) {
         let (sender, receiver) = mpsc::channel(ROOM);
-        (Self { sender }, receiver)
+        (Self(sender), receiver)
     }
 
-    /// Reports a change of state. Waits while the queue is full; fine if the receiver is gone.
+    /// Waits while the queue is full.
+    pub async fn send(&self, event: RuntimeEvent) {
+        // Fails only when the lab is ending and nobody receives events.
+        let _ = self.0.send(event).await;
+    }
+
     pub async fn state(&self, node: &NodeName, state: NodeState) {
-        drop(self.sender.send(RuntimeEvent::State(node.clone(), state)).await);
-    }
-
-    /// Reports that a node's port changed; waits like `state`.
-    pub async fn moved(&self, node: &NodeName, from: u16, to: u16) {
-        drop(self.sender.send(RuntimeEvent::Moved(node.clone(), from, to)).await);
+        self.send(RuntimeEvent::State(node.clone(), state)).await;
     }
 
     /// Reports log lines, and never waits: lines that don't fit are counted in `thinned`, and the next batch begins with a line that says how many.
@@ -40,7 +38,7 @@ impl Events {
         if lines.is_empty() {
             return;
         }
-        if self.sender.capacity() <= FOR_STATES {
+        if self.0.capacity() <= FOR_STATES {
             *thinned += lines.len();
             return;
         }
@@ -50,7 +48,7 @@ impl Events {
         if left_out > 0 {
             lines.insert(0, LogLine { severity: String::new(), text: format!("… {left_out} lines left out here") });
         }
-        drop(self.sender.try_send(RuntimeEvent::Log(node.clone(), lines)));
+        drop(self.0.try_send(RuntimeEvent::Log(node.clone(), lines)));
     }
 }
 
