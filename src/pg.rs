@@ -17,4 +17,4 @@ pub use classify::{Classifier, Outcome};
 pub use console::{Answer, Console, Limits, Rights, Said, Transaction};
 pub use control::{Control, ControlError, ServerError};
 pub use secret::{Passwords, Secret, TemplateKey};
-pub use wire::{Insert, Login, ReadMessage, Wire, WireError};
+pub use wire::{Insert, Login, Wire, WireError};

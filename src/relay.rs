@@ -85,7 +85,7 @@ struct Link {
     answers: watch::Sender<u64>,
     hung_up: watch::Sender<u64>,
     counts: Counts,
-    /// One for each `Way`.
+    /// One for each direction.
     buckets: [Bucket; 2],
 }
 

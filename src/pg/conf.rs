@@ -78,7 +78,7 @@ pub fn template(key: &TemplateKey, group: usize) -> Template {
         initdb: initdb.map(str::to_owned).to_vec(),
         conf: if group == 0 { CONF.to_owned() } else { format!("{CONF}# Group {}.\n", group + 1) },
         hba: HBA.to_owned(),
-        sql: sql::template(&key.verifier),
+        sql: sql::template(key.verifier.reveal()),
     }
 }
 

@@ -5,17 +5,17 @@ use std::net::SocketAddr;
 use std::ops::Deref;
 
 use tokio::net::TcpStream;
-use tokio::task::JoinHandle;
 use tokio_postgres::{Client, Config, NoTls};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::pg::secret::Secret;
 
 /// A logged-in client. Dropping it ends the connection.
 #[derive(Debug)]
 pub(super) struct Connection {
-    client: Client,
     /// Drives the connection. It ends at the first error: a call then fails instead of hanging (facts).
-    pub(super) task: JoinHandle<()>,
+    pub(super) task: AbortOnDropHandle<()>,
+    client: Client,
 }
 
 /// Why there is no connection.
@@ -46,7 +46,7 @@ impl Connection {
                 tracing::debug!(%error, "a connection ended");
             }
         });
-        Ok(Self { client, task })
+        Ok(Self { task: AbortOnDropHandle::new(task), client })
     }
 }
 
@@ -55,11 +55,5 @@ impl Deref for Connection {
 
     fn deref(&self) -> &Client {
         &self.client
-    }
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }

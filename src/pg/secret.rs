@@ -29,7 +29,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::sql;
 
-/// A password. `Debug` and `Display` hide it.
+/// A password. `Debug` hides it, and there is no `Display`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
@@ -86,12 +86,6 @@ impl fmt::Debug for Secret {
     }
 }
 
-impl fmt::Display for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("(hidden)")
-    }
-}
-
 /// One lab's passwords, one for each role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Passwords {
@@ -126,24 +120,18 @@ impl Passwords {
 }
 
 /// The key of a template: see the module's documentation.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TemplateKey {
     /// Lets the first control connection in.
     pub secret: Secret,
-    pub(super) verifier: String,
-}
-
-impl fmt::Debug for TemplateKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("TemplateKey(hidden)")
-    }
+    pub(super) verifier: Secret,
 }
 
 impl TemplateKey {
     /// A new key that isn't stored.
     pub fn random() -> io::Result<Self> {
         let secret = Secret::random()?;
-        let verifier = secret.verifier()?;
+        let verifier = Secret(secret.verifier()?);
         Ok(Self { secret, verifier })
     }
 
@@ -158,7 +146,7 @@ impl TemplateKey {
         let fresh = Self::random()?;
         let draft = cache.join(format!("template-key.{}", Secret::random()?.reveal()));
         let mut out = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft)?;
-        out.write_all(format!("{}\n{}\n", fresh.secret.reveal(), fresh.verifier).as_bytes())?;
+        out.write_all(format!("{}\n{}\n", fresh.secret.reveal(), fresh.verifier.reveal()).as_bytes())?;
         out.sync_all()?;
         // A hard link never replaces a file: the second caller reads the first one's key.
         let linked = fs::hard_link(&draft, &file);
@@ -175,7 +163,7 @@ impl TemplateKey {
             && secret.len() >= 24
             && verifier.starts_with("SCRAM-SHA-256$")
         {
-            return Ok(Self { secret: Secret::new(secret), verifier: verifier.to_owned() });
+            return Ok(Self { secret: Secret::new(secret), verifier: Secret::new(verifier) });
         }
         let why = format!("{} is damaged: remove it, and the template is made anew", file.display());
         Err(io::Error::new(io::ErrorKind::InvalidData, why))
@@ -190,7 +178,7 @@ mod tests {
     #[test]
     fn a_secret_is_never_printed() {
         let secret = Secret::random().unwrap();
-        let shown = format!("{secret:?} {secret} {:?}", TemplateKey::random().unwrap());
+        let shown = format!("{secret:?} {:?}", TemplateKey::random().unwrap());
         assert!(!shown.contains(secret.reveal()));
         assert_eq!(secret.reveal().len(), 24);
         assert!(secret.reveal().bytes().all(|b| b.is_ascii_alphanumeric()));

@@ -120,6 +120,8 @@ impl Inbox {
 pub struct Wire {
     stream: TcpStream,
     inbox: Inbox,
+    /// Messages to send next.
+    outbox: BytesMut,
     major: u32,
 }
 
@@ -128,11 +130,9 @@ impl Wire {
     pub async fn connect(login: &Login<'_>) -> Result<Self, WireError> {
         let stream = TcpStream::connect(login.address).await?;
         stream.set_nodelay(true)?;
-        let mut wire = Self { stream, inbox: Inbox::new(), major: 0 };
-        let mut out = BytesMut::with_capacity(256);
+        let mut wire = Self { stream, inbox: Inbox::new(), outbox: BytesMut::with_capacity(256), major: 0 };
         let fixed = [("user", login.user), ("database", login.database), ("application_name", login.application)];
-        frontend::startup_message(fixed.into_iter().chain(login.settings.iter().copied()), &mut out)?;
-        wire.send(&out).await?;
+        frontend::startup_message(fixed.into_iter().chain(login.settings.iter().copied()), &mut wire.outbox)?;
         wire.log_in(login.password).await?;
         Ok(wire)
     }
@@ -141,10 +141,10 @@ impl Wire {
     async fn log_in(&mut self, password: &Secret) -> Result<(), WireError> {
         let mut scram = None;
         loop {
-            let mut out = BytesMut::new();
+            self.flush().await?;
             let frame = self.next().await?;
             match frame.tag {
-                b'R' => authenticate(frame.body, password, &mut scram, &mut out)?,
+                b'R' => self.outbox = authenticate(frame.body, password, &mut scram)?,
                 b'E' => return Err(WireError::server(frame)),
                 b'Z' => return Ok(()),
                 b'S' => self.major = major_in(frame.body).unwrap_or(self.major),
@@ -152,15 +152,18 @@ impl Wire {
                 b'K' | b'N' => {}
                 other => return Err(WireError::Protocol(format!("message {:?} while logging in", char::from(other)))),
             }
-            if !out.is_empty() {
-                self.send(&out).await?;
-            }
         }
     }
 
     /// Sends all of `bytes`.
     pub async fn send(&mut self, bytes: &[u8]) -> Result<(), WireError> {
         Ok(self.stream.write_all(bytes).await?)
+    }
+
+    async fn flush(&mut self) -> Result<(), WireError> {
+        self.stream.write_all(&self.outbox).await?;
+        self.outbox.clear();
+        Ok(())
     }
 
     /// Waits for the next message.
@@ -211,24 +214,23 @@ impl Wire {
 
     /// Prepares the writers' statement with int4, int8 and text parameters, in place of the one before.
     pub async fn prepare_write(&mut self, mix: Option<Mix>) -> Result<(), WireError> {
-        let mut out = BytesMut::new();
-        frontend::close(b'S', STATEMENT, &mut out)?;
-        frontend::parse(STATEMENT, &sql::shared_rows::write(mix), [23, 20, 25], &mut out)?;
-        frontend::sync(&mut out);
-        self.ask(&out).await.map(drop)
+        frontend::close(b'S', STATEMENT, &mut self.outbox)?;
+        frontend::parse(STATEMENT, &sql::shared_rows::write(mix), [23, 20, 25], &mut self.outbox)?;
+        frontend::sync(&mut self.outbox);
+        self.ask().await.map(drop)
     }
 
     /// Prepares the readers' statement.
     pub async fn prepare_read(&mut self) -> Result<(), WireError> {
-        let mut out = BytesMut::new();
-        frontend::parse(READING, sql::NEWEST, [23], &mut out)?;
-        frontend::sync(&mut out);
-        self.ask(&out).await.map(drop)
+        frontend::parse(READING, sql::NEWEST, [23], &mut self.outbox)?;
+        frontend::sync(&mut self.outbox);
+        self.ask().await.map(drop)
     }
 
-    /// Sends a [`ReadMessage`] and returns the number that it asks for; None: there is no such row.
-    pub async fn read(&mut self, message: &[u8]) -> Result<Option<u64>, WireError> {
-        let value = self.ask(message).await?;
+    /// The number of a client's newest row; None: it has none. Needs [`Wire::prepare_read`].
+    pub async fn newest(&mut self, client: u32) -> Result<Option<u64>, WireError> {
+        bind_and_execute(READING, [&client.to_be_bytes()], &mut self.outbox)?;
+        let value = self.ask().await?;
         Ok(value.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes))
     }
 
@@ -250,14 +252,13 @@ impl Wire {
 
     /// The first column of the first row, as text.
     async fn first_value(&mut self, statement: &str) -> Result<Option<String>, WireError> {
-        let mut out = BytesMut::new();
-        frontend::query(statement, &mut out)?;
-        Ok(self.ask(&out).await?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+        frontend::query(statement, &mut self.outbox)?;
+        Ok(self.ask().await?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }
 
-    /// Sends messages, and waits until the server is ready for the next ones. Returns the first column of the first row as it came, if there is one.
-    async fn ask(&mut self, messages: &[u8]) -> Result<Option<Vec<u8>>, WireError> {
-        self.send(messages).await?;
+    /// Sends the outbox, and waits until the server is ready again. Returns the first column of the first row as it came, if there is one.
+    async fn ask(&mut self) -> Result<Option<Vec<u8>>, WireError> {
+        self.flush().await?;
         let (mut value, mut error) = (None, None);
         loop {
             let frame = self.next().await?;
@@ -288,29 +289,26 @@ pub(super) fn row_values(body: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     })
 }
 
-/// One step of the log-in. Accepts only SCRAM or no authentication at all: the password is never sent.
-fn authenticate(
-    body: &[u8],
-    password: &Secret,
-    scram: &mut Option<ScramSha256>,
-    out: &mut BytesMut,
-) -> Result<(), WireError> {
+/// The reply to one step of the log-in, perhaps empty. Accepts only SCRAM or no authentication at all: the password is never sent.
+fn authenticate(body: &[u8], password: &Secret, scram: &mut Option<ScramSha256>) -> Result<BytesMut, WireError> {
     let Some((kind, rest)) = body.split_first_chunk::<4>() else {
         return Err(WireError::Protocol("a short authentication request".to_owned()));
     };
+    let mut reply = BytesMut::new();
     match (i32::from_be_bytes(*kind), scram) {
-        (0, _) => Ok(()),
+        (0, _) => {}
         (10, scram) if rest.split(|b| *b == 0).any(|name| name == SCRAM_SHA_256.as_bytes()) => {
             let begun = scram.insert(ScramSha256::new(password.reveal().as_bytes(), ChannelBinding::unsupported()));
-            Ok(frontend::sasl_initial_response(SCRAM_SHA_256, begun.message(), out)?)
+            frontend::sasl_initial_response(SCRAM_SHA_256, begun.message(), &mut reply)?;
         }
         (11, Some(begun)) => {
             begun.update(rest)?;
-            Ok(frontend::sasl_response(begun.message(), out)?)
+            frontend::sasl_response(begun.message(), &mut reply)?;
         }
-        (12, Some(begun)) => Ok(begun.finish(rest)?),
-        (other, _) => Err(WireError::Protocol(format!("authentication request {other}"))),
+        (12, Some(begun)) => begun.finish(rest)?,
+        (other, _) => return Err(WireError::Protocol(format!("authentication request {other}"))),
     }
+    Ok(reply)
 }
 
 /// Bind, Execute and Sync of a prepared statement. Parameters and results are binary.
@@ -352,19 +350,6 @@ impl Insert {
     pub fn with(&mut self, seq: u64) -> &[u8] {
         self.bytes[self.seq_at..self.seq_at + 8].copy_from_slice(&seq.to_be_bytes());
         &self.bytes
-    }
-}
-
-/// A read as it is sent: Bind, Execute, Sync. Only the client changes whose newest row is asked for.
-#[derive(Clone, Debug, Default)]
-pub struct ReadMessage(BytesMut);
-
-impl ReadMessage {
-    /// For the newest row of this client.
-    pub fn of(&mut self, client: u32) -> io::Result<&[u8]> {
-        self.0.clear();
-        bind_and_execute(READING, [&client.to_be_bytes()], &mut self.0)?;
-        Ok(&self.0)
     }
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::network::links::Passed;
 use crate::relay::locked;
-use crate::relay::talk::{Heard, Way};
+use crate::relay::talk::{Direction, Heard};
 
 /// The counts at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,9 +67,9 @@ impl Counts {
         Open(self)
     }
 
-    pub(super) fn passed(&self, way: Way, bytes: usize, heard: Heard) {
+    pub(super) fn passed(&self, direction: Direction, bytes: usize, heard: Heard) {
         let mut counts = locked(&self.0);
-        let passed = if way == Way::Up { &mut counts.up } else { &mut counts.down };
+        let passed = if direction == Direction::Up { &mut counts.up } else { &mut counts.down };
         *passed = sum(*passed, Passed { bytes: bytes as u64, messages: heard.messages });
         counts.round_trips += u64::from(heard.turn);
         counts.waiting = counts.waiting + u64::from(heard.asks) - u64::from(heard.turn);

@@ -14,17 +14,17 @@ use crate::model::network::links::Slow;
 /// The most bytes under way: 80 ms at 50 MB/s.
 const MEMORY: usize = 4 * 1024 * 1024;
 /// Memory of a piece beside its bytes.
-const PIECE: usize = 64;
+const OVERHEAD: usize = 64;
 
 #[derive(Debug)]
-pub(super) enum Cargo {
+pub(super) enum Piece {
     Bytes(Vec<u8>),
     End(io::Result<()>),
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Line {
-    pieces: VecDeque<(Instant, Cargo)>,
+pub(super) struct DelayLine {
+    pieces: VecDeque<(Instant, Piece)>,
     /// Bytes of the first piece that were handed on.
     done: usize,
     size: usize,
@@ -32,7 +32,7 @@ pub(super) struct Line {
     random: fastrand::Rng,
 }
 
-impl Line {
+impl DelayLine {
     pub(super) fn is_empty(&self) -> bool {
         self.pieces.is_empty()
     }
@@ -42,15 +42,15 @@ impl Line {
         !self.ended && if slow.is_some() { self.size < MEMORY } else { self.pieces.is_empty() }
     }
 
-    pub(super) fn push(&mut self, cargo: Cargo, slow: Option<Slow>) {
+    pub(super) fn push(&mut self, piece: Piece, slow: Option<Slow>) {
         let wanted = Instant::now() + slow.map_or(Duration::ZERO, |slow| self.random_delay(slow));
         // No piece overtakes the one before it.
         let due = self.pieces.back().map_or(wanted, |(last, _)| wanted.max(*last));
-        match &cargo {
-            Cargo::Bytes(bytes) => self.size += bytes.len() + PIECE,
-            Cargo::End(_) => self.ended = true,
+        match &piece {
+            Piece::Bytes(bytes) => self.size += bytes.len() + OVERHEAD,
+            Piece::End(_) => self.ended = true,
         }
-        self.pieces.push_back((due, cargo));
+        self.pieces.push_back((due, piece));
     }
 
     fn random_delay(&mut self, slow: Slow) -> Duration {
@@ -68,23 +68,23 @@ impl Line {
 
     /// The next piece and when it is due. No bytes: the end.
     pub(super) fn next(&self) -> Option<(Instant, Option<&[u8]>)> {
-        self.pieces.front().map(|(due, cargo)| match cargo {
-            Cargo::Bytes(bytes) => (*due, Some(&bytes[self.done..])),
-            Cargo::End(_) => (*due, None),
+        self.pieces.front().map(|(due, piece)| match piece {
+            Piece::Bytes(bytes) => (*due, Some(&bytes[self.done..])),
+            Piece::End(_) => (*due, None),
         })
     }
 
     /// Counts bytes of the next piece as handed on. Returns the piece when it is complete.
-    pub(super) fn handed_on(&mut self, count: usize) -> Option<Cargo> {
+    pub(super) fn handed_on(&mut self, count: usize) -> Option<Piece> {
         self.done += count;
         let is_complete =
-            |(_, cargo): &mut (Instant, Cargo)| !matches!(cargo, Cargo::Bytes(bytes) if self.done < bytes.len());
-        let (_, cargo) = self.pieces.pop_front_if(is_complete)?;
+            |(_, piece): &mut (Instant, Piece)| !matches!(piece, Piece::Bytes(bytes) if self.done < bytes.len());
+        let (_, piece) = self.pieces.pop_front_if(is_complete)?;
         self.done = 0;
-        if let Cargo::Bytes(bytes) = &cargo {
-            self.size -= bytes.len() + PIECE;
+        if let Piece::Bytes(bytes) = &piece {
+            self.size -= bytes.len() + OVERHEAD;
         }
-        Some(cargo)
+        Some(piece)
     }
 }
 
@@ -97,11 +97,11 @@ mod tests {
         /// Whatever the delays, pieces come out in the order they went in, none before its time, and none is lost.
         #[test]
         fn order_is_kept(delays in prop::collection::vec((1_u64..100_000, 0_u64..100), 1..60)) {
-            let mut line = Line::default();
+            let mut line = DelayLine::default();
             let before = Instant::now();
             for (i, (delay, share)) in delays.iter().enumerate() {
                 let slow = Slow::new(*delay, delay * share / 100).unwrap();
-                line.push(Cargo::Bytes(vec![i as u8; 1 + i % 3]), Some(slow));
+                line.push(Piece::Bytes(vec![i as u8; 1 + i % 3]), Some(slow));
                 let (due, _) = line.pieces[line.pieces.len() - 1];
                 prop_assert!(due >= before + Duration::from_micros(slow.delay_us - slow.jitter_us));
             }

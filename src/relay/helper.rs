@@ -108,8 +108,8 @@ impl Helper {
             relays.insert(port, Arc::clone(link));
             port
         };
-        let kept = Kept { helper: self.clone(), port };
-        Ok((port, thread()?.spawn(kept.report_changes(Arc::clone(link)))))
+        let registration = Registration { helper: self.clone(), port };
+        Ok((port, thread()?.spawn(registration.report_changes(Arc::clone(link)))))
     }
 
     /// Returns true when the helper has carried out all changes made so far, false when it is away.
@@ -164,12 +164,12 @@ impl Helper {
 }
 
 /// Keeps a relay in the helper until this is dropped.
-struct Kept {
+struct Registration {
     helper: Helper,
     port: u16,
 }
 
-impl Kept {
+impl Registration {
     async fn report_changes(self, link: Arc<Link>) {
         let (mut upstream, mut faults) = (link.upstream.clone(), link.faults.subscribe());
         let (mut answers, mut hung_up) = (link.answers.subscribe(), link.hung_up.subscribe());
@@ -185,7 +185,7 @@ impl Kept {
     }
 }
 
-impl Drop for Kept {
+impl Drop for Registration {
     fn drop(&mut self) {
         self.helper.relays().remove(&self.port);
         self.helper.changed();

@@ -6,6 +6,7 @@
 //! The end or the failure of one side travels with the bytes, after those sent before it. If the relay hangs up, the bytes are lost.
 
 use std::io;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -14,11 +15,11 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until};
 
-use super::Link;
-use super::delay::{Cargo, Line};
+use super::delay::{DelayLine, Piece};
 use super::dial::Far;
 use super::faults::{self, Faults};
-use super::talk::{Talk, Way};
+use super::talk::{Direction, Talk};
+use super::{Link, locked};
 
 const CHUNK: usize = 32 * 1024;
 /// A server that answers one connection answers all of them within this time.
@@ -31,9 +32,10 @@ pub(super) async fn both_ways(
     link: &Link,
     hung_up: watch::Receiver<u64>,
 ) -> io::Result<()> {
-    let connection = Connection { talk: Talk::new(), link, hung_up };
+    let connection = Connection { talk: Mutex::new(Talk::new()), link, hung_up };
     let ((near_in, near_out), (far_in, far_out)) = (near.split(), split(far));
-    let (up, down) = (connection.pump(Way::Up, near_in, far_out), connection.pump(Way::Down, far_in, near_out));
+    let (up, down) =
+        (connection.pump(Direction::Up, near_in, far_out), connection.pump(Direction::Down, far_in, near_out));
     tokio::select! {
         done = async { tokio::try_join!(up, down).map(drop) } => done,
         () = connection.never_answered() => Err(io::ErrorKind::TimedOut.into()),
@@ -42,14 +44,14 @@ pub(super) async fn both_ways(
 
 /// When it ends, its last question no longer counts as waiting.
 struct Connection<'a> {
-    talk: Talk,
+    talk: Mutex<Talk>,
     link: &'a Link,
     hung_up: watch::Receiver<u64>,
 }
 
 impl Drop for Connection<'_> {
     fn drop(&mut self) {
-        if self.talk.is_asked() {
+        if locked(&self.talk).asked {
             self.link.counts.gives_up();
         }
     }
@@ -65,7 +67,7 @@ impl Connection<'_> {
             faults::until(&self.link.faults, |now| !now.is_cut()).await;
             // An answer that the cut held back arrives now.
             sleep(wait).await;
-            if !self.talk.is_answered() {
+            if !locked(&self.talk).answered {
                 return;
             }
         }
@@ -73,16 +75,16 @@ impl Connection<'_> {
 
     async fn pump(
         &self,
-        way: Way,
+        direction: Direction,
         mut from: impl AsyncRead + Unpin,
         mut to: impl AsyncWrite + Unpin,
     ) -> io::Result<()> {
-        let (mut chunk, mut line) = (vec![0_u8; CHUNK], Line::default());
+        let (mut chunk, mut line) = (vec![0_u8; CHUNK], DelayLine::default());
         let (mut faults, mut hung_up) = (self.link.faults.subscribe(), self.hung_up.clone());
-        let bucket = &self.link.buckets[way as usize];
-        let this_way = |faults: &Faults| if way == Way::Up { faults.up } else { faults.down };
+        let bucket = &self.link.buckets[direction as usize];
+        let own_lane = |faults: &Faults| if direction == Direction::Up { faults.up } else { faults.down };
         loop {
-            let now = this_way(&faults.borrow_and_update());
+            let now = own_lane(&faults.borrow_and_update());
             if now.cut {
                 _ = faults.changed().await;
                 continue;
@@ -91,15 +93,15 @@ impl Connection<'_> {
             tokio::select! {
                 biased;
                 // A cut comes first: nobody hears through it that the other end is gone.
-                _ = faults.changed() => line.retime(this_way(&faults.borrow()).slow),
+                _ = faults.changed() => line.retime(own_lane(&faults.borrow()).slow),
                 _ = hung_up.changed() => return to.shutdown().await,
                 written = hand_on(&mut to, &line), if !line.is_empty() => {
                     // The other direction notices an error by itself, after it has delivered what is still under way there.
                     let Ok(count) = written else { return Ok(()) };
                     if let Some((_, Some(bytes))) = line.next() {
-                        self.count(way, &bytes[..count]);
+                        self.count(direction, &bytes[..count]);
                     }
-                    if let Some(Cargo::End(end)) = line.handed_on(count) {
+                    if let Some(Piece::End(end)) = line.handed_on(count) {
                         end?;
                         return to.shutdown().await;
                     }
@@ -112,26 +114,26 @@ impl Connection<'_> {
                         let written = if free { to.write(&chunk[..count]).now_or_never() } else { None };
                         // What wasn't written, for whatever reason, is tried again from the line.
                         let sent = written.and_then(io::Result::ok).unwrap_or(0);
-                        self.count(way, &chunk[..sent]);
+                        self.count(direction, &chunk[..sent]);
                         if sent < count {
-                            line.push(Cargo::Bytes(chunk[sent..count].to_vec()), now.slow);
+                            line.push(Piece::Bytes(chunk[sent..count].to_vec()), now.slow);
                         }
                     }
-                    end => line.push(Cargo::End(end.map(drop)), now.slow),
+                    end => line.push(Piece::End(end.map(drop)), now.slow),
                 },
                 () = async { if let Err(when) = allowed { sleep_until(when).await } }, if reads && allowed.is_err() => {}
             }
         }
     }
 
-    fn count(&self, way: Way, bytes: &[u8]) {
+    fn count(&self, direction: Direction, bytes: &[u8]) {
         if !bytes.is_empty() {
-            self.link.counts.passed(way, bytes.len(), self.talk.hear(way, bytes));
+            self.link.counts.passed(direction, bytes.len(), locked(&self.talk).hear(direction, bytes));
         }
     }
 }
 
-async fn hand_on(to: &mut (impl AsyncWrite + Unpin), line: &Line) -> io::Result<usize> {
+async fn hand_on(to: &mut (impl AsyncWrite + Unpin), line: &DelayLine) -> io::Result<usize> {
     let Some((due, bytes)) = line.next() else { return std::future::pending().await };
     sleep_until(due).await;
     match bytes {

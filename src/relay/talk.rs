@@ -2,10 +2,6 @@
 //!
 //! A round trip is an answer after a question: bytes up, then bytes down. In a stream of WAL these are turns of the conversation, not waits.
 
-use std::sync::Mutex;
-
-use super::locked;
-
 /// Request codes that stand in place of a protocol version.
 const CANCEL: u32 = 80_877_102;
 const SSL: u32 = 80_877_103;
@@ -23,20 +19,22 @@ pub(super) struct Heard {
     pub asks: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
     /// Length and code, at the beginning of a connection.
     Start,
     /// One letter in answer to a request for encryption, before the first message.
     Letter,
     /// Type and length.
+    #[default]
     Messages,
     /// Encrypted, or not PostgreSQL at all.
     Lost,
 }
 
-#[derive(Debug)]
-struct Direction {
+/// Finds the beginnings of the messages of one direction.
+#[derive(Debug, Default)]
+struct Framer {
     phase: Phase,
     header: [u8; 8],
     have: usize,
@@ -44,51 +42,32 @@ struct Direction {
     rest: usize,
 }
 
-impl Direction {
-    fn new(phase: Phase) -> Self {
-        Self { phase, header: [0; 8], have: 0, rest: 0 }
-    }
-}
-
-#[derive(Debug)]
-pub(super) struct Talk(Mutex<Inner>);
-
-#[derive(Debug)]
-struct Inner {
-    up: Direction,
-    down: Direction,
-    asked: bool,
-    answered: bool,
+#[derive(Debug, Default)]
+pub(super) struct Talk {
+    up: Framer,
+    down: Framer,
+    /// Whether a question is open.
+    pub asked: bool,
+    /// Whether the upstream has ever answered.
+    pub answered: bool,
 }
 
 impl Talk {
     pub(super) fn new() -> Self {
-        let (up, down) = (Direction::new(Phase::Start), Direction::new(Phase::Messages));
-        Self(Mutex::new(Inner { up, down, asked: false, answered: false }))
+        Self { up: Framer { phase: Phase::Start, ..Framer::default() }, ..Self::default() }
     }
 
-    pub(super) fn is_answered(&self) -> bool {
-        locked(&self.0).answered
+    pub(super) fn hear(&mut self, direction: Direction, bytes: &[u8]) -> Heard {
+        let (turn, asks) = (direction == Direction::Down && self.asked, direction == Direction::Up && !self.asked);
+        self.asked = direction == Direction::Up;
+        self.answered |= direction == Direction::Down;
+        Heard { messages: self.count_messages(direction, bytes), turn, asks }
     }
 
-    pub(super) fn is_asked(&self) -> bool {
-        locked(&self.0).asked
-    }
-
-    pub(super) fn hear(&self, way: Way, bytes: &[u8]) -> Heard {
-        let mut inner = locked(&self.0);
-        let (turn, asks) = (way == Way::Down && inner.asked, way == Way::Up && !inner.asked);
-        inner.asked = way == Way::Up;
-        inner.answered |= way == Way::Down;
-        Heard { messages: inner.read(way, bytes), turn, asks }
-    }
-}
-
-impl Inner {
-    fn read(&mut self, way: Way, mut bytes: &[u8]) -> Option<u64> {
+    fn count_messages(&mut self, direction: Direction, mut bytes: &[u8]) -> Option<u64> {
         let mut messages = 0;
         while !bytes.is_empty() {
-            let one = if way == Way::Up { &mut self.up } else { &mut self.down };
+            let one = if direction == Direction::Up { &mut self.up } else { &mut self.down };
             let skipped = one.rest.min(bytes.len());
             (one.rest, bytes) = (one.rest - skipped, &bytes[skipped..]);
             let Some(&first) = bytes.first() else { break };
@@ -97,7 +76,7 @@ impl Inner {
                 Phase::Letter => {
                     bytes = &bytes[usize::from(first != b'E')..];
                     messages += u64::from(first != b'E');
-                    self.letter(first);
+                    self.take_letter(first);
                     continue;
                 }
                 Phase::Start => 8,
@@ -108,15 +87,15 @@ impl Inner {
             (one.have, bytes) = (one.have + taken, &bytes[taken..]);
             if one.have == need {
                 messages += 1;
-                self.header(way);
+                self.take_header(direction);
             }
         }
-        let phase = if way == Way::Up { self.up.phase } else { self.down.phase };
+        let phase = if direction == Direction::Up { self.up.phase } else { self.down.phase };
         (phase != Phase::Lost).then_some(messages)
     }
 
     /// The server's letter: N means that the connection goes on unencrypted.
-    fn letter(&mut self, letter: u8) {
+    fn take_letter(&mut self, letter: u8) {
         if matches!(letter, b'N' | b'E') {
             self.down.phase = Phase::Messages;
         } else {
@@ -124,8 +103,8 @@ impl Inner {
         }
     }
 
-    fn header(&mut self, way: Way) {
-        let one = if way == Way::Up { &mut self.up } else { &mut self.down };
+    fn take_header(&mut self, direction: Direction) {
+        let one = if direction == Direction::Up { &mut self.up } else { &mut self.down };
         let word = |at: usize| u32::from_be_bytes(std::array::from_fn(|n| one.header[at + n]));
         one.have = 0;
         if one.phase != Phase::Start {
@@ -149,9 +128,9 @@ impl Inner {
     }
 }
 
-/// The direction of bytes: up to the upstream, or down from it.
+/// Up to the upstream, or down from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Direction {
     Up,
     Down,
 }
@@ -179,47 +158,53 @@ mod tests {
         /// However the stream is cut into pieces, the same number comes out.
         #[test]
         fn pieces_make_no_difference(bodies in prop::collection::vec(0_usize..9_000, 0..12), piece in 1_usize..5_000, tls: bool) {
-            let talk = Talk::new();
+            let mut talk = Talk::new();
             let mut up = if tls { start(SSL, 0) } else { Vec::new() };
             let before = u64::from(tls);
-            prop_assert_eq!(talk.hear(Way::Up, &up).messages, Some(before));
+            prop_assert_eq!(talk.hear(Direction::Up, &up).messages, Some(before));
             if tls {
-                prop_assert_eq!(talk.hear(Way::Down, b"N"), Heard { messages: Some(1), turn: true, asks: false });
+                prop_assert_eq!(talk.hear(Direction::Down, b"N"), Heard { messages: Some(1), turn: true, asks: false });
             }
             up = start(196_608, 40);
             up.extend(bodies.iter().flat_map(|b| message(b'd', *b)));
             let down: Vec<u8> = bodies.iter().flat_map(|b| message(b'Z', *b)).collect();
-            let count = |way, bytes: &[u8]| bytes.chunks(piece).map(|c| talk.hear(way, c).messages.unwrap()).sum::<u64>();
-            prop_assert_eq!(count(Way::Up, &up), bodies.len() as u64 + 1);
-            prop_assert_eq!(count(Way::Down, &down), bodies.len() as u64);
+            let mut count = |direction, bytes: &[u8]| bytes.chunks(piece).map(|c| talk.hear(direction, c).messages.unwrap()).sum::<u64>();
+            prop_assert_eq!(count(Direction::Up, &up), bodies.len() as u64 + 1);
+            prop_assert_eq!(count(Direction::Down, &down), bodies.len() as u64);
         }
 
         #[test]
         fn anything_may_be_said(chunks in prop::collection::vec((any::<bool>(), prop::collection::vec(any::<u8>(), 0..40)), 0..20)) {
-            let talk = Talk::new();
+            let mut talk = Talk::new();
             for (up, bytes) in chunks {
-                talk.hear(if up { Way::Up } else { Way::Down }, &bytes);
+                talk.hear(if up { Direction::Up } else { Direction::Down }, &bytes);
             }
         }
     }
 
     #[test]
     fn a_lost_place_is_said() {
-        let encrypted = Talk::new();
-        assert_eq!(encrypted.hear(Way::Up, &start(SSL, 0)).messages, Some(1));
-        assert_eq!(encrypted.hear(Way::Down, b"S").messages, None);
-        assert_eq!(encrypted.hear(Way::Up, b"anything").messages, None);
-        assert_eq!(Talk::new().hear(Way::Up, b"GET / HTTP/1.1").messages, None);
-        assert_eq!(Talk::new().hear(Way::Down, &[b'Z', 0, 0, 0, 3]).messages, None);
+        let mut encrypted = Talk::new();
+        assert_eq!(encrypted.hear(Direction::Up, &start(SSL, 0)).messages, Some(1));
+        assert_eq!(encrypted.hear(Direction::Down, b"S").messages, None);
+        assert_eq!(encrypted.hear(Direction::Up, b"anything").messages, None);
+        assert_eq!(Talk::new().hear(Direction::Up, b"GET / HTTP/1.1").messages, None);
+        assert_eq!(Talk::new().hear(Direction::Down, &[b'Z', 0, 0, 0, 3]).messages, None);
     }
 
     #[test]
     fn answers_are_turns() {
-        let talk = Talk::new();
-        let turns = [(Way::Up, false), (Way::Up, false), (Way::Down, true), (Way::Down, false), (Way::Up, false)];
-        talk.hear(Way::Up, &start(196_608, 0));
-        for (way, turn) in turns {
-            assert_eq!(talk.hear(way, &message(b'Q', 1)).turn, turn);
+        let mut talk = Talk::new();
+        let turns = [
+            (Direction::Up, false),
+            (Direction::Up, false),
+            (Direction::Down, true),
+            (Direction::Down, false),
+            (Direction::Up, false),
+        ];
+        talk.hear(Direction::Up, &start(196_608, 0));
+        for (direction, turn) in turns {
+            assert_eq!(talk.hear(direction, &message(b'Q', 1)).turn, turn);
         }
     }
 }

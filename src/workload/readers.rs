@@ -14,7 +14,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, sleep_until, timeout};
 use crate::model::NodeName;
 use crate::model::work::readers::{ReadPulse, Tally};
 use crate::pg::sql::{DATABASE, WRITER_ROLE};
-use crate::pg::{Login, ReadMessage, Secret, Wire, WireError};
+use crate::pg::{Login, Secret, Wire, WireError};
 use crate::workload::acked_writes::AckedWrites;
 use crate::workload::pace::Pace;
 
@@ -178,7 +178,6 @@ struct Client {
     round: usize,
     /// The newest row that it has seen of each writing client.
     seen: BTreeMap<u32, u64>,
-    message: ReadMessage,
     /// Its own last write: the number, the WAL position after it, and the server where it was made.
     own: Option<(u64, String, SocketAddr)>,
 }
@@ -203,7 +202,6 @@ impl Client {
             turn: number as usize,
             round: 0,
             seen: BTreeMap::new(),
-            message: ReadMessage::default(),
             own: None,
         }
     }
@@ -266,9 +264,8 @@ impl Client {
         if let Some(written_at) = plan.written_at {
             self.until_own(written_at, at).await?;
         }
-        let message = self.message.of(question.map_or(0, |q| q.writer))?;
         let wire = self.wires.get_mut(&at).ok_or_else(|| WireError::Lost("no connection".to_owned()))?;
-        let shown = wire.read(message).await?;
+        let shown = wire.newest(question.map_or(0, |q| q.writer)).await?;
         let tally = match question {
             Some(question) => self.judge(question, shown.unwrap_or(0), asked),
             None => Tally::of_read(0, 0),

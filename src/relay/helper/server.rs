@@ -26,11 +26,11 @@ const COUNT_EVERY: Duration = Duration::from_millis(100);
 /// Runs the helper until its stream ends.
 pub fn main() -> io::Result<()> {
     let relays = thread()?;
-    relays.block_on(async { relays.spawn(async { serve(standard()?).await }).await })?
+    relays.block_on(async { relays.spawn(async { serve(stdio()?).await }).await })?
 }
 
 /// Standard input and output are pipes: engines give them to a container that is attached.
-fn standard() -> io::Result<impl AsyncRead + AsyncWrite + Unpin> {
+fn stdio() -> io::Result<impl AsyncRead + AsyncWrite + Unpin> {
     let input = pipe::Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)?;
     Ok(join(input, pipe::Sender::from_owned_fd(io::stdout().as_fd().try_clone_to_owned()?)?))
 }
@@ -63,14 +63,14 @@ async fn serve_tunnel(mut tunnel: Tunnel) -> Option<io::Result<()>> {
 }
 
 /// A relay with its last order, and the counts that were reported last.
-struct Post {
+struct Hosted {
     relay: Relay,
     dial: watch::Sender<Option<Dialled>>,
     ordered: Wanted,
     counted: Reading,
 }
 
-impl Post {
+impl Hosted {
     fn open(port: u16) -> io::Result<Self> {
         let (dial, upstream) = watch::channel(None);
         let relay = Relay::at(Door::of_container(port), upstream)?;
@@ -98,7 +98,7 @@ impl Post {
 async fn obey(orders: Tunnel) -> io::Result<()> {
     let (read, mut write) = split(orders);
     let mut orders = BufReader::new(read).lines();
-    let mut posts: BTreeMap<u16, Post> = BTreeMap::new();
+    let mut relays: BTreeMap<u16, Hosted> = BTreeMap::new();
     let mut clock = interval(COUNT_EVERY);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -110,23 +110,27 @@ async fn obey(orders: Tunnel) -> io::Result<()> {
             _ = clock.tick() => None,
         };
         match order {
-            Some(Order::Relay(port, None)) => drop(posts.remove(&port)),
-            Some(Order::Relay(port, Some(wanted))) => match posts.entry(port) {
+            Some(Order::Relay(port, None)) => drop(relays.remove(&port)),
+            Some(Order::Relay(port, Some(wanted))) => match relays.entry(port) {
                 Entry::Occupied(known) => known.into_mut().obey(wanted),
-                Entry::Vacant(place) => place.insert(Post::open(port)?).obey(wanted),
+                Entry::Vacant(place) => place.insert(Hosted::open(port)?).obey(wanted),
             },
-            Some(Order::Count(number)) => report(&mut write, &mut posts, Some(number)).await?,
-            None => report(&mut write, &mut posts, None).await?,
+            Some(Order::Count(number)) => report(&mut write, &mut relays, Some(number)).await?,
+            None => report(&mut write, &mut relays, None).await?,
         }
     }
 }
 
 /// Sends the counts that have changed, and then the number of the question, if there is one.
-async fn report(to: &mut WriteHalf<Tunnel>, posts: &mut BTreeMap<u16, Post>, question: Option<u64>) -> io::Result<()> {
+async fn report(
+    to: &mut WriteHalf<Tunnel>,
+    relays: &mut BTreeMap<u16, Hosted>,
+    question: Option<u64>,
+) -> io::Result<()> {
     let mut news = Vec::new();
-    for (port, post) in posts {
-        let now = post.relay.reading();
-        if std::mem::replace(&mut post.counted, now) != now {
+    for (port, hosted) in relays {
+        let now = hosted.relay.reading();
+        if std::mem::replace(&mut hosted.counted, now) != now {
             news.push(Report::Passed(*port, now));
         }
     }
