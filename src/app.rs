@@ -8,60 +8,58 @@ use clap::Parser;
 use color_eyre::eyre::{Result, eyre};
 use tokio_util::task::TaskTracker;
 
-use crate::cli::{Cli, Common, ImageVerb, Verb, exit};
-use crate::keys::QuitHow;
-use crate::model::Stage;
+use crate::cli::{CleanWords, Cli, Common, EarlyExit, ImageVerb, UsageError, Verb, exit};
+use crate::keys::{self, QuitHow};
 use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::Opening;
 use crate::model::nodes::topology::Topology;
+use crate::model::{POSTGRES, Stage};
 use crate::relay::helper;
 use crate::report::Report;
-use crate::runtime::Runtime;
+use crate::runtime::{Runtime, versions};
 use crate::scenario::{self, LoadError};
 use crate::ui::start_menu::Opens;
-use clean::Choice;
 use plain::Manner;
 use recorder::Recorder;
 use session::Session;
-use setup::{Needs, NoPlace, Place};
+use setup::{Ground, Tenant, clean, doctor};
 use share::Classroom;
 use signals::Ended;
-use terminal::Left;
-use wanted::Wanted;
+use wanted::{Purpose, Wanted};
 
+mod catalog;
 pub mod chaos;
+mod check;
 mod class;
-pub mod clean;
-pub mod client_programs;
+mod client_programs;
 mod course;
-pub mod doctor;
-pub mod eject;
+mod eject;
 mod exam;
-pub mod examiner;
+mod examiner;
 mod export;
-pub mod files;
-pub mod inputs;
-pub mod man_page;
+mod files;
+mod inputs;
+mod man_page;
 pub mod page;
-pub mod panics;
+mod panics;
 pub mod past;
 pub mod places;
 pub mod plain;
-pub mod presenter;
+mod presenter;
 mod price;
-pub mod print;
-pub mod progress;
+mod print;
+mod progress;
 pub mod recorder;
-pub mod replay;
+mod replay;
 mod reports;
+mod screen;
 pub mod session;
-pub mod setup;
-pub mod share;
+mod setup;
+mod share;
 pub mod signals;
 pub mod socket;
-pub mod socket_client;
-pub mod suspend;
-pub mod terminal;
+mod socket_client;
+mod suspend;
+mod terminal;
 mod tty;
 mod wanted;
 
@@ -73,37 +71,17 @@ pub fn main() -> ExitCode {
         Err(parse_error) => return print_parse_error(&parse_error).into(),
     };
     if matches!(cli.verb, Some(Verb::Relay)) {
-        return helper::main().map_or_else(|error| print_relay_error(&error), |()| exit::OK).into();
+        // The lab's journal gets the error: why the relays in a container on the nodes' network ended by themselves.
+        return helper::main().map_or_else(|error| print_failure(&error.into()), |()| exit::OK).into();
     }
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
-        Err(e) => {
-            drop(print::complain(&format!("can't start: {e}")));
-            return exit::ENGINE.into();
-        }
+        Err(why) => return print_failure(&eyre!("can't start: {why}")).into(),
     };
-    let code = runtime.block_on(run(cli)).unwrap_or_else(|error| {
-        let code = code_of(&error);
-        if code == exit::NOBODY_READS {
-            return code;
-        }
-        if let Some(LoadError::Invalid(complaints)) = error.downcast_ref::<LoadError>() {
-            drop(files::refuse(complaints));
-            return code;
-        }
-        let chain: Vec<String> = error.chain().map(ToString::to_string).collect();
-        drop(print::complain(&chain.join(": ")));
-        code
-    });
+    let code = runtime.block_on(run(cli)).unwrap_or_else(|error| print_failure(&error));
     // A thread that still blocks, on a question at the terminal for example, must not delay the exit.
     runtime.shutdown_background();
     code.into()
-}
-
-/// The lab's journal gets this line: why the relays in a container on the nodes' network ended by themselves.
-fn print_relay_error(error: &std::io::Error) -> u8 {
-    drop(print::complain(&error.to_string()));
-    exit::ENGINE
 }
 
 /// Prints help and version as they are. An error quotes the command line, so it is made safe for terminals and loses its colours.
@@ -116,73 +94,73 @@ fn print_parse_error(parse_error: &clap::Error) -> u8 {
     exit::OK
 }
 
-fn code_of(error: &color_eyre::Report) -> u8 {
-    match error.downcast_ref::<LoadError>() {
-        Some(LoadError::Invalid(_)) => exit::SCENARIO,
-        Some(_) => exit::USAGE,
-        None if error.downcast_ref::<replay::NoRecording>().is_some() => exit::USAGE,
-        None if error.downcast_ref::<socket_client::NotAsked>().is_some() => exit::USAGE,
-        None if error.downcast_ref::<setup::Contradiction>().is_some() => exit::USAGE,
-        None if error.is::<print::NobodyReads>() => exit::NOBODY_READS,
-        None if error.downcast_ref::<NoPlace>().is_some() => exit::ENGINE,
-        None => exit::ENGINE,
+/// Prints an error with its causes, and returns its exit code.
+fn print_failure(error: &color_eyre::Report) -> u8 {
+    if let Some(EarlyExit(code)) = error.downcast_ref() {
+        return *code;
     }
+    if let Some(LoadError::Invalid(complaints)) = error.downcast_ref() {
+        drop(check::refuse(complaints));
+        return exit::SCENARIO;
+    }
+    drop(print::complain(&format!("{error:#}")));
+    if error.is::<UsageError>() || error.is::<LoadError>() { exit::USAGE } else { exit::ENGINE }
 }
 
 async fn run(cli: Cli) -> Result<u8> {
     let common = &cli.common;
-    match cli.verb {
-        None if on_terminal() => start_screen(common, &Classroom::default()).await,
-        None => open(common, Wanted::lesson(common, "01")?, &Manner::of(common, Vec::new(), true, false)).await,
-        Some(Verb::Up { standbys, masters, followers, topology, headless, reports, keep }) => {
+    let verb = match cli.verb {
+        Some(verb) => verb,
+        None if on_terminal() => return start_screen(common, &Classroom::default()).await,
+        None => return open(common, Wanted::lesson(common, "01")?, &Manner::of(common, true)).await,
+    };
+    match verb {
+        Verb::Up { standbys, masters, followers, topology, headless, reports, keep } => {
             let wanted = Wanted::sandbox(match masters {
                 Some(masters) => Topology::with_primaries(masters.into(), followers.into()),
                 None => topology_of(topology.as_deref(), standbys)?,
             });
-            open(common, wanted, &Manner::of(common, reports, headless, keep)).await
+            open(common, wanted, &Manner { reports, keep, ..Manner::of(common, headless) }).await
         }
-        Some(Verb::Play { lesson, way, headless, reports, keep }) => {
-            open(common, Wanted::lesson_by(common, &lesson, way)?, &Manner::of(common, reports, headless, keep)).await
+        Verb::Play { lesson, way, headless, reports, keep } => {
+            let wanted = Wanted::lesson_by(common, &lesson, way)?;
+            open(common, wanted, &Manner { reports, keep, ..Manner::of(common, headless) }).await
         }
-        Some(Verb::Class { lessons, length, headless }) => class::run(common, &lessons, length, headless).await,
-        Some(Verb::Course { folder, lessons, from }) => course::run(common, &folder, &lessons, from.as_deref()).await,
-        Some(Verb::Share { address, lab }) => {
-            socket_client::act(common, lab.as_deref(), &[crate::keys::SHARE.to_owned(), address.unwrap_or_default()])
-                .await
+        Verb::Class { lessons, length, headless } => class::run(common, &lessons, length, headless).await,
+        Verb::Course { folder, lessons, from } => course::run(common, &folder, &lessons, from.as_deref()).await,
+        Verb::Share { address, lab } => {
+            socket_client::act(common, lab.as_deref(), format!("{} {}", keys::SHARE, address.unwrap_or_default())).await
         }
-        Some(Verb::Replay { recording, headless, reports }) => {
-            replay::run(common, recording, &Manner::of(common, reports, headless, false)).await
+        Verb::Replay { recording, headless, reports } => {
+            replay::run(common, recording, &Manner { reports, ..Manner::of(common, headless) }).await
         }
-        Some(Verb::Export(words)) => export::run(common, &words),
-        Some(Verb::Price { standbys, topology }) => {
-            price::run(common, topology_of(topology.as_deref(), standbys)?).await
-        }
-        Some(Verb::Eject { folder, standbys, topology, sync }) => {
+        Verb::Export(words) => export::run(common, &words),
+        Verb::Price { standbys, topology } => price::run(common, topology_of(topology.as_deref(), standbys)?).await,
+        Verb::Eject { folder, standbys, topology, sync } => {
             eject::run(common, &folder, topology_of(topology.as_deref(), standbys)?, &sync)
         }
-        Some(Verb::Exam(words)) => exam::run(common, words).await,
-        Some(Verb::Chaos(words)) => run_chaos(common, words).await,
-        Some(Verb::Do { words, lab }) => socket_client::act(common, lab.as_deref(), &words).await,
-        Some(Verb::Env { lab }) => client_programs::env(common, lab.as_deref()).await,
-        Some(Verb::Run { fresh: true, standbys, topology, words, .. }) => {
-            let wanted =
-                Wanted { program: Some(words), ..Wanted::for_program(topology_of(topology.as_deref(), standbys)?) };
-            open(common, wanted, &Manner { quiet: true, headless: true, ..Manner::default() }).await
+        Verb::Exam(words) => exam::run(common, words).await,
+        Verb::Chaos(words) => chaos::run(common, words).await,
+        Verb::Do { words, lab } => socket_client::act(common, lab.as_deref(), words.join(" ")).await,
+        Verb::Env { lab } => client_programs::env(common, lab.as_deref()).await,
+        Verb::Run { fresh: true, standbys, topology, words, .. } => {
+            let wanted = Wanted::for_program(topology_of(topology.as_deref(), standbys)?, Purpose::Program(words));
+            open(common, wanted, &Manner::silent()).await
         }
-        Some(Verb::Run { lab, words, .. }) => client_programs::run(common, lab.as_deref(), &words).await,
-        Some(Verb::Psql { node, lab }) => client_programs::psql(lab.as_deref(), node.as_deref()).await,
-        Some(Verb::Notes { lab }) => presenter::notes(common, lab.as_deref()).await,
-        Some(Verb::Check { files }) => files::check(common, &files),
-        Some(Verb::Schema) => files::print_schema(),
-        Some(Verb::List { recordings: true, .. }) => doctor::list_recordings(common),
-        Some(Verb::List { progress, .. }) => doctor::list(common, progress),
-        Some(Verb::Doctor) => doctor::doctor(common).await,
-        Some(Verb::Clean { labs, dry_run, all }) => clean::clean(common, &Choice { labs, dry_run, all }).await,
-        Some(Verb::Image { verb: ImageVerb::Build }) => doctor::build_image(common).await,
-        Some(Verb::Image { verb: ImageVerb::List }) => doctor::list_images(common).await,
-        Some(Verb::Completions { shell }) => completions(shell),
-        Some(Verb::Man) => print_manual(),
-        Some(Verb::Relay) => Ok(exit::OK),
+        Verb::Run { lab, words, .. } => client_programs::run(common, lab.as_deref(), &words).await,
+        Verb::Psql { node, lab } => client_programs::psql(lab.as_deref(), node.as_deref()).await,
+        Verb::Notes { lab } => presenter::notes(common, lab.as_deref()).await,
+        Verb::Check { files } => check::run(common, &files),
+        Verb::Schema => print::print_json(&scenario::schema()).map(|()| exit::OK),
+        Verb::List { recordings: true, .. } => catalog::list_recordings(common),
+        Verb::List { progress, .. } => catalog::list_lessons(common, progress),
+        Verb::Doctor => doctor::run(common).await,
+        Verb::Clean(words) => clean::run(common, &words).await,
+        Verb::Image { verb: ImageVerb::Build } => doctor::build_image(common).await,
+        Verb::Image { verb: ImageVerb::List } => doctor::list_images(common).await,
+        Verb::Completions { shell } => man_page::print_completions(shell),
+        Verb::Man => man_page::print_page(),
+        Verb::Relay => Ok(exit::OK),
     }
 }
 
@@ -198,77 +176,43 @@ fn on_terminal() -> bool {
 
 /// Opens what is chosen on the start screen until the user leaves it. Errors are shown there.
 async fn start_screen(common: &Common, classroom: &Classroom) -> Result<u8> {
-    let manner = Manner { classroom: classroom.clone(), ..Manner::of(common, Vec::new(), false, false) };
-    let mut said = Vec::new();
+    let manner = Manner { classroom: classroom.clone(), ..Manner::of(common, false) };
+    let mut news = Vec::new();
     loop {
-        let menu = doctor::menu(common, std::mem::take(&mut said)).await?;
-        let chosen = match terminal::choose(common, menu, &mut signals::ended()).await? {
-            Err(code) => return Ok(code),
-            Ok(Opens::Leftover(_)) => {
-                let quiet = Common { quiet: true, ..common.clone() };
-                said.push(match clean::clean(&quiet, &Choice::default()).await {
-                    Ok(exit::OK) => (Tone::Good, "The leftovers of earlier labs are removed.".to_owned()),
-                    _ => (Tone::Warn, "Some leftovers could not be removed. `replab clean` says why.".to_owned()),
-                });
-                continue;
-            }
-            Ok(chosen) => chosen,
-        };
-        match open_chosen(common, chosen, &manner).await {
+        let menu = catalog::menu(common, std::mem::take(&mut news)).await?;
+        let Some(chosen) = terminal::choose(common, menu, &mut signals::ended()).await? else { return Ok(exit::OK) };
+        match open_chosen(common, chosen, &manner, &mut news).await {
             Ok((_, After::Start)) => {}
             Ok((code, _)) => return Ok(code),
-            Err(why) if code_of(&why) == exit::NOBODY_READS => return Err(why),
-            Err(why) => said.extend(format!("{why:#}").lines().map(|line| (Tone::Warn, line.trim().to_owned()))),
+            Err(why) if why.is::<EarlyExit>() => return Err(why),
+            Err(why) => news.extend(format!("{why:#}").lines().map(|line| (Tone::Warn, line.trim().to_owned()))),
         }
     }
 }
 
-async fn open_chosen(common: &Common, chosen: Opens, manner: &Manner) -> Result<Outcome> {
-    let wanted = match chosen {
-        Opens::Leftover(_) => return Ok((exit::OK, After::Start)),
+/// `news` takes what the start screen shows afterwards.
+async fn open_chosen(
+    common: &Common,
+    chosen: Opens,
+    manner: &Manner,
+    news: &mut Vec<(Tone, String)>,
+) -> Result<Outcome> {
+    match chosen {
+        Opens::Sandbox => open_each(common, Wanted::sandbox(Topology::primary_with(2)), manner).await,
+        Opens::Lesson(name) => open_each(common, Wanted::lesson(common, &name)?, manner).await,
         Opens::Recording(path) => {
             let code = replay::run(common, Some(path), manner).await?;
-            return Ok((code, if code == exit::OK { After::Start } else { After::Nothing }));
+            Ok((code, if code == exit::OK { After::Start } else { After::Nothing }))
         }
-        Opens::Sandbox => Wanted::sandbox(Topology::primary_with(2)),
-        Opens::Lesson(name) => Wanted::lesson(common, &name)?,
-    };
-    open_each(common, wanted, manner).await
-}
-
-async fn run_chaos(common: &Common, words: crate::cli::ChaosWords) -> Result<u8> {
-    if common.read_only {
-        print::complain("chaos acts on its lab, and --read-only refuses every act: leave --read-only out")?;
-        return Ok(exit::USAGE);
-    }
-    let seed = words.seed.unwrap_or_else(|| fastrand::u32(..).into());
-    let write = words.write.unwrap_or_else(|| format!("chaos-{seed}.toml").into());
-    if let Some(masters) = words.masters {
-        let length_ms = u64::try_from(words.length.as_millis()).unwrap_or(u64::MAX);
-        let text = crate::chaos::primaries::draft(seed, (masters.into(), 0), length_ms).text();
-        let manner = Manner::of(common, words.reports, true, false);
-        return play_generated(common, &manner, &text, &write).await;
-    }
-    let (length, within, journal) = (words.length, words.within, words.journal);
-    let orders = chaos::Orders { seed, length, kinds: words.faults, within, journal, write };
-    let needs = Needs { links: orders.fault_links(), freezer: orders.freezes(), ..Needs::default() };
-    let sandbox = Wanted::sandbox(chaos::topology(words.standbys));
-    let wanted = Wanted { chaos: Some(orders), writer: chaos::writer(), needs, ..sandbox };
-    open(common, wanted, &Manner::of(common, words.reports, true, false)).await
-}
-
-/// Plays a generated scenario. If a check fails, its text is written to `file`, so that it can be played again.
-async fn play_generated(common: &Common, manner: &Manner, text: &str, file: &Path) -> Result<u8> {
-    let scenario = scenario::parse("chaos", text).map_err(|why| eyre!("{why}"))?;
-    let code = open(common, Wanted::played(scenario), manner).await?;
-    if code == exit::FAILED {
-        let name = file.display();
-        match std::fs::write(file, text) {
-            Ok(()) => print::complain(&format!("`replab play {name} --headless` plays the same steps again"))?,
-            Err(why) => print::complain(&format!("can't write {name}: {why}"))?,
+        Opens::Leftovers => {
+            let quiet = Common { quiet: true, ..common.clone() };
+            news.push(match clean::run(&quiet, &CleanWords::default()).await {
+                Ok(exit::OK) => (Tone::Good, "The leftovers of earlier labs are removed.".to_owned()),
+                _ => (Tone::Warn, "Some leftovers could not be removed. `replab clean` says why.".to_owned()),
+            });
+            Ok((exit::OK, After::Start))
         }
     }
-    Ok(code)
 }
 
 enum After {
@@ -287,7 +231,7 @@ async fn open(common: &Common, wanted: Wanted, manner: &Manner) -> Result<u8> {
     }
 }
 
-/// Finds a runtime, opens the lab there and shows it until it ends; then does the same for each next lesson.
+/// Opens a lab, and then each next lesson that the user asks for.
 async fn open_each(common: &Common, mut wanted: Wanted, manner: &Manner) -> Result<Outcome> {
     loop {
         let (code, after) = open_one(common, wanted, manner).await?;
@@ -308,64 +252,41 @@ async fn open_each(common: &Common, mut wanted: Wanted, manner: &Manner) -> Resu
     }
 }
 
+/// Finds a runtime, opens the lab there, and shows it until it ends.
 async fn open_one(common: &Common, mut wanted: Wanted, manner: &Manner) -> Result<Outcome> {
     wanted.topology.settings.extend(common.settings.iter().cloned());
     setup::can_run(&wanted.topology)?;
-    if let Some(told) = manner.classroom.begin(common).await.map_err(socket_client::NotAsked::new)? {
-        print::complain(&told)?;
+    if let Some(address) = manner.classroom.begin(common).await.map_err(UsageError)? {
+        print::complain(&address)?;
     }
-    let mut ended = signals::ended();
-    let proofs = TaskTracker::new();
-    let found = setup::find(common, wanted.needs, &proofs);
-    let ground = match signals::or_ended(found, &mut ended, &proofs).await {
-        Ok(ground) => ground?,
-        Err(code) => return Ok((code, After::Nothing)),
+    let (mut ended, proofs) = (signals::ended(), TaskTracker::new());
+    let shown = async {
+        let found = setup::find(common, wanted.needs, &proofs);
+        let (place, ground) = signals::with_proofs(found, &mut ended, &proofs).await?;
+        // Boxed: the futures of a lab are nested too deeply for the compiler.
+        Box::pin(place.host(Launch { common, manner, wanted, ground, ended })).await
     };
-    if let Some((words, primary)) = wanted.program.take().zip(wanted.topology.primary().cloned()) {
-        ended = client_programs::end_of(words, ground.lab.clone(), primary, ended);
-    }
-    let mut by_version = std::mem::take(&mut wanted.by_version);
-    if let Some(from) =
-        by_version.range(..=ground.major()).next_back().or(by_version.first_key_value()).map(|(from, _)| *from)
-    {
-        wanted.script = by_version.remove(&from);
-    }
-    if let Some(script) = &mut wanted.script {
-        script.by_hand = !manner.headless;
-    }
-    let opening = Opening {
-        lab: ground.lab.clone(),
-        runtime: ground.kind.to_owned(),
-        source: ground.source.clone(),
-        topology: wanted.topology,
-        script: wanted.script,
-        read_only: common.read_only,
-        writer: wanted.writer,
-        disk_floor: common.disk_floor,
-    };
-    let (shown, key) = (Shown { common, manner, chaos: wanted.chaos, exam: wanted.exam }, ground.key);
-    match ground.place {
-        Place::Docker(runtime) => shown.show((*runtime, key), opening, &mut ended).await,
-        Place::Process(runtime) => shown.show((*runtime, key), opening, &mut ended).await,
-    }
+    shown.await.or_else(|why| why.downcast().map(|EarlyExit(code)| (code, After::Nothing)))
 }
 
-struct Shown<'a> {
+/// A lab that is about to open.
+struct Launch<'a> {
     common: &'a Common,
     manner: &'a Manner,
-    chaos: Option<chaos::Orders>,
-    exam: Option<exam::Exam>,
+    wanted: Wanted,
+    ground: Ground,
+    ended: Ended,
 }
 
-impl Shown<'_> {
-    async fn show<R: Runtime>(
-        self,
-        (runtime, key): (R, crate::pg::TemplateKey),
-        opening: Opening,
-        ended: &mut Ended,
-    ) -> Result<Outcome> {
-        let seed = self.chaos.as_ref().map(|orders| orders.seed);
-        let recorder = match Recorder::of(self.common, &opening, seed) {
+impl Tenant for Launch<'_> {
+    type Output = Result<Outcome>;
+
+    async fn run_on<R: Runtime>(self, runtime: R) -> Result<Outcome> {
+        let Self { common, manner, wanted, ground, mut ended } = self;
+        let major = versions::major_of(&runtime.postgres()).unwrap_or(POSTGRES);
+        let opening = wanted.opening(common, &ground, major, !manner.headless);
+        let seed = if let Purpose::Chaos(orders) = &wanted.purpose { Some(orders.chaos.seed) } else { None };
+        let recorder = match Recorder::of(common, &opening, seed) {
             Ok(recorder) => recorder,
             Err(why) => {
                 // The check of the engine may have made the lab's network.
@@ -373,27 +294,32 @@ impl Shown<'_> {
                 return Err(why);
             }
         };
-        let mut session = Session::open(runtime, key, opening, recorder)?;
-        session.classroom = self.manner.classroom.clone();
+        let mut session = Session::open(runtime, ground.key, opening, recorder)?;
+        session.classroom = manner.classroom.clone();
         // Chaos judges the results of its own commands: no other program may act on its lab.
-        if self.chaos.is_none()
+        if seed.is_none()
             && let Err(why) = places::sockets().and_then(|folder| session.listen(&folder))
-            && !self.manner.quiet
+            && !manner.quiet
         {
             print::complain(&format!("replab do and replab notes can't reach this lab: {why}"))?;
         }
-        if let Some(exam) = self.exam {
-            *ended = exam.begin(session.cluster(), std::mem::replace(ended, Box::pin(std::future::pending())));
-        }
-        let end_signal = signals::ended();
         let shown = async {
-            match &self.chaos {
-                Some(orders) => Ok((chaos::run(session, orders, self.manner, ended).await?, After::Nothing)),
-                None if self.manner.headless => Ok((plain::play(session, self.manner, ended).await?, After::Nothing)),
-                None => on_screen(self.common, session, self.manner, ended).await,
+            match (wanted.purpose, wanted.topology.primary()) {
+                (Purpose::Chaos(orders), _) => {
+                    return Ok((chaos::play(session, &orders, manner, &mut ended).await?, After::Nothing));
+                }
+                (Purpose::Exam(exam), _) => ended = exam.begin(session.cluster(), ended),
+                (Purpose::Program(words), Some(primary)) => {
+                    ended = client_programs::end_of(words, ground.lab, primary.clone(), ended);
+                }
+                _ => {}
             }
+            if manner.headless {
+                return Ok((plain::play(session, manner, &mut ended).await?, After::Nothing));
+            }
+            on_screen(common, session, manner, &mut ended).await
         };
-        print::without_waiting(shown, end_signal).await
+        print::without_waiting(shown, signals::ended()).await
     }
 }
 
@@ -403,53 +329,36 @@ async fn on_screen<R: Runtime>(
     manner: &Manner,
     ended: &mut Ended,
 ) -> Result<Outcome> {
-    let left = terminal::show(common, manner, &mut session, ended).await;
+    let quit = terminal::show(common, manner, &mut session, ended).await;
     let judged = plain::judge_for_reports(&mut session, manner).await;
     let report = Report::of_lab(&session.model);
-    let live = session.model.shared.stage == Stage::Live;
-    // Remove the lab before any error is returned: nothing of it may stay behind.
-    // A user who chose to destroy it overrides --keep.
-    let kept = match &left {
-        Ok(Left::Quit(how)) => *how == QuitHow::Keep,
-        Ok(Left::Gone | Left::Signal(_)) => manner.keep,
-        Err(_) => false,
+    // A user who chose to destroy the lab overrides --keep.
+    let keep = match &quit {
+        Ok(how) => *how == QuitHow::Keep,
+        Err(why) => manner.keep && why.is::<EarlyExit>(),
     };
-    leave(session, kept && live, &report, manner).await?;
-    judged?;
-    Ok(match left? {
-        Left::Quit(QuitHow::Next(lesson)) => (exit::OK, After::Lesson(lesson)),
-        Left::Quit(QuitHow::Start) => (exit::OK, After::Start),
-        Left::Quit(QuitHow::Destroy | QuitHow::Keep) => (plain::code_of(&report), After::Nothing),
-        Left::Gone => (exit::HUNG_UP, After::Nothing),
-        Left::Signal(code) => (code, After::Nothing),
+    leave(session, keep, &report, manner).await?;
+    Ok(match judged.and(quit)? {
+        QuitHow::Next(lesson) => (exit::OK, After::Lesson(lesson)),
+        QuitHow::Start => (exit::OK, After::Start),
+        QuitHow::Destroy | QuitHow::Keep => (plain::code_of(&report), After::Nothing),
     })
 }
 
-/// Ends the lab and writes its reports; `keep` leaves its servers. An incomplete recording is an error too, but the lab has ended all the same.
+/// Ends the lab and writes its reports; `keep` leaves the servers of a live lab. Call this before any error is returned: nothing of the lab may
+/// stay behind. An incomplete recording is an error too, but the lab has ended all the same.
 async fn leave<R: Runtime>(mut session: Session<R>, keep: bool, report: &Report, manner: &Manner) -> Result<()> {
     let (lab, recording) = (session.model.clone(), session.recorder.as_ref().map(|recorder| recorder.path.clone()));
-    let cut_short = session.end_recording();
+    let cut_short = session.recorder.take().and_then(Recorder::finish);
     let closing = async {
-        if !keep {
+        if !keep || lab.shared.stage != Stage::Live {
             return session.close().await;
         }
         let lines = session.keep(places::kept()?).await?;
-        Ok(print::print(&lines.iter().map(|l| format!("{l}\n")).collect::<String>())?)
+        Ok(print::print(&lines.iter().map(|line| format!("{line}\n")).collect::<String>())?)
     };
     let closed = closing.await;
-    reports::write(&manner.reports, report, &lab, || reports::recorded(recording.as_ref()?))?;
+    reports::write(&manner.reports, report, &lab, || files::read(recording.as_ref()?).ok())?;
     closed?;
     cut_short.map_or(Ok(()), |why| Err(eyre!(why)))
-}
-
-fn completions(shell: clap_complete::Shell) -> Result<u8> {
-    let mut out = Vec::new();
-    clap_complete::generate(shell, &mut crate::cli::definition(), "replab", &mut out);
-    print::print(&String::from_utf8_lossy(&out))?;
-    Ok(exit::OK)
-}
-
-fn print_manual() -> Result<u8> {
-    print::print(&man_page::page()?)?;
-    Ok(exit::OK)
 }

@@ -14,6 +14,7 @@ pub mod scenario;
 
 use crate::model::basics::terms::CommitLevel;
 use crate::model::commands::Command;
+use crate::model::nodes::topology::Topology;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Model, NodeName};
 
@@ -23,13 +24,24 @@ use kinds::Kind;
 /// Commits at these levels wait for standbys, so they can break a durability promise: they come twice as often as the others.
 const WAITING_LEVELS: [CommitLevel; 3] = [CommitLevel::RemoteWrite, CommitLevel::On, CommitLevel::RemoteApply];
 /// Settings of every node, so that a silent connection is noticed within a round.
-pub const SETTINGS: [(&str, &str); 3] =
+const SETTINGS: [(&str, &str); 3] =
     [("wal_sender_timeout", "2s"), ("wal_receiver_timeout", "2s"), ("wal_receiver_status_interval", "1s")];
 const FAULTS: (u64, u64) = (1, 3);
 const APART_MS: (u64, u64) = (0, 800);
 const BEFORE_MS: (u64, u64) = (200, 600);
 /// Milliseconds after the last fault before the lab is repaired; the failure detector's timeouts must fit in.
 const HOLD_MS: (u64, u64) = (200, 1_800);
+
+/// The cluster with the settings that chaos needs.
+pub fn with_settings(mut topology: Topology) -> Topology {
+    topology.settings.extend(SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    topology
+}
+
+/// A command that the dice have put together.
+fn command(text: &str) -> Command {
+    text.parse().unwrap_or_else(|e| unreachable!("`{text}` is a command: {e}"))
+}
 
 /// The nodes of a round, by their roles.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,8 +90,10 @@ pub struct Round {
 /// Chaos of one seed.
 #[derive(Clone, Debug)]
 pub struct Chaos {
-    seed: u64,
-    kinds: Vec<&'static Kind>,
+    /// The seed of all random choices.
+    pub seed: u64,
+    /// The faults to choose from.
+    pub kinds: Vec<&'static Kind>,
 }
 
 impl Chaos {
@@ -87,11 +101,6 @@ impl Chaos {
     pub fn new(seed: u64, kinds: Vec<&'static Kind>) -> Self {
         let kinds = if kinds.is_empty() { kinds::KINDS.iter().collect() } else { kinds };
         Self { seed, kinds }
-    }
-
-    /// The names of its kinds.
-    pub fn kinds(&self) -> Vec<&'static str> {
-        self.kinds.iter().map(|k| k.name).collect()
     }
 
     /// A round, numbered from 1. Each has its own dice, so that no round depends on what happened in another.
@@ -102,7 +111,7 @@ impl Chaos {
         let mut acts: Vec<Act> = Vec::new();
         for kind in &kinds {
             let (low, high) = if acts.is_empty() { BEFORE_MS } else { APART_MS };
-            let mut more = kind.plan(&mut dice, cast);
+            let mut more = (kind.plan)(&mut dice, cast);
             if let Some(first) = more.first_mut() {
                 first.after_ms += dice.between(low, high);
             }
@@ -229,7 +238,7 @@ mod tests {
     #[test]
     fn only_the_faults_asked_for_come() {
         let chaos = Chaos::new(5, vec![Kind::named("cut").unwrap(), Kind::named("slow").unwrap()]);
-        assert_eq!(chaos.kinds(), ["cut", "slow"]);
+        assert!(chaos.kinds.iter().map(|kind| kind.name).eq(["cut", "slow"]));
         let verbs: std::collections::BTreeSet<String> = (1..100)
             .flat_map(|n| chaos.round(n, &cast("p", 2)).acts)
             .map(|a| a.command.to_string().split(' ').next().unwrap().to_owned())

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::chaos::kinds::Kind;
 use crate::model::Stamp;
@@ -37,6 +37,16 @@ pub mod exit {
     /// Ended by SIGTERM.
     pub const TERMINATED: u8 = 143;
 }
+
+/// The user asked for something that can't be done in this way. The exit code is [`exit::USAGE`].
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct UsageError(pub String);
+
+/// The program ends with this exit code, and without a message: a signal came, or its terminal or the reader of its lines has gone.
+#[derive(Debug, thiserror::Error)]
+#[error("ended with exit code {0}")]
+pub struct EarlyExit(pub u8);
 
 const EXAMPLES: &str = "Examples:
   replab                         the start screen; without a terminal, lesson 01 as plain lines
@@ -360,17 +370,7 @@ pub enum Verb {
     /// Check what this machine offers.
     Doctor,
     /// Remove what earlier labs left behind, and labs that were kept.
-    Clean {
-        /// Only these labs, e.g. ec36be53.
-        #[arg(value_name = "LAB", conflicts_with = "all")]
-        labs: Vec<String>,
-        /// Only say what would be removed.
-        #[arg(long)]
-        dry_run: bool,
-        /// Also labs that still run, other people's too, and the cached templates.
-        #[arg(long)]
-        all: bool,
-    },
+    Clean(CleanWords),
     /// PostgreSQL images.
     Image {
         /// Build or list.
@@ -454,6 +454,20 @@ pub struct ExportWords {
     pub size: Option<(u16, u16)>,
 }
 
+/// What `clean` removes.
+#[derive(Args, Clone, Debug, Default)]
+pub struct CleanWords {
+    /// Only these labs, e.g. ec36be53.
+    #[arg(value_name = "LAB", conflicts_with = "all")]
+    pub labs: Vec<String>,
+    /// Only say what would be removed.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Also labs that still run, other people's too, and the cached templates.
+    #[arg(long)]
+    pub all: bool,
+}
+
 /// What to do with images.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ImageVerb {
@@ -463,18 +477,13 @@ pub enum ImageVerb {
     List,
 }
 
-/// The definition, for completions and the manual page.
-pub fn definition() -> clap::Command {
-    Cli::command()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn the_definition_is_consistent() {
-        definition().debug_assert();
+        <Cli as clap::CommandFactory>::command().debug_assert();
     }
 
     #[test]

@@ -2,34 +2,31 @@
 
 use std::time::{Duration, Instant};
 
-use color_eyre::eyre::Result;
+use color_eyre::eyre::{Result, bail};
 
 use crate::app::plain::Manner;
-use crate::app::{After, Wanted, open_one, print, start_screen};
-use crate::cli::{Common, exit};
+use crate::app::{After, Wanted, open_one, start_screen};
+use crate::cli::{Common, UsageError, exit};
 use crate::scenario::{self, LoadError};
 use crate::ui::class::Schedule;
 
 /// Minutes of a lesson whose file doesn't say how long it takes.
-const UNTOLD: u32 = 10;
+const DEFAULT_MINUTES: u32 = 10;
 
 /// Opens each lesson when the one before is left for it. `length` is the time for all; without one each takes as long as its file says.
 pub async fn run(common: &Common, lessons: &[String], length: Option<Duration>, headless: bool) -> Result<u8> {
     if common.record.is_some() {
-        print::complain(
-            "--record names one file, and a class has many labs: leave it out, each lab is recorded anyway",
-        )?;
-        return Ok(exit::USAGE);
+        let why = "--record names one file, and a class has many labs: leave it out, each lab is recorded anyway";
+        bail!(UsageError(why.to_owned()));
     }
     // A lesson that can't be read is refused now, and not in the middle of the class.
-    let minutes = |name: &String| Ok((name.clone(), scenario::load(name)?.minutes.unwrap_or(UNTOLD).into()));
+    let minutes = |name: &String| Ok((name.clone(), scenario::load(name)?.minutes.unwrap_or(DEFAULT_MINUTES).into()));
     let lessons = lessons.iter().map(minutes).collect::<Result<Vec<(String, u64)>, LoadError>>()?;
-    let manner = Manner::of(common, Vec::new(), headless, false);
+    let manner = Manner::of(common, headless);
     let began = Instant::now();
     let mut worst = exit::OK;
-    for (schedule, (name, _)) in
-        Schedule::of(&lessons, length.map(|time| time.as_secs() / 60)).into_iter().zip(&lessons)
-    {
+    let schedules = Schedule::of(&lessons, length.map(|time| time.as_secs() / 60));
+    for (schedule, (name, _)) in schedules.into_iter().zip(&lessons) {
         let before_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
         let manner = Manner { class: Some(Schedule { before_us, ..schedule }), ..manner.clone() };
         let (code, after) = open_one(common, Wanted::lesson(common, name)?, &manner).await?;

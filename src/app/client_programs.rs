@@ -1,24 +1,24 @@
 //! The user's own programs in a running lab (`replab env`, `run` and `psql`): they get the servers' addresses and the privileges of a lesson.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::os::unix::process::ExitStatusExt as _;
 use std::time::Duration;
 
-use color_eyre::eyre::{Result, eyre};
+use color_eyre::eyre::{Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
-use crate::app::places;
-use crate::app::print::{complain, print, print_error};
+use crate::app::print::{complain, print, print_error, print_json};
 use crate::app::signals::{self, Ended};
 use crate::app::socket::Reply;
-use crate::app::socket_client::{self, NotAsked};
-use crate::cli::{Common, exit};
+use crate::app::{setup, socket_client};
+use crate::cli::{Common, UsageError, exit};
 use crate::drive::Endpoint;
+use crate::model::commands::Sql;
 use crate::model::{NodeName, safe_text};
 use crate::pg::sql;
-use crate::runtime::process::{Programs, fetch};
-use crate::runtime::versions::Wanted;
 
 /// Seconds until libpq gives up a server and goes on to the next of its list.
 const TIMEOUT: &str = "2";
@@ -71,11 +71,21 @@ pub(super) fn of_node(node: &str) -> String {
     format!("REPLAB_NODE_{}", node.to_uppercase().replace('-', "_"))
 }
 
-pub(super) async fn variables_and_journal(lab: Option<&str>) -> Result<(Vec<(String, String)>, Vec<String>)> {
-    let Reply { ok, error, journal, rows } = socket_client::ask(lab, "env").await?;
-    if !ok {
-        return Err(eyre!(safe_text(&error.unwrap_or_default())));
+pub(super) fn value_of<'a>(variables: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    variables.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+}
+
+/// The answer to a request that must succeed.
+async fn demand(lab: Option<&str>, words: String) -> Result<Reply> {
+    let reply = socket_client::ask(lab, words).await?;
+    if let Some(why) = &reply.error {
+        bail!(safe_text(why));
     }
+    Ok(reply)
+}
+
+pub(super) async fn variables_and_journal(lab: Option<&str>) -> Result<(Vec<(String, String)>, Vec<String>)> {
+    let Reply { journal, rows, .. } = demand(lab, "env".to_owned()).await?;
     let pair = |row: Vec<String>| <[String; 2]>::try_from(row).ok().map(|[name, value]| (name, value));
     Ok((rows.into_iter().filter_map(pair).collect(), journal))
 }
@@ -90,14 +100,12 @@ pub async fn env(common: &Common, lab: Option<&str>) -> Result<u8> {
         }
         answer => answer?,
     };
-    let text = if common.json {
-        let all: std::collections::BTreeMap<_, _> = variables.into_iter().collect();
-        serde_json::to_string_pretty(&all)? + "\n"
+    if common.json {
+        print_json(&BTreeMap::from_iter(variables))?;
     } else {
         let line = |(name, value): &(String, String)| format!("export {name}='{}'\n", value.replace('\'', r"'\''"));
-        format!("unset {}\n", NOT_OURS.join(" ")) + &variables.iter().map(line).collect::<String>()
-    };
-    print(&text)?;
+        print(&format!("unset {}\n{}", NOT_OURS.join(" "), variables.iter().map(line).collect::<String>()))?;
+    }
     Ok(exit::OK)
 }
 
@@ -122,8 +130,8 @@ pub fn end_of(words: Vec<String>, lab: String, primary: NodeName, mut signals: E
         let (mut variables, _) = variables_and_journal(Some(&lab)).await?;
         add_password(&mut variables);
         for right in sql::OWN_CLUSTER {
-            let reply = socket_client::ask(Some(&lab), &format!("sql {primary} {right}")).await?;
-            reply.error.map_or(Ok(()), |why| Err(eyre!(safe_text(&why))))?;
+            demand(Some(&lab), Sql { node: primary.clone(), session: None, text: right.to_owned() }.to_string())
+                .await?;
         }
         Ok::<_, color_eyre::Report>(variables)
     };
@@ -132,11 +140,8 @@ pub fn end_of(words: Vec<String>, lab: String, primary: NodeName, mut signals: E
             code = &mut signals => return code,
             prepared = prepared => prepared,
         };
-        let why = match prepared {
-            Ok(variables) => match run_program(&words, &variables).await {
-                Ok(code) => return code,
-                Err(why) => why,
-            },
+        let why = match async { run_program(&words, &prepared?).await }.await {
+            Ok(code) => return code,
             Err(why) => why,
         };
         // A lab that didn't start ends by itself, and says why.
@@ -152,8 +157,8 @@ pub fn end_of(words: Vec<String>, lab: String, primary: NodeName, mut signals: E
 
 /// Some drivers read only `DATABASE_URL`: the password goes there, for the program alone. It is never printed.
 pub(super) fn add_password(variables: &mut [(String, String)]) {
-    let file = variables.iter().find(|(name, _)| name == "PGPASSFILE").map(|(_, file)| file.clone());
-    let line = file.and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
+    let line =
+        value_of(variables, "PGPASSFILE").and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
     let Some((_, password)) = line.trim().rsplit_once(':') else { return };
     if let Some((_, url)) = variables.iter_mut().find(|(name, _)| name == "DATABASE_URL") {
         *url = url.replacen('@', &format!(":{password}@"), 1);
@@ -184,20 +189,14 @@ async fn journal_since(lab: Option<&str>, before: &[String], waits: bool) -> Str
 pub async fn psql(lab: Option<&str>, node: Option<&str>) -> Result<u8> {
     let (mut variables, _) = variables_and_journal(lab).await?;
     if let Some(node) = node {
-        let name = of_node(node);
-        let address = variables.iter().find(|(known, _)| *known == name).map(|(_, value)| value.clone());
+        let address = value_of(&variables, &of_node(node)).map(str::to_owned);
         let Some((host, port)) = address.as_deref().and_then(|at| at.rsplit_once(':')) else {
-            return Err(NotAsked::new(format!("the lab has no node {}", safe_text(node))).into());
+            bail!(UsageError(format!("the lab has no node {}", safe_text(node))));
         };
         variables.retain(|(name, _)| name != "PGTARGETSESSIONATTRS");
         variables.extend([("PGHOST".to_owned(), host.to_owned()), ("PGPORT".to_owned(), port.to_owned())]);
     }
     run_program(&["psql".to_owned()], &variables).await
-}
-
-pub(super) fn postgres_programs() -> Option<Programs> {
-    let fetched = || fetch::fetched(&places::dirs().ok()?, Wanted::default());
-    Programs::find(None, Wanted::default()).ok().or_else(fetched)
 }
 
 /// A program with these variables, which finds PostgreSQL's own programs.
@@ -207,7 +206,7 @@ pub(super) fn command(program: &str, args: &[String], variables: &[(String, Stri
         command.env_remove(name);
     }
     command.args(args).envs(variables.iter().cloned()).kill_on_drop(true);
-    if let Some(programs) = postgres_programs() {
+    if let Some(programs) = setup::client_programs() {
         // psql and pgbench may be in this folder alone.
         let on_path = std::env::var_os("PATH").unwrap_or_default();
         let is_there = std::env::split_paths(&on_path).any(|folder| folder.join(program).is_file());
@@ -235,7 +234,6 @@ async fn run_program(words: &[String], variables: &[(String, String)]) -> Result
     loop {
         let code = tokio::select! {
             status = child.wait() => {
-                use std::os::unix::process::ExitStatusExt as _;
                 let status = status?;
                 let code = status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or(1);
                 return Ok(u8::try_from(code).unwrap_or(u8::MAX));

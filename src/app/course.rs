@@ -5,7 +5,7 @@ use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr};
 
-use crate::app::export::put;
+use crate::app::export::write_file;
 use crate::app::page::{self, html};
 use crate::app::plain::Manner;
 use crate::app::replay::{self, Shown};
@@ -43,7 +43,7 @@ pub async fn run(common: &Common, folder: &Path, lessons: &[String], from: Optio
     let mut listed = paged.map(|(name, _)| scenario::load(name)).collect::<Result<Vec<_>, _>>()?;
     written.retain(|own| listed.iter().all(|shipped| shipped.script.stem() != own.script.stem()));
     listed.extend(written);
-    put(common, &folder.join("index.html"), &index(&listed))?;
+    write_file(common, &folder.join("index.html"), &index(&listed))?;
     Ok(worst)
 }
 
@@ -58,7 +58,7 @@ async fn record(common: &Common, name: &str, file: &Path) -> Result<u8> {
         return Ok(exit::OK);
     }
     let common = Common { record: Some(file.to_owned()), quiet: true, ..common.clone() };
-    match open_one(&common, wanted, &Manner { quiet: true, headless: true, ..Manner::default() }).await {
+    match open_one(&common, wanted, &Manner::silent()).await {
         Ok((code, _)) => Ok(code),
         // This lesson may need more than the others do.
         Err(why) => Ok(print::complain(&format!("{why:#}")).map(|()| exit::ENGINE)?),
@@ -84,7 +84,11 @@ fn write_lesson(common: &Common, folder: &Path, script: &Script, shown: &Shown) 
     body.open("span", &[]).prose(&how_to_play(script)).close();
     body.leaf("a", &[("href", &format!("./{}", recording_of(script)))], "Recording").close();
     body.append(page::player(&shown.reel, &shown.film, page::SIZE, page::SHADES)?.0);
-    put(common, &folder.join(format!("{}.html", script.stem())), &html::page(&script.title, &script.summary, body))
+    write_file(
+        common,
+        &folder.join(format!("{}.html", script.stem())),
+        &html::page(&script.title, &script.summary, body),
+    )
 }
 
 fn how_to_play(script: &Script) -> String {

@@ -6,15 +6,14 @@ use std::io::Write as _;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
-use color_eyre::eyre::Result;
+use color_eyre::eyre::{Result, bail};
 
-use crate::app::print::{complain, print};
-use crate::cli::{Common, exit};
-use crate::model::lab::groups::Lab;
+use crate::app::print::print;
+use crate::cli::{Common, UsageError, exit};
 use crate::model::nodes::snapshot::Present;
 use crate::model::nodes::topology::Topology;
 use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{POSTGRES, safe_text};
+use crate::model::{Lab, POSTGRES, safe_text};
 use crate::pg::Secret;
 use crate::pg::quote::is_setting_name;
 use crate::report::eject::{File, Plan};
@@ -23,29 +22,17 @@ use crate::runtime::versions;
 /// Writes the files of a cluster that was never started.
 pub fn run(common: &Common, folder: &Path, mut topology: Topology, rule: &SyncRule) -> Result<u8> {
     let major = common.postgres.unwrap_or_else(|| POSTGRES.max(topology.least().unwrap_or(POSTGRES)));
-    if let Err(why) = versions::judge(major) {
-        complain(&format!("--postgres {major}: {why}"))?;
-        return Ok(exit::USAGE);
-    }
+    versions::judge(major).map_err(|why| UsageError(format!("--postgres {major}: {why}")))?;
     if let Some(least) = topology.least().filter(|least| major < *least) {
-        complain(&format!("this cluster needs PostgreSQL {least} or newer; ask for --postgres {least}"))?;
-        return Ok(exit::USAGE);
+        bail!(UsageError(format!("this cluster needs PostgreSQL {least} or newer; ask for --postgres {least}")));
     }
     topology.settings.extend(common.settings.iter().cloned());
     let first = topology.primary().cloned().filter(|_| *rule != SyncRule::Off);
     let rules = first.map(|primary| (primary, rule.setting())).into_iter().collect();
     let cluster = Present { topology, rules, ..Present::default() };
     let image = common.image.clone().unwrap_or_else(|| format!("postgres:{major}"));
-    match write_all(folder, &cluster, major, &image) {
-        Ok(told) => {
-            print(&format!("{told}\n"))?;
-            Ok(exit::OK)
-        }
-        Err(why) => {
-            complain(&why)?;
-            Ok(exit::USAGE)
-        }
-    }
+    print(&(write_all(folder, &cluster, major, &image).map_err(UsageError)? + "\n"))?;
+    Ok(exit::OK)
 }
 
 /// Writes the files of a lab's cluster as it is now. Returns how to start it, or why it can't be written.
@@ -63,7 +50,7 @@ fn write_all(folder: &Path, cluster: &Present, major: u32, image: &str) -> Resul
     if std::fs::read_dir(folder).is_ok_and(|mut there| there.next().is_some()) {
         return Err(format!("{name} has files in it already: name a new folder"));
     }
-    harmless(cluster, image)?;
+    check_names(cluster, image)?;
     let secret = || Secret::random().map_err(|e| format!("can't make passwords: {e}"));
     let (superuser, replication) = (secret()?, secret()?);
     let project = project(folder);
@@ -78,7 +65,7 @@ fn write_all(folder: &Path, cluster: &Present, major: u32, image: &str) -> Resul
 }
 
 /// Image and setting names go into the files unquoted, and a recording may come from a stranger.
-fn harmless(cluster: &Present, image: &str) -> Result<(), String> {
+fn check_names(cluster: &Present, image: &str) -> Result<(), String> {
     if !image.chars().all(|c| c.is_ascii_alphanumeric() || "._/:@-".contains(c)) {
         return Err(format!("{} is not the name of an image", safe_text(image)));
     }

@@ -3,7 +3,7 @@
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use color_eyre::eyre::Result;
+use color_eyre::eyre::{Result, bail};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -11,9 +11,8 @@ use crate::app::examiner::{self, Cluster, Orders, Stop};
 use crate::app::plain::Manner;
 use crate::app::print::{complain, print};
 use crate::app::signals::Ended;
-use crate::app::socket_client::NotAsked;
-use crate::app::{Wanted, on_terminal, open_one, reports, topology_of};
-use crate::cli::{Common, ExamWords, exit};
+use crate::app::{Purpose, Wanted, on_terminal, open_one, reports, topology_of};
+use crate::cli::{Common, ExamWords, UsageError, exit};
 use crate::exam::{ExamReport, TrialReport, plan};
 use crate::model::nodes::topology::Topology;
 use crate::model::work::exam::{Grade, Trial};
@@ -62,7 +61,7 @@ impl Exam {
 /// Runs an exam, and returns the exit code: 1 if a trial failed, 2 if the program can't be examined.
 pub async fn run(common: &Common, words: ExamWords) -> Result<u8> {
     if common.read_only {
-        return Err(NotAsked::new("an exam acts on its lab: leave --read-only out".to_owned()).into());
+        bail!(UsageError("an exam acts on its lab: leave --read-only out".to_owned()));
     }
     let topology = match words.masters {
         Some(masters) => Topology::with_primaries(masters.into(), 0),
@@ -74,10 +73,10 @@ pub async fn run(common: &Common, words: ExamWords) -> Result<u8> {
     let (report, result) =
         watch::channel(ExamReport { replab_exam: 1, program, seed: words.seed, recover_ms, ..ExamReport::default() });
     let (headless, prints) = (!(words.watch && on_terminal()), !common.json && !common.quiet);
-    let mut wanted = Wanted::for_program(topology);
-    wanted.needs.links |= plan.iter().any(|(trial, _)| *trial == Trial::Cut);
+    let cuts = plan.iter().any(|(trial, _)| *trial == Trial::Cut);
     let orders = Orders { words: words.words, plan, schema, functions: words.functions, limits: words.limits };
-    wanted.exam = Some(Exam { orders, report, prints: prints && headless });
+    let mut wanted = Wanted::for_program(topology, Purpose::Exam(Exam { orders, report, prints: prints && headless }));
+    wanted.needs.links |= cuts;
     let quiet = !(words.watch && prints);
     let (code, _) = open_one(common, wanted, &Manner { quiet, headless, ..Manner::default() }).await?;
 
@@ -96,14 +95,14 @@ pub async fn run(common: &Common, words: ExamWords) -> Result<u8> {
     })
 }
 
-fn schema(path: &Path) -> Result<String, NotAsked> {
+fn schema(path: &Path) -> Result<String, UsageError> {
     let mut text = String::new();
     let why = match regular_file::open(path).and_then(|mut file| file.read_to_string(&mut text)) {
         Ok(0..=SCHEMA) => return Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n")),
         Ok(_) => format!("it has more than {SCHEMA} bytes. Let the program make its tables"),
         Err(why) => why.to_string(),
     };
-    Err(NotAsked::new(format!("can't read {}: {why}", path.display())))
+    Err(UsageError(format!("can't read {}: {why}", path.display())))
 }
 
 fn print_end(common: &Common, report: &ExamReport, is_printed: bool) -> io::Result<()> {
@@ -127,9 +126,6 @@ fn print_trial(number: usize, trial: &TrialReport) -> io::Result<()> {
     let head = if number == 0 { row(HEAD.map(str::to_owned)) } else { String::new() };
     let sentences = trial.why.lines().chain(trial.advice.lines());
     let lines = sentences.flat_map(|line| crate::ui::prose::wrap(line, ratatui::style::Style::new(), WIDTH));
-    print(
-        &(head
-            + &row(cells(trial))
-            + &lines.map(|line| format!("    {}\n", line.to_string().trim_end())).collect::<String>()),
-    )
+    let lines: String = lines.map(|line| format!("    {}\n", line.to_string().trim_end())).collect();
+    print(&(head + &row(cells(trial)) + &lines))
 }

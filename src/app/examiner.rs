@@ -8,10 +8,12 @@ use crate::cli::{ExamLimits, exit};
 use crate::exam::TrialReport;
 use crate::exam::judge::Evidence;
 use crate::model::basics::text::{micros, plural};
+use crate::model::commands::{Command, SubscriptionCommand};
 use crate::model::work::exam::{Grade, Trial};
 use crate::model::{Lab, NodeName};
 use crate::pg::sql;
 use addresses::Addresses;
+use cluster::sql_on;
 use program::Program;
 use trials::Cast;
 
@@ -70,7 +72,7 @@ pub async fn examine(cluster: &Cluster, orders: &Orders, mut graded: impl FnMut(
                 }
             }
             if number > 0 {
-                cluster.order("reset").await?;
+                cluster.order(Command::RESET).await?;
             }
             let addresses = Addresses::open(cluster, &orders.functions).await?;
             prepare(cluster, orders.schema.as_deref()).await?;
@@ -79,7 +81,7 @@ pub async fn examine(cluster: &Cluster, orders: &Orders, mut graded: impl FnMut(
             (examiner, report)
         };
         report.why += &remark;
-        cluster.tell(*trial, report.grade, &report.why).await;
+        cluster.report_grade(*trial, report.grade, &report.why).await;
         running = (report.grade != Grade::Failed).then_some(examiner);
         graded(report);
     }
@@ -90,12 +92,14 @@ pub async fn examine(cluster: &Cluster, orders: &Orders, mut graded: impl FnMut(
 async fn prepare(cluster: &Cluster, schema: Option<&str>) -> Result<(), Stop> {
     let primaries: Vec<NodeName> = cluster.lab().iter().filter_map(|group| group.primary.clone()).collect();
     if let Some(schema) = schema {
-        let verb = if let [only] = &primaries[..] { format!("sql {only}") } else { "ddl".to_owned() };
-        let made = cluster.ask(&format!("{verb} {schema}")).await;
+        let made = match &primaries[..] {
+            [only] => cluster.ask(sql_on(only, schema)).await,
+            _ => cluster.ask(SubscriptionCommand::Ddl(schema.to_owned())).await,
+        };
         made.map_err(|why| Stop(exit::USAGE, format!("the SQL of --schema failed: {why}")))?;
     }
     for primary in primaries {
-        cluster.order(&format!("sql {primary} {}; {}", sql::OWN_CLUSTER.join("; "), sql::SHARE_TABLES)).await?;
+        cluster.order(sql_on(&primary, &format!("{}; {}", sql::OWN_CLUSTER.join("; "), sql::SHARE_TABLES))).await?;
     }
     Ok(())
 }
@@ -137,7 +141,7 @@ impl<'a> Examiner<'a> {
             Ok(cast) => cast,
             Err(why) => return Ok(TrialReport::skipped(trial, why)),
         };
-        self.cluster.tell(trial, Grade::Running, trial.told()).await;
+        self.cluster.report_grade(trial, Grade::Running, trial.told()).await;
         wire.evidence().begin(wire.now(), &cast.old, read.as_ref());
         self.strike(trial, &cast).await?;
         wire.evidence().ready(wire.now(), &cast.new);

@@ -2,16 +2,17 @@
 
 use std::path::{Path, PathBuf};
 
-use color_eyre::eyre::{Result, WrapErr, eyre};
+use color_eyre::eyre::{Result, WrapErr, bail, eyre};
 use ratatui::backend::{Backend as _, CrosstermBackend};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use serde_json::json;
 
 use crate::app::page::{self, page};
-use crate::app::past::told;
+use crate::app::past::position;
 use crate::app::print::{complain, print};
-use crate::app::replay::{self, NoRecording, Shown};
-use crate::cli::{Common, ExportWords, exit};
+use crate::app::replay::{self, Shown};
+use crate::cli::{Common, ExportWords, UsageError, exit};
 use crate::model::{Lab, Stamp};
 use crate::recording::{self, Player, as_scenario};
 use crate::scenario::draft::Entry;
@@ -31,11 +32,11 @@ const SIZE: (u16, u16) = (100, 30);
 /// `replab export`.
 pub fn run(common: &Common, words: &ExportWords) -> Result<u8> {
     if words.out.is_some() && words.svg.len() > 1 && !words.moving {
+        let count = words.svg.len();
         let why = format!(
-            "-o names one file, and there are {} --svg: leave it out, export them one by one, or take --moving",
-            words.svg.len()
+            "-o names one file, and there are {count} --svg: leave it out, export them one by one, or take --moving"
         );
-        return Err(NoRecording(why).into());
+        bail!(UsageError(why));
     }
     let shown = replay::find(words.recording.as_deref())?;
     if let Some(why) = &shown.reel.damage {
@@ -44,27 +45,26 @@ pub fn run(common: &Common, words: &ExportWords) -> Result<u8> {
     // A picture must look the same wherever it is made: the colours of this terminal don't matter.
     let shade = common.theme.shade(Shade::Dark);
     let size = words.size.unwrap_or(SIZE);
+    let write = |out: Option<&Path>, ending: &str, text: &str| write_file(common, &target(&shown, out, ending)?, text);
     if let Some(out) = &words.cast {
-        let film = cast(&shown, size, shade, words.cast_version)?;
-        put(common, &target(&shown, out.as_deref(), ".cast")?, &film)?;
+        write(out.as_deref(), ".cast", &cast(&shown, size, shade, words.cast_version)?)?;
     }
     let theme = View::new(ColourMode::Full, shade).theme;
+    let moments = words.svg.iter().map(|at| moment(&shown, *at, size, shade));
     if let (true, Some(out)) = (words.moving, &words.out) {
-        let moments = words.svg.iter().map(|at| moment(&shown, *at, size, shade));
-        put(common, out, &ui::moving(&moments.collect::<Result<Vec<_>>>()?, &theme, SHOWN_S))?;
-    }
-    for at in words.svg.iter().filter(|_| !words.moving) {
-        let picture = ui::svg(&moment(&shown, *at, size, shade)?, &theme);
-        put(common, &target(&shown, words.out.as_deref(), &format!("-{}.svg", seconds(*at)))?, &picture)?;
+        write_file(common, out, &ui::moving(&moments.collect::<Result<Vec<_>>>()?, &theme, SHOWN_S))?;
+    } else {
+        for (at, picture) in words.svg.iter().zip(moments) {
+            write(words.out.as_deref(), &format!("-{}.svg", seconds(*at)), &ui::svg(&picture?, &theme))?;
+        }
     }
     if let Some(out) = &words.page {
         let size = words.size.unwrap_or(page::SIZE);
         let shades = [shade, common.theme.shade(Shade::Light)];
-        put(common, &target(&shown, out.as_deref(), ".html")?, &page(&shown.reel, &shown.film, size, shades)?)?;
+        write_file(common, &target(&shown, out.as_deref(), ".html")?, &page(&shown.reel, &shown.film, size, shades)?)?;
     }
     if let Some(out) = &words.scenario {
-        let text = scenario(&shown)?;
-        put(common, &target(&shown, out.as_deref(), ".toml")?, &text)?;
+        write(out.as_deref(), ".toml", &scenario(&shown)?)?;
     }
     Ok(if shown.reel.damage.is_some() { exit::FAILED } else { exit::OK })
 }
@@ -78,14 +78,13 @@ fn target(shown: &Shown, named: Option<&Path>, ending: &str) -> Result<PathBuf> 
     let stem = Path::new(&shown.name).file_stem().map_or("recording".into(), |stem| stem.to_string_lossy());
     let path = folder.join(format!("{stem}{ending}"));
     if path.exists() {
-        let why = format!("{} is there already: name the file to write it over", path.display());
-        return Err(NoRecording(why).into());
+        bail!(UsageError(format!("{} is there already: name the file to write it over", path.display())));
     }
     Ok(path)
 }
 
 /// Writes a file, and prints its name.
-pub(super) fn put(common: &Common, path: &Path, text: &str) -> Result<()> {
+pub(super) fn write_file(common: &Common, path: &Path, text: &str) -> Result<()> {
     if path.as_os_str() == STANDARD_OUTPUT {
         return Ok(print(text)?);
     }
@@ -102,8 +101,7 @@ fn seconds(at: Stamp) -> String {
 
 /// The screen at that moment, with the clock of a replay: nobody must take it for a running lab.
 fn picture(model: &Lab, past: Past, size: (u16, u16), shade: Shade) -> Buffer {
-    let mut view = View { size, medium: Medium::Film, ..View::new(ColourMode::Full, shade) };
-    view.past = Some(past);
+    let mut view = View { size, medium: Medium::Film, past: Some(past), ..View::new(ColourMode::Full, shade) };
     view.turn_over(model);
     ui::picture(model, &view)
 }
@@ -111,31 +109,23 @@ fn picture(model: &Lab, past: Past, size: (u16, u16), shade: Shade) -> Buffer {
 fn moment(shown: &Shown, at: Stamp, size: (u16, u16), shade: Shade) -> Result<Buffer> {
     let end = shown.reel.end();
     if at > end {
-        let why = format!("the recording ends at {}; {} is later", seconds(end), seconds(at));
-        return Err(NoRecording(why).into());
+        bail!(UsageError(format!("the recording ends at {}; {} is later", seconds(end), seconds(at))));
     }
     let mut player = Player::new();
     player.seek(&shown.reel, &shown.film, at).map_err(|why| eyre!("{why}"))?;
-    Ok(picture(&player.model, told(&shown.reel, at, false, PACE, false), size, shade))
+    Ok(picture(&player.model, position(&shown.reel, at, false, PACE, false), size, shade))
 }
 
 /// A film in asciicast: a header line, then lines of `[seconds, kind, data]`. The seconds are counted from the line before; in version 2 from
 /// the beginning.
 fn cast(shown: &Shown, (width, height): (u16, u16), shade: Shade, version: u8) -> Result<String> {
     crossterm::style::force_color_output(true);
-    let header = &shown.reel.header;
-    let began = header.began.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second);
-    let title = header.title.clone().unwrap_or_else(|| format!("replab, lab {}", header.lab));
+    let began = shown.reel.header.began.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second);
+    let (title, term) = (page::title(&shown.reel), "xterm-256color");
     let head = if version == 2 {
-        serde_json::json!({
-            "version": 2, "width": width, "height": height, "timestamp": began, "title": title,
-            "env": {"TERM": "xterm-256color"},
-        })
+        json!({"version": 2, "width": width, "height": height, "timestamp": began, "title": title, "env": {"TERM": term}})
     } else {
-        serde_json::json!({
-            "version": 3, "term": {"cols": width, "rows": height, "type": "xterm-256color"}, "timestamp": began,
-            "title": title,
-        })
+        json!({"version": 3, "term": {"cols": width, "rows": height, "type": term}, "timestamp": began, "title": title})
     };
     let mut cast = Cast { text: format!("{head}\n"), version, last_ms: 0 };
     let (mut player, end) = (Player::new(), shown.reel.end());
@@ -148,7 +138,7 @@ fn cast(shown: &Shown, (width, height): (u16, u16), shade: Shade, version: u8) -
         while let Some(mark) = marks.next_if(|mark| mark.at <= at) {
             cast.event(ms, "m", &mark.text);
         }
-        let past = told(&shown.reel, at, true, PACE, false);
+        let past = position(&shown.reel, at, true, PACE, false);
         let now = picture(&player.model, past, (width, height), shade);
         let changed = before.diff(&now);
         if !changed.is_empty() {
@@ -178,13 +168,13 @@ impl Cast {
         if self.version > 2 {
             self.last_ms = at_ms;
         }
-        self.text.push_str(&format!("{}\n", serde_json::json!([since, kind, data])));
+        self.text.push_str(&format!("{}\n", json!([since, kind, data])));
     }
 }
 
 /// The user's own commands as a scenario that passes `check`.
 fn scenario(shown: &Shown) -> Result<String> {
-    let refused = |why: String| NoRecording(format!("{}: {why}", shown.name));
+    let refused = |why: String| UsageError(format!("{}: {why}", shown.name));
     let header = &shown.reel.header;
     let found = as_scenario::scenario(header, recording::messages(&shown.film[..shown.reel.whole])).map_err(refused)?;
     let pauses = found.draft.entries.iter().map(|entry| if let Entry::Pause(ms) = entry { *ms } else { 0 });

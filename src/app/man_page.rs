@@ -1,14 +1,25 @@
-//! The manual page of the program, with a section for each subcommand.
+//! Texts made from the definition of the command line: the manual page, with a section for each subcommand, and shell completions.
 
 use std::io;
 
+use clap::CommandFactory as _;
 use clap_mangen::Man;
+use color_eyre::eyre::Result;
 
-use crate::cli;
+use crate::app::print::print;
+use crate::cli::{Cli, exit};
 
-/// The whole page, for `man`.
-pub fn page() -> io::Result<String> {
-    let definition = cli::definition();
+/// `replab completions`.
+pub fn print_completions(shell: clap_complete::Shell) -> Result<u8> {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "replab", &mut script);
+    print(&String::from_utf8_lossy(&script))?;
+    Ok(exit::OK)
+}
+
+/// `replab man`.
+pub fn print_page() -> Result<u8> {
+    let definition = Cli::command();
     let mut page = Vec::new();
     let man = Man::new(definition.clone());
     man.render_title(&mut page)?;
@@ -20,7 +31,8 @@ pub fn page() -> io::Result<String> {
         add_verb(&mut page, verb, "replab")?;
     }
     man.render_version_section(&mut page)?;
-    Ok(String::from_utf8_lossy(&page).into_owned())
+    print(&String::from_utf8_lossy(&page))?;
+    Ok(exit::OK)
 }
 
 /// Adds a subcommand with its own options; those that all of them have are at the top of the page.

@@ -9,10 +9,9 @@ use base64::engine::general_purpose::STANDARD;
 use color_eyre::eyre::Result;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use ratatui::buffer::Buffer;
 use serde_json::{Value, json};
 
-use crate::app::past::told;
+use crate::app::past::position;
 use crate::model::lessons::script::{Progress, Script, Step};
 use crate::model::{Lab, Stamp, update};
 use crate::recording::{self, Reel};
@@ -43,18 +42,15 @@ pub(super) struct Stop {
     words: Words,
 }
 
-/// A moment to jump to.
-struct Mark {
-    frame: usize,
-    text: String,
-    is_chapter: bool,
-}
-
 /// The page of a recording. In an explicit shade it looks the same everywhere; else it is dark or light as the browser is.
 pub fn page(reel: &Reel, film: &[u8], size: (u16, u16), shades: [Shade; 2]) -> Result<String> {
     let (player, lab) = player(reel, film, size, shades)?;
-    let title = reel.header.title.clone().unwrap_or_else(|| format!("replab, lab {}", reel.header.lab));
-    Ok(html::page(&title, lab.shared.lesson().map_or("", |script| &script.summary), player))
+    Ok(html::page(&title(reel), lab.shared.lesson().map_or("", |script| &script.summary), player))
+}
+
+/// The title of a page or a film.
+pub(super) fn title(reel: &Reel) -> String {
+    reel.header.title.clone().unwrap_or_else(|| format!("replab, lab {}", reel.header.lab))
 }
 
 /// The film with its words and its script, as a part of a page; and the lab at its end.
@@ -74,7 +70,9 @@ pub(super) fn player(reel: &Reel, film: &[u8], size: (u16, u16), shades: [Shade;
     }
     camera.finish(&lab);
     let (looks, frames) = (camera.film.looks(), camera.frames);
-    let marks: Vec<_> = camera.marks.iter().map(|mark| json!([mark.frame, mark.text, mark.is_chapter])).collect();
+    let marks = reel.marks.iter().zip(camera.marks);
+    let marks: Vec<_> =
+        marks.map(|(mark, frame)| json!([frame.min(frames.len() - 1), mark.text, mark.is_chapter])).collect();
     let stops: Vec<usize> = camera.stops.iter().map(|stop| stop.frame).collect();
     let data = json!({
         "cols": size.0, "rows": size.1, "ms": frame_ms, "looks": looks, "frames": frames, "stops": stops, "marks": marks,
@@ -97,9 +95,9 @@ struct Camera<'a> {
     film: Film,
     frames: Vec<Value>,
     stops: Vec<Stop>,
-    marks: Vec<Mark>,
-    /// How many marks of the recording and how many steps of the lesson were seen.
-    marked: usize,
+    /// The picture that each mark of the recording leads to.
+    marks: Vec<usize>,
+    /// How many steps of the lesson were seen.
     seen: usize,
     /// The text that is read now, since when, and the lab for its picture.
     reading: Option<(usize, Stamp, Lab)>,
@@ -110,13 +108,17 @@ impl<'a> Camera<'a> {
         let themes = shades.map(|shade| View::new(ColourMode::Full, shade).theme);
         let film = Film::new(size, themes);
         let (frames, stops, marks) = Default::default();
-        Self { reel, size, shades, film, frames, stops, marks, marked: 0, seen: 0, reading: None }
+        Self { reel, size, shades, film, frames, stops, marks, seen: 0, reading: None }
     }
 
     fn shoot(&mut self, lab: &Lab) {
-        let (reel, size, shades) = (self.reel, self.size, self.shades);
-        let picture = |shade| picture(reel, lab, size, shade);
-        self.frames.push(self.film.add(&picture(shades[0]), || picture(shades[1])));
+        let picture = |shade| {
+            let past = Some(position(self.reel, lab.shared.now, true, PACE, false));
+            let mut view = View { size: self.size, medium: Medium::Page, past, ..View::new(ColourMode::Full, shade) };
+            view.turn_over(lab);
+            ui::picture(lab, &view)
+        };
+        self.frames.push(self.film.add(&picture(self.shades[0]), || picture(self.shades[1])));
     }
 
     /// The next moment of the film, unless it stands.
@@ -131,10 +133,7 @@ impl<'a> Camera<'a> {
 
     /// Looks at what a message has changed.
     fn follow(&mut self, lab: &Lab) {
-        let Some(script) = &lab.shared.script else {
-            self.mark(lab.shared.now);
-            return;
-        };
+        let Some(script) = &lab.shared.script else { return self.mark(lab.shared.now) };
         let reads = matches!(script.progress, Progress::Reading(_) | Progress::Asking(_));
         if let Some((step, _, seen)) = self.reading.take_if(|(step, ..)| !reads || *step != script.at) {
             self.stop(step, &seen);
@@ -168,11 +167,8 @@ impl<'a> Camera<'a> {
 
     /// Notes the marks up to now. They lead to the next picture.
     fn mark(&mut self, now: Stamp) {
-        let frame = self.frames.len();
-        for mark in self.reel.marks.iter().skip(self.marked).take_while(|mark| mark.at <= now) {
-            self.marked += 1;
-            self.marks.push(Mark { frame, text: mark.text.clone(), is_chapter: mark.is_chapter });
-        }
+        let new = self.reel.marks.iter().skip(self.marks.len()).take_while(|mark| mark.at <= now);
+        self.marks.extend(new.map(|_| self.frames.len()));
     }
 
     fn finish(&mut self, lab: &Lab) {
@@ -180,19 +176,10 @@ impl<'a> Camera<'a> {
             self.stop(step, &seen);
         }
         self.shoot(lab);
-        let last = self.frames.len() - 1;
-        self.marks.iter_mut().for_each(|mark| mark.frame = mark.frame.min(last));
     }
 }
 
 /// Whether the lab waits for the learner: the film passes that over.
 fn waits(script: &Script) -> bool {
     matches!(script.progress, Progress::Yours(_))
-}
-
-fn picture(reel: &Reel, lab: &Lab, size: (u16, u16), shade: Shade) -> Buffer {
-    let mut view = View { size, medium: Medium::Page, ..View::new(ColourMode::Full, shade) };
-    view.past = Some(told(reel, lab.shared.now, true, PACE, false));
-    view.turn_over(lab);
-    ui::picture(lab, &view)
 }

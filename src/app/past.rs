@@ -3,8 +3,7 @@
 use tokio::time::Instant;
 
 use crate::keys::Wind;
-use crate::model::Stamp;
-use crate::model::lab::groups::Lab;
+use crate::model::{Lab, Stamp};
 use crate::recording::keyframes::Film;
 use crate::recording::{Player, Reel};
 use crate::ui::past::{PACE, SPEEDS, share};
@@ -38,8 +37,8 @@ impl Winder {
     }
 
     /// What the screen shows of the position.
-    pub fn told(&self, reel: &Reel, live: bool) -> Past {
-        told(reel, self.player.at(), self.is_playing(), self.speed, live)
+    pub fn position(&self, reel: &Reel, live: bool) -> Past {
+        position(reel, self.player.at(), self.is_playing(), self.speed, live)
     }
 
     /// Plays on by the time that has passed; at the end it pauses.
@@ -93,7 +92,7 @@ impl Winder {
 }
 
 /// What the screen shows of a moment of a recording.
-pub fn told(reel: &Reel, at: Stamp, playing: bool, speed: usize, live: bool) -> Past {
+pub fn position(reel: &Reel, at: Stamp, playing: bool, speed: usize, live: bool) -> Past {
     let end = reel.end();
     let mut marks: Vec<u16> = reel.marks.iter().map(|mark| share(mark.at, end)).collect();
     marks.dedup();

@@ -22,16 +22,16 @@ pub fn dirs() -> Result<Dirs> {
 }
 
 /// The folder for the passwords of kept labs.
-pub fn kept() -> Result<std::path::PathBuf> {
+pub fn kept() -> Result<PathBuf> {
     Ok(dirs()?.state.join("kept"))
 }
 
 /// The folder for the sockets of running labs.
-pub fn sockets() -> Result<std::path::PathBuf> {
+pub fn sockets() -> Result<PathBuf> {
     Ok(dirs()?.state.join("run"))
 }
 
 /// The folder for recordings that the user gave no path.
-pub fn recordings() -> Result<std::path::PathBuf> {
+pub fn recordings() -> Result<PathBuf> {
     Ok(dirs()?.state.join("recordings"))
 }

@@ -2,23 +2,21 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use color_eyre::eyre::Result;
-use tokio::time::interval;
 
-use crate::app::print::{NobodyReads, complain, line, print, tell};
-use crate::app::session::{Came, Session, TICK};
+use crate::app::print::{complain, line, print, print_for_reader};
+use crate::app::session::Session;
 use crate::app::share::Classroom;
-use crate::app::signals::Ended;
-use crate::cli::{Common, exit};
+use crate::app::signals::{self, Ended};
+use crate::cli::{Common, EarlyExit, exit};
 use crate::model::basics::text::{first_up, safe_prose, things};
 use crate::model::commands::{Command, CompareCommand, Origin, WorkloadCommand};
 use crate::model::lab::groups::Lab;
-use crate::model::lab::messages::Msg;
 use crate::model::lessons::script::{Script, Step, StepKind, StepResult};
 use crate::model::primaries::row_changes;
-use crate::model::replication::status::Link;
+use crate::model::replication::status::{Link, Rung};
 use crate::model::work::comparison::Comparison;
 use crate::model::work::verdict::Verification;
 use crate::model::{Lsn, Model, Shared, Stage, Stamp};
@@ -52,35 +50,41 @@ pub struct Manner {
 
 impl Manner {
     /// From the command line; without a terminal there is no screen.
-    pub fn of(common: &Common, reports: Vec<PathBuf>, headless: bool, keep: bool) -> Self {
+    pub fn of(common: &Common, headless: bool) -> Self {
         let headless = headless || common.json || !super::on_terminal();
-        Self { quiet: common.quiet, json: common.json, reports, headless, keep, ..Self::default() }
+        Self { quiet: common.quiet, json: common.json, headless, ..Self::default() }
+    }
+
+    /// No screen and no lines.
+    pub fn silent() -> Self {
+        Self { quiet: true, headless: true, ..Self::default() }
+    }
+
+    /// Whether lines about the lab's progress are left out.
+    pub(super) fn is_silent(&self) -> bool {
+        self.quiet || self.json
     }
 }
 
 /// Plays until the lesson is over (without one: until a signal), closes the lab and returns the exit code.
 pub async fn play<R: Runtime>(mut session: Session<R>, manner: &Manner, ended: &mut Ended) -> Result<u8> {
     let mut lines = Lines::new(manner);
-    let ended = tokio::select! {
-        code = ended => Ok(Some(code)),
-        done = to_the_end(&mut session, &mut lines) => done.map(|()| None),
+    let to_the_end = async {
+        let is_over =
+            |lab: &Lab| lab.first().broken_off().is_some() || lab.shared.script.as_ref().is_some_and(Script::over);
+        lines.follow(&mut session, None, is_over).await?;
+        judge(&mut session, &mut lines).await
     };
-    let ended = ended.or_else(|why| if why.is::<NobodyReads>() { Ok(Some(exit::NOBODY_READS)) } else { Err(why) });
-    let judged = if matches!(ended, Ok(Some(_))) { judge_for_reports(&mut session, manner).await } else { Ok(()) };
+    let played = signals::unless_ended(to_the_end, ended).await;
+    let judged = match &played {
+        Err(why) if why.is::<EarlyExit>() => judge_for_reports(&mut session, manner).await,
+        _ => Ok(()),
+    };
     let report = Report::of_lab(&session.model);
     let printed = lines.catch_up(&session.model.shared).and_then(|()| Ok(lines.end(&session.model, &report)?));
-    // Remove the lab before any error is returned: nothing of it may stay behind.
-    let keep = manner.keep && matches!(session.model.shared.stage, Stage::Live);
-    super::leave(session, keep, &report, manner).await?;
-    judged?;
-    let ended = ended?;
-    if ended.is_none() {
-        printed?;
-    }
-    Ok(match ended {
-        Some(code) => code,
-        None => code_of(&report),
-    })
+    super::leave(session, manner.keep, &report, manner).await?;
+    judged.and(played).and(printed)?;
+    Ok(code_of(&report))
 }
 
 /// The exit code of a finished run.
@@ -90,12 +94,6 @@ pub fn code_of(report: &Report) -> u8 {
         (None, true) => exit::OK,
         (None, false) => exit::FAILED,
     }
-}
-
-async fn to_the_end<R: Runtime>(session: &mut Session<R>, lines: &mut Lines) -> Result<()> {
-    let over = |m: &Lab| m.first().broken_off().is_some() || m.shared.script.as_ref().is_some_and(Script::over);
-    loop_until(session, lines, None, over).await?;
-    judge(session, lines).await
 }
 
 /// Judges a lab that its user has left, if a report is wanted. A signal ends the wait. Not in the middle of a lesson: it would go on meanwhile.
@@ -108,14 +106,15 @@ pub async fn judge_for_reports<R: Runtime>(session: &mut Session<R>, manner: &Ma
     if !manner.quiet {
         complain("reading the nodes for the report")?;
     }
-    let mut lines = Lines::silent();
+    let silent = Manner::silent();
+    let mut lines = Lines::new(&silent);
     tokio::select! {
-        _ = super::signals::ended() => Ok(()),
+        _ = signals::ended() => Ok(()),
         done = judge(session, &mut lines) => done,
     }
 }
 
-async fn judge<R: Runtime>(session: &mut Session<R>, lines: &mut Lines) -> Result<()> {
+async fn judge<R: Runtime>(session: &mut Session<R>, lines: &mut Lines<'_>) -> Result<()> {
     if session.model.first().broken_off().is_some() {
         return Ok(());
     }
@@ -128,16 +127,13 @@ async fn judge<R: Runtime>(session: &mut Session<R>, lines: &mut Lines) -> Resul
         session.ask(Command::HEAL, Origin::Lab);
     }
     let has_all_answers = |m: Model| m.writer.has_told(asked) && m.ledger.counts().pending == 0 && has_looked(m, asked);
-    loop_until(session, lines, Some(SETTLE), |lab| lab.shared.ops.is_empty() && lab.iter().all(has_all_answers))
-        .await?;
+    lines.follow(session, Some(SETTLE), |lab| lab.shared.ops.is_empty() && lab.iter().all(has_all_answers)).await?;
     // Heartbeats go on, and over a long distance one is always under way: wait only for the WAL written until now.
-    let written: Vec<Option<Lsn>> = session.model.iter().map(written).collect();
-    loop_until(session, lines, Some(SETTLE), |lab| {
-        lab.shared.ops.is_empty() && lab.iter().zip(&written).all(|(m, written)| settled(m, *written))
-    })
-    .await?;
+    let written: Vec<_> = session.model.iter().map(|group| Some(group.primary_node()?.sample.as_ref()?.wal)).collect();
+    let are_settled = |lab: &Lab| lab.iter().zip(&written).all(|(group, written)| is_settled(group, *written));
+    lines.follow(session, Some(SETTLE), |lab| lab.shared.ops.is_empty() && are_settled(lab)).await?;
     session.ask(Command::VERIFY, Origin::Lab);
-    loop_until(session, lines, Some(SETTLE * 6), |m| m.shared.ops.is_empty()).await
+    lines.follow(session, Some(SETTLE * 6), |lab| lab.shared.ops.is_empty()).await
 }
 
 /// Whether the primary was sampled since then. True if it doesn't answer: it won't be sampled either.
@@ -145,43 +141,18 @@ fn has_looked(model: Model, since: Stamp) -> bool {
     model.primary_node().is_none_or(|node| !node.answers() || node.look_began().is_some_and(|began| began >= since))
 }
 
-/// The WAL position of a group's primary at its last sample.
-fn written(model: Model) -> Option<Lsn> {
-    model.primary_node()?.sample.as_ref().map(|sample| sample.wal)
-}
-
 /// Whether every direct standby streams and has replayed `written`, and no write is under way.
-fn settled(model: Model, written: Option<Lsn>) -> bool {
-    let level =
-        |r: &crate::model::replication::status::Rung| matches!(r.link, Link::Connected(_)) && r.steps[3] >= written;
-    let followers = model.ladder().into_iter().filter(|r| r.upstream == model.primary);
-    model.ledger.counts().pending == 0 && followers.into_iter().all(|r| level(&r))
-}
-
-async fn loop_until<R: Runtime>(
-    session: &mut Session<R>,
-    lines: &mut Lines,
-    limit: Option<Duration>,
-    over: impl Fn(&Lab) -> bool,
-) -> Result<()> {
-    let began = Instant::now();
-    let mut clock = interval(TICK);
-    while !over(&session.model) && limit.is_none_or(|l| began.elapsed() < l) {
-        tokio::select! {
-            came = session.next() => if came == Came::Nothing { return Ok(()) },
-            _ = clock.tick() => session.take(Msg::Tick),
-        }
-        lines.catch_up(&session.model.shared)?;
-    }
-    Ok(())
+fn is_settled(model: Model, written: Option<Lsn>) -> bool {
+    let is_level = |rung: &Rung| matches!(rung.link, Link::Connected(_)) && rung.steps[3] >= written;
+    model.ledger.counts().pending == 0
+        && model.ladder().iter().filter(|rung| rung.upstream == model.primary).all(is_level)
 }
 
 const INDENT: &str = "            ";
 
-pub(super) struct Lines {
-    silent: bool,
-    json: bool,
-    table: bool,
+/// Prints a lab's progress, and knows how many journal entries and steps it has printed.
+pub(super) struct Lines<'a> {
+    manner: &'a Manner,
     entries: usize,
     steps: usize,
     phase: String,
@@ -189,30 +160,33 @@ pub(super) struct Lines {
     measured: Vec<Comparison>,
 }
 
-impl Lines {
-    fn silent() -> Self {
-        Self::new(&Manner { quiet: true, ..Manner::default() })
+impl<'a> Lines<'a> {
+    pub(super) fn new(manner: &'a Manner) -> Self {
+        Self { manner, entries: 0, steps: 0, phase: String::new(), measured: Vec::new() }
     }
 
-    pub(super) fn new(manner: &Manner) -> Self {
-        let silent = manner.quiet || manner.json;
-        Self {
-            silent,
-            json: manner.json,
-            table: manner.table,
-            entries: 0,
-            steps: 0,
-            phase: String::new(),
-            measured: Vec::new(),
-        }
+    /// Runs the lab and prints what happens, until `is_over` says so or until the time limit.
+    async fn follow<R: Runtime>(
+        &mut self,
+        session: &mut Session<R>,
+        limit: Option<Duration>,
+        is_over: impl Fn(&Lab) -> bool,
+    ) -> Result<()> {
+        let mut printed = Ok(());
+        let print_and_check = |lab: &Lab| {
+            printed = self.catch_up(&lab.shared);
+            printed.is_err() || is_over(lab)
+        };
+        session.run_until(limit, print_and_check).await;
+        printed
     }
 
     /// Prints what is new since the last call. For a lesson a closed pipe is an error: nobody reads it any more.
     pub(super) fn catch_up(&mut self, lab: &Shared) -> Result<()> {
-        if self.silent {
+        if self.manner.is_silent() {
             return Ok(());
         }
-        if self.table {
+        if self.manner.table {
             let text: String = self.tables(lab).iter().map(|line| format!("{line}\n")).collect();
             return Ok(print(&safe_prose(&text))?);
         }
@@ -223,17 +197,18 @@ impl Lines {
                 text.push_str(&format!("  {}\n", self.phase));
             }
         }
-        let done = lab.script.as_ref().map_or(0, |s| s.results.len());
-        for index in self.steps..done {
-            let Some(script) = &lab.script else { break };
-            self.entries_until(lab, script.results[index].after, &mut text);
-            text.push_str(&step(script, index));
+        if let Some(script) = &lab.script {
+            for (step, result) in script.steps.iter().zip(&script.results).skip(self.steps) {
+                self.entries_until(lab, result.after, &mut text);
+                text.extend(step.chapter.as_ref().map(|name| format!("\n== {name} ==\n")));
+                text.push_str(&step_text(script, step, result));
+            }
         }
-        self.steps = done;
+        self.steps = lab.script.as_ref().map_or(0, |script| script.results.len());
         self.entries_until(lab, lab.journal.written(), &mut text);
         text.extend(self.tables(lab).iter().map(|line| format!("{INDENT}{line}\n")));
         let text = safe_prose(&text);
-        if lab.script.is_some() { tell(&text) } else { Ok(print(&text)?) }
+        if lab.script.is_some() { print_for_reader(&text) } else { Ok(print(&text)?) }
     }
 
     /// The new tables of `compare`, each once it is complete.
@@ -255,16 +230,17 @@ impl Lines {
     }
 
     pub(super) fn end(&self, lab: &Lab, report: &Report) -> io::Result<()> {
-        if self.json {
-            return print(&if self.table { report.measured_json() } else { report.json() });
+        if self.manner.json {
+            return print(&if self.manner.table { report.measured_json() } else { report.json() });
         }
-        let mut text: String = lab.iter().zip(report.each()).map(|(model, report)| group(model, report)).collect();
+        let mut text: String =
+            lab.iter().zip(report.each()).map(|(model, report)| group_summary(model, report)).collect();
         if lab.shared.script.is_some() && lab.count() > 1 {
             text.push_str(&format!("\n{}", checks(report)));
         }
         if let Some(why) = report.broke_off() {
             complain(&why)?;
-        } else if !self.silent && !self.table {
+        } else if !self.manner.is_silent() && !self.manner.table {
             print(&safe_prose(&text))?;
         }
         let mut failed = report.steps.iter().filter(|s| !s.ok);
@@ -273,7 +249,7 @@ impl Lines {
 }
 
 /// The writes of one group, at the end.
-fn group(model: Model, report: &Report) -> String {
+fn group_summary(model: Model, report: &Report) -> String {
     let heading = report.group.as_ref().map_or(String::new(), |name| format!("Group {name}\n"));
     let mut text = format!("\n{heading}{}\n", report.writes.in_words());
     if !report.losses.is_empty() {
@@ -301,13 +277,7 @@ fn checks(report: &Report) -> String {
     format!("{} {} held, {} did not\n", e.passed, things(e.passed as u64, "check"), e.failed)
 }
 
-fn step(script: &Script, index: usize) -> String {
-    let (step, result) = (&script.steps[index], &script.results[index]);
-    let chapter = step.chapter.as_ref().map_or(String::new(), |name| format!("\n== {name} ==\n"));
-    chapter + &what_it_gave(script, step, result)
-}
-
-fn what_it_gave(script: &Script, step: &Step, result: &StepResult) -> String {
+fn step_text(script: &Script, step: &Step, result: &StepResult) -> String {
     match &step.kind {
         _ if result.ok && step.solves && !step.commands().is_empty() => String::new(),
         StepKind::Say(text) | StepKind::Task(text) => format!("\n{text}\n\n"),

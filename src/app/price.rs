@@ -1,12 +1,11 @@
 //! `replab price`: opens a lab, measures what each synchronous rule costs there, and prints only that table.
 
-use color_eyre::eyre::{Result, eyre};
+use color_eyre::eyre::Result;
 
 use crate::app::plain::Manner;
 use crate::app::{Wanted, open};
 use crate::cli::Common;
 use crate::model::nodes::topology::Topology;
-use crate::scenario;
 
 fn script(group: &str) -> String {
     format!(
@@ -27,11 +26,9 @@ do = "compare rules{group}"
 pub async fn run(common: &Common, topology: Topology) -> Result<u8> {
     // Of several groups the first one is measured.
     let group = topology.groups().into_iter().flatten().next().map_or(String::new(), |group| format!(" in {group}"));
-    let text = script(&group);
-    let scenario = scenario::parse("price", &text).map_err(|why| eyre!("{why}"))?;
-    let mut wanted = Wanted::played(scenario);
+    let mut wanted = Wanted::generated("price", &script(&group))?;
     wanted.needs.least = topology.least();
     wanted.needs.links = true;
     wanted.topology = topology;
-    open(common, wanted, &Manner { table: true, ..Manner::of(common, Vec::new(), true, false) }).await
+    open(common, wanted, &Manner { table: true, ..Manner::of(common, true) }).await
 }

@@ -1,22 +1,20 @@
 //! Printing. What goes to standard error is made safe for terminals here.
 
+use std::io::ErrorKind::BrokenPipe;
 use std::io::{self, IsTerminal, Write};
-use std::os::fd::AsFd;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use serde::Serialize;
 use tokio::time::sleep;
 
+use crate::app::files::ignoring;
 use crate::app::tty::Tty;
+use crate::cli::{EarlyExit, exit};
 use crate::model::basics::text::safe_prose;
 use crate::model::lab::journal::{Entry, Who};
-
-/// The reader of standard output has gone: what is printed for it alone ends.
-#[derive(Debug, thiserror::Error)]
-#[error("nobody reads the lines any more")]
-pub struct NobodyReads;
 
 /// The terminal, while a lab prints there.
 static TERMINAL: Mutex<Option<Tty>> = Mutex::new(None);
@@ -41,7 +39,7 @@ pub async fn without_waiting<T>(work: impl Future<Output = T>, end_signal: impl 
     done
 }
 
-fn put(mut to: impl Write + IsTerminal, text: &str) -> io::Result<()> {
+fn write_to(mut to: impl Write + IsTerminal, text: &str) -> io::Result<()> {
     let tty = TERMINAL.lock().unwrap_or_else(PoisonError::into_inner).clone();
     match tty.filter(|_| to.is_terminal()) {
         Some(mut tty) => tty.is_idle().and_then(|_| tty.write_all(text.as_bytes())),
@@ -49,24 +47,30 @@ fn put(mut to: impl Write + IsTerminal, text: &str) -> io::Result<()> {
     }
 }
 
-/// Prints for a reader, on standard output. Fails with [`NobodyReads`] once the pipe is closed, even if `text` is empty.
-pub fn tell(text: &str) -> Result<()> {
-    match put(io::stdout().lock(), text) {
-        Err(e) if e.kind() == io::ErrorKind::BrokenPipe => Err(NobodyReads.into()),
-        Ok(()) if text.is_empty() && is_broken(&io::stdout()) => Err(NobodyReads.into()),
+/// Prints for a reader, on standard output. Fails with [`exit::NOBODY_READS`] once the pipe is closed, even if `text` is empty.
+pub fn print_for_reader(text: &str) -> Result<()> {
+    match write_to(io::stdout().lock(), text) {
+        Err(e) if e.kind() == BrokenPipe => Err(EarlyExit(exit::NOBODY_READS).into()),
+        Ok(()) if text.is_empty() && is_stdout_closed() => Err(EarlyExit(exit::NOBODY_READS).into()),
         other => Ok(other?),
     }
 }
 
-/// Whether this is a pipe whose other end is closed.
-fn is_broken(out: &impl AsFd) -> bool {
-    let mut asked = [PollFd::new(out, PollFlags::empty())];
+/// Whether standard output is a pipe whose other end is closed.
+fn is_stdout_closed() -> bool {
+    let stdout = io::stdout();
+    let mut asked = [PollFd::new(&stdout, PollFlags::empty())];
     poll(&mut asked, Some(&Timespec::default())).is_ok() && asked[0].revents().contains(PollFlags::ERR)
 }
 
 /// Prints data on standard output. A closed pipe is no error.
 pub fn print(text: &str) -> io::Result<()> {
-    ignore_closed_pipe(put(io::stdout().lock(), text))
+    ignoring(BrokenPipe, write_to(io::stdout().lock(), text))
+}
+
+/// Prints a value as JSON on standard output.
+pub fn print_json(value: &impl Serialize) -> Result<()> {
+    Ok(print(&(serde_json::to_string_pretty(value)? + "\n"))?)
 }
 
 /// Prints a message on standard error. It may quote names and texts from elsewhere.
@@ -76,14 +80,7 @@ pub fn complain(text: &str) -> io::Result<()> {
 
 /// Prints on standard error without a prefix; `text` ends its lines itself.
 pub fn print_error(text: &str) -> io::Result<()> {
-    ignore_closed_pipe(put(io::stderr().lock(), &safe_prose(text)))
-}
-
-fn ignore_closed_pipe(done: io::Result<()>) -> io::Result<()> {
-    match done {
-        Err(e) if e.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        other => other,
-    }
+    ignoring(BrokenPipe, write_to(io::stderr().lock(), &safe_prose(text)))
 }
 
 /// A journal entry as a line.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::app::places;
 use crate::model::Shared;
+use crate::model::basics::text::{plural, safe_text};
 use crate::model::lessons::script::{Script, StepKind};
 use crate::scenario::{self, SHIPPED};
 
@@ -39,7 +40,7 @@ pub struct Lesson {
 
 impl Lesson {
     /// The day, and the score if there is one, in words.
-    pub fn told(&self) -> String {
+    pub fn in_words(&self) -> String {
         let day = self.done.get(..10).unwrap_or(&self.done);
         let score = match self.questions {
             0 => String::new(),
@@ -47,10 +48,9 @@ impl Lesson {
         };
         let failed = match self.failed {
             0 => String::new(),
-            1 => ", 1 expectation failed".to_owned(),
-            n => format!(", {n} expectations failed"),
+            n => format!(", {} failed", plural(n as u64, "expectation")),
         };
-        crate::model::safe_text(&format!("done {day}{score}{failed}"))
+        safe_text(&format!("done {day}{score}{failed}"))
     }
 }
 
@@ -93,19 +93,15 @@ pub fn load(folder: &Path) -> io::Result<(Progress, Option<String>)> {
         }
         Err(why) => {
             let aside = set_aside(&path)?;
-            let said = format!(
-                "{} is damaged ({why}): it is kept as {}, and your progress begins anew",
-                path.display(),
-                aside.display()
-            );
-            Ok((Progress::default(), Some(said)))
+            let (path, aside) = (path.display(), aside.display());
+            let warning = format!("{path} is damaged ({why}): it is kept as {aside}, and your progress begins anew");
+            Ok((Progress::default(), Some(warning)))
         }
     }
 }
 
 fn set_aside(path: &Path) -> io::Result<PathBuf> {
-    let names = (1..1_000).map(|n| path.with_extension(format!("damaged-{n}.json")));
-    let free = names.into_iter().find(|name| !name.exists());
+    let free = (1..1_000).map(|n| path.with_extension(format!("damaged-{n}.json"))).find(|name| !name.exists());
     let aside = free.ok_or_else(|| io::Error::other(format!("too many damaged files beside {}", path.display())))?;
     fs::rename(path, &aside)?;
     Ok(aside)
@@ -184,7 +180,7 @@ mod tests {
         let (progress, said) = load(folder.path()).unwrap();
         let times: Vec<_> = progress.lessons.iter().map(|(name, l)| (name.as_str(), l.times)).collect();
         assert_eq!((times, said), (vec![("01-first-steps", 2), ("08-sync-blocks", 1)], None));
-        assert!(progress.lessons["08-sync-blocks"].told().starts_with("done 20"));
+        assert!(progress.lessons["08-sync-blocks"].in_words().starts_with("done 20"));
     }
 
     #[test]

@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr};
 
-use crate::app::places;
+use crate::app::{files, places};
 use crate::cli::Common;
-use crate::model::Stamp;
-use crate::model::lab::groups::Lab;
 use crate::model::lab::messages::{Msg, Opening};
+use crate::model::{Lab, Stamp};
 use crate::recording::keyframes::Film;
 use crate::recording::{Chain, FORMAT, Header, Part, Place, Reel, head, read_head};
 
@@ -118,7 +117,7 @@ impl Recorder {
             self.reel.begin(before);
         }
         let full = self.part.add(at, msg).map_err(io::Error::from);
-        if let Err(error) = full.and_then(|full| if full { self.lay_down() } else { Ok(()) }) {
+        if let Err(error) = full.and_then(|full| if full { self.write_part() } else { Ok(()) }) {
             self.end(error.to_string());
         }
     }
@@ -126,13 +125,13 @@ impl Recorder {
     /// Writes what is still in memory, so that it can be replayed.
     pub fn flush(&mut self) {
         if self.ended.is_none()
-            && let Err(error) = self.lay_down()
+            && let Err(error) = self.write_part()
         {
             self.end(error.to_string());
         }
     }
 
-    fn lay_down(&mut self) -> io::Result<()> {
+    fn write_part(&mut self) -> io::Result<()> {
         let Some((place, bytes)) = self.part.seal(self.written, &self.chain) else { return Ok(()) };
         if self.written + bytes.len() as u64 > self.limit {
             self.full = true;
@@ -202,17 +201,13 @@ pub fn header_of(path: &Path) -> Result<Header> {
 
 /// Removes the oldest recordings, but none of a running lab. Another lab may make room at the same time.
 fn make_room(folder: &Path) -> io::Result<()> {
-    let gone = |path: PathBuf| match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        done => done,
-    };
     let mut together = 0;
     let is_too_much = |(n, path): (usize, PathBuf)| {
         together += fs::metadata(&path).map_or(0, |file| file.len());
         (n >= KEPT - 1 || together > KEPT_TOGETHER).then_some(path)
     };
     let old = recordings(folder).into_iter().enumerate().filter_map(is_too_much);
-    old.filter(|path| !is_under_way(path)).try_for_each(gone)
+    old.filter(|path| !is_under_way(path)).try_for_each(|path| files::remove(&path))
 }
 
 /// A running lab holds a lock on its recording.

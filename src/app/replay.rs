@@ -1,24 +1,18 @@
 //! `replab replay`: a recording on the screen, or as the plain lines of its lab. Needs no engine and no PostgreSQL.
 
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use color_eyre::eyre::{Result, WrapErr, eyre};
+use color_eyre::eyre::{Result, WrapErr, bail, eyre};
 
 use crate::app::plain::{Lines, Manner};
-use crate::app::{places, print, recorder, reports, signals, terminal};
-use crate::cli::{Common, exit};
+use crate::app::{catalog, files, places, print, recorder, reports, signals, terminal};
+use crate::cli::{Common, UsageError, exit};
 use crate::model::Lab;
 use crate::recording::shipped::{self, SHIPPED};
 use crate::recording::{Player, Reel, format_1};
 use crate::report::Report;
-use crate::scenario::regular_file;
+use crate::runtime::owner;
 use crate::ui::start_menu::Opens;
-
-/// Why there is nothing to show. The exit code is that of a wrong argument.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct NoRecording(pub(super) String);
 
 /// A recording that was found.
 #[derive(Debug)]
@@ -36,24 +30,18 @@ pub struct Shown {
 }
 
 /// Shows a recording, by default the last one.
-pub async fn run(common: &Common, recording: Option<String>, manner: &Manner) -> Result<u8> {
+pub async fn run(common: &Common, mut recording: Option<String>, manner: &Manner) -> Result<u8> {
     if common.record.is_some() {
-        return Err(NoRecording("--record is for labs that run; a recording can be copied as it is".to_owned()).into());
+        bail!(UsageError("--record is for labs that run; a recording can be copied as it is".to_owned()));
     }
     let mut ended = signals::ended();
-    let recording = match recording {
-        None if !manner.headless && kept()?.is_empty() => {
-            match terminal::choose(common, crate::app::doctor::recordings_menu(), &mut ended).await? {
-                Ok(Opens::Recording(name)) => Some(name),
-                Ok(_) => return Ok(exit::OK),
-                Err(code) => return Ok(code),
-            }
-        }
-        other => other,
-    };
+    if recording.is_none() && !manner.headless && kept()?.is_empty() {
+        let chosen = terminal::choose(common, catalog::recordings_menu(), &mut ended).await?;
+        let Some(Opens::Recording(name)) = chosen else { return Ok(exit::OK) };
+        recording = Some(name);
+    }
     let Shown { name, film, reel, end, .. } = find(recording.as_deref())?;
-    let damage = reel.damage.clone();
-    if let Some(why) = &damage {
+    if let Some(why) = &reel.damage {
         let until = crate::ui::past::moment(reel.end());
         print::complain(&format!("{name}: {why}; what comes before, up to {until}, is shown"))?;
     }
@@ -61,73 +49,62 @@ pub async fn run(common: &Common, recording: Option<String>, manner: &Manner) ->
     if manner.headless {
         return lines(&film, &reel, manner);
     }
-    terminal::replay(common, &film, &reel, damage, &mut ended).await
+    terminal::replay(common, &film, &reel, &mut ended).await?;
+    Ok(exit::OK)
 }
 
 /// Finds a recording: by path, by lab id, or a shipped one by its lesson's number or name. By default the last one, or the first shipped one.
 pub fn find(named: Option<&str>) -> Result<Shown> {
-    match named {
-        Some(name)
-            if !Path::new(name).is_file()
-                && let Some((lesson, film)) = shipped::named(name) =>
-        {
-            open(lesson, None, film.to_vec())
-        }
-        Some(name) if is_kept(name)? => from_file(&kept_path(name)?, false),
-        Some(path) => from_file(Path::new(path), true),
-        None => match newest()? {
-            Some(shown) => Ok(shown),
-            None => {
-                let others: Vec<&str> = SHIPPED.iter().map(|(name, _)| &name[..2]).collect();
-                let (lesson, film) = SHIPPED[0];
-                print::complain(&format!(
-                    "nothing is recorded here yet: this is the shipped recording of {lesson} (there are {}: replab replay NUMBER)",
-                    others.join(", ")
-                ))?;
-                open(lesson, None, film.to_vec())
-            }
-        },
+    let Some(name) = named else { return newest() };
+    let path = Path::new(name);
+    if !path.is_file()
+        && let Some((lesson, film)) = shipped::named(name)
+    {
+        return open(lesson, None, film.to_vec());
     }
+    if owner::is_lab_id(name) && !path.exists() {
+        let kept = places::recordings()?.join(name).with_extension(recorder::ENDING);
+        if kept.exists() {
+            return from_file(&kept, false);
+        }
+    }
+    from_file(path, true)
 }
 
-/// The last recording that can be read. Those passed over are reported.
-fn newest() -> Result<Option<Shown>> {
+/// The last recording that can be read, else the first shipped one. Those passed over are reported.
+fn newest() -> Result<Shown> {
     for path in kept()? {
         match from_file(&path, false) {
-            Ok(shown) => return Ok(Some(shown)),
+            Ok(shown) => return Ok(shown),
             Err(why) => print::complain(&format!("passed over: {why}"))?,
         }
     }
-    Ok(None)
+    let ((lesson, film), numbers) = (SHIPPED[0], shipped_numbers());
+    print::complain(&format!(
+        "nothing is recorded here yet: this is the shipped recording of {lesson} (there are {numbers}: replab replay NUMBER)"
+    ))?;
+    open(lesson, None, film.to_vec())
+}
+
+fn shipped_numbers() -> String {
+    SHIPPED.iter().map(|(lesson, _)| &lesson[..2]).collect::<Vec<_>>().join(", ")
 }
 
 pub(super) fn from_file(path: &Path, named: bool) -> Result<Shown> {
-    let name = path.display().to_string();
-    let known = SHIPPED.iter().map(|(lesson, _)| &lesson[..2]).collect::<Vec<_>>().join(", ");
-    let unreadable = |error: std::io::Error| {
-        NoRecording(format!("can't read {name}: {error}; shipped with replab are recordings of {known}"))
-    };
-    let mut film = Vec::new();
-    regular_file::open(path).and_then(|mut file| file.read_to_end(&mut film)).map_err(unreadable)?;
-    open(&name, named.then(|| path.to_owned()), film)
+    let (name, numbers) = (path.display().to_string(), shipped_numbers());
+    let unreadable =
+        |why| UsageError(format!("can't read {name}: {why}; shipped with replab are recordings of {numbers}"));
+    open(&name, named.then(|| path.to_owned()), files::read(path).map_err(unreadable)?)
 }
 
 fn open(name: &str, path: Option<PathBuf>, film: Vec<u8>) -> Result<Shown> {
     let film = format_1::migrated(film);
-    let (reel, end) = Reel::load(&film).map_err(|error| NoRecording(format!("{name}: {error}")))?;
+    let (reel, end) = Reel::load(&film).map_err(|error| UsageError(format!("{name}: {error}")))?;
     Ok(Shown { name: name.to_owned(), path, film, reel, end })
 }
 
 fn kept() -> Result<Vec<PathBuf>> {
     Ok(recorder::recordings(&places::recordings()?))
-}
-
-fn kept_path(lab: &str) -> Result<PathBuf> {
-    Ok(places::recordings()?.join(lab).with_extension(recorder::ENDING))
-}
-
-fn is_kept(name: &str) -> Result<bool> {
-    Ok(crate::runtime::owner::is_lab_id(name) && !Path::new(name).exists() && kept_path(name)?.exists())
 }
 
 fn lines(film: &Vec<u8>, reel: &Reel, manner: &Manner) -> Result<u8> {

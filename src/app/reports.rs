@@ -1,7 +1,6 @@
 //! Writes the reports of a lab that has ended. One in HTML has the lab's recording as a film.
 
-use std::io::Read as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use color_eyre::eyre::{Result, WrapErr};
 
@@ -9,7 +8,6 @@ use crate::app::page;
 use crate::model::Lab;
 use crate::recording::Reel;
 use crate::report::{Form, Report, html};
-use crate::scenario::regular_file;
 
 /// Writes each report in the form of its extension. `recording` gives the lab's recording, if there is one.
 pub fn write(paths: &[PathBuf], report: &Report, lab: &Lab, recording: impl Fn() -> Option<Vec<u8>>) -> Result<()> {
@@ -29,10 +27,4 @@ pub fn write_each(paths: &[PathBuf], text: impl Fn(Form) -> String) -> Result<()
     };
     let written: Vec<Result<()>> = paths.iter().filter_map(write).collect();
     written.into_iter().collect()
-}
-
-/// The bytes of a recording; None if it went elsewhere than into a file.
-pub fn recorded(path: &Path) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
-    regular_file::open(path).and_then(|mut file| file.read_to_end(&mut bytes)).ok().map(|_| bytes)
 }

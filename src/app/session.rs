@@ -1,19 +1,19 @@
 //! A running lab: takes messages, updates the model and carries out its effects, for the screen and for plain lines alike.
 
 use std::collections::BTreeMap;
-use std::future::{Future, pending};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use color_eyre::eyre::{Result, WrapErr};
+use color_eyre::eyre::{Result, WrapErr, eyre};
 use tokio::sync::{mpsc, watch};
-use tokio_util::sync::CancellationToken;
+use tokio::time::{MissedTickBehavior, interval};
+use tokio_util::sync::DropGuard;
 
 use crate::app::examiner::{Cluster, shop};
 use crate::app::recorder::Recorder;
 use crate::app::share::Classroom;
-use crate::app::socket::{Asked, CommandSocket, Reply, Wish};
+use crate::app::socket::{Action, Asked, CommandSocket, Reply};
 use crate::app::{client_programs, eject, print};
 use crate::drive::{self, Context, Parts};
 use crate::keys::KeyInput;
@@ -48,43 +48,25 @@ enum Order {
     Burst(usize, u32),
 }
 
-/// The servers that the user's own programs are routed to now, and the caller that asks for their addresses, if there is one.
-type Lead = (Parts, Option<Caller>);
+/// The servers that the user's own programs are routed to now, and the request for their addresses, if there is one.
+type Routing = (Parts, Option<EnvRequest>);
 
 #[derive(Debug)]
-struct Caller {
+struct EnvRequest {
     asked: Asked,
     passfile: String,
     journal: Vec<String>,
 }
 
 /// The lab's screen, as other programs know it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Projector {
     /// Where the lesson stands in its class, if it is one.
-    class: Option<Schedule>,
+    pub class: Option<Schedule>,
     /// What covers the cluster there, and takes the keys.
-    shows: Option<&'static str>,
+    pub shows: Option<&'static str>,
     /// The key that another program pressed last.
-    pressed: Option<KeyInput>,
-}
-
-impl Projector {
-    /// A screen that shows nothing but the lab.
-    pub fn new(class: Option<Schedule>) -> Self {
-        Self { class, shows: None, pressed: None }
-    }
-}
-
-/// What [`Session::next`] took.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Came {
-    /// The lab is over.
-    Nothing,
-    /// Routine messages only.
-    Routine,
-    /// Other messages, too.
-    News,
+    pub pressed: Option<KeyInput>,
 }
 
 /// A running lab.
@@ -99,10 +81,11 @@ pub struct Session<R: Runtime> {
     /// When the last message came.
     taken: Stamp,
     orders: mpsc::UnboundedSender<Order>,
-    leads: mpsc::UnboundedSender<Lead>,
+    routings: mpsc::UnboundedSender<Routing>,
     /// Stops the heartbeat on the primary of each group.
-    hearts: BTreeMap<usize, CancellationToken>,
-    detector: Option<CancellationToken>,
+    heartbeats: BTreeMap<usize, DropGuard>,
+    /// Stops the probes of the failure detectors.
+    detector: Option<DropGuard>,
     /// How often the nodes are probed for each group, in milliseconds.
     probes: BTreeMap<usize, u64>,
     /// The recording, if there is one.
@@ -133,10 +116,10 @@ impl<R: Runtime> Session<R> {
         let (orders, taken) = mpsc::unbounded_channel();
         drive::count(&lab);
         drive::watch_walls(&lab);
-        tokio::spawn(obey(Arc::clone(&lab), taken));
+        tokio::spawn(pass_orders(Arc::clone(&lab), taken));
         // Not among the writers' orders, which must not wait: asking an engine for addresses takes its time.
-        let (leads, led) = mpsc::unbounded_channel();
-        tokio::spawn(lead(Arc::clone(&lab), led));
+        let (routings, routed) = mpsc::unbounded_channel();
+        tokio::spawn(route_programs(Arc::clone(&lab), routed));
         let mut session = Self {
             model: Lab::default(),
             lab,
@@ -144,8 +127,8 @@ impl<R: Runtime> Session<R> {
             began: Instant::now(),
             taken: Stamp(0),
             orders,
-            leads,
-            hearts: BTreeMap::new(),
+            routings,
+            heartbeats: BTreeMap::new(),
             detector: None,
             probes: BTreeMap::new(),
             recorder,
@@ -192,10 +175,10 @@ impl<R: Runtime> Session<R> {
         let at = self.now();
         let still = at.ms_since(std::mem::replace(&mut self.taken, at));
         if still >= STOOD_STILL_MS && self.model.shared.stage == Stage::Live {
-            self.take_in(at, Msg::StoodStill(still));
+            self.apply(at, Msg::StoodStill(still));
         }
         let is_tick = msg == Msg::Tick;
-        self.take_in(at, msg);
+        self.apply(at, msg);
         if is_tick {
             if !self.states.is_closed() {
                 self.states.send_replace(Arc::new(self.model.clone()));
@@ -205,7 +188,7 @@ impl<R: Runtime> Session<R> {
         }
     }
 
-    fn take_in(&mut self, at: Stamp, msg: Msg) {
+    fn apply(&mut self, at: Stamp, msg: Msg) {
         if let Some(recorder) = &mut self.recorder {
             recorder.take(&self.model, at, &msg);
         }
@@ -215,11 +198,11 @@ impl<R: Runtime> Session<R> {
             self.carry_out(0, effect);
         }
         if self.parts.as_ref().is_some_and(|parts| *parts != parts_of(&self.model)) {
-            self.lead(None);
+            self.route(None);
         }
         if let Some(socket) = self.socket.as_mut().filter(|_| !routine) {
-            socket.settle(&self.model);
-            self.tell();
+            socket.answer_ended(&self.model);
+            self.send_notes();
         }
         if self.model.shared.stage != Stage::Starting {
             for asked in std::mem::take(&mut self.early) {
@@ -229,7 +212,7 @@ impl<R: Runtime> Session<R> {
     }
 
     /// Sends the presenter's notes to the programs that follow them.
-    fn tell(&self) {
+    fn send_notes(&self) {
         let Some(socket) = &self.socket else { return };
         let mut notes = Notes::of(&self.model.shared);
         if let Some((notes, projector)) = notes.as_mut().zip(self.projector.as_ref()) {
@@ -240,15 +223,15 @@ impl<R: Runtime> Session<R> {
             let vote = self.model.shared.script.as_ref().and_then(|script| room.vote(script, true));
             notes.room = std::iter::once(room.in_short()).chain(vote).chain(room.list()).collect();
         }
-        socket.tell(notes);
+        socket.send_notes(notes);
     }
 
     /// Notes what covers the cluster on the screen. Returns the key that another program pressed there, once.
-    pub fn at_the_projector(&mut self, shows: Option<&'static str>) -> Option<KeyInput> {
+    pub fn projector_key(&mut self, shows: Option<&'static str>) -> Option<KeyInput> {
         let projector = self.projector.as_mut()?;
         let pressed = projector.pressed.take();
         if std::mem::replace(&mut projector.shows, shows) != shows {
-            self.tell();
+            self.send_notes();
         }
         pressed
     }
@@ -260,7 +243,7 @@ impl<R: Runtime> Session<R> {
         self.take(Msg::Command(command.clone(), origin));
         let is_refused = self.model.shared.journal.since(before).next().is_some_and(|entry| entry.tone == Tone::Bad);
         if origin != Origin::Lab && !is_examiners && !is_refused {
-            self.classroom.heard(&command);
+            self.classroom.note_command(&command);
         }
     }
 
@@ -289,95 +272,98 @@ impl<R: Runtime> Session<R> {
             Some(ms) => drop(self.probes.insert(group, ms)),
             None => drop(self.probes.remove(&group)),
         }
-        let every = self.probes.values().min().copied().map(Duration::from_millis);
-        if let Some(old) = self.detector.take() {
-            old.cancel();
-        }
-        if let Some(every) = every {
+        self.detector = None;
+        if let Some(every) = self.probes.values().min().copied().map(Duration::from_millis) {
             let stop = self.lab.end.child_token();
             tokio::spawn(drive::probe_all(Arc::clone(&self.lab), every, stop.clone()));
-            self.detector = Some(stop);
+            self.detector = Some(stop.drop_guard());
         }
     }
 
     fn beat(&mut self, group: usize, node: Option<NodeName>) {
-        if let Some(old) = self.hearts.remove(&group) {
-            old.cancel();
-        }
+        self.heartbeats.remove(&group);
         if let Some(control) = node.and_then(|n| self.lab.control(&n).ok()) {
             let stop = self.lab.end.child_token();
             observe::beat(control, group, stop.clone());
-            self.hearts.insert(group, stop);
+            self.heartbeats.insert(group, stop.drop_guard());
         }
     }
 
-    /// Waits for messages and takes all that are there.
-    pub async fn next(&mut self) -> Came {
+    /// Waits for messages and takes all that are there. Returns whether one of them was more than routine.
+    pub async fn next(&mut self) -> bool {
         const AT_ONCE: usize = 256;
         let mut messages = Vec::with_capacity(AT_ONCE);
-        let count = tokio::select! {
-            count = self.inbox.recv_many(&mut messages, AT_ONCE) => count,
-            asked = asked(&mut self.socket) => {
+        tokio::select! {
+            // The inbox never closes: `self.lab` has a sender.
+            _ = self.inbox.recv_many(&mut messages, AT_ONCE) => {}
+            Some(asked) = async { self.socket.as_mut()?.next().await } => {
                 self.serve(asked);
-                return Came::News;
+                return true;
             }
-        };
-        let news = messages.iter().any(|msg| !msg.is_routine());
+        }
+        let has_news = messages.iter().any(|msg| !msg.is_routine());
         for msg in messages {
             self.take(msg);
         }
-        match (count, news) {
-            (0, _) => Came::Nothing,
-            (_, false) => Came::Routine,
-            (_, true) => Came::News,
+        has_news
+    }
+
+    /// Runs the lab without a screen until `is_over` says so (true), or until the time limit (false).
+    pub async fn run_until(&mut self, limit: Option<Duration>, mut is_over: impl FnMut(&Lab) -> bool) -> bool {
+        let began = Instant::now();
+        let mut clock = interval(TICK);
+        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while !is_over(&self.model) {
+            if limit.is_some_and(|limit| began.elapsed() >= limit) {
+                return false;
+            }
+            tokio::select! {
+                _ = self.next() => {}
+                _ = clock.tick() => self.take(Msg::Tick),
+            }
         }
+        true
     }
 
     fn serve(&mut self, asked: Asked) {
         let Some(socket) = &mut self.socket else { return };
-        match asked.wish.clone() {
-            Wish::Command(command) => {
-                let number = socket.note(command.clone(), asked, &self.model.shared);
+        match asked.action.clone() {
+            Action::Command(command) => {
+                let number = socket.register(command.clone(), asked, &self.model.shared);
                 self.ask(command, Origin::Outside(number));
             }
-            Wish::Env if self.model.shared.stage == Stage::Starting => self.early.push(asked),
-            Wish::Env => match socket.keep(&self.lab.program_passfile()) {
+            Action::Env if self.model.shared.stage == Stage::Starting => self.early.push(asked),
+            Action::Env => match socket.write_passfile(&self.lab.program_passfile()) {
                 Ok(path) => {
                     let journal =
                         self.model.shared.journal.since(0).map(|entry| print::line(entry).trim_end().to_owned());
                     let passfile = path.to_string_lossy().into_owned();
-                    let caller = Caller { asked, passfile, journal: journal.collect() };
-                    self.lead(Some(caller));
+                    self.route(Some(EnvRequest { asked, passfile, journal: journal.collect() }));
                 }
-                Err(why) => asked.answer(Err(format!("can't keep a passfile: {why}"))),
+                Err(why) => asked.answer(Reply::failed(format!("can't keep a passfile: {why}"))),
             },
-            Wish::Eject(folder) => asked.tell(eject::of_lab(&self.model, &folder)),
-            Wish::Share(address) => asked.tell(self.classroom.share(&address)),
-            Wish::Press(key) => asked.answer(match &mut self.projector {
+            Action::Eject(folder) => asked.answer(eject::of_lab(&self.model, &folder).into()),
+            Action::Share(address) => asked.answer(self.classroom.share(&address).into()),
+            Action::Press(key) => asked.answer(match &mut self.projector {
                 Some(projector) => {
                     projector.pressed = Some(key);
-                    Ok(())
+                    Reply::done()
                 }
-                None => Err("this lab has no screen".to_owned()),
+                None => Reply::failed("this lab has no screen"),
             }),
-            Wish::Play(key) => {
+            Action::Play(key) => {
                 let before = self.model.shared.script.clone();
                 self.take(Msg::Play(key));
                 let moved = self.model.shared.script != before;
-                asked.answer(if moved { Ok(()) } else { Err("no lesson takes that now".to_owned()) });
+                asked.answer(if moved { Reply::done() } else { Reply::failed("no lesson takes that now") });
             }
         }
     }
 
-    fn lead(&mut self, caller: Option<Caller>) {
+    fn route(&mut self, request: Option<EnvRequest>) {
         let parts = parts_of(&self.model);
         self.parts = Some(parts.clone());
-        drop(self.leads.send((parts, caller)));
-    }
-
-    /// Ends the recording. Returns why it is incomplete, if `--record` asked for it.
-    pub fn end_recording(&mut self) -> Option<String> {
-        self.recorder.take().and_then(Recorder::finish)
+        drop(self.routings.send((parts, request)));
     }
 
     /// Ends the lab and removes everything of it.
@@ -399,13 +385,10 @@ impl<R: Runtime> Session<R> {
     ) -> Result<T> {
         self.socket = None;
         self.recorder = None;
-        let closing = tokio::spawn(work);
-        tokio::pin!(closing);
+        let mut closing = tokio::spawn(work);
         loop {
             tokio::select! {
-                done = &mut closing => {
-                    return done.wrap_err("closing the lab")?.map_err(|e| color_eyre::eyre::eyre!("{e}"));
-                }
+                done = &mut closing => return done.wrap_err("closing the lab")?.map_err(|why| eyre!("{why}")),
                 Some(msg) = self.inbox.recv() => self.take(msg),
             }
         }
@@ -420,15 +403,8 @@ fn parts_of(lab: &Lab) -> Parts {
     Parts { primary: group.primary.clone(), standby: standby.map(|node| node.name.clone()) }
 }
 
-async fn asked(socket: &mut Option<CommandSocket>) -> Asked {
-    match socket {
-        Some(socket) => socket.next().await,
-        None => pending().await,
-    }
-}
-
 /// Passes orders on to writers and readers, with the current address of their target.
-async fn obey<R: Runtime>(lab: Arc<Context<R>>, mut orders: mpsc::UnboundedReceiver<Order>) {
+async fn pass_orders<R: Runtime>(lab: Arc<Context<R>>, mut orders: mpsc::UnboundedReceiver<Order>) {
     while let Some(order) = orders.recv().await {
         match order {
             Order::Burst(group, n) => lab.burst(group, n),
@@ -438,18 +414,18 @@ async fn obey<R: Runtime>(lab: Arc<Context<R>>, mut orders: mpsc::UnboundedRecei
     }
 }
 
-async fn lead<R: Runtime>(lab: Arc<Context<R>>, mut leads: mpsc::UnboundedReceiver<Lead>) {
-    while let Some((parts, caller)) = leads.recv().await {
-        let Some(Caller { asked, passfile, journal }) = caller else {
+async fn route_programs<R: Runtime>(lab: Arc<Context<R>>, mut routings: mpsc::UnboundedReceiver<Routing>) {
+    while let Some((parts, request)) = routings.recv().await {
+        let Some(EnvRequest { asked, passfile, journal }) = request else {
             lab.lead(&parts).await;
             continue;
         };
-        asked.reply(match lab.addresses(&parts).await {
+        asked.answer(match lab.addresses(&parts).await {
             Ok(all) => {
                 let rows = client_programs::variables(&all, (LESSON_ROLE, DATABASE, &passfile));
-                Reply { ok: true, journal, rows: rows.into_iter().map(Vec::from).collect(), ..Reply::default() }
+                Reply { journal, rows: rows.into_iter().map(Vec::from).collect(), ..Reply::done() }
             }
-            Err(why) => Reply { error: Some(why.to_string()), ..Reply::default() },
+            Err(why) => Reply::failed(why.to_string()),
         });
     }
 }

@@ -48,9 +48,9 @@ impl Classroom {
             let pair = Reporter::join(address).await?;
             locked(&self.0).pair = Some(pair);
         }
-        let told = common.share.as_ref().map(|address| self.share(address)).transpose()?;
+        let sentence = common.share.as_ref().map(|address| self.share(address)).transpose()?;
         locked(&self.0).begun = true;
-        Ok(told)
+        Ok(sentence)
     }
 
     /// Shares at this address, ends that for `off`, or only tells where for an empty one. Returns a sentence, or why not.
@@ -66,9 +66,9 @@ impl Classroom {
             (_, None) => roles.presenter = Some((Server::start(address)?, Broadcast::new())),
         }
         let unshared = || format!("the lab is not shared. Name an address of this machine: share {}", own_address());
-        let told = roles.presenter.as_ref().ok_or_else(unshared)?.0.told();
+        let sentence = roles.presenter.as_ref().ok_or_else(unshared)?.0.in_words();
         roles.invites = true;
-        Ok(told)
+        Ok(sentence)
     }
 
     /// Sends what is due to viewers and to the teacher's list. `secrets` must not go out.
@@ -87,7 +87,7 @@ impl Classroom {
     pub fn on_screen(&self, view: &mut View) -> bool {
         view.room = self.room();
         let mut roles = locked(&self.0);
-        view.pair = roles.pair.as_ref().map(Reporter::told);
+        view.pair = roles.pair.as_ref().map(Reporter::status);
         if let Some((_, broadcast)) = &mut roles.presenter {
             broadcast.look_as(view);
         }
@@ -100,9 +100,9 @@ impl Classroom {
     }
 
     /// Notes a learner's command as a part of their way to the goal.
-    pub fn heard(&self, command: &Command) {
+    pub fn note_command(&self, command: &Command) {
         if let Some(pair) = &mut locked(&self.0).pair {
-            pair.heard(command);
+            pair.note_command(command);
         }
     }
 

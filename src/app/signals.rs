@@ -1,21 +1,41 @@
 //! What ends the program early: SIGINT, SIGTERM, SIGHUP, or a panic in any task.
 
-use std::future::{Future, pending};
+use std::future::pending;
 use std::pin::Pin;
 use std::time::Duration;
 
-use tokio::signal::unix::{SignalKind, signal};
+use color_eyre::eyre::{Report, Result};
+use rustix::process::Signal;
+use tokio::signal::unix::{self, SignalKind};
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use crate::app::print::complain;
-use crate::cli::exit;
+use crate::cli::{EarlyExit, exit};
 
 /// Checks of the engine end long before this, unless the engine hangs.
 const PROOFS_LIMIT: Duration = Duration::from_secs(30);
 
 /// Resolves to an exit code at the first signal or panic.
 pub type Ended = Pin<Box<dyn Future<Output = u8> + Send>>;
+
+/// Catches a signal from its creation on.
+pub struct Listener(Option<unix::Signal>);
+
+impl Listener {
+    /// Must be called inside a tokio runtime.
+    pub fn new(signal: Signal) -> Self {
+        Self(unix::signal(SignalKind::from_raw(signal.as_raw())).ok())
+    }
+
+    /// Waits for the signal; for ever if it can't be caught. Cancel safe.
+    pub async fn next(&mut self) {
+        match &mut self.0 {
+            Some(stream) => drop(stream.recv().await),
+            None => pending().await,
+        }
+    }
+}
 
 /// From this call on, not only once it is awaited, a signal no longer kills the program: this future resolves instead.
 pub fn ended() -> Ended {
@@ -29,25 +49,32 @@ pub fn ended() -> Ended {
 }
 
 fn signalled() -> impl Future<Output = u8> + Send {
-    let [interrupt, terminate, hangup] =
-        [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(come);
+    let [mut interrupt, mut terminate, mut hangup] = [Signal::INT, Signal::TERM, Signal::HUP].map(Listener::new);
     async move {
         tokio::select! {
-            () = interrupt => exit::INTERRUPTED,
-            () = terminate => exit::TERMINATED,
-            () = hangup => exit::HUNG_UP,
+            () = interrupt.next() => exit::INTERRUPTED,
+            () = terminate.next() => exit::TERMINATED,
+            () = hangup.next() => exit::HUNG_UP,
         }
     }
 }
 
-/// The result of `work`, or the exit code of a signal. A signal first waits for the tasks of `proofs`, so that nothing is left behind;
-/// another one ends that wait.
-pub async fn or_ended<T>(work: impl Future<Output = T>, ended: &mut Ended, proofs: &TaskTracker) -> Result<T, u8> {
-    let done = tokio::select! {
-        done = work => Ok(done),
-        code = ended => Err(code),
-    };
-    if done.is_err() && !are_over(proofs, signalled()).await {
+/// The result of `work`, or an [`EarlyExit`] if `ended` comes first.
+pub async fn unless_ended<T>(work: impl Future<Output = Result<T>>, ended: &mut Ended) -> Result<T> {
+    tokio::select! {
+        done = work => done,
+        code = ended => Err(EarlyExit(code).into()),
+    }
+}
+
+/// Like [`unless_ended`], but a signal first waits for the tasks of `proofs`, so that nothing is left behind. Another signal ends that wait.
+pub async fn with_proofs<T>(
+    work: impl Future<Output = Result<T>>,
+    ended: &mut Ended,
+    proofs: &TaskTracker,
+) -> Result<T> {
+    let done = unless_ended(work, ended).await;
+    if done.as_ref().is_err_and(Report::is::<EarlyExit>) && !are_over(proofs, signalled()).await {
         // Standard error may be closed by now.
         drop(complain("replab clean removes what is left"));
     }
@@ -61,16 +88,6 @@ async fn are_over(proofs: &TaskTracker, again: impl Future<Output = u8>) -> bool
         biased;
         over = timeout(PROOFS_LIMIT, proofs.wait()) => over.is_ok(),
         _ = again => false,
-    }
-}
-
-fn come(kind: SignalKind) -> impl Future<Output = ()> + Send {
-    let stream = signal(kind);
-    async move {
-        match stream {
-            Ok(mut stream) => drop(stream.recv().await),
-            Err(_) => pending().await,
-        }
     }
 }
 

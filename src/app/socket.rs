@@ -3,9 +3,8 @@
 
 mod folder;
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::fs::{self, DirBuilder, Permissions};
-use std::future::pending;
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -15,6 +14,7 @@ use std::time::Duration;
 
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::net::{UnixListener, UnixStream};
@@ -22,6 +22,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use crate::app::{files, print};
 use crate::keys::{self, KeyInput};
 use crate::model::commands::Command;
 use crate::model::lab::journal::Who;
@@ -115,9 +116,28 @@ pub struct Reply {
     pub rows: Vec<Vec<String>>,
 }
 
+impl Reply {
+    /// A success without more to say.
+    pub fn done() -> Self {
+        Self { ok: true, ..Self::default() }
+    }
+
+    /// A refusal or a failure.
+    pub fn failed(why: impl Into<String>) -> Self {
+        Self { error: Some(why.into()), ..Self::default() }
+    }
+}
+
+/// A sentence for the journal, or why the request failed.
+impl From<Result<String, String>> for Reply {
+    fn from(result: Result<String, String>) -> Self {
+        result.map_or_else(Self::failed, |sentence| Self { journal: vec![sentence], ..Self::done() })
+    }
+}
+
 /// What [`Ask::Do`] and [`Ask::Press`] may ask for.
 #[derive(Clone, Debug)]
-pub enum Wish {
+pub enum Action {
     /// A command to the cluster.
     Command(Command),
     /// Moves the lesson on or back.
@@ -132,7 +152,7 @@ pub enum Wish {
     Share(String),
 }
 
-impl FromStr for Wish {
+impl FromStr for Action {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -154,32 +174,21 @@ impl FromStr for Wish {
 #[derive(Debug)]
 pub struct Asked {
     /// The request.
-    pub wish: Wish,
+    pub action: Action,
     reply: oneshot::Sender<Reply>,
 }
 
 impl Asked {
-    /// Sends the whole answer.
-    pub fn reply(self, reply: Reply) {
+    /// Sends the answer.
+    pub fn answer(self, reply: Reply) {
         // The client may have gone.
         drop(self.reply.send(reply));
-    }
-
-    /// Answers a request with a sentence, or with why it failed.
-    pub fn tell(self, told: Result<String, String>) {
-        let journal = told.iter().cloned().collect();
-        self.reply(Reply { ok: told.is_ok(), error: told.err(), journal, ..Reply::default() });
-    }
-
-    /// Answers a request that is done at once.
-    pub fn answer(self, done: Result<(), String>) {
-        self.reply(Reply { ok: done.is_ok(), error: done.err(), ..Reply::default() });
     }
 }
 
 #[derive(Debug)]
 struct Waiting {
-    reply: oneshot::Sender<Reply>,
+    asked: Asked,
     command: Command,
     /// Its operations; None until the model has answered.
     ops: Option<Vec<OpId>>,
@@ -228,7 +237,7 @@ impl CommandSocket {
     }
 
     /// Writes the password file of the user's own programs, readable by this user only. It is removed with the socket.
-    pub fn keep(&self, text: &str) -> io::Result<PathBuf> {
+    pub fn write_passfile(&self, text: &str) -> io::Result<PathBuf> {
         let path = self.path.with_extension(PASSFILE);
         // Don't truncate an unchanged file: a program may be reading it.
         if fs::read_to_string(&path).is_ok_and(|there| there == text) {
@@ -241,58 +250,40 @@ impl CommandSocket {
     }
 
     /// The next request.
-    pub async fn next(&mut self) -> Asked {
-        match self.requests.recv().await {
-            Some(asked) => asked,
-            None => pending().await,
-        }
+    pub async fn next(&mut self) -> Option<Asked> {
+        self.requests.recv().await
     }
 
     /// Registers a command that the model is about to get. Returns its number.
-    pub fn note(&mut self, command: Command, asked: Asked, lab: &Shared) -> u64 {
+    pub fn register(&mut self, command: Command, asked: Asked, lab: &Shared) -> u64 {
         let number = self.next;
         self.next += 1;
-        let reply = asked.reply;
-        let from = lab.journal.written();
-        self.waiting.insert(number, Waiting { reply, command, ops: None, from });
+        self.waiting.insert(number, Waiting { asked, command, ops: None, from: lab.journal.written() });
         number
     }
 
     /// The model accepted the command as these operations, or refused it.
     pub fn answered(&mut self, number: u64, answer: Result<Vec<OpId>, String>) {
+        let Entry::Occupied(mut waiting) = self.waiting.entry(number) else { return };
         match answer {
-            Ok(ops) => {
-                if let Some(waiting) = self.waiting.get_mut(&number) {
-                    waiting.ops = Some(ops);
-                }
-            }
-            Err(why) => {
-                if let Some(waiting) = self.waiting.remove(&number) {
-                    // The client may have gone.
-                    drop(waiting.reply.send(Reply { error: Some(why), ..Reply::default() }));
-                }
-            }
+            Ok(ops) => waiting.get_mut().ops = Some(ops),
+            Err(why) => waiting.remove().asked.answer(Reply::failed(why)),
         }
     }
 
-    /// Answers the clients whose commands are done.
-    pub fn settle(&mut self, lab: &Lab) {
+    /// Answers the clients whose commands have ended.
+    pub fn answer_ended(&mut self, lab: &Lab) {
         let over =
             |w: &Waiting| w.ops.as_ref().is_some_and(|ops| ops.iter().all(|id| !lab.shared.ops.contains_key(id)));
-        let done: Vec<u64> = self.waiting.iter().filter(|(_, w)| over(w)).map(|(number, _)| *number).collect();
-        for waiting in done.into_iter().filter_map(|number| self.waiting.remove(&number)) {
+        for (_, waiting) in self.waiting.extract_if(.., |_, waiting| over(waiting)) {
             let reply = reply(lab, &waiting);
-            drop(waiting.reply.send(reply));
+            waiting.asked.answer(reply);
         }
     }
 
     /// Sends the notes to the clients that follow them, if they have changed.
-    pub fn tell(&self, now: Option<Notes>) {
-        self.notes.send_if_modified(|told| {
-            let changed = *told != now;
-            *told = now;
-            changed
-        });
+    pub fn send_notes(&self, notes: Option<Notes>) {
+        self.notes.send_if_modified(|sent| std::mem::replace(sent, notes) != *sent);
     }
 }
 
@@ -305,20 +296,20 @@ impl Drop for CommandSocket {
 
 fn reply(lab: &Lab, waiting: &Waiting) -> Reply {
     let ops = waiting.ops.as_deref().unwrap_or_default();
-    let told = lab.shared.journal.since(waiting.from).filter(|entry| matches!(entry.who, Who::Lab | Who::Outside));
-    let journal = told.map(|entry| crate::app::print::line(entry).trim_end().to_owned()).collect();
+    let entries = lab.shared.journal.since(waiting.from).filter(|entry| matches!(entry.who, Who::Lab | Who::Outside));
+    let journal = entries.map(|entry| print::line(entry).trim_end().to_owned()).collect();
     let answers: Vec<_> = ops.iter().filter_map(|id| lab.shared.answers.get(id)).collect();
     let failed = ops.iter().find_map(|id| lab.shared.ended.get(id).cloned().flatten());
     let refused =
         answers.iter().find_map(|a| a.error.as_ref()).map(|(state, text)| format!("SQLSTATE {state}: {text}"));
     let error = failed.or(refused).or_else(|| broken(lab.first(), &waiting.command));
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "NULL".to_owned());
-    let table = answers.into_iter().filter(|a| !a.columns.is_empty());
-    let rows = table.flat_map(|answer| {
-        let rows = answer.rows.iter().map(|row| row.iter().map(text).collect());
-        std::iter::once(answer.columns.clone()).chain(rows).collect::<Vec<_>>()
-    });
-    Reply { ok: error.is_none(), journal, rows: rows.collect(), error }
+    let mut rows = Vec::new();
+    for answer in answers.into_iter().filter(|a| !a.columns.is_empty()) {
+        rows.push(answer.columns.clone());
+        rows.extend(answer.rows.iter().map(|row| row.iter().map(text).collect()));
+    }
+    Reply { ok: error.is_none(), journal, rows, error }
 }
 
 /// A `verify` that finds a broken promise has failed.
@@ -333,10 +324,7 @@ fn broken(model: Model, command: &Command) -> Option<String> {
 fn make_private(folder: &Path) -> io::Result<()> {
     // Only this folder is private: the servers' users need others in the state folder.
     fs::create_dir_all(folder.parent().unwrap_or(folder))?;
-    DirBuilder::new().mode(0o700).create(folder).or_else(|why| match why.kind() {
-        io::ErrorKind::AlreadyExists => Ok(()),
-        _ => Err(why),
-    })?;
+    files::ignoring(io::ErrorKind::AlreadyExists, DirBuilder::new().mode(0o700).create(folder))?;
     let meta = fs::symlink_metadata(folder)?;
     if !meta.is_dir() || meta.uid() != geteuid().as_raw() {
         return Err(io::Error::other(format!("{} isn't this user's own folder", folder.display())));
@@ -351,11 +339,7 @@ pub fn line(value: &impl Serialize) -> String {
 
 async fn listen(listener: UnixListener, service: Service) {
     let permits = Arc::new(Semaphore::new(GUESTS));
-    loop {
-        let client = tokio::select! {
-            () = service.stop.cancelled() => return,
-            come = listener.accept() => come,
-        };
+    while let Some(client) = service.stop.run_until_cancelled(listener.accept()).await {
         let (Ok((stream, _)), Ok(permit)) = (client, Arc::clone(&permits).try_acquire_owned()) else {
             // Too many clients, or no file descriptors left: the client may try again, and this loop must not spin.
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -364,9 +348,8 @@ async fn listen(listener: UnixListener, service: Service) {
         let service = service.clone();
         tokio::spawn(async move {
             let stop = service.stop.clone();
-            tokio::select! {
-                () = stop.cancelled() => {}
-                served = serve(stream, service) => if let Err(error) = served { tracing::debug!(%error, "a guest of the socket") },
+            if let Some(Err(error)) = stop.run_until_cancelled(serve(stream, service)).await {
+                tracing::debug!(%error, "a guest of the socket");
             }
             drop(permit);
         });
@@ -386,48 +369,42 @@ async fn serve(stream: UnixStream, mut service: Service) -> io::Result<()> {
         return Ok(());
     }
     say(&mut out, &service.head).await?;
-    let refused = match understood(&first) {
-        Ok(Ask::Notes) => return tell(&mut out, &mut service.notes).await,
-        Ok(Ask::Do(text)) => match text.parse() {
-            Ok(wish) => return act(&mut out, &service, wish).await,
-            Err(why) => why,
-        },
-        Ok(Ask::Paste(text)) => return act(&mut out, &service, Wish::Press(KeyInput::Paste(text))).await,
-        Ok(Ask::Press(key)) => match key.parse() {
-            Ok(key) => return act(&mut out, &service, Wish::Press(KeyInput::Key(key))).await,
-            Err(why) => why,
-        },
-        Err(why) => why,
+    let action = match understood(&first) {
+        Ok(Ask::Notes) => return stream_notes(&mut out, &mut service.notes).await,
+        Ok(Ask::Do(text)) => text.parse(),
+        Ok(Ask::Paste(text)) => Ok(Action::Press(KeyInput::Paste(text))),
+        Ok(Ask::Press(key)) => key.parse().map(KeyInput::Key).map(Action::Press),
+        Err(why) => Err(why),
     };
-    say(&mut out, &line(&Said::Refused(refused))).await
+    let action = match action {
+        Ok(action) => action,
+        Err(why) => return say(&mut out, &line(&Said::Refused(why))).await,
+    };
+    let (reply, answer) = oneshot::channel();
+    let asked = service.requests.send(Asked { action, reply }).await;
+    // If the lab has ended, the closed connection tells the client.
+    let (Ok(()), Ok(reply)) = (asked, answer.await) else { return Ok(()) };
+    say(&mut out, &line(&Said::Done(reply))).await
 }
 
 fn understood(first: &[u8]) -> Result<Ask, String> {
-    let value: serde_json::Value =
-        serde_json::from_slice(first).map_err(|_| "this is no request of replab's".to_owned())?;
-    match value.get("replab_socket").and_then(serde_json::Value::as_u64) {
-        Some(VERSION) => {}
-        Some(other) => return Err(other_version(other)),
-        None => return Err("this is no request of replab's".to_owned()),
-    }
-    let request: Request = serde_json::from_value(value).map_err(|why| format!("this can't be asked for: {why}"))?;
+    let request = of_this_version(first, "this is no request of replab's")?;
+    let request: Request = serde_json::from_value(request).map_err(|why| format!("this can't be asked for: {why}"))?;
     Ok(request.ask)
 }
 
-/// The error about another protocol version, for either side.
-pub fn other_version(other: u64) -> String {
-    format!("version {other} of the lab's socket is not known here, only {VERSION}: use the replab that opened the lab")
+/// The first line of either side, if it has this version of the protocol. `foreign` is the error for a line without any version.
+pub fn of_this_version(first: &[u8], foreign: &str) -> Result<Value, String> {
+    let value: Value = serde_json::from_slice(first).map_err(|_| foreign)?;
+    match value["replab_socket"].as_u64().ok_or(foreign)? {
+        VERSION => Ok(value),
+        other => Err(format!(
+            "version {other} of the lab's socket is not known here, only {VERSION}: use the replab that opened the lab"
+        )),
+    }
 }
 
-async fn act(out: &mut OwnedWriteHalf, service: &Service, wish: Wish) -> io::Result<()> {
-    let (reply, answer) = oneshot::channel();
-    let asked = service.requests.send(Asked { wish, reply }).await;
-    // If the lab has ended, the closed connection tells the client.
-    let (Ok(()), Ok(reply)) = (asked, answer.await) else { return Ok(()) };
-    say(out, &line(&Said::Done(reply))).await
-}
-
-async fn tell(out: &mut OwnedWriteHalf, notes: &mut watch::Receiver<Option<Notes>>) -> io::Result<()> {
+async fn stream_notes(out: &mut OwnedWriteHalf, notes: &mut watch::Receiver<Option<Notes>>) -> io::Result<()> {
     notes.mark_changed();
     while notes.changed().await.is_ok() {
         let now = notes.borrow_and_update().clone();

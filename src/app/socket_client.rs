@@ -3,16 +3,16 @@
 use std::path::Path;
 use std::time::Duration;
 
-use color_eyre::eyre::{Result, WrapErr};
+use color_eyre::eyre::{Result, WrapErr, bail};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines, Take};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
-use crate::app::print::{complain, print};
-use crate::app::socket::{self, Ask, Head, Reply, Request, Said, VERSION, Wish, other_version};
+use crate::app::print::{complain, print, print_json};
+use crate::app::socket::{self, Action, Ask, Head, Reply, Request, Said, VERSION};
 use crate::app::{places, signals};
-use crate::cli::{Common, exit};
+use crate::cli::{Common, UsageError, exit};
 use crate::keys;
 use crate::model::safe_text;
 use crate::ui::notes::Notes;
@@ -21,18 +21,6 @@ use crate::ui::notes::Notes;
 const ANSWER: Duration = Duration::from_secs(10);
 /// No lab sends more bytes than this, however long the connection lasts.
 const HEARD_MAX: u64 = 1 << 30;
-
-/// Why no lab was asked: none runs, several do, or the request is wrong. The exit code is that of a wrong argument.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct NotAsked(String);
-
-impl NotAsked {
-    /// An error with this reason.
-    pub fn new(why: String) -> Self {
-        Self(why)
-    }
-}
 
 /// A connection to a running lab.
 #[derive(Debug)]
@@ -56,7 +44,7 @@ impl Line {
             let asked = if is_choice { Self::to(&lab, &path, Ask::Notes).await.ok() } else { None };
             labs.push((lab, path, asked.map_or(String::new(), |line| safe_text(&line.plays))));
         }
-        let (lab, path) = one(wanted, ask == Ask::Notes, labs)?;
+        let (lab, path) = choose_lab(wanted, ask == Ask::Notes, labs)?;
         Self::to(&lab, &path, ask).await
     }
 
@@ -68,7 +56,7 @@ impl Line {
         let mut lines = BufReader::new(input.take(HEARD_MAX)).lines();
         let first = timeout(ANSWER, lines.next_line()).await.wrap_err_with(|| format!("lab {lab} doesn't answer"))?;
         let first = first.wrap_err_with(|| format!("lab {lab} doesn't answer"))?.unwrap_or_default();
-        let head = understood(&first).map_err(|why| NotAsked(format!("lab {lab}: {why}")))?;
+        let head = understood(&first).map_err(|why| UsageError(format!("lab {lab}: {why}")))?;
         let began = head.began.parse().wrap_err("the lab's clock")?;
         Ok(Self { lab: head.lab, plays: head.plays, began, lines, _out: out })
     }
@@ -100,9 +88,13 @@ impl Line {
 }
 
 /// Chooses among the running labs, each given with what it plays.
-fn one<T>(wanted: Option<&str>, notes: bool, mut running: Vec<(String, T, String)>) -> Result<(String, T), NotAsked> {
+fn choose_lab<T>(
+    wanted: Option<&str>,
+    notes: bool,
+    mut running: Vec<(String, T, String)>,
+) -> Result<(String, T), UsageError> {
     if running.is_empty() {
-        return Err(NotAsked("no lab of yours runs; open one first: replab up".to_owned()));
+        return Err(UsageError("no lab of yours runs; open one first: replab up".to_owned()));
     }
     let with_what = |(lab, _, plays): &(String, T, String)| match plays.as_str() {
         "" => lab.clone(),
@@ -113,23 +105,19 @@ fn one<T>(wanted: Option<&str>, notes: bool, mut running: Vec<(String, T, String
     let at = match (wanted, running.len(), lessons.next(), lessons.next()) {
         (Some(wanted), ..) => {
             let at = running.iter().position(|(lab, ..)| lab == wanted);
-            at.ok_or_else(|| NotAsked(format!("no lab {} runs; there is: {all}", safe_text(wanted))))?
+            at.ok_or_else(|| UsageError(format!("no lab {} runs; there is: {all}", safe_text(wanted))))?
         }
         (None, 1, ..) => 0,
         (None, _, Some((at, _)), None) if notes => at,
-        _ => return Err(NotAsked(format!("several labs run: {all}; say which one: --lab {}", running[0].0))),
+        _ => return Err(UsageError(format!("several labs run: {all}; say which one: --lab {}", running[0].0))),
     };
     let (lab, path, _) = running.swap_remove(at);
     Ok((lab, path))
 }
 
 fn understood(first: &str) -> Result<Head, String> {
-    let value: serde_json::Value = serde_json::from_str(first).map_err(|_| "it says nothing that is known here")?;
-    match value.get("replab_socket").and_then(serde_json::Value::as_u64) {
-        Some(VERSION) => serde_json::from_value(value).map_err(|why| why.to_string()),
-        Some(other) => Err(other_version(other)),
-        None => Err("it says nothing that is known here".to_owned()),
-    }
+    let head = socket::of_this_version(first.as_bytes(), "it says nothing that is known here")?;
+    serde_json::from_value(head).map_err(|why| why.to_string())
 }
 
 /// Moves the lesson of a lab, or presses a key at its screen. A refusal isn't reported: the notes just stay as they are.
@@ -139,44 +127,34 @@ pub async fn play(lab: &str, ask: Ask) {
     }
 }
 
-/// Sends a request to a lab and returns the whole answer.
-pub async fn ask(lab: Option<&str>, words: &str) -> Result<Reply> {
-    let mut line = Line::open(lab, Ask::Do(words.to_owned())).await?;
+/// Sends a request to a lab. Returns its answer, or the lab's id if the lab ended before it answered.
+async fn request(lab: Option<&str>, words: String) -> Result<Result<Reply, String>> {
+    let mut line = Line::open(lab, Ask::Do(words)).await?;
     match line.next().await {
-        Some(Said::Done(reply)) => Ok(reply),
-        Some(Said::Refused(why)) => Err(NotAsked(safe_text(&why)).into()),
-        Some(Said::Notes(_)) | None => Err(NotAsked(format!("lab {} ended before it answered", line.lab)).into()),
+        Some(Said::Done(reply)) => Ok(Ok(reply)),
+        Some(Said::Refused(why)) => bail!(UsageError(safe_text(&why))),
+        Some(Said::Notes(_)) | None => Ok(Err(line.lab)),
     }
 }
 
+/// Sends a request to a lab and returns the whole answer.
+pub async fn ask(lab: Option<&str>, words: String) -> Result<Reply> {
+    Ok(request(lab, words).await?.map_err(|lab| UsageError(format!("lab {lab} ended before it answered")))?)
+}
+
 /// `replab do`: runs a command in a running lab and waits for its end.
-pub async fn act(common: &Common, lab: Option<&str>, words: &[String]) -> Result<u8> {
+pub async fn act(common: &Common, lab: Option<&str>, mut text: String) -> Result<u8> {
     if common.read_only {
-        return Err(
-            NotAsked("do acts on a lab, and --read-only refuses every act: leave --read-only out".into()).into()
-        );
+        bail!(UsageError("do acts on a lab, and --read-only refuses every act: leave --read-only out".to_owned()));
     }
-    let mut text = words.join(" ");
     if let Some(folder) = keys::ejected(&text) {
         // The lab may run in another working directory.
         text = format!("{} {}", keys::EJECT, std::path::absolute(folder).wrap_err("the folder")?.display());
     }
-    if let Err(why) = text.parse::<Wish>() {
-        return Err(NotAsked(format!("{}: {why}", safe_text(&text))).into());
-    }
-    let mut ended = signals::ended();
-    let asked = async {
-        let mut line = Line::open(lab, Ask::Do(text.clone())).await?;
-        Ok::<_, color_eyre::Report>((line.next().await, line.lab))
-    };
-    let (said, lab) = tokio::select! {
-        asked = asked => asked?,
-        code = &mut ended => return Ok(code),
-    };
-    match said {
-        Some(Said::Done(reply)) => print_reply(common, &reply),
-        Some(Said::Refused(why)) => Err(NotAsked(safe_text(&why)).into()),
-        Some(Said::Notes(_)) | None => {
+    text.parse::<Action>().map_err(|why| UsageError(format!("{}: {why}", safe_text(&text))))?;
+    match signals::unless_ended(request(lab, text), &mut signals::ended()).await? {
+        Ok(reply) => print_reply(common, &reply),
+        Err(lab) => {
             complain(&format!("lab {lab} ended before it was done"))?;
             Ok(exit::FAILED)
         }
@@ -184,17 +162,13 @@ pub async fn act(common: &Common, lab: Option<&str>, words: &[String]) -> Result
 }
 
 fn print_reply(common: &Common, reply: &Reply) -> Result<u8> {
-    let mut text = String::new();
     if common.json {
-        text = serde_json::to_string_pretty(reply)? + "\n";
+        print_json(reply)?;
     } else {
-        if !common.quiet {
-            text.extend(reply.journal.iter().map(|line| safe_text(line) + "\n"));
-        }
+        let journal = reply.journal.iter().filter(|_| !common.quiet).map(|line| safe_text(line) + "\n");
         let cells = |row: &Vec<String>| row.iter().map(|value| safe_text(value)).collect::<Vec<_>>().join("\t") + "\n";
-        text.extend(reply.rows.iter().map(cells));
+        print(&journal.chain(reply.rows.iter().map(cells)).collect::<String>())?;
     }
-    print(&text)?;
     if let Some(why) = &reply.error {
         complain(&safe_text(why))?;
     }
@@ -215,7 +189,7 @@ mod tests {
             ids.iter().map(lab).collect::<Vec<_>>()
         };
         let found =
-            |wanted: Option<&str>, notes: bool, ids: &[&str]| one(wanted, notes, labs(ids)).map(|(lab, ())| lab);
+            |wanted: Option<&str>, notes: bool, ids: &[&str]| choose_lab(wanted, notes, labs(ids)).map(|(lab, ())| lab);
         let why = |wanted: Option<&str>, ids: &[&str]| found(wanted, false, ids).unwrap_err().to_string();
         assert_eq!(found(None, false, &["a"]).unwrap(), "a");
         assert_eq!(found(Some("b"), false, &["a", "b"]).unwrap(), "b");

@@ -1,20 +1,19 @@
 //! Job control: the program stops at SIGTSTP (Ctrl-Z) and goes on at SIGCONT. A screen restores the terminal before and takes it again after.
 //! SIGSTOP can't be caught, but the SIGCONT after it can.
 
-use std::future::pending;
 use std::io;
 use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
-use tokio::signal::unix::{Signal as Stream, SignalKind, signal};
 
+use crate::app::signals::Listener;
 #[cfg(target_os = "linux")]
 use crate::runtime::owner::Stat;
 
 /// Whether a screen has the terminal, and must restore it before a stop.
 static TAKEN: AtomicBool = AtomicBool::new(false);
-static LOOKS_AFTER: Once = Once::new();
+static WATCHER: Once = Once::new();
 
 /// What a screen must do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,24 +26,23 @@ pub enum Job {
 
 /// The signals of job control, while a screen has the terminal.
 pub struct Jobs {
-    stop: Option<Stream>,
-    go_on: Option<Stream>,
+    stop: Listener,
+    go_on: Listener,
 }
 
 impl Jobs {
     /// From here on a screen has the terminal. Must be called inside a tokio runtime.
     pub fn begin() -> Self {
         TAKEN.store(true, Ordering::SeqCst);
-        LOOKS_AFTER.call_once(|| drop(tokio::spawn(stop_without_a_screen())));
-        let [stop, go_on] = [Signal::TSTP, Signal::CONT].map(listen);
-        Self { stop, go_on }
+        WATCHER.call_once(|| drop(tokio::spawn(stop_without_a_screen())));
+        Self { stop: Listener::new(Signal::TSTP), go_on: Listener::new(Signal::CONT) }
     }
 
     /// The next signal. Cancel safe.
     pub async fn next(&mut self) -> Job {
         tokio::select! {
-            () = come(&mut self.stop) => Job::Stop,
-            () = come(&mut self.go_on) => Job::GoOn,
+            () = self.stop.next() => Job::Stop,
+            () = self.go_on.next() => Job::GoOn,
         }
     }
 }
@@ -55,22 +53,11 @@ impl Drop for Jobs {
     }
 }
 
-fn listen(which: Signal) -> Option<Stream> {
-    signal(SignalKind::from_raw(which.as_raw())).ok()
-}
-
-async fn come(stream: &mut Option<Stream>) {
-    match stream {
-        Some(stream) => drop(stream.recv().await),
-        None => pending().await,
-    }
-}
-
 /// Once tokio listens to SIGTSTP, the signal no longer stops the process by itself, not even between two screens.
 async fn stop_without_a_screen() {
-    let mut stream = listen(Signal::TSTP);
+    let mut signal = Listener::new(Signal::TSTP);
     loop {
-        come(&mut stream).await;
+        signal.next().await;
         if !TAKEN.load(Ordering::SeqCst) {
             drop(stop());
         }
@@ -78,9 +65,9 @@ async fn stop_without_a_screen() {
 }
 
 /// Stops the whole job as Ctrl-Z does, including a program that started this one in it (`cargo run`). Returns why it can't, if so.
-pub fn ask() -> io::Result<Option<&'static str>> {
+pub fn stop_job() -> io::Result<Option<&'static str>> {
     if !can_go_on() {
-        return Ok(Some(NOBODY));
+        return Ok(Some("replab can't be suspended here: no shell started it that could continue it"));
     }
     kill_current_process_group(Signal::TSTP)?;
     Ok(None)
@@ -90,8 +77,6 @@ pub fn ask() -> io::Result<Option<&'static str>> {
 pub fn stop() -> io::Result<()> {
     if can_go_on() { Ok(kill_process(getpid(), Signal::STOP)?) } else { Ok(()) }
 }
-
-const NOBODY: &str = "replab can't be suspended here: no shell started it that could continue it";
 
 /// Whether a shell could continue this job: a parent of it is in the same session and in another job. POSIX calls a process group without one
 /// orphaned: that of `xterm -e replab`, or of the first process of a container. Only this process's own ancestors are looked at.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::app::setup::Needs;
+use crate::app::setup::{Ground, Needs};
 use crate::app::{chaos, exam};
 use crate::cli::Common;
-use crate::model::lab::messages::WriterPlan;
+use crate::model::lab::messages::{Opening, WriterPlan};
 use crate::model::lessons::script::Script;
 use crate::model::nodes::topology::Topology;
 use crate::scenario::{self, Edition, LoadError, Scenario};
@@ -17,11 +17,17 @@ pub(super) struct Wanted {
     pub by_version: BTreeMap<u32, Script>,
     pub script: Option<Script>,
     pub writer: WriterPlan,
-    pub chaos: Option<chaos::Orders>,
+    pub purpose: Purpose,
+}
+
+pub(super) enum Purpose {
+    /// A sandbox or a lesson.
+    Learning,
+    Chaos(chaos::Orders),
     /// The lab serves this program alone and ends with it.
-    pub program: Option<Vec<String>>,
+    Program(Vec<String>),
     /// The same for an exam.
-    pub exam: Option<exam::Exam>,
+    Exam(exam::Exam),
 }
 
 impl Wanted {
@@ -32,15 +38,13 @@ impl Wanted {
             by_version: BTreeMap::new(),
             script: None,
             writer: WriterPlan::default(),
-            chaos: None,
-            program: None,
-            exam: None,
+            purpose: Purpose::Learning,
         }
     }
 
     /// A lab whose own clients don't write.
-    pub(super) fn for_program(topology: Topology) -> Self {
-        Self { writer: WriterPlan { paused: true, ..WriterPlan::default() }, ..Self::sandbox(topology) }
+    pub(super) fn for_program(topology: Topology, purpose: Purpose) -> Self {
+        Self { writer: WriterPlan { paused: true, ..WriterPlan::default() }, purpose, ..Self::sandbox(topology) }
     }
 
     pub(super) fn lesson(common: &Common, name: &str) -> Result<Self, LoadError> {
@@ -60,11 +64,35 @@ impl Wanted {
         Ok(Self { by_version: scenario.by_version.clone(), ..Self::played(scenario) })
     }
 
-    pub(super) fn played(scenario: Scenario) -> Self {
+    fn played(scenario: Scenario) -> Self {
         let Scenario { topology, script, writer, requires, .. } = scenario;
         let links = script.faults_links(&topology);
         let (freezer, shares) = (script.freezes(), script.shares_processors());
         let needs = Needs { least: requires.max(topology.least()), freezer, links, shares };
         Self { needs, script: Some(script), writer, ..Self::sandbox(topology) }
+    }
+
+    /// A scenario that replab itself has written.
+    pub(super) fn generated(name: &str, text: &str) -> color_eyre::Result<Self> {
+        Ok(Self::played(scenario::parse(name, text)?))
+    }
+
+    /// The first message of the lab, with the lesson's edition for this major version of PostgreSQL. `by_hand`: a learner plays it.
+    pub(super) fn opening(&self, common: &Common, ground: &Ground, major: u32, by_hand: bool) -> Opening {
+        let edition = self.by_version.range(..=major).next_back().or(self.by_version.first_key_value());
+        let mut script = edition.map(|(_, script)| script).or(self.script.as_ref()).cloned();
+        if let Some(script) = &mut script {
+            script.by_hand = by_hand;
+        }
+        Opening {
+            lab: ground.lab.clone(),
+            runtime: ground.kind.to_owned(),
+            source: ground.source.clone(),
+            topology: self.topology.clone(),
+            script,
+            read_only: common.read_only,
+            writer: self.writer.clone(),
+            disk_floor: common.disk_floor,
+        }
     }
 }

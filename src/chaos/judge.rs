@@ -6,7 +6,7 @@
 //! - No node has a row that no client tried to write.
 //! - All nodes have the same rows: "streaming" alone proves nothing.
 
-use crate::model::work::verdict::{Verdict, Verification};
+use crate::model::work::verdict::Verdict;
 use crate::model::{Model, Stamp};
 
 /// What is wrong, by the verification that was asked for at `since`; empty when all is well.
@@ -28,27 +28,20 @@ pub fn findings(model: Model, since: Stamp) -> Vec<String> {
     if v.pending > 0 {
         found.push(format!("{} writes were still under way when the nodes were read", v.pending));
     }
-    found.extend(node_findings(v));
-    found
-}
-
-fn node_findings(v: &Verification) -> Vec<String> {
     let primary = v.primary.as_ref().map_or("the primary", |p| p.as_str());
-    let one = |(name, tally): (&crate::model::NodeName, &crate::model::work::verdict::NodeTally)| match &tally
-        .unreadable
-    {
+    found.extend(v.nodes.iter().filter_map(|(name, tally)| match &tally.unreadable {
         Some(why) => Some(format!("{name} could not be read: {why}")),
         None if tally.apart > 0 => Some(format!("{name} streams, and differs from {primary} by {} rows", tally.apart)),
         None => None,
-    };
-    v.nodes.iter().filter_map(one).collect()
+    }));
+    found
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::model::Lab;
-    use crate::model::work::verdict::NodeTally;
+    use crate::model::work::verdict::{NodeTally, Verification};
 
     fn model(change: impl FnOnce(&mut Lab, &mut Verification)) -> Lab {
         let tally = |present| NodeTally { rows: present, present, ..NodeTally::default() };

@@ -1,7 +1,8 @@
 //! The kinds of faults, one row each, as commands of the lab. Whether the lab accepts such a command by then is up to `admit`.
 
 use super::dice::Dice;
-use super::{Act, Cast};
+use super::{Act, Cast, command};
+use crate::model::NodeName;
 
 /// A kind of fault.
 #[derive(Debug)]
@@ -12,7 +13,8 @@ pub struct Kind {
     pub help: &'static str,
     /// Whether it may change the primary: a round has at most one such kind, because a durability promise covers the loss of one primary.
     pub moves: bool,
-    plan: fn(&mut Dice, &Cast) -> Vec<Act>,
+    /// Its commands for one round.
+    pub(super) plan: fn(&mut Dice, &Cast) -> Vec<Act>,
 }
 
 macro_rules! kinds {
@@ -53,11 +55,6 @@ impl Kind {
     pub fn freezes(&self) -> bool {
         matches!(self.name, "freeze" | "failover" | "auto")
     }
-
-    /// Its commands for one round.
-    pub fn plan(&self, dice: &mut Dice, cast: &Cast) -> Vec<Act> {
-        (self.plan)(dice, cast)
-    }
 }
 
 fn now(text: String) -> Act {
@@ -66,8 +63,7 @@ fn now(text: String) -> Act {
 
 /// A command after a pause; it is repeated for `patience_ms` while the lab refuses it.
 fn soon(text: String, after_ms: u64, patience_ms: u64) -> Act {
-    let command = text.parse().unwrap_or_else(|e| unreachable!("`{text}` is a command: {e}"));
-    Act { after_ms, patience_ms, command }
+    Act { after_ms, patience_ms, command: command(&text) }
 }
 
 fn standby<'a>(dice: &mut Dice, cast: &'a Cast) -> &'a str {
@@ -99,8 +95,11 @@ fn cut(dice: &mut Dice, cast: &Cast) -> Vec<Act> {
 
 fn several(dice: &mut Dice, cast: &Cast) -> String {
     let count = dice.between(2, cast.standbys.len().max(2) as u64) as usize;
-    let some = dice.some(&cast.standbys, count);
-    some.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+    spaced(&dice.some(&cast.standbys, count))
+}
+
+fn spaced(names: &[NodeName]) -> String {
+    names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(" ")
 }
 
 fn slow(dice: &mut Dice, cast: &Cast) -> Vec<Act> {
@@ -111,11 +110,10 @@ fn slow(dice: &mut Dice, cast: &Cast) -> Vec<Act> {
 }
 
 fn primary_fault(dice: &mut Dice, cast: &Cast) -> String {
-    let all = || cast.standbys.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
     match dice.below(5) {
         0 => format!("freeze {}", cast.primary),
         1 => format!("isolate {}", cast.primary),
-        2 => format!("cut {} | {}", cast.primary, all()),
+        2 => format!("cut {} | {}", cast.primary, spaced(&cast.standbys)),
         _ => format!("kill {}", cast.primary),
     }
 }
@@ -126,7 +124,7 @@ fn failover(dice: &mut Dice, cast: &Cast) -> Vec<Act> {
 
 fn auto(dice: &mut Dice, cast: &Cast) -> Vec<Act> {
     let timeout = dice.pick(&["300ms", "500ms", "1s"]).copied().unwrap_or("1s");
-    let watch = soon(format!("auto-failover on timeout {timeout}"), 0, 0);
+    let watch = now(format!("auto-failover on timeout {timeout}"));
     // The detector must have seen the primary well once.
     vec![watch, soon(primary_fault(dice, cast), dice.between(400, 900), 0)]
 }

@@ -63,13 +63,8 @@ fn bring_back(model: Model, node: &Node, primary: &NodeName, still_ms: u64) -> O
         // It was a primary, or an earlier return failed.
         _ if !is_standby(node) || node.forked_told || model.has_diverged(node) => rejoin(),
         _ if node.state != NodeState::Running => rejoin(),
-        Some(up) if up == primary => {
-            if still_ms >= STUCK_MS && !streams(model, node) {
-                rejoin()
-            } else {
-                None
-            }
-        }
+        Some(up) if up == primary && still_ms >= STUCK_MS && !streams(model, node) => rejoin(),
+        Some(up) if up == primary => None,
         _ => Some(MemberCommand::Follow { standby: node.name.clone(), upstream: primary.clone() }.into()),
     }
 }
@@ -102,7 +97,7 @@ pub fn whole(model: Model, since: Stamp) -> Result<(), String> {
                 return Err(format!("{name} doesn't follow {}", primary.name));
             }
             (Role::Standby, false) if !streams(model, node) => {
-                return Err(format!("{name} doesn't stream from {}: {}", primary.name, word(model, node)));
+                return Err(format!("{name} doesn't stream from {}: {}", primary.name, link_in_words(model, node)));
             }
             (Role::Standby, false) if Some(sample.timeline) != timeline => {
                 return Err(format!("{name} is on timeline {}, and not on that of {}", sample.timeline, primary.name));
@@ -113,7 +108,7 @@ pub fn whole(model: Model, since: Stamp) -> Result<(), String> {
     Ok(())
 }
 
-fn word(model: Model, node: &Node) -> String {
+fn link_in_words(model: Model, node: &Node) -> String {
     match model.rung(node).link {
         Link::Connected(state) => state.to_string(),
         Link::LastKnown { state, ms } => format!("last known as {state} {ms} ms ago"),

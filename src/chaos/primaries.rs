@@ -3,6 +3,7 @@
 //! do that: the lab has to find these rows, and to give both servers one copy. Which writes conflict is up to the cluster.
 
 use crate::chaos::dice::Dice;
+use crate::chaos::{FAULTS, command, with_settings};
 use crate::model::commands::{Command, Rate};
 use crate::model::lab::messages::WriterPlan;
 use crate::model::nodes::topology::Topology;
@@ -16,7 +17,6 @@ const ROUND_MS: u64 = 8_000;
 const WITHIN_MS: u64 = 30_000;
 /// Milliseconds after each fault.
 const HOLD_MS: (u64, u64) = (300, 1_500);
-const FAULTS: (u64, u64) = (1, 3);
 
 /// The faults; `{a}` and `{b}` are two of the primaries.
 const KINDS: [&str; 9] = [
@@ -33,16 +33,10 @@ const KINDS: [&str; 9] = [
 
 /// A scenario with so many primaries, each with so many standbys, that takes about `length_ms`.
 pub fn draft(seed: u64, (primaries, followers): (usize, usize), length_ms: u64) -> Draft {
-    let mut topology = Topology::with_primaries(primaries, followers);
-    topology.settings.extend(crate::chaos::SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let topology = with_settings(Topology::with_primaries(primaries, followers));
     let names: Vec<String> = topology.groups().into_iter().flatten().map(|group| group.to_string()).collect();
-    let mut entries = Vec::new();
-    for name in &names {
-        entries.push(arrives(name, names.len()));
-    }
-    let mixes =
-        names.iter().map(|name| command(&format!("mix {} by {name}", Mix { updates: 30, deletes: 5, rows: 50 })));
-    entries.push(must(mixes.collect()));
+    let mut entries: Vec<Entry> = names.iter().map(|name| arrives(name, names.len())).collect();
+    entries.push(by_each(&format!("mix {}", Mix { updates: 30, deletes: 5, rows: 50 }), &names));
     for number in 1..=u32::try_from(length_ms.div_ceil(ROUND_MS)).unwrap_or(u32::MAX).clamp(1, 25) {
         round(&mut entries, &mut Dice::new(seed, number), number, &names);
     }
@@ -68,9 +62,9 @@ fn round(entries: &mut Vec<Entry>, dice: &mut Dice, number: u32, names: &[String
     }
     entries.push(must(vec![Command::HEAL]));
     entries.extend(names.iter().map(|name| arrives(name, names.len())));
-    entries.push(must(names.iter().map(|name| command(&format!("pause by {name}"))).collect()));
-    let (first, others) = names.split_first().map_or((None, &[][..]), |(first, others)| (Some(first), others));
-    for (first, other) in first.into_iter().flat_map(|first| others.iter().map(move |other| (first, other))) {
+    entries.push(by_each("pause", names));
+    let first = &names[0];
+    for other in &names[1..] {
         entries.push(must(vec![command(&format!("diff {first} {other}"))]));
         entries.push(Entry::Expect("copies != unknown".to_owned()));
         entries.push(must(vec![command(&format!("resolve {first} {other} keep {first}"))]));
@@ -82,7 +76,7 @@ fn round(entries: &mut Vec<Entry>, dice: &mut Dice, number: u32, names: &[String
             entries.push(Entry::Expect(condition.replace('@', name)));
         }
     }
-    entries.push(must(names.iter().map(|name| command(&format!("resume by {name}"))).collect()));
+    entries.push(by_each("resume", names));
 }
 
 fn fault(dice: &mut Dice, names: &[String]) -> Option<String> {
@@ -100,8 +94,9 @@ fn must(commands: Vec<Command>) -> Entry {
     Entry::Do { commands, together: false, may_fail: false }
 }
 
-fn command(text: &str) -> Command {
-    text.parse().unwrap_or_else(|e| unreachable!("`{text}` is a command: {e}"))
+/// A command for the writer of each group.
+fn by_each(words: &str, groups: &[String]) -> Entry {
+    must(groups.iter().map(|group| command(&format!("{words} by {group}"))).collect())
 }
 
 #[cfg(test)]

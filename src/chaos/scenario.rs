@@ -114,11 +114,8 @@ impl Diary {
 impl Cast {
     fn plan(&self) -> Vec<NodePlan> {
         let primary = NodePlan::of(self.primary.clone());
-        let standby = |name: &crate::model::NodeName| NodePlan {
-            upstream: Some(self.primary.clone()),
-            ..NodePlan::of(name.clone())
-        };
-        std::iter::once(primary).chain(self.standbys.iter().map(standby)).collect()
+        let standby = |name| NodePlan { upstream: Some(self.primary.clone()), ..NodePlan::of(name) };
+        std::iter::once(primary).chain(self.standbys.iter().cloned().map(standby)).collect()
     }
 }
 

@@ -29,8 +29,8 @@ pub enum Opens {
     Lesson(String),
     /// A recording, by its path.
     Recording(String),
-    /// A lab that an earlier run left, by its id: to be removed.
-    Leftover(String),
+    /// What earlier labs left: to be removed.
+    Leftovers,
 }
 
 /// An entry of the menu.

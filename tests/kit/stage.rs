@@ -14,7 +14,7 @@ use super::way::Way;
 use bollard::exec::{CreateExecOptions, StartExecOptions};
 use replab::app::plain::{self, Manner};
 use replab::app::recorder::{Recorder, Shelf};
-use replab::app::session::{Came, Session, TICK};
+use replab::app::session::{Session, TICK};
 use replab::app::signals;
 use replab::model::basics::ids::OpId;
 use replab::model::commands::admit::admit;
@@ -197,7 +197,7 @@ impl<R: Runtime> Stage<R> {
             }
             assert!(Instant::now() < end, "waited in vain for {what}\n{}", self.journal());
             tokio::select! {
-                came = self.session.next() => assert_ne!(came, Came::Nothing, "the lab ended"),
+                _ = self.session.next() => {}
                 _ = clock.tick() => self.session.take(Msg::Tick),
             }
         }
@@ -215,7 +215,7 @@ impl<R: Runtime> Stage<R> {
         loop {
             tokio::select! {
                 done = &mut work => return done,
-                came = self.session.next() => assert_ne!(came, Came::Nothing, "the lab ended"),
+                _ = self.session.next() => {}
                 _ = clock.tick() => self.session.take(Msg::Tick),
             }
             look(self.session.model.first());
@@ -395,7 +395,7 @@ impl<R: Runtime> Stage<R> {
     /// Plays on as `up --headless` does, until the run is over; its exit code. Nothing of the lab may be left then.
     pub async fn play_on(self) -> u8 {
         let lab = self.session.model.shared.lab.clone();
-        let manner = Manner { quiet: true, headless: true, ..Manner::default() };
+        let manner = Manner::silent();
         let mut ended: signals::Ended = Box::pin(std::future::pending());
         let played = tokio::time::timeout(DEADLINE, plain::play(self.session, &manner, &mut ended)).await;
         let code = played.expect("it comes to an end").unwrap();

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 use crate::kit::house::{Ground, House};
 use crate::kit::stage::Stage;
 use ratatui::buffer::Buffer;
-use replab::app::past::told;
+use replab::app::past::position;
 use replab::model::Stamp;
 use replab::model::lab::messages::WriterPlan;
 use replab::model::nodes::topology::Topology;
@@ -42,7 +42,7 @@ fn screen(at: Stamp, playing: bool) -> Buffer {
     let mut player = Player::new();
     player.seek(&reel, &film, at).unwrap();
     let mut view = View { size: SIZE, medium: Medium::Film, ..View::new(ColourMode::Full, Shade::Dark) };
-    view.past = Some(told(&reel, at, playing, PACE, false));
+    view.past = Some(position(&reel, at, playing, PACE, false));
     ui::picture(&player.model, &view)
 }
 

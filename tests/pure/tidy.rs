@@ -72,7 +72,9 @@ fn imports_run_downward() {
 
 #[test]
 fn each_outside_thing_is_known_to_its_rooms_only() {
-    let rules: [(&str, &[&str]); 5] = [
+    let rules: [(&str, &[&str]); 7] = [
+        ("runtime::docker", &["runtime", "app/setup"]),
+        ("runtime::process", &["runtime", "app/setup"]),
         ("ratatui", &["ui", "app"]),
         ("crossterm", &["keys", "app"]),
         ("bollard", &["runtime/docker"]),

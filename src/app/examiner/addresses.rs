@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::cluster::Cluster;
-use crate::app::client_programs::{add_password, of_node, variables_and_journal};
+use crate::app::client_programs::{add_password, of_node, value_of, variables_and_journal};
 use crate::model::nodes::sample::NodeState;
 use crate::model::{Group, Lab, Node, NodeName, Stage};
 use crate::pg::sql::{DATABASE, LESSON_ROLE};
@@ -30,7 +30,7 @@ impl Addresses {
         let (lab, wire) = (cluster.lab(), Arc::new(Wire::new(functions.to_vec())));
         let nodes: Vec<_> =
             lab.groups.iter().flat_map(Group::names).map(|name| (of_node(name.as_str()), name.clone())).collect();
-        let address = |variable: &str| variables.iter().find(|(name, _)| name == variable)?.1.parse().ok();
+        let address = |variable: &str| value_of(&variables, variable)?.parse().ok();
         wire.network.send_modify(|network| {
             network.nodes =
                 nodes.iter().filter_map(|(variable, name)| Some((name.clone(), address(variable)?))).collect();

@@ -7,6 +7,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use crate::app::socket_client;
+use crate::model::commands::{Command, Sql};
 use crate::model::lab::messages::Msg;
 use crate::model::work::exam::{Grade, Trial};
 use crate::model::{Lab, Node, NodeName};
@@ -30,16 +31,21 @@ impl Cluster {
     }
 
     /// Runs a command to its end. The next state shows what it did.
-    pub(super) async fn ask(&self, command: &str) -> Result<(), String> {
-        let reply = socket_client::ask(Some(&self.lab().shared.lab), command).await.map_err(|why| why.to_string())?;
-        reply.error.map_or(Ok(()), Err)?;
-        let done = self.lab().shared.now;
-        self.until("the next tick", |lab| lab.shared.now > done).await
+    pub(super) async fn ask(&self, command: impl Into<Command>) -> Result<(), String> {
+        let reply = socket_client::ask(Some(&self.lab().shared.lab), command.into().to_string()).await;
+        reply.map_err(|why| why.to_string())?.error.map_or(Ok(()), Err)?;
+        self.next_tick().await
     }
 
     /// The same, with the command in the error.
-    pub(super) async fn order(&self, command: &str) -> Result<(), String> {
-        self.ask(command).await.map_err(|why| format!("the lab could not do `{command}`: {why}"))
+    pub(super) async fn order(&self, command: impl Into<Command>) -> Result<(), String> {
+        let command = command.into();
+        self.ask(command.clone()).await.map_err(|why| format!("the lab could not do `{command}`: {why}"))
+    }
+
+    async fn next_tick(&self) -> Result<(), String> {
+        let now = self.lab().shared.now;
+        self.until("the next tick", |lab| lab.shared.now > now).await
     }
 
     pub(super) async fn until(&self, what: &str, holds: impl Fn(&Lab) -> bool) -> Result<(), String> {
@@ -50,8 +56,7 @@ impl Cluster {
 
     /// Waits until a standby has all that its primary has written by now.
     pub(super) async fn until_replicated(&self, primary: &NodeName, standby: &NodeName) -> Result<(), String> {
-        let asked = self.lab().shared.now;
-        self.until("the next tick", |lab| lab.shared.now > asked).await?;
+        self.next_tick().await?;
         let asked = Some(self.lab().shared.now);
         self.until("a look at the primary", |lab| node(lab, primary).and_then(Node::look_began) >= asked).await?;
         let position = |lab: &Lab, name| Some(node(lab, name)?.sample.as_ref()?.wal);
@@ -59,7 +64,7 @@ impl Cluster {
         self.until(&format!("{standby} to catch up"), |lab| position(lab, standby) >= written).await
     }
 
-    pub(super) async fn tell(&self, trial: Trial, grade: Grade, why: &str) {
+    pub(super) async fn report_grade(&self, trial: Trial, grade: Grade, why: &str) {
         // The lab may be closing.
         drop(self.out.send(Msg::Graded(trial, grade, why.replace('\n', " "))).await);
     }
@@ -67,4 +72,8 @@ impl Cluster {
 
 pub(super) fn node<'a>(lab: &'a Lab, name: &NodeName) -> Option<&'a Node> {
     lab.iter().find_map(|group| group.group.node(name))
+}
+
+pub(super) fn sql_on(node: &NodeName, text: &str) -> Command {
+    Sql { node: node.clone(), session: None, text: text.to_owned() }.into()
 }

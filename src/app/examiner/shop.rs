@@ -7,10 +7,11 @@ use super::addresses::Addresses;
 use super::cluster::Cluster;
 use super::trials::is_whole;
 use super::{Examiner, Stop};
-use crate::app::client_programs::{of_node, postgres_programs};
+use crate::app::client_programs::of_node;
+use crate::app::setup;
 use crate::cli::ExamLimits;
 use crate::exam::TrialReport;
-use crate::model::commands::PRIMARY_HOST;
+use crate::model::commands::{HandoverCommand, PRIMARY_HOST};
 use crate::model::work::exam::{Grade, Trial};
 use crate::relay::tap::PRIMARY;
 
@@ -35,13 +36,13 @@ pub async fn examine(cluster: Cluster, trial: Trial, conninfo: Vec<(String, Stri
             Err(Stop(_, why)) => (Grade::Skipped, why),
         },
     };
-    cluster.tell(trial, grade, &why).await;
+    cluster.report_grade(trial, grade, &why).await;
 }
 
 async fn try_out(cluster: &Cluster, trial: Trial, conninfo: &[(String, String)]) -> Result<TrialReport, Stop> {
     let first = cluster.lab().first().primary.clone();
     let mut addresses = Addresses::open(cluster, &[]).await?;
-    if let Some(programs) = postgres_programs().filter(|programs| programs.path("psql").is_file()) {
+    if let Some(programs) = setup::client_programs().filter(|programs| programs.path("psql").is_file()) {
         let psql = programs.environment().into_iter().chain([("PSQL", programs.path("psql").into())]);
         addresses.variables.extend(psql.map(|(name, value)| (name.to_owned(), value.to_string_lossy().into_owned())));
     }
@@ -51,7 +52,7 @@ async fn try_out(cluster: &Cluster, trial: Trial, conninfo: &[(String, String)])
     examiner.mend().await?;
     drop(examiner);
     if let Some(first) = first.filter(|first| cluster.lab().first().primary.as_ref() != Some(first)) {
-        cluster.order(&format!("switchover {first}")).await?;
+        cluster.order(HandoverCommand::Switchover(first)).await?;
         cluster.until("all standbys to stream", is_whole).await?;
     }
     Ok(report)

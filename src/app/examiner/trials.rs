@@ -5,9 +5,10 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::Examiner;
-use super::cluster::node;
+use super::cluster::{node, sql_on};
 use crate::model::basics::terms::Stream;
-use crate::model::commands::Power;
+use crate::model::commands::{Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, Power};
+use crate::model::network::links::{End, Harm, Which};
 use crate::model::nodes::sample::NodeState;
 use crate::model::replication::status::Link;
 use crate::model::work::exam::Trial;
@@ -64,17 +65,18 @@ impl Examiner<'_> {
                 if cast.is_standby {
                     cluster.until_replicated(old, new).await?;
                 }
-                self.fail_over(&format!("kill {old}"), DETECTION, cast).await?;
+                self.fail_over(Power::Kill.of(old.clone()), DETECTION, cast).await?;
             }
-            Trial::Frozen => self.fail_over(&Power::Freeze.of(old.clone()).to_string(), DETECTION, cast).await?,
+            Trial::Frozen => self.fail_over(Power::Freeze.of(old.clone()), DETECTION, cast).await?,
             Trial::Cut => {
                 self.spring(old, Trap::CutAfterCommit).await?;
-                self.fail_over(&format!("isolate {old}"), DETECTION, cast).await?;
+                let isolate = LinkCommand::Harm(Harm::Cut, Which::Of(End::Node(old.clone())));
+                self.fail_over(isolate.into(), DETECTION, cast).await?;
             }
-            Trial::Outage => self.fail_over(&format!("kill {old}"), self.limits.outage, cast).await?,
-            Trial::Promotion => self.fail_over(&format!("kill {old}"), DETECTION, cast).await?,
+            Trial::Outage => self.fail_over(Power::Kill.of(old.clone()), self.limits.outage, cast).await?,
+            Trial::Promotion => self.fail_over(Power::Kill.of(old.clone()), DETECTION, cast).await?,
             Trial::Switchover => {
-                cluster.order(&format!("switchover {new}")).await?;
+                cluster.order(HandoverCommand::Switchover(new.clone())).await?;
                 cluster.until("the old primary to follow", is_whole).await?;
                 let opened = self.addresses.wire.evidence().opened;
                 sleep(self.limits.ttl).await;
@@ -87,8 +89,8 @@ impl Examiner<'_> {
                     // If no further one comes, the restart meets single statements.
                     drop(self.spring(old, Trap::HoldTransaction).await);
                 }
-                self.end_service(&format!("stop {old}"), DETECTION).await?;
-                cluster.order(&format!("start {old}")).await?;
+                self.end_service(Power::Stop.of(old.clone()), DETECTION).await?;
+                cluster.order(Power::Start.of(old.clone())).await?;
             }
         }
         cluster.until("the primary to answer", |lab| node(lab, new).is_some_and(Node::answers)).await?;
@@ -100,15 +102,15 @@ impl Examiner<'_> {
     async fn fill(&self, primary: &NodeName) -> Result<(), String> {
         let standbys = standbys(&self.cluster.lab(), |_, _| true);
         for standby in &standbys {
-            self.cluster.order(&format!("replay pause {standby}")).await?;
+            self.cluster.order(NodeCommand::PauseReplay(standby.clone())).await?;
         }
         for statement in sql::NO_CONNECTIONS {
-            self.cluster.order(&format!("sql {primary} {statement}")).await?;
+            self.cluster.order(sql_on(primary, statement)).await?;
         }
         sleep(FULL).await;
-        self.cluster.order(&format!("sql {primary} {}", sql::ANY_CONNECTIONS)).await?;
+        self.cluster.order(sql_on(primary, sql::ANY_CONNECTIONS)).await?;
         for standby in &standbys {
-            self.cluster.order(&format!("replay resume {standby}")).await?;
+            self.cluster.order(NodeCommand::ResumeReplay(standby.clone())).await?;
         }
         Ok(())
     }
@@ -123,7 +125,7 @@ impl Examiner<'_> {
         if sprung { Ok(()) } else { Err(format!("the program has stopped writing to {node} before the fault")) }
     }
 
-    async fn end_service(&self, fault: &str, lasts: Duration) -> Result<(), String> {
+    async fn end_service(&self, fault: Command, lasts: Duration) -> Result<(), String> {
         self.cluster.order(fault).await?;
         self.addresses.wire.network.send_modify(|network| network.holds = false);
         sleep(lasts).await;
@@ -131,15 +133,16 @@ impl Examiner<'_> {
     }
 
     /// Without a fence: that would close the connections which the program must give up by itself.
-    async fn fail_over(&self, fault: &str, after: Duration, cast: &Cast) -> Result<(), String> {
+    async fn fail_over(&self, fault: Command, after: Duration, cast: &Cast) -> Result<(), String> {
         self.end_service(fault, after).await?;
         if cast.is_standby {
-            self.cluster.order(&format!("promote {}", cast.new)).await?;
+            self.cluster.order(HandoverCommand::Promote(cast.new.clone())).await?;
             let lab = self.cluster.lab();
             let others: Vec<_> = lab.iter().flat_map(|group| group.group.followers_of(&cast.old)).collect();
             for other in others {
                 // One that was ahead can't follow. It still answers reads, and `mend` brings it back.
-                drop(self.cluster.ask(&format!("follow {} {}", other.name, cast.new)).await);
+                let follow = MemberCommand::Follow { standby: other.name.clone(), upstream: cast.new.clone() };
+                drop(self.cluster.ask(follow).await);
             }
         }
         Ok(())
@@ -150,10 +153,10 @@ impl Examiner<'_> {
         let (cluster, network) = (self.cluster, &self.addresses.wire.network);
         let is_up = |node: &Node| !matches!(node.state, NodeState::Exited(_));
         for name in standbys(&cluster.lab(), |_, node| node.upstream.is_none() && is_up(node)) {
-            cluster.order(&format!("kill {name}")).await?;
+            cluster.order(Power::Kill.of(name)).await?;
         }
         if cluster.lab().iter().any(|group| !group.faults().is_empty()) {
-            cluster.order("heal").await?;
+            cluster.order(Command::HEAL).await?;
         }
         network.send_modify(|network| network.cut = None);
         let is_left = |group: Model, node: &Node| {
@@ -164,7 +167,7 @@ impl Examiner<'_> {
             let is_due = |lab: &Lab| is_whole(lab) || (lab.shared.ops.is_empty() && !standbys(lab, is_left).is_empty());
             cluster.until("all standbys to stream", is_due).await?;
             for name in standbys(&cluster.lab(), is_left) {
-                cluster.order(&format!("rejoin {name}")).await?;
+                cluster.order(MemberCommand::Rejoin { node: name, way: None }).await?;
             }
         }
         let primary = network.borrow().routes[PRIMARY].clone();

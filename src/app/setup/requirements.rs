@@ -5,10 +5,10 @@ use std::path::Path;
 use color_eyre::eyre::Result;
 
 use crate::app::setup::NoPlace;
-use crate::cli::{Common, RuntimeChoice};
+use crate::cli::{Common, RuntimeChoice, UsageError};
 use crate::model::POSTGRES;
 use crate::model::nodes::topology::Topology;
-use crate::runtime::docker::{Image, ImageChoice};
+use crate::runtime::docker::{self, Engine, Image, ImageChoice};
 use crate::runtime::versions::{self, Wanted};
 use crate::runtime::{Result as Had, RuntimeError};
 
@@ -25,33 +25,29 @@ pub struct Needs {
     pub shares: bool,
 }
 
-/// Options or settings that can't work together.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Contradiction(String);
-
 /// Refuses settings with which the cluster can't run.
 pub fn can_run(topology: &Topology) -> Result<()> {
     let too_low = topology.too_low();
     if too_low.is_empty() {
         return Ok(());
     }
-    Err(Contradiction(too_low.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")).into())
+    Err(UsageError(too_low.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")).into())
 }
 
 /// The options that choose a runtime, and what the lab needs of it.
 #[derive(Clone, Copy, Debug)]
-pub struct Wish<'a> {
-    common: &'a Common,
+pub struct Requirements<'a> {
+    /// The options of the command line.
+    pub common: &'a Common,
     /// What the lab needs of its runtime.
     pub needs: Needs,
 }
 
-impl<'a> Wish<'a> {
+impl<'a> Requirements<'a> {
     /// Refuses options that contradict each other, or a version that is too old for the lab.
     pub fn of(common: &'a Common, needs: Needs) -> Result<Self> {
         if let Some(why) = contradiction(common) {
-            return Err(Contradiction(why).into());
+            return Err(UsageError(why).into());
         }
         if let Some(named) = common.postgres {
             versions::judge(named).map_err(|why| NoPlace(vec![format!("  --postgres {named}: {why}")]))?;
@@ -62,12 +58,12 @@ impl<'a> Wish<'a> {
                 return Err(NoPlace(vec![why]).into());
             }
         }
-        let wish = Self { common, needs };
-        if needs.shares && !wish.allows_docker() {
+        let required = Self { common, needs };
+        if needs.shares && !required.allows_docker() {
             let why = "  process: the lesson gives each server a share of the processors, and only containers can have one; leave --runtime and --pg-bin out";
             return Err(NoPlace(vec![why.to_owned()]).into());
         }
-        Ok(wish)
+        Ok(required)
     }
 
     /// Whether containers are allowed.
@@ -96,11 +92,16 @@ impl<'a> Wish<'a> {
         ImageChoice { explicit: self.common.image.clone(), major }
     }
 
+    /// The image that is here; None if there is none. Refuses one whose version doesn't fit.
+    pub async fn local_image(&self, engine: &Engine) -> Had<Option<Image>> {
+        docker::find_image(engine, &self.image()).await?.map(|image| self.judge(image)).transpose()
+    }
+
     /// Refuses an image whose version doesn't fit.
-    pub fn judge(&self, image: &Image) -> Had<()> {
-        let Image { name, major, .. } = image;
+    pub fn judge(&self, image: Image) -> Had<Image> {
+        let Image { name, major, .. } = &image;
         let (why, hint) = match self.versions() {
-            wanted if wanted.fits(*major) => return Ok(()),
+            wanted if wanted.fits(*major) => return Ok(image),
             Wanted { exact: Some(exact), .. } => (
                 format!("it has PostgreSQL {major}, and --postgres {exact} asks for {exact}"),
                 format!("leave --image out, or name an image of PostgreSQL {exact}"),
@@ -114,7 +115,7 @@ impl<'a> Wish<'a> {
     }
 
     /// Refuses to pull or build an image of a version that replab doesn't know, unless the user named it.
-    pub fn may_be_got(&self, choice: &ImageChoice) -> Had<()> {
+    pub fn may_get(&self, choice: &ImageChoice) -> Had<()> {
         let named = choice.explicit.is_some() || self.common.postgres.is_some();
         match versions::judge(choice.major) {
             Ok(Some(why)) if !named => {
@@ -161,15 +162,15 @@ mod tests {
             (Process, None, Some("/x"), false, true),
         ] {
             let common = common(runtime, image, pg_bin, Some(18));
-            let wish = Wish::of(&common, Needs::default()).expect("a wish");
-            assert_eq!((wish.allows_docker(), wish.allows_process()), (docker, process), "{common:?}");
+            let required = Requirements::of(&common, Needs::default()).expect("no contradiction");
+            assert_eq!((required.allows_docker(), required.allows_process()), (docker, process), "{common:?}");
         }
         for (runtime, image, pg_bin) in
             [(Auto, Some("x"), Some("/x")), (Process, Some("x"), None), (Docker, None, Some("/x"))]
         {
             let common = common(runtime, image, pg_bin, None);
-            let why = Wish::of(&common, Needs::default()).expect_err("it can't be");
-            assert!(why.is::<Contradiction>() && why.to_string().contains("leave one of them out"), "{why}");
+            let why = Requirements::of(&common, Needs::default()).expect_err("it can't be");
+            assert!(why.is::<UsageError>() && why.to_string().contains("leave one of them out"), "{why}");
         }
     }
 
@@ -177,13 +178,15 @@ mod tests {
     fn a_version_that_is_named_is_had_or_refused() {
         let least = |least| Needs { least: Some(least), ..Needs::default() };
         let named = common(RuntimeChoice::Auto, None, None, Some(17));
-        let why = Wish::of(&named, least(18)).expect_err("too old").to_string();
+        let why = Requirements::of(&named, least(18)).expect_err("too old").to_string();
         assert!(why.contains("needs PostgreSQL 18") && why.contains("--postgres 18"), "{why}");
         let old = common(RuntimeChoice::Auto, None, None, Some(14));
-        assert!(Wish::of(&old, Needs::default()).expect_err("too old").to_string().contains("too old"));
+        assert!(Requirements::of(&old, Needs::default()).expect_err("too old").to_string().contains("too old"));
         let open = common(RuntimeChoice::Auto, None, None, None);
-        let major = |least| Wish::of(&open, Needs { least, ..Needs::default() }).expect("a wish").image().major;
+        let major = |least| {
+            Requirements::of(&open, Needs { least, ..Needs::default() }).expect("no contradiction").image().major
+        };
         assert_eq!((major(None), major(Some(15)), major(Some(POSTGRES + 1))), (POSTGRES, POSTGRES, POSTGRES + 1));
-        assert_eq!(Wish::of(&named, least(16)).expect("a wish").image().major, 17);
+        assert_eq!(Requirements::of(&named, least(16)).expect("no contradiction").image().major, 17);
     }
 }

@@ -70,7 +70,7 @@ impl Reporter {
         }
     }
 
-    pub(super) fn heard(&mut self, command: &Command) {
+    pub(super) fn note_command(&mut self, command: &Command) {
         if !self.has_task {
             return;
         }
@@ -92,7 +92,7 @@ impl Reporter {
     }
 
     /// A few words for the pair's own screen.
-    pub(super) fn told(&self) -> String {
+    pub(super) fn status(&self) -> String {
         match (*self.number.borrow(), self.pair.borrow().is_stuck) {
             (None, _) => "no teacher".to_owned(),
             (Some(number), true) => format!("pair {number} is stuck"),

@@ -96,7 +96,7 @@ impl Server {
         format!("http://{}:{}/{}", self.site.host, self.at.port(), self.site.word)
     }
 
-    pub(super) fn told(&self) -> String {
+    pub(super) fn in_words(&self) -> String {
         let who = if self.at.ip().is_loopback() { "browsers of this machine alone" } else { "browsers" };
         format!("listening on {}: {who} see the lab at {}", self.at, self.url())
     }

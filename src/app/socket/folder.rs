@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::{ENDING, OWNER, PASSFILE};
+use crate::app::files;
 use crate::runtime::{Leftover, Owner, owner};
 
 /// The kind of leftover that a socket is.
@@ -59,10 +60,7 @@ pub(super) fn remove_all(path: &Path) -> io::Result<()> {
     for ending in [PASSFILE, OWNER] {
         drop(fs::remove_file(path.with_extension(ending)));
     }
-    match fs::remove_file(path) {
-        Err(why) if why.kind() != io::ErrorKind::NotFound => Err(why),
-        _ => Ok(()),
-    }
+    files::remove(path)
 }
 
 #[cfg(test)]

@@ -150,7 +150,7 @@ fn menu() -> StartMenu {
                 "a frozen standby blocks commits until the primary gives up on it",
             ),
             entry(
-                Opens::Leftover("ab12".into()),
+                Opens::Leftovers,
                 "Left by earlier labs",
                 None,
                 "lab ab12cd34, 3 containers",

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use color_eyre::eyre::{Result, eyre};
+use color_eyre::eyre::Result;
 use tokio::time::sleep;
 
-use crate::app::print::{complain, print};
-use crate::app::socket_client::NotAsked;
-use crate::app::{places, socket};
-use crate::cli::{Common, exit};
+use super::hint;
+use crate::app::print::{complain, print, print_json};
+use crate::app::{files, places, socket};
+use crate::cli::{CleanWords, Common, UsageError, exit};
 use crate::model::safe_text;
 use crate::runtime::docker::{self, Engine};
 use crate::runtime::process::clean as folders;
@@ -22,8 +22,8 @@ pub async fn leftovers(engine: Option<&Engine>) -> Result<Vec<Leftover>> {
     found.extend(docker::abandoned_builds());
     found.extend(docker::abandoned_forwards());
     if let Some(engine) = engine {
-        found.extend(docker::leftovers(engine, owner::alive).await.map_err(|e| eyre!("{e}"))?);
-        found.extend(docker::templates(engine).await.map_err(|e| eyre!("{e}"))?);
+        found.extend(docker::leftovers(engine, owner::alive).await?);
+        found.extend(docker::templates(engine).await?);
     }
     Ok(found)
 }
@@ -37,18 +37,7 @@ pub fn orphans(all: &[Leftover]) -> Vec<&Leftover> {
 /// An engine still carries out the last requests of a lab that was killed: all of it is gone only if a look this much later finds no more.
 const ENGINE_SETTLES: Duration = Duration::from_secs(1);
 
-/// What to remove.
-#[derive(Clone, Debug, Default)]
-pub struct Choice {
-    /// Only these labs; empty means all that are left over.
-    pub labs: Vec<String>,
-    /// Only print it.
-    pub dry_run: bool,
-    /// Also labs that still run, those of other users, and the templates.
-    pub all: bool,
-}
-
-impl Choice {
+impl CleanWords {
     fn of<'a>(&self, found: &'a [Leftover]) -> Vec<&'a Leftover> {
         let is_named = |left: &&Leftover| {
             self.labs.is_empty() || left.owner.as_ref().is_some_and(|owner| self.labs.contains(&owner.lab))
@@ -57,7 +46,7 @@ impl Choice {
     }
 
     /// Refuses a name that no lab has, or that of a running lab.
-    fn judge(&self, found: &[Leftover]) -> Result<(), NotAsked> {
+    fn judge(&self, found: &[Leftover]) -> Result<(), UsageError> {
         let labs =
             |of: &[&Leftover]| of.iter().filter_map(|l| Some(l.owner.as_ref()?.lab.clone())).collect::<BTreeSet<_>>();
         let (there, all) = (labs(&orphans(found)), labs(&found.iter().collect::<Vec<_>>()));
@@ -70,13 +59,17 @@ impl Choice {
             let there = there.into_iter().collect::<Vec<_>>().join(", ");
             format!("no lab {} was left behind; there is: {there}", safe_text(lab))
         };
-        Err(NotAsked::new(why))
+        Err(UsageError(why))
     }
 }
 
 /// `replab clean`.
-pub async fn clean(common: &Common, choice: &Choice) -> Result<u8> {
-    let mut sweep = Sweep::begin(common, choice).await;
+pub async fn run(common: &Common, choice: &CleanWords) -> Result<u8> {
+    let (engine, unseen) = match Engine::connect_if_any().await {
+        Ok(engine) => (engine, None),
+        Err(e) => (None, Some(format!("{}{}", e.why, hint(&e)))),
+    };
+    let mut sweep = Sweep { common, choice, engine, unseen, gone: Vec::new(), stays: Vec::new() };
     if !choice.labs.is_empty() {
         let found = sweep.look().await?;
         if let (Err(why), Some(unseen)) = (choice.judge(&found), &sweep.unseen) {
@@ -91,7 +84,7 @@ pub async fn clean(common: &Common, choice: &Choice) -> Result<u8> {
 
 struct Sweep<'a> {
     common: &'a Common,
-    choice: &'a Choice,
+    choice: &'a CleanWords,
     engine: Option<Engine>,
     /// Why the engine can't be searched, if there should be one.
     unseen: Option<String>,
@@ -100,15 +93,7 @@ struct Sweep<'a> {
     stays: Vec<String>,
 }
 
-impl<'a> Sweep<'a> {
-    async fn begin(common: &'a Common, choice: &'a Choice) -> Self {
-        let (engine, unseen) = match Engine::connect_if_any().await {
-            Ok(engine) => (engine, None),
-            Err(e) => (None, Some(format!("{}{}", e.why, hint(&e)))),
-        };
-        Self { common, choice, engine, unseen, gone: Vec::new(), stays: Vec::new() }
-    }
-
+impl Sweep<'_> {
     /// Searches and removes until nothing more is found. Returns how many things with an owner the last search found.
     async fn until_clean(&mut self) -> Result<usize> {
         loop {
@@ -142,7 +127,10 @@ impl<'a> Sweep<'a> {
             }
             match if self.choice.dry_run { Ok(()) } else { remove(self.engine.as_ref(), left).await } {
                 Ok(()) => {
-                    print_removed(self.common, self.choice.dry_run, left)?;
+                    if !self.common.quiet && !self.common.json {
+                        let verb = if self.choice.dry_run { "would remove" } else { "removed" };
+                        print(&format!("{verb} {} {}\n", left.kind, left.name))?;
+                    }
                     self.gone.push(left.clone());
                 }
                 Err(why) => self.stays.push(format!("{}: {why}{}", left.name, hint(&why))),
@@ -159,13 +147,17 @@ impl<'a> Sweep<'a> {
             complain(&format!("the Docker engine was not looked at: {why}"))?;
         }
         if !self.choice.dry_run {
-            forget_passwords(&self.gone)?;
+            let kept = places::kept()?;
+            for owner in self.gone.iter().filter_map(|left| left.owner.as_ref()) {
+                files::remove(&kept.join(format!("{}.pgpass", owner.lab)))?;
+            }
         }
         let whole = self.stays.is_empty() && self.unseen.is_none();
         if self.common.json {
-            print(&(serde_json::to_string_pretty(&self.gone)? + "\n"))?;
+            print_json(&self.gone)?;
         } else if self.gone.is_empty() && whole && !self.common.quiet {
-            print(&nothing_left(spared))?;
+            let others = format!(" ({spared} things belong to labs that run, or to other users)");
+            print(&format!("nothing was left behind{}\n", if spared > 0 { &others } else { "" }))?;
         }
         Ok(match (self.unseen, whole) {
             (Some(_), _) => exit::ENGINE,
@@ -175,50 +167,13 @@ impl<'a> Sweep<'a> {
     }
 }
 
-fn hint(error: &RuntimeError) -> String {
-    error.hint.as_ref().map_or(String::new(), |hint| format!("; {hint}"))
-}
-
-fn nothing_left(spared: usize) -> String {
-    let note = match spared {
-        0 => String::new(),
-        _ => format!(" ({spared} things belong to labs that run, or to other users)"),
-    };
-    format!("nothing was left behind{note}\n")
-}
-
-fn print_removed(common: &Common, dry_run: bool, left: &Leftover) -> Result<()> {
-    if !common.quiet && !common.json {
-        let verb = if dry_run { "would remove" } else { "removed" };
-        print(&format!("{verb} {} {}\n", left.kind, left.name))?;
-    }
-    Ok(())
-}
-
-fn forget_passwords(removed: &[Leftover]) -> Result<()> {
-    let kept = places::kept()?;
-    for owner in removed.iter().filter_map(|l| l.owner.as_ref()) {
-        match std::fs::remove_file(kept.join(format!("{}.pgpass", owner.lab))) {
-            Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(e.into()),
-            _ => {}
-        }
-    }
-    Ok(())
-}
-
 async fn remove(engine: Option<&Engine>, left: &Leftover) -> Result<(), RuntimeError> {
-    if left.kind == socket::KIND {
-        let what = format!("remove the socket {}", left.name);
-        return socket::remove(left).map_err(|e| RuntimeError::new(what, e.to_string()));
-    }
-    if left.kind == docker::FORWARD {
-        return docker::remove_forward(left);
-    }
-    if left.kind == docker::BUILD {
-        return docker::remove_build(left);
-    }
-    match (engine, left.id.starts_with('/')) {
-        (Some(engine), false) => docker::remove(engine, left).await,
+    match (left.kind.as_str(), engine) {
+        (socket::KIND, _) => socket::remove(left)
+            .map_err(|e| RuntimeError::new(format!("remove the socket {}", left.name), e.to_string())),
+        (docker::FORWARD, _) => docker::remove_forward(left),
+        (docker::BUILD, _) => docker::remove_build(left),
+        (_, Some(engine)) if !left.id.starts_with('/') => docker::remove(engine, left).await,
         _ => folders::remove(left),
     }
 }
@@ -246,9 +201,9 @@ mod tests {
             left("a template", None, false),
         ];
         assert_eq!(orphans(&all), [&all[0]]);
-        let named = |lab: &str| Choice { labs: vec![lab.to_owned()], ..Choice::default() };
+        let named = |lab: &str| CleanWords { labs: vec![lab.to_owned()], ..CleanWords::default() };
         assert_eq!((named("00000001").of(&all), named("00000002").of(&all)), (vec![&all[0]], vec![]));
-        assert!(named("00000001").judge(&all).is_ok() && Choice::default().judge(&all).is_ok());
+        assert!(named("00000001").judge(&all).is_ok() && CleanWords::default().judge(&all).is_ok());
         let why = |lab: &str, all: &[Leftover]| named(lab).judge(all).expect_err("refused").to_string();
         assert_eq!(why("00000002", &all), "no lab 00000002 was left behind; there is: 00000001");
         assert!(why("00000001", &all[1..]).contains("quit it first"));

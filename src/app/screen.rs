@@ -1,0 +1,198 @@
+//! The terminal, taken for a screen and restored afterwards. A signal or a terminal that is gone ends the screen with an [`EarlyExit`].
+
+use std::io::{self, BufWriter};
+use std::path::Path;
+
+use color_eyre::eyre::{Result, WrapErr};
+use crossterm::clipboard::CopyToClipboard;
+use crossterm::cursor::Show;
+use crossterm::event::{DisableBracketedPaste, DisableMouseCapture, EnableBracketedPaste, EnableMouseCapture};
+use crossterm::style::{Attribute, Print, SetAttribute};
+use crossterm::terminal::{EnterAlternateScreen, LeaveAlternateScreen, disable_raw_mode, enable_raw_mode};
+use crossterm::{execute, queue};
+use ratatui::backend::CrosstermBackend;
+use ratatui::layout::Rect;
+use ratatui::{Frame, Terminal};
+
+use crate::app::eject;
+use crate::app::inputs::{Inputs, Typed};
+use crate::app::signals::{self, Ended};
+use crate::app::suspend::{self, Job, Jobs};
+use crate::app::tty::Tty;
+use crate::cli::{Common, EarlyExit, exit};
+use crate::keys::{self, Intent, KeyInput};
+use crate::model::Lab;
+use crate::model::lab::journal::Tone;
+use crate::ui::{self, ColourMode, Glyphs, Shade, View};
+
+/// A terminal that can't be read or written to is gone: SIGHUP may come later.
+const GONE: EarlyExit = EarlyExit(exit::HUNG_UP);
+
+/// The terminal is restored on drop, also after a panic.
+pub struct Screen {
+    pub view: View,
+    terminal: Terminal<CrosstermBackend<BufWriter<Tty>>>,
+    tty: Tty,
+    inputs: Inputs,
+    jobs: Jobs,
+    /// The terminal is restored for now: nothing is drawn.
+    away: bool,
+    /// A frame was left out, because the terminal hasn't taken the one before.
+    is_behind: bool,
+}
+
+impl Screen {
+    pub fn take(common: &Common) -> Result<Self> {
+        // Under NO_COLOR crossterm drops bold and reverse too; the screen leaves out its colours itself.
+        crossterm::style::force_color_output(true);
+        let tty = Tty::open().wrap_err("can't open the terminal")?;
+        let (hook, panic_tty) = (std::panic::take_hook(), tty.clone());
+        std::panic::set_hook(Box::new(move |info| {
+            give_back(&panic_tty, "");
+            hook(info);
+        }));
+        take(&tty).wrap_err("can't take the terminal")?;
+        let terminal = Terminal::new(CrosstermBackend::new(BufWriter::new(tty.clone())))?;
+        let (view, inputs, jobs) = (view(common), Inputs::begin(), Jobs::begin());
+        let mut screen = Self { view, terminal, tty, inputs, jobs, away: false, is_behind: false };
+        screen.view.size = screen.size();
+        Ok(screen)
+    }
+
+    /// The user's next input. Cancel safe.
+    pub async fn input(&mut self, ended: &mut Ended) -> Result<KeyInput> {
+        signals::unless_ended(async { Ok(self.next_input().await.ok_or(GONE)?) }, ended).await
+    }
+
+    /// None when the terminal is gone.
+    async fn next_input(&mut self) -> Option<KeyInput> {
+        loop {
+            tokio::select! {
+                typed = self.inputs.next() => match typed? {
+                    Typed::Burst(text) => return Some(KeyInput::Burst(text)),
+                    Typed::Event(event) => {
+                        if let Some(input) = keys::from_event(&event) {
+                            return Some(input);
+                        }
+                    }
+                },
+                job = self.jobs.next() => match job {
+                    Job::Stop => self.stop().ok()?,
+                    Job::GoOn => {
+                        self.take_again().ok()?;
+                        return Some(self.resized());
+                    }
+                },
+                () = self.tty.idle(), if self.is_behind => {
+                    self.is_behind = false;
+                    return Some(self.resized());
+                }
+            }
+        }
+    }
+
+    /// Restores the terminal and stops this process. SIGCONT takes the terminal again.
+    fn stop(&mut self) -> io::Result<()> {
+        if !suspend::can_go_on() {
+            return Ok(());
+        }
+        self.away = true;
+        give_back(&self.tty, &format!("replab is stopped: `fg`, or `kill -CONT {}`, goes on\r\n", std::process::id()));
+        suspend::stop()
+    }
+
+    /// After a stop, another program may have changed the terminal's modes.
+    fn take_again(&mut self) -> io::Result<()> {
+        disable_raw_mode()?;
+        take(&self.tty)?;
+        self.away = false;
+        self.draw_anew()
+    }
+
+    /// Redraws everything. Not by ratatui's `clear`: that asks the terminal for the cursor's position, and a lost answer would end the lab.
+    pub fn draw_anew(&mut self) -> io::Result<()> {
+        let (width, height) = self.size();
+        self.terminal.resize(Rect::new(0, 0, width, height))
+    }
+
+    /// Draws, unless the terminal is restored or hasn't taken the last frame yet; then [`Self::input`] tells when to draw again.
+    pub fn draw(&mut self, render: impl FnOnce(&mut Frame, &View)) -> Result<()> {
+        self.is_behind = !self.tty.is_idle().or(Err(GONE))?;
+        if !self.away && !self.is_behind {
+            self.terminal.draw(|frame| render(frame, &self.view)).or(Err(GONE))?;
+        }
+        Ok(())
+    }
+
+    pub fn draw_lab(&mut self, lab: &Lab) -> Result<()> {
+        self.view.turn_over(lab);
+        self.draw(|frame, view| ui::render(frame, lab, view))
+    }
+
+    /// Gives a key to the view of this lab, and carries out what needs no running lab. Returns any other intent.
+    pub fn key(&mut self, lab: &Lab, input: KeyInput) -> Result<Option<Intent>> {
+        match self.view.key(lab, input) {
+            Some(Intent::Redraw) => self.draw_anew().or(Err(GONE))?,
+            Some(Intent::Copy(text)) => execute!(self.tty, CopyToClipboard::to_clipboard_from(text))?,
+            Some(Intent::Mouse(true)) => execute!(self.tty, EnableMouseCapture)?,
+            Some(Intent::Mouse(false)) => execute!(self.tty, DisableMouseCapture)?,
+            Some(Intent::Suspend) => {
+                if let Some(why) = suspend::stop_job()? {
+                    self.view.say(Tone::Warn, why);
+                }
+            }
+            Some(Intent::Eject(folder)) => match eject::of_lab(lab, Path::new(&folder)) {
+                Ok(sentence) => self.view.say(Tone::Good, sentence),
+                Err(why) => self.view.say(Tone::Bad, why),
+            },
+            other => return Ok(other),
+        }
+        Ok(None)
+    }
+
+    /// An input that makes every screen redraw.
+    fn resized(&self) -> KeyInput {
+        let (width, height) = self.size();
+        KeyInput::Resized(width, height)
+    }
+
+    pub fn size(&self) -> (u16, u16) {
+        self.terminal.size().map_or((80, 24), |s| (s.width, s.height))
+    }
+}
+
+impl Drop for Screen {
+    fn drop(&mut self) {
+        let _hook = std::panic::take_hook();
+        give_back(&self.tty, "");
+        self.tty.close();
+    }
+}
+
+fn take(tty: &Tty) -> io::Result<()> {
+    enable_raw_mode()?;
+    execute!(tty.clone(), EnterAlternateScreen, EnableMouseCapture, EnableBracketedPaste)
+}
+
+/// If a part of it fails, the rest is still tried. `said` is part of the last bytes: a terminal that doesn't read may have no room for more.
+fn give_back(tty: &Tty, said: &str) {
+    let mut last = Vec::new();
+    // The last frame may have been cut off before its colours were reset.
+    let plain = SetAttribute(Attribute::Reset);
+    drop(queue!(last, plain, DisableBracketedPaste, DisableMouseCapture, LeaveAlternateScreen, Show, Print(said)));
+    tty.finish(&last);
+    drop(disable_raw_mode());
+}
+
+fn view(common: &Common) -> View {
+    let set = |name: &str| std::env::var(name).unwrap_or_default();
+    let colours = if common.no_color || !set("NO_COLOR").is_empty() {
+        ColourMode::None
+    } else {
+        ColourMode::told(&set("TERM"), &set("COLORTERM"))
+    };
+    let locale = ["LC_ALL", "LC_CTYPE", "LANG"].map(set).into_iter().find(|v| !v.is_empty()).unwrap_or_default();
+    let utf8 = locale.to_ascii_lowercase().replace('-', "").contains("utf8");
+    let shade = common.theme.shade(Shade::told(&set("COLORFGBG")));
+    View { glyphs: Glyphs::told(&set("TERM"), utf8 && !common.ascii), ..View::new(colours, shade) }
+}
