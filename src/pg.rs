@@ -14,7 +14,7 @@ pub mod sql;
 pub mod wire;
 
 pub use classify::{Classifier, Outcome};
-pub use console::{Answer, Console, Limits, Rights, Said, Transaction};
+pub use console::{Answer, Console, Limits, Rights, Said};
 pub use control::{Control, ControlError, ServerError};
 pub use secret::{Passwords, Secret, TemplateKey};
 pub use wire::{Insert, Login, Wire, WireError};

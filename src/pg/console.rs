@@ -13,6 +13,7 @@ use super::control::{Control, ControlError, ServerError};
 use super::secret::Secret;
 use super::sql::{self, rows::Texts};
 use super::wire::{Login, Wire, WireError, row_values};
+use crate::model::nodes::sql_result::Standing;
 use crate::model::safe_text;
 
 /// How much of an answer is kept.
@@ -61,20 +62,8 @@ pub struct Answer {
     pub unfinished: bool,
     /// Why the connection was lost, if it was.
     pub lost: Option<String>,
-    /// The transaction's state afterwards.
-    pub transaction: Transaction,
-}
-
-/// The state of a session's transaction between statements (manual 55.7, `ReadyForQuery`).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Transaction {
-    /// No transaction is open.
-    #[default]
-    None,
-    /// One is open.
-    Open,
-    /// One is open and can only be rolled back.
-    Failed,
+    /// The transaction's state afterwards (manual 55.7, `ReadyForQuery`).
+    pub standing: Standing,
 }
 
 impl Answer {
@@ -186,10 +175,10 @@ impl Console {
             let frame = self.wire.next().await?;
             match frame.tag {
                 b'Z' => {
-                    answer.transaction = match frame.body.first() {
-                        Some(b'T') => Transaction::Open,
-                        Some(b'E') => Transaction::Failed,
-                        _ => Transaction::None,
+                    answer.standing = match frame.body.first() {
+                        Some(b'T') => Standing::InTransaction,
+                        Some(b'E') => Standing::Failed,
+                        _ => Standing::Idle,
                     };
                     return Ok(());
                 }

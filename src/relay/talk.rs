@@ -67,11 +67,11 @@ impl Talk {
     fn count_messages(&mut self, direction: Direction, mut bytes: &[u8]) -> Option<u64> {
         let mut messages = 0;
         while !bytes.is_empty() {
-            let one = if direction == Direction::Up { &mut self.up } else { &mut self.down };
-            let skipped = one.rest.min(bytes.len());
-            (one.rest, bytes) = (one.rest - skipped, &bytes[skipped..]);
+            let framer = if direction == Direction::Up { &mut self.up } else { &mut self.down };
+            let skipped = framer.rest.min(bytes.len());
+            (framer.rest, bytes) = (framer.rest - skipped, &bytes[skipped..]);
             let Some(&first) = bytes.first() else { break };
-            let need = match one.phase {
+            let need = match framer.phase {
                 Phase::Lost => return None,
                 Phase::Letter => {
                     bytes = &bytes[usize::from(first != b'E')..];
@@ -82,10 +82,10 @@ impl Talk {
                 Phase::Start => 8,
                 Phase::Messages => 5,
             };
-            let taken = (need - one.have).min(bytes.len());
-            one.header[one.have..one.have + taken].copy_from_slice(&bytes[..taken]);
-            (one.have, bytes) = (one.have + taken, &bytes[taken..]);
-            if one.have == need {
+            let taken = (need - framer.have).min(bytes.len());
+            framer.header[framer.have..framer.have + taken].copy_from_slice(&bytes[..taken]);
+            (framer.have, bytes) = (framer.have + taken, &bytes[taken..]);
+            if framer.have == need {
                 messages += 1;
                 self.take_header(direction);
             }
@@ -104,25 +104,25 @@ impl Talk {
     }
 
     fn take_header(&mut self, direction: Direction) {
-        let one = if direction == Direction::Up { &mut self.up } else { &mut self.down };
-        let word = |at: usize| u32::from_be_bytes(std::array::from_fn(|n| one.header[at + n]));
-        one.have = 0;
-        if one.phase != Phase::Start {
-            let (kind, length) = (one.header[0], word(1));
+        let framer = if direction == Direction::Up { &mut self.up } else { &mut self.down };
+        let word = |at: usize| u32::from_be_bytes(std::array::from_fn(|n| framer.header[at + n]));
+        framer.have = 0;
+        if framer.phase != Phase::Start {
+            let (kind, length) = (framer.header[0], word(1));
             let sane = kind.is_ascii_alphanumeric() && (4..=LONGEST).contains(&length);
-            one.rest = if sane { length as usize - 4 } else { 0 };
-            one.phase = if sane { Phase::Messages } else { Phase::Lost };
+            framer.rest = if sane { length as usize - 4 } else { 0 };
+            framer.phase = if sane { Phase::Messages } else { Phase::Lost };
             return;
         }
         let (length, code) = (word(0), word(4));
-        one.rest = (length as usize).saturating_sub(8);
-        one.phase = match code {
+        framer.rest = (length as usize).saturating_sub(8);
+        framer.phase = match code {
             SSL | GSS if length == 8 => Phase::Start,
             CANCEL => Phase::Start,
             _ if code >> 16 == 3 && (8..=LONGEST_START).contains(&length) => Phase::Messages,
             _ => Phase::Lost,
         };
-        if one.phase == Phase::Start && code != CANCEL {
+        if framer.phase == Phase::Start && code != CANCEL {
             self.down.phase = Phase::Letter;
         }
     }

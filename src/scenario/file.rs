@@ -72,13 +72,12 @@ fn with_settings(reader: &mut Reader<'_>, file: &Table<'_>, topology: Topology) 
     let too_low = topology.too_low();
     for (key, value) in given.fields {
         let (name, span) = (key.get_ref(), unquoted(file.source, value.span()));
+        let value = scalar(value.get_ref()).unwrap_or_default();
         if reader.only_counts() && !settings::is_allowed(name) {
             reader.count_unshown();
         } else if let Err(why) = settings::check_name(name) {
             reader.wrong(key.span(), why);
-        } else if let Err((weight, why)) =
-            settings::check_value(name, &scalar(value.get_ref()).unwrap_or_default(), When::Start)
-        {
+        } else if let Err((weight, why)) = settings::check_value(name, &value, When::Start) {
             reader.complain(span.clone(), why, weight);
         }
         // A value that no server accepts has its complaint already.

@@ -48,6 +48,7 @@ impl<'a> Reader<'a> {
         self.complain(span, message.into(), Weight::Doubt);
     }
 
+    /// Adds a complaint, unless it is there already.
     pub fn complain(&mut self, span: Span, message: String, weight: Weight) {
         if !self.seen.insert((span.start, message.clone())) {
             return;

@@ -14,7 +14,7 @@ use crate::drive::{Context, Done, Failure, Steps};
 use crate::model::NodeName;
 use crate::model::lab::messages::{Happened, Msg};
 use crate::model::nodes::sql_result::{SqlResult, Standing};
-use crate::pg::console::{Answer, Console, Limits, Rights, Said, Transaction};
+use crate::pg::console::{Answer, Console, Limits, Rights, Said};
 use crate::runtime::Nodes;
 
 /// How long a statement in a kept session may run: some sessions are there to show a commit that waits.
@@ -152,11 +152,7 @@ pub fn result_of(answer: Answer) -> SqlResult {
             Said::Error(e) => result.error = Some((e.code, e.message)),
         }
     }
-    result.standing = match answer.transaction {
-        Transaction::None => Standing::Idle,
-        Transaction::Open => Standing::InTransaction,
-        Transaction::Failed => Standing::Failed,
-    };
+    result.standing = answer.standing;
     if answer.unfinished {
         result.is_late = answer.lost.is_none();
         let why =
