@@ -13,31 +13,32 @@ mod words;
 pub use crate::model::basics::units::Dimension;
 pub use figure::Figure;
 pub use quantities::{Of, QUANTITIES, Quantity, Value};
-pub use words::{BAD_SESSION, vocabulary};
+pub use words::BAD_SESSION;
+pub(super) use words::log_line;
 
 use crate::model::basics::units;
 use crate::model::nodes::topology::GroupName;
 use crate::model::{Model, NodeName};
 
-/// A comparison.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Cmp {
-    /// `=`
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cmp {
     Eq,
-    /// `!=`
     Ne,
-    /// `<`
     Lt,
-    /// `<=`
     Le,
-    /// `>`
     Gt,
-    /// `>=`
     Ge,
-    /// `~`: contains this text.
+    /// Contains this text.
     Has,
-    /// `!~`: doesn't contain it.
+    /// Doesn't contain it.
     Lacks,
+}
+
+impl Cmp {
+    /// Whether it looks for a part of a text.
+    fn searches(self) -> bool {
+        matches!(self, Self::Has | Self::Lacks)
+    }
 }
 
 const COMPARISONS: [(&str, Cmp); 9] = [
@@ -73,7 +74,7 @@ impl Condition {
     pub fn check(&self, model: Model) -> (bool, Value) {
         let now = self.figure.now(model);
         if let (Cmp::Has | Cmp::Lacks, Value::Text(part)) = (self.cmp, &self.value) {
-            return words::compared(now, self.cmp == Cmp::Has, part);
+            return words::search(now, self.cmp == Cmp::Has, part);
         }
         (holds(&now, self.cmp, &self.value), now)
     }
@@ -112,16 +113,12 @@ impl Condition {
     /// The node's name that it compares with, if its quantity is `primary`.
     pub fn named(&self) -> Option<&str> {
         let Value::Text(name) = &self.value else { return None };
-        let names = self.quantity() == "primary" && !matches!(self.cmp, Cmp::Has | Cmp::Lacks);
-        names.then_some(name)
+        (self.quantity() == "primary" && !self.cmp.searches()).then_some(name)
     }
 
     /// The word that its quantity must equal, if it is a word.
     pub fn is(&self) -> Option<&str> {
-        match (&self.value, self.cmp) {
-            (Value::Text(word), Cmp::Eq) => Some(word),
-            _ => None,
-        }
+        if let (Value::Text(word), Cmp::Eq) = (&self.value, self.cmp) { Some(word) } else { None }
     }
 
     /// Why it can never hold, or never fail, though its form is right.
@@ -137,7 +134,7 @@ impl Condition {
             (Value::Number(n), Dimension::Count) if n.fract() != 0.0 && name != "commits_per_s" && !ordered => {
                 Some(format!("`{name}` is a whole number; it is never {n}"))
             }
-            (Value::Text(_), _) if ordered && vocabulary(name).is_some() => {
+            (Value::Text(_), _) if ordered && words::vocabulary(name).is_some() => {
                 Some(format!("`{name}` is a word, and words are compared with = or !="))
             }
             _ => None,
@@ -146,7 +143,7 @@ impl Condition {
 
     /// The session that the quantity is asked of.
     pub fn of_session(&self) -> Option<&NodeName> {
-        self.figure.of_session()
+        self.figure.of.as_ref().filter(|_| self.figure.quantity.of == Of::Session)
     }
 }
 
@@ -204,59 +201,52 @@ impl FromStr for Condition {
         let (left, right) = (text[..at].trim(), text[at + sign.len()..].trim());
         let figure: Figure = left.parse()?;
         let quantity = figure.quantity;
-        words::fits(quantity, cmp).map_err(BadCondition)?;
-        let value = value(quantity, right)?;
-        if let (Value::Text(word), true) = (&value, !matches!(cmp, Cmp::Has | Cmp::Lacks)) {
-            words::check(quantity.name, word).map_err(BadCondition)?;
+        words::check_comparison(quantity, cmp).map_err(BadCondition)?;
+        let value = parse_value(quantity, right)?;
+        if let (Value::Text(word), false) = (&value, cmp.searches()) {
+            words::check_word(quantity.name, word).map_err(BadCondition)?;
         }
         Ok(Self { text: text.trim().to_owned(), figure, cmp, value })
     }
 }
 
-fn value(quantity: &Quantity, right: &str) -> Result<Value, BadCondition> {
+fn parse_value(quantity: &Quantity, right: &str) -> Result<Value, BadCondition> {
     if right.is_empty() {
         return Err(BadCondition(format!("`{}` is compared with nothing", quantity.name)));
     }
     if matches!(quantity.dimension, Dimension::Text | Dimension::Lines) {
         return Ok(Value::Text(right.trim_matches(['\'', '"']).to_owned()));
     }
-    Ok(Value::Number(measure(quantity, right)?))
+    Ok(Value::Number(parse_number(quantity.name, quantity.dimension, right)?))
 }
 
 /// Parses a size with its unit, such as `1MB`, into bytes.
 pub fn size(text: &str) -> Result<u64, BadCondition> {
-    let of_bytes = QUANTITIES.iter().find(|q| q.name == "disk_free");
-    let bytes = measure(of_bytes.unwrap_or_else(|| unreachable!("it is in the table")), text.trim())?;
+    let bytes = parse_number("disk_free", Dimension::Bytes, text.trim())?;
     if bytes < 0.0 { Err(BadCondition(format!("`{text}` is less than nothing"))) } else { Ok(bytes as u64) }
 }
 
-fn measure(quantity: &Quantity, right: &str) -> Result<f64, BadCondition> {
-    let (digits, unit) = units::split(right);
-    let number: f64 = digits.parse().map_err(|_| BadCondition(format!("`{right}` is not a number")))?;
-    let (known, base) = quantity.dimension.units();
-    match units::factor(known, units::spelled(unit)) {
-        Some(factor) => Ok(number * factor as f64 / base as f64),
-        None if unit.is_empty() && (quantity.dimension == Dimension::Count || number == 0.0) => Ok(number),
-        None => Err(BadCondition(wrong_unit(quantity, unit))),
+/// A number with its unit, in the base unit of the quantity `name`.
+fn parse_number(name: &str, dimension: Dimension, text: &str) -> Result<f64, BadCondition> {
+    let (digits, unit) = units::split(text);
+    let number: f64 = digits.parse().map_err(|_| BadCondition(format!("`{text}` is not a number")))?;
+    let (known, base) = dimension.units();
+    if let Some(factor) = units::factor(known, units::spelled(unit)) {
+        return Ok(number * factor as f64 / base as f64);
     }
-}
-
-fn wrong_unit(quantity: &Quantity, unit: &str) -> String {
-    let (name, fit) = (quantity.name, units::names(quantity.dimension.units().0));
-    let short: String = unit.chars().take(12).collect();
-    match (quantity.dimension, unit) {
-        (Dimension::Count, _) => format!("`{name}` is a plain count; `{short}` doesn't belong there"),
-        (_, "") => format!("`{name}` needs a unit: {fit}"),
-        _ => format!("`{short}` is no unit of `{name}`: use {fit}"),
+    match (dimension == Dimension::Count, unit) {
+        (is_count, "") if is_count || number == 0.0 => Ok(number),
+        (true, _) => Err(BadCondition(format!("`{name}` is a plain count; `{unit:.12}` doesn't belong there"))),
+        (false, "") => Err(BadCondition(format!("`{name}` needs a unit: {}", units::names(known)))),
+        (false, _) => Err(BadCondition(format!("`{unit:.12}` is no unit of `{name}`: use {}", units::names(known)))),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Node;
     use crate::model::nodes::sample::NodeState;
-    use crate::model::{Group, Lab};
+    use crate::model::{Group, Lab, Node};
     use proptest::prelude::*;
 
     #[test]

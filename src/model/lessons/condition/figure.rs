@@ -11,29 +11,10 @@ use crate::model::lessons::condition::{BadCondition, words};
 use crate::model::nodes::topology::GroupName;
 use crate::model::{Model, NodeName, Stamp};
 
-/// What only `verify` finds out.
-const OF_VERIFY: [&str; 14] = [
-    "lost",
-    "acked_lost",
-    "stranded",
-    "verdict",
-    "present",
-    "missing",
-    "only_on",
-    "lost_if_it_loses",
-    "rows",
-    "differing",
-    "strays",
-    "only_here",
-    "not_arrived",
-    "overwritten",
-];
-
 /// A quantity of a certain node, session, case or group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Figure {
-    /// The quantity.
     pub(super) quantity: &'static Quantity,
     /// The node, session or case that it is asked of.
     pub(super) of: Option<NodeName>,
@@ -71,7 +52,10 @@ impl Figure {
         let verified = model.verification.as_ref().filter(|_| self.is_of(model)).map(|read| read.at);
         match self.quantity.name {
             "copies" => model.shared.copies.as_ref().map(|_| model.shared.compared_at),
-            name => verified.filter(|_| OF_VERIFY.contains(&name)),
+            // Only `verify` finds these out.
+            "lost" | "acked_lost" | "stranded" | "verdict" | "present" | "missing" | "only_on" | "lost_if_it_loses"
+            | "rows" | "differing" | "strays" | "only_here" | "not_arrived" | "overwritten" => verified,
+            _ => None,
         }
     }
 
@@ -90,11 +74,6 @@ impl Figure {
     /// The node that it is asked of.
     pub fn node(&self) -> Option<&NodeName> {
         self.of.as_ref().filter(|_| self.quantity.of == Of::Node)
-    }
-
-    /// The session that it is asked of.
-    pub fn of_session(&self) -> Option<&NodeName> {
-        self.of.as_ref().filter(|_| self.quantity.of == Of::Session)
     }
 }
 
@@ -150,11 +129,9 @@ pub(super) fn form() -> BadCondition {
 }
 
 fn unknown(name: &str) -> BadCondition {
-    let near = nearest(name, QUANTITIES.iter().map(|q| q.name));
-    let short: String = name.chars().take(30).collect();
-    BadCondition(match near {
-        Some(near) => format!("there is no quantity `{short}`; did you mean `{near}`?"),
-        None => format!("there is no quantity `{short}`; docs/scenario-format.md lists them"),
+    BadCondition(match nearest(name, QUANTITIES.iter().map(|q| q.name)) {
+        Some(near) => format!("there is no quantity `{name:.30}`; did you mean `{near}`?"),
+        None => format!("there is no quantity `{name:.30}`; docs/scenario-format.md lists them"),
     })
 }
 
@@ -182,8 +159,8 @@ mod tests {
     #[test]
     fn every_quantity_says_its_value_and_of_whom() {
         for quantity in QUANTITIES {
-            assert_eq!(quantity.told.matches('#').count(), 1, "{}", quantity.name);
-            assert_eq!(quantity.told.contains('@'), quantity.of != Of::Lab, "{}", quantity.name);
+            assert_eq!(quantity.sentence.matches('#').count(), 1, "{}", quantity.name);
+            assert_eq!(quantity.sentence.contains('@'), quantity.of != Of::Lab, "{}", quantity.name);
         }
     }
 }

@@ -37,16 +37,15 @@ impl Condition {
             (_, Cmp::Has, part) => format!("a text with \"{part}\""),
             (_, Cmp::Lacks, part) => format!("a text without \"{part}\""),
         };
-        self.figure.quantity.told_with(self.figure.of.as_ref(), &words)
+        self.figure.quantity.sentence_with(self.figure.of.as_ref(), &words)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Node;
     use crate::model::work::verdict::Verification;
-    use crate::model::{Group, Lab};
+    use crate::model::{Group, Lab, Node};
 
     #[test]
     fn a_goal_says_what_is_missing() {

@@ -4,15 +4,16 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::terms::Stream;
+use crate::model::basics::terms::{Stream, SyncState, WalStatus};
+use crate::model::basics::text::size;
 use crate::model::basics::units::Dimension;
 use crate::model::failover::handover::Split;
 use crate::model::failover::lineage::Rejoined;
 use crate::model::lessons::condition::words;
 use crate::model::network::links::{End, Traffic};
-use crate::model::network::timeouts::Countdown;
-use crate::model::nodes::sample::{NodeState, Role};
+use crate::model::nodes::sample::{NodeState, Role, Sample};
 use crate::model::nodes::slots::Slot;
+use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::sql_sessions::Session;
 use crate::model::nodes::standby_settings::Pause;
 use crate::model::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
@@ -76,7 +77,8 @@ impl Of {
 
 #[derive(Clone, Copy, Debug)]
 enum Read {
-    Lab(fn(Model, Option<&Node>) -> Value),
+    Lab(fn(Model) -> Value),
+    Node(fn(Model, &Node) -> Value),
     Session(fn(&Session) -> Value),
     Case(Column),
 }
@@ -91,7 +93,7 @@ pub struct Quantity {
     /// What it is measured in.
     pub dimension: Dimension,
     /// The text on the screen: `@` stands for the node, session or case, `#` for the value.
-    pub(super) told: &'static str,
+    pub(super) sentence: &'static str,
     /// What it means.
     pub help: &'static str,
     read: Read,
@@ -109,17 +111,17 @@ impl Quantity {
     pub fn shown(&self, value: &Value) -> String {
         match (value, self.dimension) {
             (Value::Number(_), Dimension::Time) => format!("{value} ms"),
-            (Value::Number(n), Dimension::Bytes) => crate::model::basics::text::size(n.max(0.0) as u64),
+            (Value::Number(n), Dimension::Bytes) => size(n.max(0.0) as u64),
             _ => value.to_string(),
         }
     }
 
     /// A value in a sentence for the screen.
     pub fn in_words(&self, of: Option<&NodeName>, value: &Value) -> String {
-        if let (Value::Unknown, Some(of), false) = (value, of, self.told.contains(": #")) {
+        if let (Value::Unknown, Some(of), false) = (value, of, self.sentence.contains(": #")) {
             return format!("{} of {of}: unknown", self.name.replace('_', " "));
         }
-        self.told_with(of, &self.value_in_words(value))
+        self.sentence_with(of, &self.value_in_words(value))
     }
 
     /// A value alone, for the screen: rounded, with its unit.
@@ -133,165 +135,178 @@ impl Quantity {
     }
 
     /// Its sentence with these words as the value.
-    pub(super) fn told_with(&self, of: Option<&NodeName>, value: &str) -> String {
+    pub(super) fn sentence_with(&self, of: Option<&NodeName>, value: &str) -> String {
         let of = of.map_or("", |name| name.as_str());
         // A case is named by words, with `_` between them.
         let of = if self.of == Of::Case { of.replace('_', " ") } else { of.to_owned() };
-        self.told.replace('@', &of).replace('#', value)
+        self.sentence.replace('@', &of).replace('#', value)
     }
 
     /// Its value now; `of` is the node, session or case that it is asked of.
     pub fn now(&self, model: Model, of: Option<&NodeName>) -> Value {
         match self.read {
-            Read::Lab(read) => read(model, of.and_then(|name| model.node(name))),
+            Read::Lab(read) => read(model),
+            Read::Node(read) => match (of.and_then(|name| model.node(name)), self.name) {
+                (Some(node), _) => read(model, node),
+                (None, "state") => text("gone"),
+                (None, "reachable") => yes_no(false),
+                (None, _) => Value::Unknown,
+            },
             Read::Session(read) => of.and_then(|n| model.shared.sessions.get(n)).map_or(Value::Unknown, read),
-            Read::Case(column) => of
-                .and_then(|name| find_figure(&model.shared.measured, name, column))
-                .map_or(Value::Unknown, Value::Number),
+            Read::Case(column) => number(of.and_then(|name| find_figure(&model.shared.measured, name, column))),
         }
     }
 }
 
 macro_rules! quantities {
-    ($($name:literal $of:tt $dim:ident $told:literal $help:literal => $read:expr;)*) => {
+    ($($name:literal $of:ident $dim:ident $sentence:literal $help:literal => $read:expr;)*) => {
         /// All quantities.
-        pub const QUANTITIES: &[Quantity] = &[$(Quantity { name: $name, of: quantities!(@of $of), dimension: Dimension::$dim, told: $told, help: $help, read: quantities!(@read $of $read) }),*];
+        pub const QUANTITIES: &[Quantity] = &[$(Quantity { name: $name, of: Of::$of, dimension: Dimension::$dim, sentence: $sentence, help: $help, read: Read::$of($read) }),*];
     };
-    (@of true) => { Of::Node };
-    (@of false) => { Of::Lab };
-    (@of session) => { Of::Session };
-    (@of case) => { Of::Case };
-    (@read session $read:expr) => { Read::Session($read) };
-    (@read case $column:expr) => { Read::Case($column) };
-    (@read $of:tt $read:expr) => { Read::Lab($read) };
 }
 
 quantities! {
-    "state" true Text "@ is #" "created, running, frozen, down, gone or unknown" => |_, n| text(n.map_or("gone", state_word));
-    "role" true Text "@ is a #" "primary or standby, by its last answer" => |_, n| fresh(n).and_then(Node::role).map_or(Value::Unknown, |r| text(match r { Role::Primary => "primary", Role::Standby => "standby" }));
-    "link" true Text "link of @: #" "streaming, catchup, last-known, disconnected or forked, as its upstream has it" => |m, n| n.map_or(Value::Unknown, |n| link_word(&m.rung(n).link));
-    "sync_state" true Text "@ in the rule: #" "async, potential, sync or quorum" => |m, n| n.and_then(|n| m.rung(n).sync_state).map_or(Value::Unknown, |state| text(state.word()));
-    "replay_lag" true Bytes "@ is # behind" "bytes that replay is behind the upstream" => |m, n| n.and_then(|n| m.rung(n).behind).map_or(Value::Unknown, |b| Value::Number(b as f64));
-    "replay_age" true Time "@ is behind by a time of #" "time that replay is behind the upstream" => |m, n| n.and_then(|n| m.rung(n).lag_us).map_or(Value::Unknown, |us| Value::Number(us as f64 / 1e3));
-    "sender_gives_up" true Time "the upstream of @ gives up on it in #" "time until its upstream gives up on the silent standby (wal_sender_timeout)" => |m, n| left(n.and_then(|n| m.sender_countdown(n)));
-    "receiver_gives_up" true Time "@ gives up on its upstream in #" "time until the standby gives up on its silent upstream (wal_receiver_timeout)" => |m, n| left(n.and_then(|n| m.receiver_countdown(n)));
-    "slot_status" true Text "slot of @: #" "wal_status of its slot on its upstream: reserved, extended, unreserved or lost" => |m, n| slot(m, n).and_then(|s| s.row.wal_status).map_or(Value::Unknown, |status| text(status.word()));
-    "slot_kept" true Bytes "the slot of @ keeps # of WAL" "WAL that its slot on its upstream holds back" => |m, n| slot(m, n).and_then(|s| s.kept()).map_or(Value::Unknown, |b| Value::Number(b as f64));
-    "slot_safe" true Bytes "WAL until the slot of @ may be lost: #" "WAL that may still be written before its slot may be lost (safe_wal_size)" => |m, n| slot(m, n).and_then(|s| s.row.safe_bytes).map_or(Value::Unknown, |b| Value::Number(b as f64));
-    "ready_slots" true Count "slots that @ would keep as a primary: #" "copies of subscriptions' slots on the standby that would outlast its promotion (PostgreSQL 17 and later)" => |_, n| fresh(n).and_then(|n| n.sample.as_ref()).map_or(Value::Unknown, |s| Value::Number(s.slots.iter().filter(|slot| slot.copy == Some(true)).count() as f64));
-    "lsn" true Text "@ is at #" "where it is in the WAL: written by a primary, replayed by a standby" => |_, n| position(n);
-    "timeline" true Count "@ is on timeline #" "the timeline it is on" => |_, n| fresh(n).and_then(|n| n.sample.as_ref()).map_or(Value::Unknown, |s| Value::Number(f64::from(s.timeline)));
-    "replay_paused" true Text "replay on @ is paused: #" "yes or no" => |_, n| fresh(n).and_then(|n| n.sample.as_ref()).map_or(Value::Unknown, |s| text(yes(s.replay_paused)));
-    "replay_paused_by" true Text "replay on @ is paused by: #" "nobody, person (`replay pause`, or its function) or postgresql (a setting is lower than on the primary)" => |m, n| fresh(n).map_or(Value::Unknown, |n| paused_by(m, n));
-    "idle" true Text "@ is idle: #" "yes when nothing but the heartbeat is written and nothing is behind" => |m, n| n.map_or(Value::Unknown, |n| text(yes(m.rung(n).idle)));
-    "reachable" true Text "@ answers SQL: #" "whether SQL answers" => |_, n| text(yes(n.is_some_and(Node::answers)));
-    "streaming" false Count "standbys that stream: #" "standbys that stream from the server that the clients write to" => |m, _| standbys(m, |r| r.link == Link::Connected(Stream::Streaming));
-    "lagging" false Count "standbys that are behind: #" "standbys of that server that have not replayed all that it has written" => |m, _| standbys(m, |r| r.behind != Some(0));
-    "rule" false Text "rule: #" "synchronous_standby_names of the server that the clients write to, or off" => |m, _| m.serving_rule_text().map_or(Value::Unknown, |r| text(if r.is_empty() { "off" } else { r }));
-    "level" false Text "synchronous_commit: #" "synchronous_commit of the writer" => |m, _| text(m.writer.plan.level.word());
-    "waiting" false Count "commits that wait: #" "commits that wait for a standby on the server that the clients write to" => |m, _| fresh(m.serving_node()).map_or(Value::Unknown, |_| Value::Number(m.waiting().len() as f64));
-    "tried" false Count "writes tried: #" "writes attempted" => |m, _| Value::Number(m.ledger.counts().tried as f64);
-    "acked" false Count "writes acknowledged: #" "writes acknowledged" => |m, _| Value::Number(m.ledger.counts().acked as f64);
-    "warned" false Count "writes acknowledged with a warning: #" "writes acknowledged with a warning" => |m, _| Value::Number(m.ledger.counts().acked_with_warning as f64);
-    "failed" false Count "writes refused: #" "writes refused" => |m, _| Value::Number(m.ledger.counts().failed as f64);
-    "unknown" false Count "writes without an answer: #" "writes without an answer" => |m, _| Value::Number(m.ledger.counts().unknown as f64);
-    "pending" false Count "writes under way: #" "writes under way" => |m, _| Value::Number(m.ledger.counts().pending as f64);
-    "commits_per_s" false Count "commits per second: #" "commits that return per second, over the last pulse" => |m, _| Value::Number(per_second(m));
-    "p50" false Time "median commit latency: #" "median commit latency, over the last pulse" => |m, _| m.writer.pulse.p50_us.map_or(Value::Unknown, |us| Value::Number(us as f64 / 1e3));
-    "p99" false Time "99th percentile of commit latency: #" "99th percentile of commit latency, over the last pulse" => |m, _| m.writer.pulse.p99_us.map_or(Value::Unknown, |us| Value::Number(us as f64 / 1e3));
-    "lost" false Count "acknowledged writes that are lost: #" "acknowledged writes that the primary lacked at the last verify" => |m, _| m.verification.as_ref().map_or(Value::Unknown, |v| Value::Number(v.lost as f64));
-    "acked_lost" false Count "acknowledged writes that are lost: #" "the same as `lost`" => |m, _| m.verification.as_ref().map_or(Value::Unknown, |v| Value::Number(v.lost as f64));
-    "stranded" false Count "lost writes that another node still has: #" "lost ones that another node still holds" => |m, _| m.verification.as_ref().map_or(Value::Unknown, |v| Value::Number(v.stranded as f64));
-    "verdict" false Text "promises: #" "sound, unknown or broken, at the last verify" => |m, _| m.verification.as_ref().map_or(Value::Unknown, |v| text(v.verdict.word()));
-    "present" true Count "acknowledged writes on @: #" "acknowledged writes that the node had at the last verify" => |m, n| tally(m, n).map_or(Value::Unknown, |t| Value::Number(t.present as f64));
-    "missing" true Count "acknowledged writes that @ lacks: #" "acknowledged writes that the node lacked at the last verify" => |m, n| tally(m, n).map_or(Value::Unknown, |t| Value::Number(t.missing as f64));
-    "only_on" true Count "rows that only @ has: #" "rows of the writer that no other primary had, at the last verify with two primaries" => |m, n| side(m, n, |s| ledger::count(&s.only));
-    "lost_if_it_loses" true Count "acknowledged rows that only @ has: #" "the acknowledged ones among them: lost when another primary is kept" => |m, n| side(m, n, |s| s.acked_only);
-    "rto" false Time "time without writes: #" "from the fault to the first acknowledged write on the new primary, at the last handover" => |m, _| split(m, |s| s.rto_ms);
-    "detection" false Time "time until the fault was noticed: #" "from the fault until it was noticed, at the last handover (switchover: until the old primary was down)" => |m, _| split(m, |s| s.detection_ms);
-    "election" false Time "time of the election: #" "from then until the successor was chosen, fencing included" => |m, _| split(m, |s| s.election_ms);
-    "promotion" false Time "time of the promotion: #" "from then until the successor accepted writes" => |m, _| split(m, |s| s.promotion_ms);
-    "repoint" false Time "time until the others followed: #" "from the promotion until the others followed" => |m, _| split(m, |s| s.repoint_ms);
-    "handover" false Text "last handover: #" "none, waiting (for standbys), running, done or failed: the last failover or switchover" => |m, _| text(handover_word(m));
-    "waits_for" false Text "the election waits for: #" "the standbys that the election waits for" => |m, _| m.handover().map_or(Value::Unknown, |h| Value::Text(h.waits_for.join(" ")));
-    "primaries" false Count "primaries that run: #" "running nodes of the cluster that call themselves primary" => |m, _| Value::Number(primaries(m) as f64);
-    "thrown_away" true Count "rows thrown away when @ came back: #" "rows of the writer that only this node had when it came back last" => |m, n| rejoin(m, n).and_then(|r| r.only.as_ref().ok()).map_or(Value::Unknown, |ids| Value::Number(ledger::count(ids) as f64));
-    "came_back" true Text "@ came back: #" "straight, rewound or rebuilt: how it came back last" => |m, n| rejoin(m, n).map_or(Value::Unknown, |r| text(r.road.word()));
-    "sql_value" false Text "the query gives: #" "the first column of the first row that the last `sql` gave" => |m, _| m.shared.sql.as_ref().and_then(|(_, r)| r.rows.first()?.first()?.clone()).map_or(Value::Unknown, Value::Text);
-    "sql_rows" false Count "rows that the query gives: #" "how many rows the last `sql` gave" => |m, _| m.shared.sql.as_ref().map_or(Value::Unknown, |(_, r)| Value::Number((r.rows.len() as u64 + r.more) as f64));
-    "sqlstate" false Text "SQLSTATE: #" "the error code of the last `sql`, or ok" => |m, _| m.shared.sql.as_ref().map_or(Value::Unknown, |(_, r)| text(r.error.as_ref().map_or("ok", |e| &e.0)));
-    "exam" false Text "exam: #" "none, or the last trial of `exam` with running, passed, failed or skipped: `exam = cut passed`" => |m, _| m.shared.exam.as_ref().map_or(text("none"), |(trial, grade, _)| Value::Text(format!("{trial} {}", grade.word())));
-    "exam_reason" false Text "the exam says: #" "why that trial ended so" => |m, _| m.shared.exam.as_ref().map_or(Value::Unknown, |(.., why)| text(why));
-    "faults" false Count "faults: #" "faults in force: of links and nodes" => |m, _| Value::Number(m.faults().len() as f64);
-    "client_bytes" true Bytes "between the clients and @: #" "what went to the node and back over the clients' link, while a relay carries it" => |m, n| clients(m, n).map_or(Value::Unknown, |t| Value::Number((t.up.bytes + t.down.bytes) as f64));
-    "client_messages" true Count "messages between the clients and @: #" "protocol messages over the clients' link, while a relay carries it" => |m, n| clients(m, n).and_then(|t| Some(t.up.messages? + t.down.messages?)).map_or(Value::Unknown, |n| Value::Number(n as f64));
-    "round_trips" true Count "round trips between the clients and @: #" "round trips over the clients' link, while a relay carries it" => |m, n| clients(m, n).map_or(Value::Unknown, |t| Value::Number(t.round_trips as f64));
-    "disk_free" false Bytes "free disk: #" "bytes free where the nodes' data is" => |m, _| m.shared.disk_free.map_or(Value::Unknown, |b| Value::Number(b as f64));
-    "writer_held" false Text "the writer is held: #" "yes while the writer is held because the disk is low" => |m, _| text(yes(m.shared.disk_low));
-    "longest_wait" false Time "longest wait of a commit: #" "how long the commit that waits longest has waited for a standby" => |m, _| fresh(m.serving_node()).map_or(Value::Unknown, |_| Value::Number(m.waiting().iter().map(|w| w.age_us).max().unwrap_or(0) as f64 / 1e3));
-    "slowest" false Time "slowest commit: #" "the longest commit latency, over the last pulse" => |m, _| m.writer.pulse.max_us.map_or(Value::Unknown, |us| Value::Number(us as f64 / 1e3));
-    "rows" true Count "rows of the writer on @: #" "rows of the writer that the node had at the last verify" => |m, n| tally(m, n).map_or(Value::Unknown, |t| Value::Number(t.rows as f64));
-    "differing" false Count "rows that differ: #" "writer rows present on only one of the two: a node or the primary; over all nodes, at the last verify" => |m, _| differing(m).map_or(Value::Unknown, |n| Value::Number(n as f64));
-    "strays" false Count "rows that nobody tried to write: #" "rows of the writer on the primary that nobody tried to write, at the last verify" => |m, _| m.verification.as_ref().filter(|v| v.judged).map_or(Value::Unknown, |v| Value::Number(v.strays as f64));
-    "elections_safe" false Text "elections safe: #" "no once an election was not covered by enough answers, or a laggard was promoted" => |m, _| text(yes(m.unsafe_election.is_none()));
-    "only_here" true Count "rows that only @ has: #" "rows that this one of two primaries has to itself, at the last verify" => |m, n| m.verification.as_ref().zip(n).and_then(|(v, n)| v.sides.get(&n.name)).map_or(Value::Unknown, |s| Value::Number(ledger::count(&s.only) as f64));
-    "log" true Lines "@ logged: #" "the lines it has logged since the lesson's last act began; compare with ~ (one has it) or !~ (none has)" => |m, n| n.map_or(Value::Unknown, |n| words::lines(m, n));
-    "session" session Text "session @: #" "running, idle, in_transaction, failed (a transaction that can only be rolled back) or closed" => |s| text(s.word());
-    "session_value" session Text "session @ got: #" "the first column of the first row of its last statement" => |s| s.result.as_ref().and_then(|r| r.rows.first()?.first()?.clone()).map_or(Value::Unknown, Value::Text);
-    "session_rows" session Count "rows that session @ got: #" "how many rows its last statement gave" => |s| s.result.as_ref().map_or(Value::Unknown, |r| Value::Number((r.rows.len() as u64 + r.more) as f64));
-    "session_error" session Text "SQLSTATE in session @: #" "the error code of its last statement, or ok" => |s| s.result.as_ref().map_or(Value::Unknown, |r| text(r.error.as_ref().map_or("ok", |e| &e.0)));
-    "session_notice" session Lines "notice in session @: #" "what its last statement brought as notices and warnings" => |s| s.result.as_ref().map_or(Value::Unknown, |r| Value::Lines(r.notices.clone()));
-    "inflows" false Count "groups whose writes arrive: #" "other groups whose writes arrive here" => |m, _| Value::Number(m.inflows().filter(|flow| flow.state == SubscriptionState::Flows).count() as f64);
-    "inflow_age" false Time "the newest write from elsewhere is # old" "how old the newest is that has arrived, of the group whose writes come latest" => |m, _| m.inflows().map(|flow| flow.age_us).max_by_key(|age| age.unwrap_or(u64::MAX)).flatten().map_or(Value::Unknown, |us| Value::Number(us as f64 / 1e3));
-    "not_arrived" false Count "writes not arrived: #" "acknowledged writes of other groups that had not arrived here at the last verify" => |m, _| m.inflows().map(|flow| flow.missing.map(|(_, n)| n)).sum::<Option<u64>>().map_or(Value::Unknown, |n| Value::Number(n as f64));
-    "copies" false Text "copies of two groups: #" "converged, diverged or unknown (something is on its way), at the last conflict, diff or resolve" => |m, _| m.shared.copies.as_ref().map_or(Value::Unknown, |(_, copies)| text(copies.word()));
-    "overwritten" false Count "changes to shared rows that lost a conflict here: #" "changes to shared rows that lost a conflict here, at the last verify" => |m, _| m.verification.as_ref().and_then(|v| v.written.as_ref()).map_or(Value::Unknown, |all| Value::Number(all.iter().map(|of| of.lost).sum::<u64>() as f64));
-    "apply_errors" false Count "errors while applying: #" "errors that PostgreSQL counted while it applied what other groups write, a lost connection among them" => |m, _| Value::Number(m.inflows().map(|flow| flow.errors).sum::<u64>() as f64);
-    "conflicts" false Count "conflicts that PostgreSQL counted: #" "all that PostgreSQL 18 and later counts as conflicts with changes from other groups: each attempt at a duplicate key, `no_row` and `origin_differs`" => |m, _| inflows(m, |flow| flow.conflicts);
-    "no_row" false Count "changes whose row was not there: #" "changes from other groups that PostgreSQL 18 and later skipped, because their row was not there" => |m, _| inflows(m, |flow| flow.no_row);
-    "origin_differs" false Count "changes of rows that another server had written last: #" "changes from other groups to a row that another server had written last; their writer may have seen that (counted by PostgreSQL 18 and later)" => |m, _| inflows(m, |flow| flow.origin_differs);
-    "reads" false Count "reads: #" "reads since the readers were asked last" => |m, _| counted(m, |t| t.reads);
-    "stale_reads" false Count "stale reads: #" "reads that lacked an acknowledged write that the primary has, since the readers were asked last" => |m, _| counted(m, |t| t.stale);
-    "own_missing" false Count "reads that lacked the client's own write: #" "stale reads whose client had made the missing write itself" => |m, _| counted(m, |t| t.own);
-    "reads_back" false Count "reads that went back in time: #" "reads that showed less than the same client had seen before" => |m, _| counted(m, |t| t.back);
-    "stale_age" false Time "age of the oldest missing write: #" "age of the oldest acknowledged write that a read lacked" => |m, _| counted(m, |t| t.oldest_us.div_ceil(1_000));
-    "reads_of" true Count "reads of @: #" "reads that the node answered, since the readers were asked last" => |m, n| counted_of(m, n, |t| Some(t.reads as f64));
-    "stale_of" true Count "stale reads of @: #" "those of them that lacked an acknowledged write" => |m, n| counted_of(m, n, |t| Some(t.stale as f64));
-    "seen_after" true Time "99 of 100 reads of @ show all writes after #" "the age from which writes are visible: 99 of 100 reads on the node show every write at least this old" => |m, n| counted_of(m, n, |t| Some(t.shown_after(99)? as f64 / 1e3));
-    "far" case Time "@, 80 ms a round trip: #" "time that this way of `compare statements` took with a round trip of 80 ms" => Column::Far;
-    "expected" case Time "@, expected time: #" "expected time: its round trips times 80 ms, plus its time on a link without delay" => Column::Expected;
-    "trips" case Count "round trips of @: #" "its round trips" => Column::Trips;
-    "rate_of" case Count "@: # per second" "reads or commits a second of this way of `compare reads` or `compare rules`" => Column::Rate;
-    "times_of" case Count "reads with @, compared with one server: # times as many" "reads a second of this way of `compare reads`, divided by those of one server" => Column::Times;
-    "writes_of" case Count "after reads from @: # writes per second" "writes a second on the primary, measured after the reads of this way" => Column::Writes;
-    "median" case Time "median commit, @: #" "median commit latency under this rule of `compare rules`" => Column::Median;
-    "would_lose" case Count "@: # acknowledged writes on no other server" "acknowledged writes that no standby had when the primary was cut off under this rule" => Column::Lost;
-    "without_one" case Count "commits per second with a standby away, @: #" "commits a second under this rule while one standby is away" => Column::WithoutOne;
-    "unseen" case Count "of 100 own writes not yet seen, @: #" "of 100 writes, those that a standby did not show right after the commit under this rule" => Column::Unseen;
-    "wal_of" case Bytes "@: # for each changed row" "bytes for each changed row of this way of `compare wal`" => Column::PerRow;
-    "write_of" case Time "a write from @ takes #" "time that a client of this region waits for a write, by `compare regions`" => Column::Write;
-    "read_of" case Time "a read from @ takes #" "time that a client of this region waits for a read from the nearest server" => Column::Read;
-    "at_risk" case Time "@: writes younger than # are in no other region yet" "writes of this region that have not reached any other region are younger than this" => Column::AtRisk;
-    "clients_at" false Text "the clients write to: #" "the node that the clients write to, or the group to which they went because their own has no server left" => |m, _| m.writer.away.as_ref().or(m.writer.plan.target.as_ref()).map_or(Value::Unknown, |at| text(at.as_str()));
-    "primary" false Text "primary: #" "the node the lab takes for the primary" => |m, _| m.primary.as_ref().map_or(Value::Unknown, |p| text(p.as_str()));
+    "state" Node Text "@ is #" "created, running, frozen, down, gone or unknown" => |_, n| text(state_word(n));
+    "role" Node Text "@ is a #" "primary or standby, by its last answer" => |_, n| text(sample(n).map(|s| match s.role { Role::Primary => "primary", Role::Standby => "standby" }));
+    "link" Node Text "link of @: #" "streaming, catchup, last-known, disconnected or forked, as its upstream has it" => |m, n| text(link_word(&m.rung(n).link));
+    "sync_state" Node Text "@ in the rule: #" "async, potential, sync or quorum" => |m, n| text(m.rung(n).sync_state.map(SyncState::word));
+    "replay_lag" Node Bytes "@ is # behind" "bytes that replay is behind the upstream" => |m, n| count(m.rung(n).behind);
+    "replay_age" Node Time "@ is behind by a time of #" "time that replay is behind the upstream" => |m, n| number(m.rung(n).lag_us.map(|us| us as f64 / 1e3));
+    "sender_gives_up" Node Time "the upstream of @ gives up on it in #" "time until its upstream gives up on the silent standby (wal_sender_timeout)" => |m, n| count(m.sender_countdown(n).and_then(|c| c.left_ms()));
+    "receiver_gives_up" Node Time "@ gives up on its upstream in #" "time until the standby gives up on its silent upstream (wal_receiver_timeout)" => |m, n| count(m.receiver_countdown(n).and_then(|c| c.left_ms()));
+    "slot_status" Node Text "slot of @: #" "wal_status of its slot on its upstream: reserved, extended, unreserved or lost" => |m, n| text(slot(m, n).and_then(|s| s.row.wal_status).map(WalStatus::word));
+    "slot_kept" Node Bytes "the slot of @ keeps # of WAL" "WAL that its slot on its upstream holds back" => |m, n| count(slot(m, n).and_then(|s| s.kept()));
+    "slot_safe" Node Bytes "WAL until the slot of @ may be lost: #" "WAL that may still be written before its slot may be lost (safe_wal_size)" => |m, n| number(slot(m, n).and_then(|s| s.row.safe_bytes).map(|bytes| bytes as f64));
+    "ready_slots" Node Count "slots that @ would keep as a primary: #" "copies of subscriptions' slots on the standby that would outlast its promotion (PostgreSQL 17 and later)" => |_, n| count(sample(n).map(|s| s.slots.iter().filter(|slot| slot.copy == Some(true)).count() as u64));
+    "lsn" Node Text "@ is at #" "where it is in the WAL: written by a primary, replayed by a standby" => |_, n| text(sample(n).map(position).as_deref());
+    "timeline" Node Count "@ is on timeline #" "the timeline it is on" => |_, n| count(sample(n).map(|s| u64::from(s.timeline)));
+    "replay_paused" Node Text "replay on @ is paused: #" "yes or no" => |_, n| sample(n).map_or(Value::Unknown, |s| yes_no(s.replay_paused));
+    "replay_paused_by" Node Text "replay on @ is paused by: #" "nobody, person (`replay pause`, or its function) or postgresql (a setting is lower than on the primary)" => |m, n| text(sample(n).and_then(|_| paused_by(m, n)));
+    "idle" Node Text "@ is idle: #" "yes when nothing but the heartbeat is written and nothing is behind" => |m, n| yes_no(m.rung(n).idle);
+    "reachable" Node Text "@ answers SQL: #" "whether SQL answers" => |_, n| yes_no(n.answers());
+    "streaming" Lab Count "standbys that stream: #" "standbys that stream from the server that the clients write to" => |m| standbys(m, |r| r.link == Link::Connected(Stream::Streaming));
+    "lagging" Lab Count "standbys that are behind: #" "standbys of that server that have not replayed all that it has written" => |m| standbys(m, |r| r.behind != Some(0));
+    "rule" Lab Text "rule: #" "synchronous_standby_names of the server that the clients write to, or off" => |m| text(m.serving_rule_text().map(|rule| if rule.is_empty() { "off" } else { rule }));
+    "level" Lab Text "synchronous_commit: #" "synchronous_commit of the writer" => |m| text(m.writer.plan.level.word());
+    "waiting" Lab Count "commits that wait: #" "commits that wait for a standby on the server that the clients write to" => |m| count(serving(m).map(|_| m.waiting().len() as u64));
+    "tried" Lab Count "writes tried: #" "writes attempted" => |m| count(m.ledger.counts().tried);
+    "acked" Lab Count "writes acknowledged: #" "writes acknowledged" => |m| count(m.ledger.counts().acked);
+    "warned" Lab Count "writes acknowledged with a warning: #" "writes acknowledged with a warning" => |m| count(m.ledger.counts().acked_with_warning);
+    "failed" Lab Count "writes refused: #" "writes refused" => |m| count(m.ledger.counts().failed);
+    "unknown" Lab Count "writes without an answer: #" "writes without an answer" => |m| count(m.ledger.counts().unknown);
+    "pending" Lab Count "writes under way: #" "writes under way" => |m| count(m.ledger.counts().pending);
+    "commits_per_s" Lab Count "commits per second: #" "commits that return per second, over the last pulse" => |m| Value::Number(per_second(m));
+    "p50" Lab Time "median commit latency: #" "median commit latency, over the last pulse" => |m| micros(m.writer.pulse.p50_us);
+    "p99" Lab Time "99th percentile of commit latency: #" "99th percentile of commit latency, over the last pulse" => |m| micros(m.writer.pulse.p99_us);
+    "lost" Lab Count "acknowledged writes that are lost: #" "acknowledged writes that the primary lacked at the last verify" => |m| count(m.verification.as_ref().map(|v| v.lost));
+    "acked_lost" Lab Count "acknowledged writes that are lost: #" "the same as `lost`" => |m| count(m.verification.as_ref().map(|v| v.lost));
+    "stranded" Lab Count "lost writes that another node still has: #" "lost ones that another node still holds" => |m| count(m.verification.as_ref().map(|v| v.stranded));
+    "verdict" Lab Text "promises: #" "sound, unknown or broken, at the last verify" => |m| text(m.verification.as_ref().map(|v| v.verdict.word()));
+    "present" Node Count "acknowledged writes on @: #" "acknowledged writes that the node had at the last verify" => |m, n| count(tally(m, n).map(|t| t.present));
+    "missing" Node Count "acknowledged writes that @ lacks: #" "acknowledged writes that the node lacked at the last verify" => |m, n| count(tally(m, n).map(|t| t.missing));
+    "only_on" Node Count "rows that only @ has: #" "rows of the writer that no other primary had, at the last verify with two primaries" => |m, n| count(side(m, n).map(|s| ledger::count(&s.only)));
+    "lost_if_it_loses" Node Count "acknowledged rows that only @ has: #" "the acknowledged ones among them: lost when another primary is kept" => |m, n| count(side(m, n).map(|s| s.acked_only));
+    "rto" Lab Time "time without writes: #" "from the fault to the first acknowledged write on the new primary, at the last handover" => |m| split(m, |s| s.rto_ms);
+    "detection" Lab Time "time until the fault was noticed: #" "from the fault until it was noticed, at the last handover (switchover: until the old primary was down)" => |m| split(m, |s| s.detection_ms);
+    "election" Lab Time "time of the election: #" "from then until the successor was chosen, fencing included" => |m| split(m, |s| s.election_ms);
+    "promotion" Lab Time "time of the promotion: #" "from then until the successor accepted writes" => |m| split(m, |s| s.promotion_ms);
+    "repoint" Lab Time "time until the others followed: #" "from the promotion until the others followed" => |m| split(m, |s| s.repoint_ms);
+    "handover" Lab Text "last handover: #" "none, waiting (for standbys), running, done or failed: the last failover or switchover" => |m| text(handover_word(m));
+    "waits_for" Lab Text "the election waits for: #" "the standbys that the election waits for" => |m| text(m.handover().map(|h| h.waits_for.join(" ")).as_deref());
+    "primaries" Lab Count "primaries that run: #" "running nodes of the cluster that call themselves primary" => |m| count(primaries(m) as u64);
+    "thrown_away" Node Count "rows thrown away when @ came back: #" "rows of the writer that only this node had when it came back last" => |m, n| count(rejoin(m, n).and_then(|r| r.only.as_ref().ok()).map(ledger::count));
+    "came_back" Node Text "@ came back: #" "straight, rewound or rebuilt: how it came back last" => |m, n| text(rejoin(m, n).map(|r| r.road.word()));
+    "sql_value" Lab Text "the query gives: #" "the first column of the first row that the last `sql` gave" => |m| text(last_sql(m).and_then(first_value));
+    "sql_rows" Lab Count "rows that the query gives: #" "how many rows the last `sql` gave" => |m| count(last_sql(m).map(row_count));
+    "sqlstate" Lab Text "SQLSTATE: #" "the error code of the last `sql`, or ok" => |m| text(last_sql(m).map(sqlstate));
+    "exam" Lab Text "exam: #" "none, or the last trial of `exam` with running, passed, failed or skipped: `exam = cut passed`" => |m| m.shared.exam.as_ref().map_or(text("none"), |(trial, grade, _)| Value::Text(format!("{trial} {}", grade.word())));
+    "exam_reason" Lab Text "the exam says: #" "why that trial ended so" => |m| text(m.shared.exam.as_ref().map(|(.., why)| why.as_str()));
+    "faults" Lab Count "faults: #" "faults in force: of links and nodes" => |m| count(m.faults().len() as u64);
+    "client_bytes" Node Bytes "between the clients and @: #" "what went to the node and back over the clients' link, while a relay carries it" => |m, n| count(clients(m, n).map(|t| t.up.bytes + t.down.bytes));
+    "client_messages" Node Count "messages between the clients and @: #" "protocol messages over the clients' link, while a relay carries it" => |m, n| count(clients(m, n).and_then(|t| Some(t.up.messages? + t.down.messages?)));
+    "round_trips" Node Count "round trips between the clients and @: #" "round trips over the clients' link, while a relay carries it" => |m, n| count(clients(m, n).map(|t| t.round_trips));
+    "disk_free" Lab Bytes "free disk: #" "bytes free where the nodes' data is" => |m| count(m.shared.disk_free);
+    "writer_held" Lab Text "the writer is held: #" "yes while the writer is held because the disk is low" => |m| yes_no(m.shared.disk_low);
+    "longest_wait" Lab Time "longest wait of a commit: #" "how long the commit that waits longest has waited for a standby" => |m| number(serving(m).map(|_| m.waiting().iter().map(|w| w.age_us).max().unwrap_or(0) as f64 / 1e3));
+    "slowest" Lab Time "slowest commit: #" "the longest commit latency, over the last pulse" => |m| micros(m.writer.pulse.max_us);
+    "rows" Node Count "rows of the writer on @: #" "rows of the writer that the node had at the last verify" => |m, n| count(tally(m, n).map(|t| t.rows));
+    "differing" Lab Count "rows that differ: #" "writer rows present on only one of the two: a node or the primary; over all nodes, at the last verify" => |m| count(differing(m));
+    "strays" Lab Count "rows that nobody tried to write: #" "rows of the writer on the primary that nobody tried to write, at the last verify" => |m| count(m.verification.as_ref().filter(|v| v.judged).map(|v| v.strays));
+    "elections_safe" Lab Text "elections safe: #" "no once an election was not covered by enough answers, or a laggard was promoted" => |m| yes_no(m.unsafe_election.is_none());
+    "only_here" Node Count "rows that only @ has: #" "rows that this one of two primaries has to itself, at the last verify" => |m, n| count(side(m, n).map(|s| ledger::count(&s.only)));
+    "log" Node Lines "@ logged: #" "the lines it has logged since the lesson's last act began; compare with ~ (one has it) or !~ (none has)" => words::log_lines;
+    "session" Session Text "session @: #" "running, idle, in_transaction, failed (a transaction that can only be rolled back) or closed" => |s| text(s.word());
+    "session_value" Session Text "session @ got: #" "the first column of the first row of its last statement" => |s| text(s.result.as_ref().and_then(first_value));
+    "session_rows" Session Count "rows that session @ got: #" "how many rows its last statement gave" => |s| count(s.result.as_ref().map(row_count));
+    "session_error" Session Text "SQLSTATE in session @: #" "the error code of its last statement, or ok" => |s| text(s.result.as_ref().map(sqlstate));
+    "session_notice" Session Lines "notice in session @: #" "what its last statement brought as notices and warnings" => |s| s.result.as_ref().map_or(Value::Unknown, |r| Value::Lines(r.notices.clone()));
+    "inflows" Lab Count "groups whose writes arrive: #" "other groups whose writes arrive here" => |m| count(m.inflows().filter(|flow| flow.state == SubscriptionState::Flows).count() as u64);
+    "inflow_age" Lab Time "the newest write from elsewhere is # old" "how old the newest is that has arrived, of the group whose writes come latest" => |m| micros(m.inflows().map(|flow| flow.age_us).max_by_key(|age| age.unwrap_or(u64::MAX)).flatten());
+    "not_arrived" Lab Count "writes not arrived: #" "acknowledged writes of other groups that had not arrived here at the last verify" => |m| inflows(m, |flow| flow.missing.map(|(_, n)| n));
+    "copies" Lab Text "copies of two groups: #" "converged, diverged or unknown (something is on its way), at the last conflict, diff or resolve" => |m| text(m.shared.copies.as_ref().map(|(_, copies)| copies.word()));
+    "overwritten" Lab Count "changes to shared rows that lost a conflict here: #" "changes to shared rows that lost a conflict here, at the last verify" => |m| count(m.verification.as_ref().and_then(|v| v.written.as_ref()).map(|all| all.iter().map(|of| of.lost).sum::<u64>()));
+    "apply_errors" Lab Count "errors while applying: #" "errors that PostgreSQL counted while it applied what other groups write, a lost connection among them" => |m| inflows(m, |flow| Some(flow.errors));
+    "conflicts" Lab Count "conflicts that PostgreSQL counted: #" "all that PostgreSQL 18 and later counts as conflicts with changes from other groups: each attempt at a duplicate key, `no_row` and `origin_differs`" => |m| inflows(m, |flow| flow.conflicts);
+    "no_row" Lab Count "changes whose row was not there: #" "changes from other groups that PostgreSQL 18 and later skipped, because their row was not there" => |m| inflows(m, |flow| flow.no_row);
+    "origin_differs" Lab Count "changes of rows that another server had written last: #" "changes from other groups to a row that another server had written last; their writer may have seen that (counted by PostgreSQL 18 and later)" => |m| inflows(m, |flow| flow.origin_differs);
+    "reads" Lab Count "reads: #" "reads since the readers were asked last" => |m| reads(m, |t| t.reads);
+    "stale_reads" Lab Count "stale reads: #" "reads that lacked an acknowledged write that the primary has, since the readers were asked last" => |m| reads(m, |t| t.stale);
+    "own_missing" Lab Count "reads that lacked the client's own write: #" "stale reads whose client had made the missing write itself" => |m| reads(m, |t| t.own);
+    "reads_back" Lab Count "reads that went back in time: #" "reads that showed less than the same client had seen before" => |m| reads(m, |t| t.back);
+    "stale_age" Lab Time "age of the oldest missing write: #" "age of the oldest acknowledged write that a read lacked" => |m| reads(m, |t| t.oldest_us.div_ceil(1_000));
+    "reads_of" Node Count "reads of @: #" "reads that the node answered, since the readers were asked last" => |m, n| count(m.readers.nodes.get(&n.name).map(|t| t.reads));
+    "stale_of" Node Count "stale reads of @: #" "those of them that lacked an acknowledged write" => |m, n| count(m.readers.nodes.get(&n.name).map(|t| t.stale));
+    "seen_after" Node Time "99 of 100 reads of @ show all writes after #" "the age from which writes are visible: 99 of 100 reads on the node show every write at least this old" => |m, n| micros(m.readers.nodes.get(&n.name).and_then(|t| t.shown_after(99)));
+    "far" Case Time "@, 80 ms a round trip: #" "time that this way of `compare statements` took with a round trip of 80 ms" => Column::Far;
+    "expected" Case Time "@, expected time: #" "expected time: its round trips times 80 ms, plus its time on a link without delay" => Column::Expected;
+    "trips" Case Count "round trips of @: #" "its round trips" => Column::Trips;
+    "rate_of" Case Count "@: # per second" "reads or commits a second of this way of `compare reads` or `compare rules`" => Column::Rate;
+    "times_of" Case Count "reads with @, compared with one server: # times as many" "reads a second of this way of `compare reads`, divided by those of one server" => Column::Times;
+    "writes_of" Case Count "after reads from @: # writes per second" "writes a second on the primary, measured after the reads of this way" => Column::Writes;
+    "median" Case Time "median commit, @: #" "median commit latency under this rule of `compare rules`" => Column::Median;
+    "would_lose" Case Count "@: # acknowledged writes on no other server" "acknowledged writes that no standby had when the primary was cut off under this rule" => Column::Lost;
+    "without_one" Case Count "commits per second with a standby away, @: #" "commits a second under this rule while one standby is away" => Column::WithoutOne;
+    "unseen" Case Count "of 100 own writes not yet seen, @: #" "of 100 writes, those that a standby did not show right after the commit under this rule" => Column::Unseen;
+    "wal_of" Case Bytes "@: # for each changed row" "bytes for each changed row of this way of `compare wal`" => Column::PerRow;
+    "write_of" Case Time "a write from @ takes #" "time that a client of this region waits for a write, by `compare regions`" => Column::Write;
+    "read_of" Case Time "a read from @ takes #" "time that a client of this region waits for a read from the nearest server" => Column::Read;
+    "at_risk" Case Time "@: writes younger than # are in no other region yet" "writes of this region that have not reached any other region are younger than this" => Column::AtRisk;
+    "clients_at" Lab Text "the clients write to: #" "the node that the clients write to, or the group to which they went because their own has no server left" => |m| text(m.writer.away.as_ref().or(m.writer.plan.target.as_ref()).map(NodeName::as_str));
+    "primary" Lab Text "primary: #" "the node the lab takes for the primary" => |m| text(m.primary.as_ref().map(NodeName::as_str));
 }
 
-fn counted(model: Model, of: fn(&Tally) -> u64) -> Value {
-    model.readers.plan.as_ref().map_or(Value::Unknown, |_| Value::Number(of(&model.readers.all()) as f64))
+fn number(known: Option<f64>) -> Value {
+    known.map_or(Value::Unknown, Value::Number)
+}
+
+fn count(known: impl Into<Option<u64>>) -> Value {
+    number(known.into().map(|n| n as f64))
+}
+
+/// Microseconds, as a value in milliseconds.
+fn micros(known: Option<u64>) -> Value {
+    number(known.map(|us| us as f64 / 1e3))
+}
+
+fn text<'a>(known: impl Into<Option<&'a str>>) -> Value {
+    known.into().map_or(Value::Unknown, |word| Value::Text(word.to_owned()))
+}
+
+fn yes_no(is: bool) -> Value {
+    text(if is { "yes" } else { "no" })
+}
+
+fn reads(model: Model, of: fn(&Tally) -> u64) -> Value {
+    count(model.readers.plan.as_ref().map(|_| of(&model.readers.all())))
 }
 
 fn inflows(model: Model, of: fn(&SubscriptionStatus) -> Option<u64>) -> Value {
-    model.inflows().map(of).sum::<Option<u64>>().map_or(Value::Unknown, |n| Value::Number(n as f64))
-}
-
-fn counted_of(model: Model, node: Option<&Node>, of: fn(&Tally) -> Option<f64>) -> Value {
-    node.and_then(|node| of(model.readers.nodes.get(&node.name)?)).map_or(Value::Unknown, Value::Number)
+    count(model.inflows().map(of).sum::<Option<u64>>())
 }
 
 /// None if the last `verify` could not read the node.
-fn tally<'a>(model: Model<'a>, node: Option<&Node>) -> Option<&'a NodeTally> {
-    let tally = model.group.verification.as_ref()?.nodes.get(&node?.name)?;
-    tally.unreadable.is_none().then_some(tally)
+fn tally<'a>(model: Model<'a>, node: &Node) -> Option<&'a NodeTally> {
+    model.group.verification.as_ref()?.nodes.get(&node.name).filter(|tally| tally.unreadable.is_none())
 }
 
 /// None if a node could not be read.
@@ -301,13 +316,12 @@ fn differing(model: Model) -> Option<u64> {
 }
 
 fn split(model: Model, part: fn(&Split) -> Option<f64>) -> Value {
-    model.handovers.last().and_then(|h| part(&h.split())).map_or(Value::Unknown, Value::Number)
+    number(model.handovers.last().and_then(|h| part(&h.split())))
 }
 
 /// What only this primary has, if the last `verify` read two.
-fn side(model: Model, node: Option<&Node>, of: fn(&Side) -> u64) -> Value {
-    let side = model.verification.as_ref().zip(node).and_then(|(v, n)| v.sides.get(&n.name));
-    side.map_or(Value::Unknown, |s| Value::Number(of(s) as f64))
+fn side<'a>(model: Model<'a>, node: &Node) -> Option<&'a Side> {
+    model.group.verification.as_ref()?.sides.get(&node.name)
 }
 
 fn handover_word(model: Model) -> &'static str {
@@ -326,39 +340,50 @@ fn primaries(model: Model) -> usize {
     model.nodes.iter().filter(is).filter(ours).count()
 }
 
-fn rejoin<'a>(model: Model<'a>, node: Option<&Node>) -> Option<&'a Rejoined> {
-    let name = &node?.name;
-    model.group.rejoins.iter().rev().find(|(_, n, _)| n == name).map(|(_, _, how)| how)
+fn rejoin<'a>(model: Model<'a>, node: &Node) -> Option<&'a Rejoined> {
+    model.group.rejoins.iter().rev().find(|(_, name, _)| *name == node.name).map(|(_, _, how)| how)
 }
 
-fn text(word: &str) -> Value {
-    Value::Text(word.to_owned())
+/// The node's last sample, if that is fresh.
+fn sample(node: &Node) -> Option<&Sample> {
+    node.sample.as_ref().filter(|_| node.answers())
 }
 
-fn yes(it_is: bool) -> &'static str {
-    if it_is { "yes" } else { "no" }
+/// The server that the clients write to, if it answers.
+fn serving(model: Model<'_>) -> Option<&Node> {
+    model.group.node(&model.serving_node()?.name).filter(|node| node.answers())
 }
 
-fn fresh(node: Option<&Node>) -> Option<&Node> {
-    node.filter(|n| n.answers())
+fn position(sample: &Sample) -> String {
+    sample.replayed.filter(|_| sample.role != Role::Primary).unwrap_or(sample.wal).to_string()
 }
 
-fn position(node: Option<&Node>) -> Value {
-    let sample = fresh(node).and_then(|n| n.sample.as_ref());
-    let at = sample.map(|s| if s.role == Role::Primary { s.wal } else { s.replayed.unwrap_or(s.wal) });
-    at.map_or(Value::Unknown, |lsn| Value::Text(lsn.to_string()))
-}
-
-fn paused_by(model: Model, node: &Node) -> Value {
+fn paused_by(model: Model, node: &Node) -> Option<&'static str> {
     match model.pause_of(node) {
-        None => text("nobody"),
-        Some(Pause::Unknown) => Value::Unknown,
-        Some(pause) => text(pause.word()),
+        None => Some("nobody"),
+        Some(Pause::Unknown) => None,
+        Some(pause) => Some(pause.word()),
     }
 }
 
-fn clients<'a>(model: Model<'a>, node: Option<&Node>) -> Option<&'a Traffic> {
-    model.shared.traffic.iter().find(|t| !t.programs && t.from == End::Client && t.to.node() == node.map(|n| &n.name))
+fn clients<'a>(model: Model<'a>, node: &Node) -> Option<&'a Traffic> {
+    model.shared.traffic.iter().find(|t| !t.programs && t.from == End::Client && t.to.node() == Some(&node.name))
+}
+
+fn last_sql(model: Model<'_>) -> Option<&SqlResult> {
+    model.shared.sql.as_ref().map(|(_, result)| result)
+}
+
+fn first_value(result: &SqlResult) -> Option<&str> {
+    result.rows.first()?.first()?.as_deref()
+}
+
+fn row_count(result: &SqlResult) -> u64 {
+    result.rows.len() as u64 + result.more
+}
+
+fn sqlstate(result: &SqlResult) -> &str {
+    result.error.as_ref().map_or("ok", |(state, _)| state)
 }
 
 fn state_word(node: &Node) -> &'static str {
@@ -372,27 +397,22 @@ fn state_word(node: &Node) -> &'static str {
 }
 
 /// Counts standbys of the server that the clients write to.
-fn standbys(model: Model, so: impl Fn(&Rung) -> bool) -> Value {
-    let Some(server) = fresh(model.serving_node()) else { return Value::Unknown };
-    let ladder = model.ladder();
-    Value::Number(ladder.iter().filter(|r| r.upstream.as_ref() == Some(&server.name) && so(r)).count() as f64)
+fn standbys(model: Model, counts: fn(&Rung) -> bool) -> Value {
+    let Some(server) = serving(model) else { return Value::Unknown };
+    count(model.ladder().iter().filter(|r| r.upstream.as_ref() == Some(&server.name) && counts(r)).count() as u64)
 }
 
-fn slot(model: Model, node: Option<&Node>) -> Option<Slot> {
-    model.slot_of(node?).filter(|s| s.fresh)
+fn slot(model: Model, node: &Node) -> Option<Slot> {
+    model.slot_of(node).filter(|slot| slot.fresh)
 }
 
-fn left(countdown: Option<Countdown>) -> Value {
-    countdown.and_then(|c| c.left_ms()).map_or(Value::Unknown, |ms| Value::Number(ms as f64))
-}
-
-fn link_word(link: &Link) -> Value {
+fn link_word(link: &Link) -> Option<&'static str> {
     match link {
-        Link::Connected(state) => text(state.word()),
-        Link::LastKnown { .. } => text("last-known"),
-        Link::Disconnected => text("disconnected"),
-        Link::Forked => text("forked"),
-        Link::Unseen => Value::Unknown,
+        Link::Connected(state) => Some(state.word()),
+        Link::LastKnown { .. } => Some("last-known"),
+        Link::Disconnected => Some("disconnected"),
+        Link::Forked => Some("forked"),
+        Link::Unseen => None,
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::model::basics::terms::{CommitLevel, SyncState, WalStatus};
 use crate::model::commands::nearest;
 use crate::model::lessons::condition::{Cmp, Dimension, Quantity, Value};
-use crate::model::{Model, Node, NodeName};
+use crate::model::{Logged, Model, Node, NodeName};
 
 const WORDS: &[(&str, &[&str])] = &[
     ("state", &["created", "running", "frozen", "down", "gone", "unknown"]),
@@ -26,31 +26,29 @@ const WORDS: &[(&str, &[&str])] = &[
 const YES_NO: &[&str] = &["yes", "no"];
 
 /// The words that a quantity can have; None if it is free text or a number.
-pub fn vocabulary(quantity: &str) -> Option<&'static [&'static str]> {
+pub(super) fn vocabulary(quantity: &str) -> Option<&'static [&'static str]> {
     WORDS.iter().find(|(name, _)| *name == quantity).map(|(_, words)| *words)
 }
 
 /// Whether a quantity can ever have this word; the error says what it can have.
-pub(super) fn check(quantity: &str, word: &str) -> Result<(), String> {
+pub(super) fn check_word(quantity: &str, word: &str) -> Result<(), String> {
     let Some(words) = vocabulary(quantity) else { return Ok(()) };
     if words.iter().any(|w| w.eq_ignore_ascii_case(word)) {
         return Ok(());
     }
-    let short: String = word.chars().take(30).collect();
     Err(match nearest(word, words.iter().copied()) {
-        Some(near) => format!("`{quantity}` is never `{short}`; did you mean `{near}`?"),
-        None => format!("`{quantity}` is never `{short}`: `{quantity}` is one of {}", words.join(", ")),
+        Some(near) => format!("`{quantity}` is never `{word:.30}`; did you mean `{near}`?"),
+        None => format!("`{quantity}` is never `{word:.30}`: `{quantity}` is one of {}", words.join(", ")),
     })
 }
 
 /// Whether a quantity can be compared in this way.
-pub(super) fn fits(quantity: &Quantity, cmp: Cmp) -> Result<(), String> {
-    let looks_inside = matches!(cmp, Cmp::Has | Cmp::Lacks);
+pub(super) fn check_comparison(quantity: &Quantity, cmp: Cmp) -> Result<(), String> {
     match quantity.dimension {
-        Dimension::Lines if !looks_inside => {
+        Dimension::Lines if !cmp.searches() => {
             Err(format!("`{}` is compared with ~ or !~: what one of its lines has, or none has", quantity.name))
         }
-        Dimension::Count | Dimension::Bytes | Dimension::Time if looks_inside => {
+        Dimension::Count | Dimension::Bytes | Dimension::Time if cmp.searches() => {
             Err(format!("`{}` is a number; ~ and !~ look for a part of a text", quantity.name))
         }
         Dimension::Count | Dimension::Bytes | Dimension::Time | Dimension::Text | Dimension::Lines => Ok(()),
@@ -62,20 +60,14 @@ pub const BAD_SESSION: &str = "a session's name is 1 to 32 of a-z, 0-9 and _, be
 
 /// A session's name has the form of a node's name.
 pub(super) fn session(text: &str) -> Result<NodeName, String> {
-    text.parse().map_err(|_| {
-        let short: String = text.chars().take(40).collect();
-        format!("`{short}` can't be one: {BAD_SESSION}")
-    })
+    text.parse().map_err(|_| format!("`{text:.40}` can't be one: {BAD_SESSION}"))
 }
 
 /// Whether the text or a line contains `part` (or none does), and the value that shows it.
-pub(super) fn compared(now: Value, has: bool, part: &str) -> (bool, Value) {
+pub(super) fn search(now: Value, has: bool, part: &str) -> (bool, Value) {
     let found = match &now {
         Value::Text(text) => text.contains(part).then(|| now.clone()),
-        Value::Lines(lines) => {
-            let line = lines.iter().find(|l| l.contains(part));
-            line.map(|l| Value::Lines(vec![l.clone()]))
-        }
+        Value::Lines(lines) => lines.iter().find(|l| l.contains(part)).map(|line| Value::Lines(vec![line.clone()])),
         Value::Number(_) => None,
         Value::Unknown => return (false, now),
     };
@@ -86,8 +78,12 @@ pub(super) fn compared(now: Value, has: bool, part: &str) -> (bool, Value) {
 }
 
 /// What a node has logged since the lesson's last act began; all lines that are kept if no lesson plays.
-pub(super) fn lines(model: Model, node: &Node) -> Value {
+pub(super) fn log_lines(model: Model, node: &Node) -> Value {
     let since = model.shared.script.as_ref().map(|s| s.acted).unwrap_or_default();
-    let line = |l: &crate::model::Logged| format!("{} {}", l.line.severity, l.line.text).trim().to_owned();
-    Value::Lines(node.logs.iter().filter(|l| l.at >= since).map(line).collect())
+    Value::Lines(node.logs.iter().filter(|logged| logged.at >= since).map(log_line).collect())
+}
+
+/// A line of a log with its severity, as conditions see it.
+pub fn log_line(logged: &Logged) -> String {
+    format!("{} {}", logged.line.severity, logged.line.text).trim().to_owned()
 }

@@ -1,246 +1,178 @@
 //! What a person does with a lesson: read on and back, answer, take a hint, jump to a chapter.
 
-use crate::model::Shared;
-use crate::model::commands::{Command, Origin};
-use crate::model::lab::groups::Lab;
+use crate::model::Lab;
+use crate::model::commands::Command;
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::{Effect, Playback};
-use crate::model::lessons::playing::{acts, finish, first_error, is_read, set, task, under_way};
-use crate::model::lessons::script::{Jump, Progress, Question, Script, StepKind};
+use crate::model::lessons::playing::Playing;
+use crate::model::lessons::script::{Jump, Progress, Step};
 
 /// Handles a key of the person.
-pub fn key(model: &mut Lab, key: Playback) -> Vec<Effect> {
-    match key {
-        Playback::Leave => leave(model),
-        Playback::Return => come_back(model),
-        Playback::Next => next(model),
-        Playback::Back => back(model),
-        Playback::Answer(choice) => answer(model, choice),
-        Playback::Hint => hint(model),
-        Playback::Jump(chapter) => {
-            let to = model.shared.script.as_ref().and_then(|s| s.chapters().nth(chapter)).map(|(at, _)| at);
-            jump(model, to);
-        }
-        Playback::Step(at) => {
-            let to = model.shared.script.as_ref().map(|s| at.min(s.steps.len().saturating_sub(1)));
-            jump(model, to);
-        }
-        Playback::Restart => {
-            if let Some(script) = &mut model.shared.script {
-                (script.began, script.hints_taken) = (None, 0);
-                (script.skipped, script.furthest) = (false, 0);
-                script.answers.clear();
-            }
-            jump(model, Some(0));
-        }
-        Playback::Auto => auto(model),
-        Playback::Pace { faster } => {
-            if let Some(script) = &mut model.shared.script {
-                script.change_pace(faster);
-            }
-        }
+pub fn key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
+    match Playing::of(lab) {
+        Some(playing) => playing.key(key),
+        None if key == Playback::Return => come_back(lab),
+        None if key == Playback::Leave => leave(lab),
+        None => {}
     }
     Vec::new()
 }
 
 /// The lesson's sessions stay open, so that it can go on.
-fn leave(model: &mut Lab) {
-    model.shared.set_aside = model.shared.script.take();
-    if let Some(script) = &model.shared.set_aside {
+fn leave(lab: &mut Lab) {
+    lab.shared.set_aside = lab.shared.script.take();
+    if let Some(script) = &lab.shared.set_aside {
         let text = format!("left the lesson \"{}\"; X comes back to it", script.title);
-        model.say(Who::You, Tone::Plain, text);
+        lab.say(Who::You, Tone::Plain, text);
     }
 }
 
 /// The lesson goes on where it was left. What it waited for gets its whole time again.
-fn come_back(model: &mut Lab) {
-    if model.shared.script.is_some() {
-        return;
-    }
-    model.shared.script = model.shared.set_aside.take();
-    let now = model.shared.now;
-    if let Some(script) = &mut model.shared.script {
+fn come_back(lab: &mut Lab) {
+    let Some(mut script) = lab.shared.set_aside.take() else { return };
+    let now = lab.shared.now;
+    let is_sql = script.step().and_then(Step::query).is_some();
+    match &mut script.progress {
         // Repeated SQL begins again.
-        let asks_again = matches!(script.step().map(|s| &s.kind), Some(StepKind::Sql(_)));
-        if asks_again && matches!(script.progress, Progress::Doing { ops: None, .. }) {
-            script.progress = Progress::Fresh;
+        Progress::Doing { ops: None, .. } if is_sql => script.progress = Progress::Fresh,
+        Progress::Watching { since, held } => (*since, *held) = (now, None),
+        Progress::Doing { since, .. } | Progress::Reading(since) | Progress::Asking(since) | Progress::Yours(since) => {
+            *since = now;
         }
-        match &mut script.progress {
-            Progress::Watching { since, held } => (*since, *held) = (now, None),
-            Progress::Doing { since, .. }
-            | Progress::Reading(since)
-            | Progress::Asking(since)
-            | Progress::Yours(since) => *since = now,
-            Progress::Fresh => {}
-        }
-        script.auto = script.auto.map(|_| now);
-        let anew = if script.over() { "" } else { "; it knows the cluster as it left it: [ makes it anew" };
-        let text = format!("back at the lesson \"{}\"{anew}", script.title);
-        model.say(Who::You, Tone::Plain, text);
+        Progress::Fresh => {}
     }
+    script.auto = script.auto.map(|_| now);
+    let anew = if script.over() { "" } else { "; it knows the cluster as it left it: [ makes it anew" };
+    lab.say(Who::You, Tone::Plain, format!("back at the lesson \"{}\"{anew}", script.title));
+    lab.shared.script = Some(script);
 }
 
-fn next(model: &mut Lab) {
-    let now = model.shared.now;
-    let Some(script) = &mut model.shared.script else { return };
-    if let Some(at) = script.reread {
-        let present = script.present_text();
-        script.reread =
-            (at + 1..script.stands_at()).find(|i| script.steps[*i].is_text()).filter(|i| Some(*i) != present);
-        // The reading time begins again: the person comes from an earlier text.
-        script.auto = script.auto.map(|_| now);
-        return;
+impl Playing<'_> {
+    fn key(mut self, key: Playback) {
+        match key {
+            Playback::Leave => leave(self.lab),
+            Playback::Return => {}
+            Playback::Next => self.read_on(),
+            Playback::Back => self.read_back(),
+            Playback::Answer(choice) => self.answer(choice),
+            Playback::Hint => self.hint(),
+            Playback::Jump(chapter) => self.jump_to_chapter(chapter),
+            Playback::Step(at) => self.jump(at.min(self.script().steps.len().saturating_sub(1))),
+            Playback::Restart => self.restart(),
+            Playback::Auto => self.script_mut().auto = self.script().auto.is_none().then_some(self.now()),
+            Playback::Pace { faster } => self.script_mut().change_pace(faster),
+        }
     }
-    let is_in_the_way = matches!(script.progress, Progress::Yours(_)) && script.meddled.is_some();
-    if is_in_the_way || script.stands_by(now).is_some() {
-        let here = script.stands_at();
-        return jump(model, Some(here));
+
+    fn read_on(&mut self) {
+        let now = self.now();
+        let script = self.script_mut();
+        let is_learners_turn = matches!(script.progress, Progress::Yours(_));
+        if let Some(at) = script.reread {
+            let next = (at + 1..script.stands_at()).find(|i| script.steps[*i].is_text());
+            script.reread = next.filter(|_| next != script.present_text());
+            // The reading time begins again: the person comes from an earlier text.
+            script.auto = script.auto.map(|_| now);
+        } else if (is_learners_turn && script.meddled.is_some()) || script.stands_by(now).is_some() {
+            self.jump(self.script().stands_at());
+        } else if is_learners_turn {
+            // The lab gives the command.
+            script.progress = Progress::Doing { index: 0, ops: None, since: now };
+        } else if let (Progress::Reading(_), Some(step)) = (&script.progress, script.step()) {
+            let detail = step.reveals().map(|of| script.revealed(of)).unwrap_or_default();
+            self.finish(true, detail);
+        }
     }
-    if let Progress::Yours(_) = script.progress {
-        // The lab gives the command.
-        return set(model, Progress::Doing { index: 0, ops: None, since: now });
+
+    fn read_back(&mut self) {
+        let script = self.script_mut();
+        let from = script.text_at().unwrap_or(0);
+        script.reread = (0..from).rev().find(|i| script.steps[*i].is_text()).or(script.reread);
     }
-    if matches!(script.progress, Progress::Reading(_)) {
-        let of = match script.step().map(|s| &s.kind) {
-            Some(StepKind::Reveal(of)) => Some(*of),
-            _ => None,
+
+    fn answer(&mut self, choice: usize) {
+        let script = self.script_mut();
+        let question = script.question(script.at).filter(|_| script.asks());
+        let Some(answer) = question.and_then(|question| question.choices.get(choice)) else { return };
+        let detail = format!("answered: {answer}");
+        script.answers.insert(script.at, choice);
+        self.finish(true, detail);
+    }
+
+    fn hint(&mut self) {
+        let script = self.script_mut();
+        if script.can_show_way() {
+            self.show_solution();
+        } else if script.step().is_some_and(|step| step.hints.len() > script.hints) {
+            script.hints += 1;
+            script.hints_taken += 1;
+        }
+    }
+
+    fn restart(&mut self) {
+        let script = self.script_mut();
+        (script.began, script.hints_taken) = (None, 0);
+        (script.skipped, script.furthest) = (false, 0);
+        script.answers.clear();
+        self.jump(0);
+    }
+
+    fn jump_to_chapter(&mut self, chapter: usize) {
+        let first_step = self.script().chapters().nth(chapter).map(|(at, _)| at);
+        if let Some(to) = first_step {
+            self.jump(to);
+        }
+    }
+
+    /// Takes the lesson to a step. If a jump is under way, its reset serves this one too.
+    fn jump(&mut self, to: usize) {
+        let before = self.script().jump.clone();
+        let what = if before.is_some() { "rather" } else { "the cluster is made anew and taken" };
+        // `reset_for_jump` waits for a reset that isn't this lesson's own, and resets again.
+        let reset = before.and_then(|jump| jump.reset).filter(|ops| self.is_under_way(ops));
+        let script = self.script_mut();
+        script.skipped |= to > script.here().max(script.furthest);
+        script.jump = Some(Jump { to, reset });
+        script.go_to(0);
+        script.results.clear();
+        script.statements.clear();
+        (script.meddled, script.strayed, script.shows_way) = (None, None, false);
+        let name = match script.steps.get(to).and_then(|step| step.chapter.as_ref()) {
+            _ if to == 0 => "the beginning".to_owned(),
+            Some(chapter) => format!("\"{chapter}\""),
+            None => format!("step {}", to + 1),
         };
-        let detail = of.map(|of| told(&model.shared, of)).unwrap_or_default();
-        finish(model, true, detail);
+        self.say(Tone::Plain, format!("{what} to {name}"));
     }
-}
 
-fn auto(model: &mut Lab) {
-    let now = model.shared.now;
-    if let Some(script) = &mut model.shared.script {
-        script.auto = if script.auto.is_some() { None } else { Some(now) };
-    }
-}
-
-fn back(model: &mut Lab) {
-    let Some(script) = &mut model.shared.script else { return };
-    let from = script.reread.or(script.present_text()).unwrap_or(0);
-    if let Some(before) = (0..from).rev().find(|i| script.steps[*i].is_text()) {
-        script.reread = Some(before);
-    }
-}
-
-fn answer(model: &mut Lab, choice: usize) {
-    let Some(script) = &mut model.shared.script else { return };
-    let Some(question) = script.question(script.at) else { return };
-    if !matches!(script.progress, Progress::Asking(_)) || choice >= question.choices.len() {
-        return;
-    }
-    let detail = format!("answered: {}", question.choices[choice]);
-    script.answers.insert(script.at, choice);
-    finish(model, true, detail);
-}
-
-fn hint(model: &mut Lab) {
-    let Some(script) = &mut model.shared.script else { return };
-    if script.can_show_way() {
-        return task::show_way(model);
-    }
-    if script.step().is_some_and(|s| s.hints.len() > script.hints) {
-        script.hints += 1;
-        script.hints_taken += 1;
-    }
-}
-
-/// Asks a question. It waits for the answer only if a person reads along.
-pub fn ask(model: &mut Lab, question: &Question, progress: &Progress) -> bool {
-    if let Progress::Asking(_) = progress {
-        return false;
-    }
-    if is_read(&model.shared) {
-        set(model, Progress::Asking(model.shared.now));
-        return false;
-    }
-    finish(model, true, format!("{} choices", question.choices.len()))
-}
-
-/// The right answer, and whether the person's was right.
-pub fn told(model: &Shared, of: usize) -> String {
-    let Some(script) = &model.script else { return String::new() };
-    let Some(question) = script.question(of) else { return String::new() };
-    let right = question.choices.get(question.answer).map_or("", String::as_str);
-    match script.answers.get(&of).map(|choice| *choice == question.answer) {
-        Some(true) => format!("Right. The answer is: {right}"),
-        Some(false) => format!("Not quite. The answer is: {right}"),
-        None => format!("The answer is: {right}"),
-    }
-}
-
-/// Takes the lesson to a step. If a jump is under way, its reset serves this one too.
-fn jump(model: &mut Lab, to: Option<usize>) {
-    let before = model.shared.script.as_ref().and_then(|s| s.jump.clone());
-    let again = before.is_some();
-    // `arrived` waits for a reset that isn't this lesson's own, and resets again.
-    let reset = before.and_then(|jump| jump.reset).filter(|ids| under_way(&model.shared, ids));
-    let (Some(script), Some(to)) = (&mut model.shared.script, to) else { return };
-    let here = script.here();
-    script.skipped |= to > here.max(script.furthest);
-    script.jump = Some(Jump { to, reset });
-    script.at = 0;
-    script.progress = Progress::Fresh;
-    script.results.clear();
-    script.statements.clear();
-    (script.reread, script.amiss, script.gone) = (None, None, None);
-    (script.meddled, script.strayed) = (None, None);
-    (script.hints, script.shows_way) = (0, false);
-    let chapter = script.steps.get(to).and_then(|step| step.chapter.as_ref());
-    let name = match (to, chapter) {
-        (0, _) => "the beginning".to_owned(),
-        (_, Some(name)) => format!("\"{name}\""),
-        (_, None) => format!("step {}", to + 1),
-    };
-    let what = if again { "rather" } else { "the cluster is made anew and taken" };
-    model.say(Who::Script, Tone::Plain, format!("{what} to {name}"));
-}
-
-/// Whether the lesson may play on. On the way to another step the cluster is reset first.
-pub fn arrived(model: &mut Lab, effects: &mut Vec<Effect>) -> bool {
-    let Some(jump) = model.shared.script.as_ref().and_then(|s| s.jump.clone()) else { return true };
-    match &jump.reset {
-        // Another reset is under way: this lesson waits for its end, and then resets once more.
-        None if model.shared.is_resetting() => false,
-        None => {
-            acts(model);
-            match crate::model::lab::routing::request(model, Command::RESET, Origin::Script) {
-                Ok((ids, work)) => {
-                    effects.extend(work);
-                    set_jump(model, Some(Jump { reset: Some(ids), ..jump }));
-                }
-                Err(why) => give_up(model, &why),
-            }
-            false
-        }
-        Some(ids) if under_way(&model.shared, ids) => false,
-        Some(ids) => match first_error(&model.shared, ids) {
-            Some(why) => {
-                give_up(model, &why);
-                false
-            }
+    /// On the way to another step the cluster is reset first. Returns whether the lesson may play on.
+    pub(super) fn reset_for_jump(&mut self) -> bool {
+        let Some(Jump { to, reset }) = self.script().jump.clone() else { return true };
+        match reset {
+            // Another reset is under way: this lesson waits for its end, and then resets once more.
+            None if self.lab.shared.is_resetting() => {}
             None => {
-                if model.shared.script.as_ref().is_some_and(|s| !s.skims()) {
-                    set_jump(model, None);
+                self.begin_act();
+                match self.request(&Command::RESET) {
+                    Ok(ops) => self.script_mut().jump = Some(Jump { to, reset: Some(ops) }),
+                    Err(why) => self.give_up_jump(&why),
                 }
-                true
             }
-        },
+            Some(ops) if self.is_under_way(&ops) => {}
+            Some(ops) if let Some(why) = self.first_error(&ops) => self.give_up_jump(&why),
+            Some(_) => {
+                if !self.script().skims() {
+                    self.script_mut().jump = None;
+                }
+                return true;
+            }
+        }
+        false
     }
-}
 
-fn set_jump(model: &mut Lab, jump: Option<Jump>) {
-    if let Some(script) = &mut model.shared.script {
-        script.jump = jump;
+    fn give_up_jump(&mut self, why: &str) {
+        let script = self.script_mut();
+        (script.at, script.jump) = (script.at.max(script.steps.len()), None);
+        self.say(Tone::Bad, format!("the lesson can't be taken there: {why}"));
     }
-}
-
-fn give_up(model: &mut Lab, why: &str) {
-    if let Some(script) = model.shared.script.as_mut().filter(|s: &&mut Script| !s.over()) {
-        script.at = script.steps.len();
-    }
-    set_jump(model, None);
-    model.say(Who::Script, Tone::Bad, format!("the lesson can't be taken there: {why}"));
 }

@@ -1,87 +1,72 @@
 //! Tasks: learners reach the goal in their own way. Without a reader, or if the learner asks for it, the lab runs its own solution.
 
-use crate::model::Shared;
-use crate::model::lab::groups::Lab;
-use crate::model::lab::journal::{Tone, Who};
+use crate::model::lab::journal::Tone;
 use crate::model::lessons::condition::Condition;
-use crate::model::lessons::playing::{Watched, finish, finish_in_words, is_read, missed, watched};
-use crate::model::lessons::script::{Progress, Script};
+use crate::model::lessons::playing::Playing;
+use crate::model::lessons::playing::checks::Watched;
+use crate::model::lessons::script::Progress;
 
-/// Whether the present step belongs to the lab's solution, and is left to the learner.
-pub fn is_left_to_the_learner(model: &Shared) -> bool {
-    let own = model.script.as_ref().is_some_and(|s| !s.shows_way && s.step().is_some_and(|step| step.solves));
-    own && is_read(model)
-}
-
-/// Whether the present step belongs to a solution that the learner is shown. If it fails, the goal may still be reached.
-pub fn is_shown(model: &Shared) -> bool {
-    model.script.as_ref().is_some_and(|s| s.shows_way && s.step().is_some_and(|step| step.solves))
-}
-
-/// Passes over a step of the lab's solution.
-pub fn pass_over(model: &mut Lab) -> bool {
-    finish(model, true, "left to the learner".to_owned())
-}
-
-/// Checks a goal. A learner has unlimited time.
-pub fn goal(model: &mut Lab, conditions: &[Condition], progress: &Progress, within: (u64, u64)) -> bool {
-    let patient = is_read(&model.shared) && !model.shared.script.as_ref().is_some_and(|s| s.shows_way);
-    let met = conditions.iter().map(|condition| model.check(condition).0).collect();
-    if let Some(script) = &mut model.shared.script {
-        script.met = met;
+impl Playing<'_> {
+    /// Whether the present step belongs to the lab's solution, and is left to the learner.
+    pub(super) fn is_left_to_the_learner(&self) -> bool {
+        self.step().solves && self.script().is_read() && !self.script().shows_way
     }
-    let within = if patient { (u64::MAX, within.1) } else { within };
-    let reached = match watched(model, conditions, progress, within) {
-        Watched::Waits => return false,
-        Watched::Held(seen) => finish_in_words(model, true, seen.detail, seen.told),
-        // The lab's solution began from the cluster as the learner had left it. The goal can still be reached.
-        Watched::Missed(_) if is_read(&model.shared) => {
-            let text = "the lab's way has not reached the goal from here; `[` begins the chapter anew";
-            model.say(Who::Script, Tone::Warn, text.to_owned());
-            let now = model.shared.now;
-            if let Some(script) = &mut model.shared.script {
-                (script.shows_way, script.progress) = (false, Progress::Watching { since: now, held: None });
+
+    /// Whether the present step belongs to a solution that the learner is shown. If it fails, the goal may still be reached.
+    pub(super) fn shows_solution(&self) -> bool {
+        self.step().solves && self.script().shows_way
+    }
+
+    /// Checks a goal. A learner has unlimited time.
+    pub(super) fn check_goal(&mut self, conditions: &[Condition], within_ms: u64, during_ms: u64) -> bool {
+        self.script_mut().met = conditions.iter().map(|condition| self.lab.check(condition).0).collect();
+        let is_learners = self.script().is_read() && !self.script().shows_way;
+        let moved = match self.watch(conditions, if is_learners { u64::MAX } else { within_ms }, during_ms) {
+            Watched::Waits => return false,
+            Watched::Held(seen) => self.finish_in_words(true, seen.detail, seen.told),
+            // The lab's solution began from the cluster as the learner had left it. The goal can still be reached.
+            Watched::Missed(_) if self.script().is_read() => {
+                self.say(Tone::Warn, "the lab's way has not reached the goal from here; `[` begins the chapter anew");
+                self.script_mut().shows_way = false;
+                return self.wait(Progress::Watching { since: self.now(), held: None });
             }
-            return false;
-        }
-        Watched::Missed(seen) => missed(model, seen),
-    };
-    if let Some(script) = &mut model.shared.script {
+            Watched::Missed(seen) => self.check_failed(seen),
+        };
         // What the learner did for the goal is part of the lesson.
+        let script = self.script_mut();
         (script.shows_way, script.meddled, script.strayed) = (false, None, None);
+        moved
     }
-    reached
-}
 
-/// Why no way leads from here to the goal, if so: writes were lost since the task began, and the goal counts them.
-fn is_out_of_reach(model: &mut Lab, task: usize) -> Option<&'static str> {
-    let script = model.shared.script.as_ref()?;
-    let began = model.shared.journal.numbered(script.results.get(task)?.after)?.1.at;
-    let losses = script.goal().iter().find(|condition| ["lost", "acked_lost"].contains(&condition.quantity()))?.clone();
-    let group = model.first();
-    let promoted = group.timelines.iter().any(|timeline| timeline.at > began);
-    match group.verification.as_ref().filter(|read| read.at > began) {
-        // What another server still has can come back, unless clients have written to a new primary meanwhile.
-        Some(read) if promoted || read.lost > read.stranded => {
-            (!model.check(&losses).0).then_some("acknowledged writes are lost, and no way from here brings them back")
+    /// Why no way leads from here to the goal, if so: writes were lost since the task began, and the goal counts them.
+    fn why_out_of_reach(&self, task: usize) -> Option<&'static str> {
+        let began = self.lab.shared.journal.numbered(self.script().results.get(task)?.after)?.1.at;
+        let losses = self.script().goal().iter().find(|goal| ["lost", "acked_lost"].contains(&goal.quantity()))?;
+        let group = self.lab.first();
+        let promoted = group.timelines.iter().any(|timeline| timeline.at > began);
+        match group.verification.as_ref().filter(|read| read.at > began) {
+            // What another server still has can come back, unless clients have written to a new primary meanwhile.
+            Some(read) if (promoted || read.lost > read.stranded) && !self.lab.check(losses).0 => {
+                Some("acknowledged writes are lost, and no way from here brings them back")
+            }
+            None if promoted && group.unsafe_election.is_some() => Some(
+                "the new primary may lack acknowledged writes (`verify` counts them), and no way from here brings them back",
+            ),
+            _ => None,
         }
-        None if promoted && group.unsafe_election.is_some() => Some(
-            "the new primary may lack acknowledged writes (`verify` counts them), and no way from here brings them back",
-        ),
-        _ => None,
     }
-}
 
-/// Shows the lab's solution for the present goal.
-pub fn show_way(model: &mut Lab) {
-    let Some(begins) = model.shared.script.as_ref().and_then(Script::way_begins) else { return };
-    if let Some(why) = is_out_of_reach(model, begins.saturating_sub(1)) {
-        return model.say(Who::Script, Tone::Warn, format!("{why}: `[` begins the chapter anew"));
+    /// Shows the lab's solution for the present goal.
+    pub(super) fn show_solution(&mut self) {
+        let Some(begins) = self.script().way_begins() else { return };
+        if let Some(why) = self.why_out_of_reach(begins.saturating_sub(1)) {
+            return self.say(Tone::Warn, format!("{why}: `[` begins the chapter anew"));
+        }
+        let script = self.script_mut();
+        script.results.truncate(begins);
+        script.statements.retain(|one| one.step < begins);
+        (script.at, script.progress, script.shows_way) = (begins, Progress::Fresh, true);
+        script.hints_taken += 1;
+        self.say(Tone::Plain, "the lab shows one way to the goal");
     }
-    let Some(script) = &mut model.shared.script else { return };
-    script.results.truncate(begins);
-    script.statements.retain(|one| one.step < begins);
-    (script.at, script.progress, script.shows_way) = (begins, Progress::Fresh, true);
-    script.hints_taken += 1;
-    model.say(Who::Script, Tone::Plain, "the lab shows one way to the goal".to_owned());
 }

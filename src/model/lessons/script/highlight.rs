@@ -117,10 +117,7 @@ impl Script {
 
     /// The command that the lesson now leaves to the learner.
     pub fn wanted(&self) -> Option<&Command> {
-        match (&self.progress, self.step().map(Step::commands)) {
-            (Progress::Yours(_), Some([wanted])) => Some(wanted),
-            _ => None,
-        }
+        if let (Progress::Yours(_), [wanted]) = (&self.progress, self.step()?.commands()) { Some(wanted) } else { None }
     }
 
     /// Whether the condition of the present text has ended while it is read.

@@ -4,7 +4,7 @@ use crate::model::Stamp;
 use crate::model::lessons::script::{Progress, Script, StepKind};
 
 /// The speeds of reading, as multiples of the usual pace.
-pub const SPEEDS: [f64; 7] = [0.5, 0.75, 1.0, 1.5, 2.0, 3.0, 4.0];
+const SPEEDS: [f64; 7] = [0.5, 0.75, 1.0, 1.5, 2.0, 3.0, 4.0];
 /// The index of the usual pace in [`SPEEDS`].
 const USUAL: i8 = 2;
 /// Time to find into a new text, and to look up from it at the cluster.
@@ -34,18 +34,16 @@ impl Script {
         else {
             return None;
         };
-        let whole = (self.words() * WORD_MS + LOOK_MS) as f64 / self.pace();
-        let whole = whole as u64;
+        let whole = ((self.words() * WORD_MS + LOOK_MS) as f64 / self.pace()) as u64;
         Some((whole.saturating_sub(now.ms_since((*since).max(auto))), whole))
     }
 
     fn words(&self) -> usize {
         match self.text_step().map(|s| &s.kind) {
             Some(StepKind::Say(text) | StepKind::Look(text)) => words(text),
-            Some(StepKind::Reveal(of)) => self.question(*of).map_or(0, |question| {
-                let right = question.choices.get(question.answer).map_or(0, |choice| words(choice));
-                words(&question.text) + right + words(&question.why)
-            }),
+            Some(StepKind::Reveal(of)) => {
+                self.question(*of).map_or(0, |q| words(&q.text) + words(q.right()) + words(&q.why))
+            }
             _ => 0,
         }
     }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::commands::Sql;
-use crate::model::lessons::script::{Progress, Script, StepKind};
+use crate::model::lessons::script::{Progress, Script, Step};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::{OpId, Stamp};
 
@@ -32,15 +32,9 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// Whether it expects anything in particular.
-    pub fn is_something(&self) -> bool {
-        *self != Self::default()
-    }
-
     /// What is wrong with a result, if something is.
     pub fn amiss(&self, got: &SqlResult) -> Option<String> {
-        let error = got.error.as_ref();
-        match (&self.error, error) {
+        match (&self.error, &got.error) {
             (None, Some((state, message))) => return Some(format!("SQLSTATE {state}: {message}")),
             (Some(wanted), None) => return Some(format!("no error, where SQLSTATE {wanted} was expected")),
             (Some(wanted), Some((state, message))) if wanted != state => {
@@ -64,13 +58,12 @@ impl Wanted {
 impl Script {
     /// Whether the present step gives its statement once more.
     pub fn asks_again(&self) -> bool {
-        let is_sql = matches!(self.step().map(|step| &step.kind), Some(StepKind::Sql(_)));
-        is_sql && matches!(self.progress, Progress::Doing { index: 1.., .. })
+        self.step().and_then(Step::query).is_some() && self.progress.index() > 0
     }
 
     /// Whether this is not the answer that the present step waits for, and there is time for another try.
     pub fn is_to_ask_again(&self, op: OpId, got: &SqlResult, now: Stamp) -> bool {
-        let Some(StepKind::Sql(query)) = self.step().map(|step| &step.kind) else { return false };
+        let Some(query) = self.step().and_then(Step::query) else { return false };
         let Progress::Doing { ops: Some(ops), since, .. } = &self.progress else { return false };
         let has_time = query.within_ms.is_some_and(|ms| now.ms_since(*since) < ms);
         has_time && ops.contains(&op) && query.wanted.amiss(got).is_some()
@@ -86,13 +79,12 @@ fn in_text(got: &SqlResult) -> Vec<Vec<String>> {
 fn shown(rows: &[Vec<String>]) -> String {
     const MOST: usize = 5;
     let row = |row: &Vec<String>| if row.len() == 1 { row[0].clone() } else { format!("({})", row.join(", ")) };
-    let mut text: Vec<String> = rows.iter().take(MOST).map(row).collect();
+    let first = rows.iter().take(MOST).map(row).collect::<Vec<_>>().join(" ");
     match rows.len() {
-        0 => text.push("none".to_owned()),
-        n if n > MOST => text.push(format!("and {} more", n - MOST)),
-        _ => {}
+        0 => "none".to_owned(),
+        1..=MOST => first,
+        n => format!("{first} and {} more", n - MOST),
     }
-    text.join(" ")
 }
 
 /// A result in one line: rows, error or command tag, then the notices.

@@ -1,8 +1,30 @@
-//! A question that waits for its answer: what is hidden meanwhile, so that the screen doesn't answer it.
+//! Questions and their answers. While a question is asked, the screen hides what would answer it.
 
 use std::ops::Range;
 
-use crate::model::lessons::script::{Progress, Script, Step};
+use serde::{Deserialize, Serialize};
+
+use crate::model::lessons::script::{Progress, Script, Step, StepKind};
+
+/// A question to the learner.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Question {
+    /// The question (markdown).
+    pub text: String,
+    /// The possible answers.
+    pub choices: Vec<String>,
+    /// The index of the right one.
+    pub answer: usize,
+    /// The reason (markdown), shown with the answer.
+    pub why: String,
+}
+
+impl Question {
+    /// The right choice.
+    pub fn right(&self) -> &str {
+        self.choices.get(self.answer).map_or("", String::as_str)
+    }
+}
 
 /// Numbers of journal entries that a learner may not see now.
 #[derive(Debug)]
@@ -26,6 +48,33 @@ impl Hidden {
 }
 
 impl Script {
+    /// The question of a step.
+    pub fn question(&self, step: usize) -> Option<&Question> {
+        if let StepKind::Ask(question) = &self.steps.get(step)?.kind { Some(question) } else { None }
+    }
+
+    /// Whether the question of a step was answered rightly; None if it has no answer.
+    pub fn is_answered_rightly(&self, step: usize) -> Option<bool> {
+        Some(*self.answers.get(&step)? == self.question(step)?.answer)
+    }
+
+    /// The right answer to the question of a step, and whether the person's was right.
+    pub(in crate::model) fn revealed(&self, step: usize) -> String {
+        let judged = match self.is_answered_rightly(step) {
+            Some(true) => "Right. ",
+            Some(false) => "Not quite. ",
+            None => "",
+        };
+        self.question(step).map_or(String::new(), |question| format!("{judged}The answer is: {}", question.right()))
+    }
+
+    /// Right answers and all answers, to the questions whose answer was shown.
+    pub fn score(&self) -> (usize, usize) {
+        let revealed = self.steps.iter().take(self.at).filter_map(Step::reveals);
+        let answered: Vec<bool> = revealed.filter_map(|step| self.is_answered_rightly(step)).collect();
+        (answered.iter().filter(|right| **right).count(), answered.len())
+    }
+
     /// Whether a question waits for its answer.
     pub fn asks(&self) -> bool {
         matches!(self.progress, Progress::Asking(_))

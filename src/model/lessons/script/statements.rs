@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::OpId;
-use crate::model::commands::Sql;
+use crate::model::commands::{Command, Sql};
 use crate::model::lessons::script::{Script, StepKind};
 
 /// SQL that a step has run.
@@ -18,8 +18,9 @@ pub struct Statement {
 }
 
 impl Script {
-    /// Notes SQL that the present step runs. Another attempt takes the place of the one before.
-    pub(in crate::model) fn runs(&mut self, sql: &Sql, op: OpId) {
+    /// Notes the SQL of a command of the present step, for the text after it. Another attempt takes the place of the one before.
+    pub(in crate::model) fn note_sql(&mut self, command: &Command, ops: &[OpId]) {
+        let (Some(sql), Some(&op)) = (command.sql(), ops.first()) else { return };
         let step = self.at;
         self.statements.retain(|one| one.step < step || (one.step == step && one.sql != *sql));
         self.statements.push(Statement { step, op, sql: sql.clone() });

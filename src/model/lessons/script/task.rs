@@ -8,10 +8,7 @@ use crate::model::lessons::script::{Script, Step, StepKind};
 impl Script {
     /// The conditions of the present goal; empty if the learner has no task now.
     pub fn goal(&self) -> &[Condition] {
-        match self.step().map(|step| &step.kind) {
-            Some(StepKind::Goal { conditions, .. }) => conditions,
-            _ => &[],
-        }
+        self.step().filter(|step| is_goal(step)).map_or(&[], Step::conditions)
     }
 
     /// The first step of the lab's solution for the present goal, if it has one.
@@ -38,13 +35,11 @@ impl Script {
 
     /// The first step that prepares this task: the one after the goal before it.
     fn prepared_from(&self, task: usize) -> usize {
-        let goal = |step: &Step| matches!(step.kind, StepKind::Goal { .. });
-        self.steps[..task].iter().rposition(goal).map_or(0, |before| before + 1)
+        self.steps[..task].iter().rposition(is_goal).map_or(0, |before| before + 1)
     }
 
     fn goal_of(&self, task: usize) -> usize {
-        let goal = |step: &Step| matches!(step.kind, StepKind::Goal { .. });
-        task + self.steps[task..].iter().position(goal).unwrap_or(0)
+        task + self.steps[task..].iter().position(is_goal).unwrap_or(0)
     }
 
     /// The acts that prepare each task: until its goal is reached, they would give the cause away.
@@ -69,4 +64,8 @@ impl Script {
         };
         self.steps.iter().enumerate().filter(move |(at, step)| tells(*at, step))
     }
+}
+
+fn is_goal(step: &Step) -> bool {
+    matches!(step.kind, StepKind::Goal { .. })
 }

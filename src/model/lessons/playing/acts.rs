@@ -1,0 +1,130 @@
+//! Steps that give commands, and what follows when a command fails, is refused or hangs.
+
+use crate::model::commands::{Command, Origin};
+use crate::model::lab::journal::Tone;
+use crate::model::lab::routing;
+use crate::model::lessons::playing::Playing;
+use crate::model::lessons::script::Progress;
+use crate::model::{Op, OpId};
+
+/// A command that takes longer hangs, unless its step sets another limit. The longest in good order is a statement in a kept session: 10 minutes.
+const COMMAND_WITHIN_MS: u64 = 15 * 60 * 1_000;
+
+impl Playing<'_> {
+    /// An act of the lesson begins: `log` conditions see only later lines.
+    pub(super) fn begin_act(&mut self) {
+        let now = self.now();
+        let script = self.script_mut();
+        (script.acted, script.meddled) = (now, None);
+    }
+
+    /// Gives a command of the lesson, and returns its operations; the error says why it is refused.
+    pub(super) fn request(&mut self, command: &Command) -> Result<Vec<OpId>, String> {
+        let (ops, effects) = routing::request(self.lab, command.clone(), Origin::Script)?;
+        self.script_mut().note_sql(command, &ops);
+        self.effects.extend(effects);
+        Ok(ops)
+    }
+
+    /// The step goes on to this command or attempt; `ops` is None until it was asked for.
+    pub(super) fn go_on_with(&mut self, index: usize, ops: Option<Vec<OpId>>) -> bool {
+        let since = self.step_began();
+        self.script_mut().progress = Progress::Doing { index, ops, since };
+        true
+    }
+
+    /// Begins these commands, all at once, and waits until they are done.
+    pub(super) fn run_commands(&mut self, commands: &[Command]) -> bool {
+        let Some(ops) = self.script().progress.ops() else { return self.begin_commands(commands) };
+        if self.is_under_way(ops) {
+            // Even if the step may fail: nobody knows what a command that hangs does to the next steps.
+            return self.overdue_command(ops).is_some_and(|why| self.fail(why));
+        }
+        if let Some(why) = self.first_error(ops).or_else(|| self.sql_error(ops)) {
+            let commands = commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+            if !self.may_fail() {
+                return self.act_failed(format!("{commands}: {why}"));
+            }
+            self.go_on_without(&commands, &why);
+        }
+        self.go_on_with(self.script().progress.index() + 1, None)
+    }
+
+    fn begin_commands(&mut self, commands: &[Command]) -> bool {
+        let index = self.script().progress.index();
+        if index == 0 {
+            self.begin_act();
+        }
+        let mut all = Vec::new();
+        for command in commands {
+            match self.request(command) {
+                Ok(ops) => all.extend(ops),
+                Err(why) if self.may_fail() => self.go_on_without(&command.to_string(), &why),
+                Err(why) => return self.act_failed(format!("{command}: {why}")),
+            }
+        }
+        self.go_on_with(index, Some(all))
+    }
+
+    fn overdue_command(&self, ops: &[OpId]) -> Option<String> {
+        let shared = &self.lab.shared;
+        let within_ms = self.step().within_ms.unwrap_or(COMMAND_WITHIN_MS);
+        // While replab itself stood still nothing could end.
+        let since = |op: &Op| op.since.max(shared.stood_still.unwrap_or_default());
+        let is_late = |op: &&Op| shared.now.ms_since(since(op)) >= within_ms;
+        let op = ops.iter().filter_map(|id| shared.ops.get(id)).find(is_late)?;
+        let command = op.command.as_ref().map_or(String::new(), ToString::to_string);
+        Some(format!("`{command}` has not ended after {} s", within_ms as f64 / 1e3))
+    }
+
+    pub(super) fn is_under_way(&self, ops: &[OpId]) -> bool {
+        ops.iter().any(|id| self.lab.shared.ops.contains_key(id))
+    }
+
+    pub(super) fn first_error(&self, ops: &[OpId]) -> Option<String> {
+        ops.iter().find_map(|id| self.lab.shared.ended.get(id).cloned().flatten())
+    }
+
+    /// PostgreSQL's error. Where a later step asks for what the statement gave, the error is an answer like any other.
+    fn sql_error(&self, ops: &[OpId]) -> Option<String> {
+        let (state, text) = ops.iter().find_map(|id| self.lab.shared.answers.get(id)?.error.as_ref())?;
+        let is_answer = self.step().refused.is_none() && self.script().asks_for_sql_result();
+        (!is_answer).then(|| format!("{text} (SQLSTATE {state})"))
+    }
+
+    /// Whether the lesson goes on where a command fails or is refused. The learner may have done already what the lab's solution does.
+    fn may_fail(&self) -> bool {
+        self.shows_solution() || self.step().may_fail
+    }
+
+    /// This is no alarm: a real failure has its own journal entry.
+    fn go_on_without(&mut self, command: &str, why: &str) {
+        self.say(Tone::Plain, format!("the lesson goes on without `{command}`: {why}"));
+    }
+
+    /// The commands succeeded. A step that expects a refusal has failed by that.
+    pub(super) fn act_succeeded(&mut self, detail: String) -> bool {
+        match &self.step().refused {
+            Some(part) => self.fail(format!("nothing was refused; \"{part}\" was to be the reason")),
+            None => self.finish(true, detail),
+        }
+    }
+
+    /// A command failed or was refused. That ends the lesson, unless the step expects it or the learner can try again.
+    pub(super) fn act_failed(&mut self, why: String) -> bool {
+        if self.shows_solution() {
+            self.say(Tone::Warn, &why);
+            return self.finish(true, why);
+        }
+        match self.step().refused.clone() {
+            Some(part) if why.contains(&part) => self.finish(true, format!("refused, as expected: {why}")),
+            Some(part) => self.fail(format!("{why}; \"{part}\" was to be the reason")),
+            None if self.step().you && self.script().is_read() => {
+                self.say(Tone::Warn, format!("{why}; try again, or `[` begins the chapter anew"));
+                self.wait(Progress::Yours(self.now()))
+            }
+            None if self.stand_by() => self.wait(Progress::Yours(self.now())),
+            None => self.fail(why),
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! The steps of a lesson, and their results.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::commands::Command;
+use crate::model::lessons::condition::{Condition, Figure};
+use crate::model::lessons::script::{Query, Question, Spot, Wanted};
+
+/// What a step does.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum StepKind {
+    /// Narration (markdown).
+    Say(String),
+    /// What an act has done to the cluster (markdown). It stays until it was read.
+    Look(String),
+    /// Commands, one after another.
+    Do(Vec<Command>),
+    /// Commands, all at once; the step is over when the last of them is done.
+    Together(Vec<Command>),
+    /// Goes on when the condition holds; fails when the time is up.
+    Wait {
+        /// What must come to hold.
+        condition: Condition,
+        /// The time limit, from the step's start.
+        within_ms: u64,
+    },
+    /// The condition must hold: now (both times 0), within a time, or for a time.
+    Expect {
+        /// What must hold.
+        condition: Condition,
+        /// How long it may take until it holds.
+        within_ms: u64,
+        /// How long it must then hold.
+        during_ms: u64,
+    },
+    /// Waits for so many milliseconds.
+    Pause(u64),
+    /// SQL on a node, and the expected result.
+    Sql(Query),
+    /// A question about what will happen, put before the fault.
+    Ask(Question),
+    /// The answer to the question of that step, after everybody has seen what happened.
+    Reveal(usize),
+    /// What the learner is to reach (markdown). The steps of the lab's own solution follow, then the goal.
+    Task(String),
+    /// The goal of the task before it: all conditions must hold at once. A learner has unlimited time.
+    Goal {
+        /// What must hold.
+        conditions: Vec<Condition>,
+        /// If nobody reads: how long it may take until they hold.
+        within_ms: u64,
+        /// How long they must then hold.
+        during_ms: u64,
+    },
+}
+
+/// A step that does nothing.
+impl Default for StepKind {
+    fn default() -> Self {
+        Self::Pause(0)
+    }
+}
+
+/// One step.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Step {
+    /// Its name in reports: given, or made from what it does.
+    pub name: String,
+    /// What it does.
+    pub kind: StepKind,
+    /// For a `do` that must fail or be refused: a part of the expected message.
+    pub refused: Option<String>,
+    /// For a `do`: whether the lesson goes on if a command fails or is refused.
+    #[serde(default)]
+    pub may_fail: bool,
+    /// For a `do`: the time limit of each command, if the file sets one.
+    pub within_ms: Option<u64>,
+    /// For a `do` with one command: whether the learner gives it, if one reads along.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub you: bool,
+    /// For a text: the label of the key that it introduces.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tool: Option<String>,
+    /// The name of the chapter that begins here.
+    pub chapter: Option<String>,
+    /// Hints for the learner, the mildest first.
+    #[serde(default)]
+    pub hints: Vec<String>,
+    /// A note that only the presenter sees.
+    pub note: Option<String>,
+    /// For a text: what to look at.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub at: Vec<Spot>,
+    /// For a text: the figures that it mentions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub show: Vec<Figure>,
+    /// Whether it belongs to the lab's own solution of a task.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub solves: bool,
+    /// For a task: whether earlier journal entries stay hidden until its goal is reached.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hides_journal: bool,
+    /// For a text: what must hold while it is read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub holds: Option<Condition>,
+}
+
+impl Step {
+    /// A step with nothing but a name and a kind.
+    pub fn new(name: impl Into<String>, kind: StepKind) -> Self {
+        Self { name: name.into(), kind, ..Self::default() }
+    }
+
+    /// Its field in the file, such as "say" or "do"; "reveal" for what follows from an `ask`.
+    pub fn word(&self) -> &'static str {
+        match self.kind {
+            StepKind::Say(_) => "say",
+            StepKind::Look(_) => "look",
+            StepKind::Do(_) | StepKind::Together(_) => "do",
+            StepKind::Wait { .. } => "wait",
+            StepKind::Expect { .. } => "expect",
+            StepKind::Pause(_) => "pause",
+            StepKind::Sql(_) => "sql",
+            StepKind::Ask(_) => "ask",
+            StepKind::Reveal(_) => "reveal",
+            StepKind::Task(_) => "task",
+            StepKind::Goal { .. } => "goal",
+        }
+    }
+
+    /// Whether it checks something: an expectation, a goal, a certain result of SQL, or the condition of a text.
+    pub fn checks(&self) -> bool {
+        let expects = matches!(self.kind, StepKind::Expect { .. } | StepKind::Goal { .. }) || self.holds.is_some();
+        let expects_result = self.query().is_some_and(|query| query.wanted != Wanted::default());
+        !self.solves && (expects || expects_result)
+    }
+
+    /// The conditions that it waits for or checks.
+    pub fn conditions(&self) -> &[Condition] {
+        use StepKind::{Ask, Do, Expect, Goal, Look, Pause, Reveal, Say, Sql, Task, Together, Wait};
+        match &self.kind {
+            Wait { condition, .. } | Expect { condition, .. } => std::slice::from_ref(condition),
+            Goal { conditions, .. } => conditions,
+            Say(_) | Look(_) | Do(_) | Together(_) | Pause(_) | Sql(_) | Ask(_) | Reveal(_) | Task(_) => &[],
+        }
+    }
+
+    /// The commands that it runs.
+    pub fn commands(&self) -> &[Command] {
+        if let StepKind::Do(commands) | StepKind::Together(commands) = &self.kind { commands } else { &[] }
+    }
+
+    /// The SQL of an `sql` step.
+    pub fn query(&self) -> Option<&Query> {
+        if let StepKind::Sql(query) = &self.kind { Some(query) } else { None }
+    }
+
+    /// The step of the question that it answers.
+    pub fn reveals(&self) -> Option<usize> {
+        if let StepKind::Reveal(question) = self.kind { Some(question) } else { None }
+    }
+
+    /// The first line of its text without markdown; its name if it has no text.
+    pub fn headline(&self) -> String {
+        use StepKind::{Ask, Do, Expect, Goal, Look, Pause, Reveal, Say, Sql, Task, Together, Wait};
+        let text = match &self.kind {
+            Say(text) | Look(text) | Task(text) | Ask(Question { text, .. }) => text,
+            Do(_) | Together(_) | Wait { .. } | Expect { .. } | Pause(_) | Sql(_) | Goal { .. } | Reveal(_) => {
+                &self.name
+            }
+        };
+        let line =
+            text.lines().map(|line| line.trim().trim_start_matches(['#', '>', '-', ' '])).find(|l| !l.is_empty());
+        let bare: String = line.unwrap_or_default().chars().filter(|c| !"*`".contains(*c)).collect();
+        bare.split_whitespace().collect::<Vec<_>>().join(" ")
+    }
+
+    /// Whether it is there to be read.
+    pub fn is_text(&self) -> bool {
+        use StepKind::{Ask, Look, Reveal, Say, Task};
+        matches!(self.kind, Say(_) | Look(_) | Ask(_) | Reveal(_) | Task(_))
+    }
+}
+
+/// The result of a step.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StepResult {
+    /// Whether it went as the lesson expects.
+    pub ok: bool,
+    /// How long it took.
+    pub ms: u64,
+    /// The value seen, or why it failed.
+    pub detail: String,
+    /// `detail` in words for a person; empty if there are none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub told: String,
+    /// How many journal entries there were when it ended: its place among them.
+    pub after: usize,
+}
+
+impl StepResult {
+    /// The result of a check for a person, such as "acknowledged writes: 21, after 250 ms". If the check has a name of its own, that comes first.
+    pub fn in_words(&self, step: &Step) -> String {
+        let condition = if let [condition] = step.conditions() { condition.text.as_str() } else { "" };
+        let named = if step.name == condition { "" } else { step.name.as_str() };
+        let seen = if self.told.is_empty() { self.detail.as_str() } else { self.told.as_str() };
+        let seen = seen.strip_prefix(named).unwrap_or(seen).trim_start_matches([':', ' ']);
+        match (named, seen) {
+            ("", seen) => seen.to_owned(),
+            (named, _) if self.ok && !self.told.is_empty() => {
+                format!("{named}, {}", self.told.rsplit(", ").next().unwrap_or_default())
+            }
+            (named, "") => named.to_owned(),
+            (named, seen) => format!("{named}: {seen}"),
+        }
+    }
+}
