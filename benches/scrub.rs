@@ -56,7 +56,7 @@ async fn scrub(bench: &mut Bench) -> Run<()> {
 
 /// Jumps to moments all over a recording, from one to the next in no order; the slowest, in milliseconds.
 fn jumps(bench: &Bench, case: &str, recorder: &Recorder) -> Run<f64> {
-    let (end, mut player) = (recorder.reel.end().0, Player::new());
+    let (end, mut player) = (recorder.reel.end().0, Player::default());
     let mut figures = Vec::new();
     for turn in 0..bench.rounds(JUMPS) as u64 {
         // The golden ratio's multiples lie everywhere.

@@ -1,7 +1,7 @@
 //! A lab's whole history in a file: the stream of messages, from which `update` makes the same model again.
 //!
 //! The file is a row of gzip members, so `zcat FILE` shows it. The first member has the [`Header`]. Each other one is a part: some seconds of
-//! messages, one `[microseconds, message]` a line; a part without messages is the end. Each part begins with a [`Tie`] to the member before it,
+//! messages, one `[microseconds, message]` a line; a part without messages is the end. Each part begins with a [`Chain`] to the member before it,
 //! so that a missing, doubled or swapped part is noticed. Each has a checksum of its own, so everything before a damaged place can be read.
 
 use std::io::{Read as _, Write as _};
@@ -53,54 +53,51 @@ pub struct Header {
 
 /// Ties a member to the one before it: the first line of every member but the first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tie {
+pub struct Chain {
     /// This member's number; the first one has 0.
-    pub member: u64,
+    member: u64,
     /// The first half of the SHA-256 of the member before it, over its bytes in the file.
-    pub after: String,
+    after: String,
 }
 
-/// The [`Tie`] of the next member.
-#[derive(Clone, Debug)]
-pub struct Chain(Tie);
-
 impl Chain {
-    /// The chain of a file that has only its first member.
+    /// The link of the member after the first.
     pub fn of(head: &[u8]) -> Self {
-        Self(Tie { member: 1, after: digest(head) })
+        Self { member: 1, after: digest(head) }
     }
 
-    /// Adds a member that was written.
+    /// Adds a member that was written, and becomes the link of the next one.
     pub fn add(&mut self, member: &[u8]) {
-        self.0 = Tie { member: self.0.member + 1, after: digest(member) };
+        *self = Self { member: self.member + 1, after: digest(member) };
     }
 
-    fn number(&self) -> u64 {
-        self.0.member
-    }
-
-    fn check(&self, tie: &Tie) -> Result<(), String> {
-        match (tie.member == self.0.member, tie.after == self.0.after) {
-            (true, true) => Ok(()),
-            (false, _) => Err(format!(
-                "part {} stands where part {} belongs: one is missing, doubled or in the wrong place",
-                tie.member, self.0.member
-            )),
-            (true, false) => Err(format!("what stands before part {} is not what was written there", tie.member)),
+    fn check(&self, found: &Self) -> Result<(), String> {
+        let (wanted, part) = (self.member, found.member);
+        if part != wanted {
+            Err(format!(
+                "part {part} stands where part {wanted} belongs: one is missing, doubled or in the wrong place"
+            ))
+        } else if found.after != self.after {
+            Err(format!("what stands before part {part} is not what was written there"))
+        } else {
+            Ok(())
         }
     }
 
-    fn line(&self) -> Vec<u8> {
-        let mut line = serde_json::to_vec(&self.0).unwrap_or_else(|e| unreachable!("a tie is plain data: {e}"));
-        line.push(b'\n');
-        line
-    }
-
-    /// The last member of a complete recording, without messages. If missing: the
-    /// lab runs, replab was killed, or the file is cut off, even between parts.
+    /// The last member of a complete recording, without messages. If it is missing, the lab runs, replab was killed, or the file is cut off.
     pub fn tail(&self) -> Vec<u8> {
-        pack(&self.line(), Compression::default())
+        pack(&json_line(self), Compression::default())
     }
+}
+
+fn json_line(value: &impl Serialize) -> Vec<u8> {
+    let mut line = serde_json::to_vec(value).unwrap_or_else(|e| unreachable!("it is plain data: {e}"));
+    line.push(b'\n');
+    line
+}
+
+fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty())
 }
 
 fn digest(member: &[u8]) -> String {
@@ -149,7 +146,7 @@ impl Part {
     /// Packs the part, to be written at `offset` as the next member of `chain`; None where it is empty.
     pub fn seal(&mut self, offset: u64, chain: &Chain) -> Option<(Place, Vec<u8>)> {
         let (from, to) = self.span.take()?;
-        let mut text = chain.line();
+        let mut text = json_line(chain);
         text.append(&mut self.text);
         let bytes = pack(&text, Compression::default());
         Some((Place { from, to, offset, len: bytes.len() }, bytes))
@@ -158,9 +155,7 @@ impl Part {
 
 /// The first member of a file.
 pub fn head(header: &Header) -> Vec<u8> {
-    let mut line = serde_json::to_vec(header).unwrap_or_else(|e| unreachable!("a header is plain data: {e}"));
-    line.push(b'\n');
-    pack(&line, Compression::default())
+    pack(&json_line(header), Compression::default())
 }
 
 /// Why a file can't be replayed at all.
@@ -188,7 +183,7 @@ pub fn read_head(bytes: &[u8]) -> Result<(Header, usize), NotReadable> {
 #[derive(Debug)]
 pub struct Read {
     /// Its tie to the member before it.
-    pub tie: Tie,
+    pub tie: Chain,
     /// Its messages; none in the last part.
     pub messages: Vec<(Stamp, Msg)>,
     /// How many bytes it has in the file.
@@ -199,7 +194,7 @@ pub struct Read {
 pub fn read_part(bytes: &[u8]) -> Result<Read, String> {
     let in_words = |error: serde_json::Error| error.to_string();
     let (text, len) = unpack(bytes).map_err(|error| error.to_string())?;
-    let mut lines = text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+    let mut lines = lines(&text);
     let tie = serde_json::from_slice(lines.next().unwrap_or_default()).map_err(in_words)?;
     let messages = lines.map(serde_json::from_slice).collect::<Result<_, _>>().map_err(in_words)?;
     Ok(Read { tie, messages, len })
@@ -217,14 +212,14 @@ pub fn messages(bytes: &[u8]) -> impl Iterator<Item = (Stamp, Msg)> {
 }
 
 /// Packs one member.
-pub(crate) fn pack(text: &[u8], how: Compression) -> Vec<u8> {
+fn pack(text: &[u8], how: Compression) -> Vec<u8> {
     let mut packer = GzEncoder::new(Vec::new(), how);
     let done = packer.write_all(text).and_then(|()| packer.finish());
     done.unwrap_or_else(|e| unreachable!("memory takes it all: {e}"))
 }
 
 /// Unpacks the member at the start of `bytes`; also gives its packed length.
-pub(crate) fn unpack(bytes: &[u8]) -> std::io::Result<(Vec<u8>, usize)> {
+fn unpack(bytes: &[u8]) -> std::io::Result<(Vec<u8>, usize)> {
     let mut unpacker = GzDecoder::new(bytes).take(UNPACKED_MAX);
     let mut text = Vec::new();
     unpacker.read_to_end(&mut text)?;

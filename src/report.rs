@@ -5,32 +5,27 @@ mod chart;
 pub mod eject;
 pub mod exam;
 mod form;
-mod groups;
 pub mod handbook;
-mod handovers;
 pub(crate) mod html;
 mod junit;
 mod markdown;
 pub(crate) mod markup;
+mod of_lab;
 mod sections;
 
 pub use form::{ENDINGS, Form, file};
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
-use crate::model::Model;
-use crate::model::lab::fault_log::FaultSpan;
+use crate::model::failover::handover::Split;
 use crate::model::work::comparison::Comparison;
 use crate::model::work::ledger::Ids;
-use crate::model::work::verdict::Verification;
 
 /// The version of the JSON report. It grows if a field goes or changes its meaning, which should not happen.
 pub const VERSION: u32 = 1;
 
 /// The JSON report.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Report {
     /// [`VERSION`].
     pub report_version: u32,
@@ -55,16 +50,16 @@ pub struct Report {
     /// The result of each step.
     pub steps: Vec<StepReport>,
     /// Ids of acknowledged writes as ranges, per client: {"1": [[1, 500]]}.
-    pub acked_ids: BTreeMap<u32, Vec<(u64, u64)>>,
+    pub acked_ids: Ids,
     /// Ids of acknowledged writes that the primary lacked at the last reading, as `acked_ids`.
     #[serde(default)]
-    pub lost_ids: BTreeMap<u32, Vec<(u64, u64)>>,
+    pub lost_ids: Ids,
     /// Those of `lost_ids` that another node had.
     #[serde(default)]
-    pub stranded_ids: BTreeMap<u32, Vec<(u64, u64)>>,
+    pub stranded_ids: Ids,
     /// Ids of the writes without an answer.
     #[serde(default)]
-    pub unknown_ids: BTreeMap<u32, Vec<(u64, u64)>>,
+    pub unknown_ids: Ids,
     /// The losses at the last reading, in words.
     #[serde(default)]
     pub losses: String,
@@ -81,7 +76,6 @@ pub struct Report {
     #[serde(default)]
     pub rejoins: Vec<RejoinReport>,
     /// When the last reading was judged, in milliseconds since the lab was opened.
-    #[serde(default)]
     pub read_at_ms: Option<u64>,
     /// The writer's rows on each node at the last reading.
     #[serde(default)]
@@ -93,10 +87,10 @@ pub struct Report {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub measured: Vec<Comparison>,
     /// Only of `replab chaos`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub chaos: Option<chaos::ChaosReport>,
     /// The group of this report; none if the lab has only one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
     /// One report for each group, if there are several. The outer one then has the sums of their writes, the worst verdict, and all their nodes,
     /// handovers, returns and timelines; the ids of writes are only here.
@@ -127,7 +121,7 @@ pub struct TimelineReport {
     /// The timeline that it forked from.
     pub parent: Option<u32>,
     /// The node that began the parent: two timelines may have the same number.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub parent_node: Option<String>,
     /// The LSN of the fork.
     pub fork: Option<String>,
@@ -152,7 +146,7 @@ pub struct HandoverReport {
     pub from: String,
     /// Its parts, in milliseconds.
     #[serde(flatten)]
-    pub split: crate::model::failover::handover::Split,
+    pub split: Split,
     /// Why it failed.
     pub failed: Option<String>,
 }
@@ -167,14 +161,13 @@ pub struct RejoinReport {
     /// "straight", "rewound" or "rebuilt".
     pub road: String,
     /// Why a quicker method failed, if one was tried.
-    #[serde(default)]
     pub detour: Option<String>,
     /// The LSN where its WAL diverged.
     pub fork: Option<String>,
     /// The LSN where its own WAL ended.
     pub end: Option<String>,
     /// Rows of the writer that only this node had, and that were thrown away; none if they could not be counted.
-    pub thrown_away: Option<BTreeMap<u32, Vec<(u64, u64)>>>,
+    pub thrown_away: Option<Ids>,
 }
 
 /// The writer's rows on a node.
@@ -198,7 +191,7 @@ pub struct SideReport {
     /// The primary.
     pub node: String,
     /// Rows of the writer that only it has.
-    pub only: BTreeMap<u32, Vec<(u64, u64)>>,
+    pub only: Ids,
     /// The acknowledged ones among them: lost if another side wins.
     pub lost_if_it_loses: u64,
 }
@@ -259,50 +252,9 @@ pub struct StepReport {
 }
 
 impl Report {
-    /// The report of one group.
-    pub fn of(model: Model) -> Self {
-        let counts = model.ledger.counts();
-        let verified = model.verification.as_ref();
-        let script = model.shared.lesson();
-        let (passed, failed) = script.map_or((0, 0), crate::model::lessons::script::Script::tally);
-        Self {
-            report_version: VERSION,
-            replab: env!("CARGO_PKG_VERSION").to_owned(),
-            scenario: script.map(|s| s.name.clone()),
-            verdict: verified.map_or("unknown", |v| v.verdict.word()).to_owned(),
-            findings: verified.map_or_else(|| vec!["the nodes were not read".to_owned()], Verification::findings),
-            writes: Writes {
-                tried: counts.tried,
-                acked: counts.acked,
-                acked_with_warning: counts.acked_with_warning,
-                failed: counts.failed,
-                unknown: counts.unknown,
-                lost: verified.map_or(0, |v| v.lost),
-                stranded: verified.map_or(0, |v| v.stranded),
-            },
-            expectations: Expectations { passed, failed },
-            bring_up_ms: model.shared.bring_up_ms,
-            postgres: model.shared.postgres.clone(),
-            runtime: model.shared.runtime.clone(),
-            steps: script.map(steps).unwrap_or_default(),
-            acked_ids: ranges(&crate::model::work::ledger::or(&model.ledger.acked, &model.ledger.warned)),
-            lost_ids: verified.map(|v| ranges(&v.lost_ids)).unwrap_or_default(),
-            stranded_ids: verified.map(|v| ranges(&v.stranded_ids)).unwrap_or_default(),
-            unknown_ids: ranges(&model.ledger.unknown),
-            losses: verified.map(Verification::in_words).unwrap_or_default(),
-            faults: model.fault_log.iter().map(FaultReport::from).collect(),
-            timelines: handovers::timelines(model),
-            handovers: model.handovers.iter().map(handovers::handover).collect(),
-            rejoins: model.rejoins.iter().map(handovers::rejoin).collect(),
-            read_at_ms: verified.map(|v| v.at.0 / 1_000),
-            nodes: verified.map(handovers::nodes).unwrap_or_default(),
-            sides: verified.map(handovers::sides).unwrap_or_default(),
-            measured: model.shared.measured.clone(),
-            chaos: None,
-            group: model.called.as_ref().map(ToString::to_string),
-            groups: Vec::new(),
-            error: model.broken_off().map(str::to_owned),
-        }
+    /// The reports of the groups; this one if there is only one group.
+    pub fn each(&self) -> &[Self] {
+        if self.groups.is_empty() { std::slice::from_ref(self) } else { &self.groups }
     }
 
     /// As pretty JSON with a newline at the end.
@@ -330,35 +282,6 @@ impl Report {
 fn pretty(value: &impl Serialize) -> String {
     let text = serde_json::to_string_pretty(value).unwrap_or_else(|e| unreachable!("a report is plain data: {e}"));
     text + "\n"
-}
-
-impl From<&FaultSpan> for FaultReport {
-    fn from(span: &FaultSpan) -> Self {
-        Self {
-            kind: span.kind.clone(),
-            what: span.what.clone(),
-            from_ms: span.from.0 / 1_000,
-            to_ms: span.to.map(|at| at.0 / 1_000),
-        }
-    }
-}
-
-fn steps(script: &crate::model::lessons::script::Script) -> Vec<StepReport> {
-    let paired = script.steps.iter().zip(&script.results);
-    paired
-        .map(|(step, result)| StepReport {
-            name: step.name.clone(),
-            kind: step.word().to_owned(),
-            ok: result.ok,
-            ms: result.ms,
-            detail: result.detail.clone(),
-        })
-        .collect()
-}
-
-/// Ids per client, as ranges.
-pub(crate) fn ranges(ids: &Ids) -> BTreeMap<u32, Vec<(u64, u64)>> {
-    ids.iter().map(|(client, set)| (*client, set.as_slice().to_vec())).collect()
 }
 
 #[cfg(test)]

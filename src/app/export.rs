@@ -111,7 +111,7 @@ fn moment(shown: &Shown, at: Stamp, size: (u16, u16), shade: Shade) -> Result<Bu
     if at > end {
         bail!(UsageError(format!("the recording ends at {}; {} is later", seconds(end), seconds(at))));
     }
-    let mut player = Player::new();
+    let mut player = Player::default();
     player.seek(&shown.reel, &shown.film, at).map_err(|why| eyre!("{why}"))?;
     Ok(picture(&player.model, position(&shown.reel, at, false, PACE, false), size, shade))
 }
@@ -128,7 +128,7 @@ fn cast(shown: &Shown, (width, height): (u16, u16), shade: Shade, version: u8) -
         json!({"version": 3, "term": {"cols": width, "rows": height, "type": term}, "timestamp": began, "title": title})
     };
     let mut cast = Cast { text: format!("{head}\n"), version, last_ms: 0 };
-    let (mut player, end) = (Player::new(), shown.reel.end());
+    let (mut player, end) = (Player::default(), shown.reel.end());
     let mut before = Buffer::empty(Rect::new(0, 0, width, height));
     cast.event(0, "o", "\x1b[?25l\x1b[0m\x1b[2J\x1b[H");
     let mut marks = shown.reel.marks.iter().peekable();

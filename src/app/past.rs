@@ -21,7 +21,7 @@ pub struct Winder {
 impl Winder {
     /// Paused at this moment.
     pub fn at(reel: &Reel, film: &impl Film, at: Stamp) -> Result<Self, String> {
-        let mut player = Player::new();
+        let mut player = Player::default();
         player.seek(reel, film, at)?;
         Ok(Self { player, playing: None, speed: PACE })
     }

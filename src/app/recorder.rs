@@ -235,7 +235,7 @@ mod tests {
             crate::model::update(&mut model, at, Msg::Tick);
         }
         recorder.flush();
-        let mut player = Player::new();
+        let mut player = Player::default();
         player.seek(&recorder.reel, &recorder.film, Stamp(7_000_000)).unwrap();
         assert_eq!(player.model.shared.now, Stamp(7_000_000));
         player.seek(&recorder.reel, &recorder.film, Stamp(19_900_000)).unwrap();

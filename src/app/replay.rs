@@ -109,7 +109,7 @@ fn kept() -> Result<Vec<PathBuf>> {
 
 fn lines(film: &Vec<u8>, reel: &Reel, manner: &Manner) -> Result<u8> {
     let mut lines = Lines::new(manner);
-    let mut player = Player::new();
+    let mut player = Player::default();
     let failed = |why: String| eyre!("{why}");
     while player.step(reel, film).map_err(failed)? {
         lines.catch_up(&player.model.shared)?;

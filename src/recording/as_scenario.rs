@@ -2,10 +2,9 @@
 
 use crate::model::commands::admit::admit;
 use crate::model::commands::{Command, Origin};
-use crate::model::lab::groups::Lab;
 use crate::model::lab::messages::{Msg, Opening, Playback};
 use crate::model::work::verdict::Verdict;
-use crate::model::{OpId, Stamp, update};
+use crate::model::{Lab, OpId, Stage, Stamp, update};
 use crate::recording::Header;
 use crate::scenario::draft::{Draft, Entry};
 
@@ -27,43 +26,39 @@ pub struct ByHand {
 
 /// Makes the scenario; the error says why there is none.
 pub fn scenario(header: &Header, messages: impl Iterator<Item = (Stamp, Msg)>) -> Result<ByHand, String> {
-    let mut hand = Hand::default();
+    let mut transcript = Transcript::default();
     for (at, msg) in messages {
-        hand.take(at, msg);
+        transcript.take(at, msg);
     }
-    hand.close();
-    let opening = hand.opening.ok_or("nothing is in this recording")?;
-    if hand.entries.iter().all(|entry| !matches!(entry, Entry::Do { .. })) {
+    transcript.close_batch();
+    let opening = transcript.opening.ok_or("nothing is in this recording")?;
+    if transcript.entries.iter().all(|entry| !matches!(entry, Entry::Do { .. })) {
         return Err(match opening.script {
             Some(script) => format!("nothing was done by hand in this recording; it shows the lesson {}", script.name),
             None => "nothing was done by hand in this recording".to_owned(),
         });
     }
-    let cut = hand.entries.len() > STEPS_MAX;
-    hand.entries.truncate(STEPS_MAX);
-    end(&mut hand.entries);
+    let cut = transcript.entries.len() > STEPS_MAX;
+    transcript.entries.truncate(STEPS_MAX);
+    // If the recording has no verdict at its end, the new one must at least not be broken.
+    if !matches!(transcript.entries.last(), Some(Entry::Expect(_))) {
+        transcript.entries.push(Entry::Do { commands: vec![Command::VERIFY], together: false, may_fail: false });
+        transcript.entries.push(Entry::Expect("verdict != broken".to_owned()));
+    }
     let draft = Draft {
         title: format!("By hand, {}", header.began.get(..10).unwrap_or_default()),
         summary: format!("What was done by hand in lab {}", header.lab),
-        topology: opening.topology.clone(),
-        writer: opening.writer.clone(),
-        entries: hand.entries,
+        topology: opening.topology,
+        writer: opening.writer,
+        entries: transcript.entries,
         command_within_ms: None,
     };
     Ok(ByHand { draft, lesson: opening.script.map(|script| script.name), cut })
 }
 
-/// Ends the scenario with `verify`. If the recording has no verdict at its end, the new one must at least not be broken.
-fn end(entries: &mut Vec<Entry>) {
-    if !matches!(entries.last(), Some(Entry::Expect(_))) {
-        entries.push(Entry::Do { commands: vec![Command::VERIFY], together: false, may_fail: false });
-        entries.push(Entry::Expect("verdict != broken".to_owned()));
-    }
-}
-
 /// Commands that were given while the one before was still under way.
 #[derive(Default)]
-struct Group {
+struct Batch {
     commands: Vec<Command>,
     ops: Vec<OpId>,
     failed: bool,
@@ -71,77 +66,74 @@ struct Group {
     ended: Option<Stamp>,
 }
 
+/// Replays a recording, and writes down what a person did.
 #[derive(Default)]
-struct Hand {
-    model: Lab,
+struct Transcript {
+    lab: Lab,
     opening: Option<Opening>,
     entries: Vec<Entry>,
-    group: Option<Group>,
+    batch: Option<Batch>,
     /// Since when no command has run; None before the lab is up.
     idle: Option<Stamp>,
 }
 
-impl Hand {
+impl Transcript {
     fn take(&mut self, at: Stamp, msg: Msg) {
         if let Msg::Open(opening) = &msg {
             self.opening = Some((**opening).clone());
         }
         let command = match &msg {
-            Msg::Command(command, Origin::You | Origin::Outside(_)) if admit(self.model.first(), command).is_ok() => {
+            Msg::Command(command, Origin::You | Origin::Outside(_)) if admit(self.lab.first(), command).is_ok() => {
                 Some(command.clone())
             }
             // To jump in a lesson means a new cluster.
-            Msg::Play(Playback::Jump(_) | Playback::Step(_) | Playback::Restart)
-                if !self.model.shared.is_resetting() =>
-            {
+            Msg::Play(Playback::Jump(_) | Playback::Step(_) | Playback::Restart) if !self.lab.shared.is_resetting() => {
                 Some(Command::RESET)
             }
             _ => None,
         };
-        if command.is_some() && self.group.as_ref().is_some_and(|g| g.ended.is_some()) {
-            self.close();
+        if command.is_some() && self.batch.as_ref().is_some_and(|batch| batch.ended.is_some()) {
+            self.close_batch();
         }
-        let first = self.model.shared.next_op;
-        update(&mut self.model, at, msg);
+        let first = self.lab.shared.next_op;
+        update(&mut self.lab, at, msg);
         if let Some(command) = command {
-            self.begin(at, command, first);
+            self.add_command(at, command, first);
         }
-        self.look(at);
-        if self.idle.is_none() && self.model.shared.stage == crate::model::Stage::Live {
+        self.note_ended(at);
+        if self.idle.is_none() && self.lab.shared.stage == Stage::Live {
             self.idle = Some(at);
         }
     }
 
-    fn begin(&mut self, at: Stamp, command: Command, first: u64) {
-        if self.group.is_none() {
-            let pause = self.idle.map_or(0, |since| at.ms_since(since));
-            if pause >= PAUSE_MIN_MS {
-                self.entries.push(Entry::Pause(pause));
-            }
+    fn add_command(&mut self, at: Stamp, command: Command, first: u64) {
+        let pause = self.idle.map_or(0, |since| at.ms_since(since));
+        if self.batch.is_none() && pause >= PAUSE_MIN_MS {
+            self.entries.push(Entry::Pause(pause));
         }
-        let group = self.group.get_or_insert_default();
-        group.commands.push(command);
-        group.ops.extend((first..self.model.shared.next_op).map(OpId));
+        let batch = self.batch.get_or_insert_default();
+        batch.commands.push(command);
+        batch.ops.extend((first..self.lab.shared.next_op).map(OpId));
     }
 
-    /// Notes when the group's operations have ended, and whether one failed.
-    fn look(&mut self, at: Stamp) {
-        let Some(group) = self.group.as_mut().filter(|g| g.ended.is_none()) else { return };
-        group.failed |= group.ops.iter().any(|id| self.model.shared.ended.get(id).is_some_and(Option::is_some));
-        if !group.ops.iter().any(|id| self.model.shared.ops.contains_key(id)) {
-            group.ended = Some(at);
+    /// Notes when the batch's operations have ended, and whether one failed.
+    fn note_ended(&mut self, at: Stamp) {
+        let Some(batch) = self.batch.as_mut().filter(|batch| batch.ended.is_none()) else { return };
+        batch.failed |= batch.ops.iter().any(|id| self.lab.shared.ended.get(id).is_some_and(Option::is_some));
+        if !batch.ops.iter().any(|id| self.lab.shared.ops.contains_key(id)) {
+            batch.ended = Some(at);
         }
     }
 
-    fn close(&mut self) {
-        let Some(group) = self.group.take() else { return };
+    fn close_batch(&mut self) {
+        let Some(batch) = self.batch.take() else { return };
         // A command that was still under way at the end may wait for something that never came.
-        let may_fail = group.failed || group.ended.is_none();
-        self.idle = group.ended.or(self.idle);
-        let verified = group.commands.contains(&Command::VERIFY) && group.ended.is_some();
-        let together = group.commands.len() > 1;
-        self.entries.push(Entry::Do { commands: group.commands, together, may_fail });
-        if verified && let Some(found) = &self.model.first().verification {
+        let may_fail = batch.failed || batch.ended.is_none();
+        self.idle = batch.ended.or(self.idle);
+        let verified = batch.commands.contains(&Command::VERIFY) && batch.ended.is_some();
+        let together = batch.commands.len() > 1;
+        self.entries.push(Entry::Do { commands: batch.commands, together, may_fail });
+        if verified && let Some(found) = &self.lab.first().verification {
             self.entries.push(Entry::Expect(expected(&found.verdict)));
         }
     }

@@ -5,8 +5,8 @@ use flate2::Compression;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Chain, FORMAT, Header, head, pack, unpack};
-use crate::model::{ExactStep, NodeName};
+use super::{Chain, FORMAT, Header, head, json_line, lines, pack, unpack};
+use crate::model::ExactStep;
 
 mod command;
 
@@ -27,10 +27,10 @@ pub fn migrated(bytes: Vec<u8>) -> Vec<u8> {
     let mut film = head(&Header { replab_recording: FORMAT, ..old.header });
     let mut chain = Chain::of(&film);
     while from < bytes.len()
-        && let Ok((lines, len)) = unpack(&bytes[from..])
+        && let Ok((old_text, len)) = unpack(&bytes[from..])
     {
-        let mut text = chain.line();
-        for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+        let mut text = json_line(&chain);
+        for line in lines(&old_text) {
             text.extend(translated(line));
             text.push(b'\n');
         }
@@ -88,14 +88,13 @@ fn reword(command: &mut Value) {
 
 /// A step of an act. Only SQL follows a node's name and begins with a word in capitals.
 fn exact_step(text: &str) -> ExactStep {
-    let sql = || {
-        let (node, sql) = text.split_once(": ")?;
-        let verb = sql.split(|c: char| !c.is_ascii_alphabetic()).next()?;
-        let node: NodeName = node.parse().ok()?;
-        (verb.len() > 1 && verb == verb.to_ascii_uppercase()).then(|| ExactStep::Sql { node, text: sql.to_owned() })
-    };
-    let other = || {
-        if text.starts_with("docker ") { ExactStep::Engine(text.to_owned()) } else { ExactStep::Note(text.to_owned()) }
-    };
-    sql().unwrap_or_else(other)
+    if let Some((node, sql)) = text.split_once(": ")
+        && let Ok(node) = node.parse()
+        && let Some(verb) = sql.split(|c: char| !c.is_ascii_alphabetic()).next()
+        && verb.len() > 1
+        && verb == verb.to_ascii_uppercase()
+    {
+        return ExactStep::Sql { node, text: sql.to_owned() };
+    }
+    if text.starts_with("docker ") { ExactStep::Engine(text.to_owned()) } else { ExactStep::Note(text.to_owned()) }
 }

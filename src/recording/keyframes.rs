@@ -3,10 +3,9 @@
 
 use flate2::Compression;
 
-use crate::model::lab::groups::Lab;
 use crate::model::lab::journal::Who;
 use crate::model::lab::messages::Msg;
-use crate::model::{Shared, Stage, Stamp, update};
+use crate::model::{Lab, Shared, Stage, Stamp, update};
 use crate::recording::{Chain, Header, NotReadable, Place, Read, pack, read_head, read_part, unpack};
 
 /// The most keyframes: each takes some ten thousand bytes, and more of them make jumps shorter.
@@ -51,7 +50,7 @@ struct Keyframe {
 }
 
 /// The parts of a recording, its keyframes and its marks. Grows while a lab runs.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Reel {
     /// The recording's header.
     pub header: Header,
@@ -63,26 +62,17 @@ pub struct Reel {
     pub marks: Vec<Mark>,
     pub(super) places: Vec<Place>,
     keyframes: Vec<Keyframe>,
-    spacing: usize,
-    /// How many journal entries (`told`) and chapters have been looked at for marks.
-    told: usize,
-    chapters: usize,
+    /// How often every other keyframe was dropped.
+    thinned: u32,
+    /// How many journal entries and chapters have been looked at for marks.
+    entries_seen: usize,
+    chapters_seen: usize,
 }
 
 impl Reel {
     /// An empty reel.
     pub fn new(header: Header) -> Self {
-        Self {
-            header,
-            damage: None,
-            whole: 0,
-            marks: Vec::new(),
-            places: Vec::new(),
-            keyframes: Vec::new(),
-            spacing: SPACING,
-            told: 0,
-            chapters: 0,
-        }
+        Self { header, ..Self::default() }
     }
 
     /// Reads a whole recording of today's format, up to the first damage; also gives the model at its end.
@@ -100,7 +90,7 @@ impl Reel {
             let (span, after, len) = match part {
                 Ok(part) => part,
                 Err(why) => {
-                    reel.damage = Some(format!("part {} is damaged: {why}", chain.number()));
+                    reel.damage = Some(format!("part {} is damaged: {why}", chain.member));
                     break;
                 }
             };
@@ -124,12 +114,14 @@ impl Reel {
     /// Begins the next part; `before`: the model before the part's first message.
     pub fn begin(&mut self, before: &Lab) {
         let part = self.places.len();
-        if !part.is_multiple_of(self.spacing) || self.keyframes.last().is_some_and(|frame| frame.part == part) {
+        if !part.is_multiple_of(SPACING << self.thinned)
+            || self.keyframes.last().is_some_and(|frame| frame.part == part)
+        {
             return;
         }
         if self.keyframes.len() == KEYFRAMES {
-            self.spacing *= 2;
-            let spacing = self.spacing;
+            self.thinned += 1;
+            let spacing = SPACING << self.thinned;
             self.keyframes.retain(|frame| frame.part.is_multiple_of(spacing));
             if !part.is_multiple_of(spacing) {
                 return;
@@ -150,15 +142,15 @@ impl Reel {
     /// Adds marks for new journal entries, and for chapters of the lesson that have begun.
     pub fn note(&mut self, lab: &Shared) {
         let known = self.marks.len();
-        let asked = lab.journal.since(self.told).filter(|entry| entry.who != Who::Lab);
+        let asked = lab.journal.since(self.entries_seen).filter(|entry| entry.who != Who::Lab);
         self.marks.extend(asked.map(|entry| Mark { at: entry.at, text: entry.text.clone(), is_chapter: false }));
-        self.told = lab.journal.written();
+        self.entries_seen = lab.journal.written();
         if let Some(script) = &lab.script {
-            let new = script.chapters_begun.iter().skip(self.chapters);
+            let new = script.chapters_begun.iter().skip(self.chapters_seen);
             let named = new.filter_map(|(step, at)| Some((script.chapter_of(*step)?, *at)));
             let mark = |((n, name), at)| Mark { at, text: format!("chapter {n}: {name}"), is_chapter: true };
             self.marks.extend(named.map(mark));
-            self.chapters = script.chapters_begun.len();
+            self.chapters_seen = script.chapters_begun.len();
         }
         self.marks[known..].sort_by_key(|mark| mark.at);
     }
@@ -185,12 +177,12 @@ impl Reel {
     /// The last keyframe no later than a moment: the number of the part that it precedes, and the model.
     fn keyframe(&self, at: Stamp) -> (usize, Lab) {
         let part = self.places.partition_point(|place| place.from <= at).saturating_sub(1);
-        let frames = self.keyframes.iter().rev().filter(|frame| frame.part <= part);
+        let mut frames = self.keyframes.iter().rev().filter(|frame| frame.part <= part);
         let read = |frame: &Keyframe| {
             let (text, _) = unpack(&frame.packed).ok()?;
             Some((frame.part, serde_json::from_slice(&text).ok()?))
         };
-        frames.map(read).find_map(|found| found).unwrap_or_default()
+        frames.find_map(read).unwrap_or_default()
     }
 }
 
@@ -201,9 +193,9 @@ fn apply_part(before: &Lab, messages: Vec<(Stamp, Msg)>) -> Result<Lab, String> 
         if at < model.shared.now {
             return Err(format!("its time goes backward, from {} to {} ms", model.shared.now.0 / 1_000, at.0 / 1_000));
         }
-        let (told, anew) = (ledger_sums(&model), model.shared.stage == Stage::Starting || model.shared.is_resetting());
+        let (sums, anew) = (ledger_sums(&model), model.shared.stage == Stage::Starting || model.shared.is_resetting());
         update(&mut model, at, msg);
-        if !anew && told.iter().zip(ledger_sums(&model)).any(|(before, now)| now < *before) {
+        if !anew && sums.iter().zip(ledger_sums(&model)).any(|(before, now)| now < *before) {
             return Err("a sum of its books goes down, and no reset is under way".to_owned());
         }
     }
@@ -215,8 +207,8 @@ fn ledger_sums(lab: &Lab) -> [u64; 5] {
     [c.tried, c.acked, c.acked_with_warning, c.failed, c.unknown]
 }
 
-/// A position in a recording, and the model at that moment.
-#[derive(Debug)]
+/// A position in a recording, and the model at that moment. By default it is at the beginning.
+#[derive(Debug, Default)]
 pub struct Player {
     /// The model at that moment.
     pub model: Lab,
@@ -227,11 +219,6 @@ pub struct Player {
 }
 
 impl Player {
-    /// A player at the beginning.
-    pub fn new() -> Self {
-        Self { model: Lab::default(), at: Stamp(0), next: 0, rest: Vec::new() }
-    }
-
     /// The current moment.
     pub fn at(&self) -> Stamp {
         self.at
@@ -278,11 +265,5 @@ impl Player {
             self.next += 1;
         }
         Ok(self.rest.pop())
-    }
-}
-
-impl Default for Player {
-    fn default() -> Self {
-        Self::new()
     }
 }

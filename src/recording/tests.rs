@@ -102,7 +102,7 @@ fn any_moment_is_found_again() {
     let messages = messages(400);
     let bytes = file(&messages);
     let (reel, _) = Reel::load(&bytes).unwrap();
-    let mut player = Player::new();
+    let mut player = Player::default();
     for second in [399, 3, 200, 201, 40, 39, 0, 398] {
         let at = Stamp(second * 1_000_000 + 50_000);
         player.seek(&reel, &bytes, at).unwrap();
@@ -119,7 +119,7 @@ fn steps_stop_at_what_matters_and_marks_are_what_was_asked() {
     assert_eq!(seconds, [10, 20, 30, 40]);
     assert_eq!(reel.mark(Stamp(10_000_000), true).unwrap().at, Stamp(20_000_000));
     assert_eq!(reel.mark(Stamp(10_000_000), false), None);
-    let mut player = Player::new();
+    let mut player = Player::default();
     player.seek(&reel, &bytes, Stamp(5_000_000)).unwrap();
     assert!(player.step(&reel, &bytes).unwrap());
     assert_eq!(player.at(), Stamp(10_000_000));

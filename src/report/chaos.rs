@@ -99,6 +99,11 @@ impl RoundReport {
 }
 
 impl ChaosReport {
+    /// The rounds, each with its failure: that of a run belongs to its last round.
+    pub(super) fn rounds_with_failure(&self) -> impl Iterator<Item = (&RoundReport, Option<&str>)> {
+        (1..).zip(&self.rounds).map(|(n, round)| (round, self.failure.as_deref().filter(|_| n == self.rounds.len())))
+    }
+
     /// The run in a line.
     pub fn summary(&self) -> String {
         let done = |a: &&ActReport| a.outcome == "done";

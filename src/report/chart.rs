@@ -1,5 +1,6 @@
 //! A chart over the lab's life as SVG: lines with a legend and axes, and behind them the faults as bands.
 
+use crate::model::Stamp;
 use crate::model::lab::fault_log::FaultSpan;
 use crate::report::markup::Markup;
 
@@ -19,34 +20,41 @@ pub(super) enum Scale {
 }
 
 pub(super) struct Series {
-    /// Its name in the legend.
     pub name: String,
-    /// Moments in seconds, and values; None breaks the line.
-    pub points: Vec<(f64, Option<f64>)>,
+    /// Moments and values; None breaks the line.
+    pub points: Vec<(Stamp, Option<f64>)>,
 }
 
-pub(super) struct Chart<'a> {
-    /// Its caption.
-    pub title: &'static str,
+impl Series {
+    pub(super) fn has_values(&self) -> bool {
+        self.points.iter().any(|(_, value)| value.is_some())
+    }
+}
+
+pub(super) struct Chart {
+    title: &'static str,
     /// The lines; the first few have colours and dashes of their own.
-    pub series: Vec<Series>,
-    /// The scale of the values.
-    pub scale: Scale,
-    /// Writes a value with its unit.
-    pub unit: fn(f64) -> String,
-    /// The last moment, in seconds.
-    pub end: f64,
-    /// Faults, for the bands behind.
-    pub faults: &'a [FaultSpan],
-}
-
-struct Axes {
-    end: f64,
-    top: f64,
+    series: Vec<Series>,
     scale: Scale,
+    /// The end of the time axis, in seconds.
+    end: f64,
+    /// The end of the other axis: the greatest value, rounded up to a figure that is easily read.
+    top: f64,
 }
 
-impl Axes {
+impl Chart {
+    pub(super) fn new(title: &'static str, series: Vec<Series>, scale: Scale, end: Stamp) -> Self {
+        let most = series.iter().flat_map(|s| &s.points).filter_map(|(_, value)| *value).fold(0.0, f64::max);
+        let top = match scale {
+            Scale::Linear => {
+                let decade = 10f64.powf(most.max(1.0).log10().floor());
+                [1.0, 2.0, 4.0, 5.0, 10.0].iter().map(|n| n * decade).find(|top| *top >= most).unwrap_or(most)
+            }
+            Scale::Log(least) => least * 10f64.powf((most / least).max(10.0).log10().ceil()),
+        };
+        Self { title, series, scale, end: seconds(end).max(1.0), top }
+    }
+
     fn x(&self, seconds: f64) -> f64 {
         LEFT + (RIGHT - LEFT) * (seconds / self.end).clamp(0.0, 1.0)
     }
@@ -68,78 +76,53 @@ impl Axes {
             }
         }
     }
-}
 
-impl Chart<'_> {
-    pub(super) fn draw(&self, page: &mut Markup) {
-        let axes = Axes { end: self.end.max(1.0), top: self.top(), scale: self.scale };
-        let (width, height) = (WIDTH, HEIGHT);
+    /// `unit` writes a value with its unit.
+    pub(super) fn draw(&self, page: &mut Markup, unit: fn(f64) -> String, faults: &[FaultSpan]) {
+        let (namespace, area) = ("http://www.w3.org/2000/svg", format!("0 0 {WIDTH} {HEIGHT}"));
         page.open("figure", &[]);
-        page.open(
-            "svg",
-            &[
-                ("xmlns", &"http://www.w3.org/2000/svg"),
-                ("viewBox", &format!("0 0 {width} {height}")),
-                ("role", &"img"),
-                ("aria-label", &self.title),
-            ],
-        );
-        self.bands(page, &axes);
-        self.grid(page, &axes);
-        for (n, series) in self.series.iter().enumerate() {
-            line(page, &axes, n, series);
+        page.open("svg", &[("xmlns", &namespace), ("viewBox", &area), ("role", &"img"), ("aria-label", &self.title)]);
+        for fault in faults {
+            self.band(page, fault);
         }
+        self.grid(page, unit);
+        self.lines(page);
         self.legend(page);
         page.close().leaf("figcaption", &[], self.title).close();
     }
 
-    /// The end of the axis: the greatest value, rounded up to a figure that is easily read.
-    fn top(&self) -> f64 {
-        let values = self.series.iter().flat_map(|s| s.points.iter().filter_map(|(_, value)| *value));
-        let most = values.fold(0.0, f64::max);
-        match self.scale {
-            Scale::Linear => {
-                let decade = 10f64.powf(most.max(1.0).log10().floor());
-                [1.0, 2.0, 4.0, 5.0, 10.0].iter().map(|n| n * decade).find(|top| *top >= most).unwrap_or(most)
-            }
-            Scale::Log(least) => least * 10f64.powf((most / least).max(10.0).log10().ceil()),
-        }
+    fn band(&self, page: &mut Markup, fault: &FaultSpan) {
+        let (from, to) = (self.x(seconds(fault.from)), self.x(fault.to.map_or(self.end, seconds)));
+        let (x, width, height) = (format!("{from:.1}"), format!("{:.1}", (to - from).max(1.5)), BOTTOM - TOP);
+        page.open("rect", &[("class", &"fault"), ("x", &x), ("y", &TOP), ("width", &width), ("height", &height)]);
+        page.leaf("title", &[], &fault.what).close();
     }
 
-    fn bands(&self, page: &mut Markup, axes: &Axes) {
-        for fault in self.faults {
-            let from = axes.x(fault.from.0 as f64 / 1e6);
-            let to = axes.x(fault.to.map_or(axes.end, |to| to.0 as f64 / 1e6));
-            let width = (to - from).max(1.5);
-            let (y, height) = (TOP, BOTTOM - TOP);
-            page.open(
-                "rect",
-                &[
-                    ("class", &"fault"),
-                    ("x", &format!("{from:.1}")),
-                    ("y", &y),
-                    ("width", &format!("{width:.1}")),
-                    ("height", &height),
-                ],
-            );
-            page.leaf("title", &[], &fault.what).close();
-        }
-    }
-
-    fn grid(&self, page: &mut Markup, axes: &Axes) {
-        for value in axes.ticks() {
-            let y = format!("{:.1}", axes.y(value));
+    fn grid(&self, page: &mut Markup, unit: fn(f64) -> String) {
+        for value in self.ticks() {
+            let y = format!("{:.1}", self.y(value));
             page.empty("line", &[("class", &"grid"), ("x1", &LEFT), ("x2", &RIGHT), ("y1", &y), ("y2", &y)]);
-            let below = format!("{:.1}", axes.y(value) + 4.0);
-            let (x, text) = (LEFT - 6.0, (self.unit)(value));
-            page.leaf("text", &[("x", &x), ("y", &below), ("text-anchor", &"end")], &text);
+            let below = format!("{:.1}", self.y(value) + 4.0);
+            page.leaf("text", &[("x", &(LEFT - 6.0)), ("y", &below), ("text-anchor", &"end")], &unit(value));
         }
         for n in 0..=6 {
-            let seconds = axes.end * f64::from(n) / 6.0;
-            let (x, y) = (format!("{:.1}", axes.x(seconds)), BOTTOM + 18.0);
+            let seconds = self.end * f64::from(n) / 6.0;
+            let (x, y) = (format!("{:.1}", self.x(seconds)), BOTTOM + 18.0);
             // Centred, the last one would not fit into the picture.
             let anchor = if n == 6 { "end" } else { "middle" };
-            page.leaf("text", &[("x", &x), ("y", &y), ("text-anchor", &anchor)], &moment(seconds, axes.end));
+            page.leaf("text", &[("x", &x), ("y", &y), ("text-anchor", &anchor)], &moment(seconds, self.end));
+        }
+    }
+
+    /// A line breaks where a value is missing.
+    fn lines(&self, page: &mut Markup) {
+        let place =
+            |&(at, value): &(Stamp, Option<f64>)| Some(format!("{:.1},{:.1}", self.x(seconds(at)), self.y(value?)));
+        for (n, series) in self.series.iter().enumerate() {
+            for piece in series.points.split(|(_, value)| value.is_none()).filter(|piece| !piece.is_empty()) {
+                let places: Vec<String> = piece.iter().filter_map(place).collect();
+                page.empty("polyline", &[("class", &format!("line s{}", n % 6)), ("points", &places.join(" "))]);
+            }
         }
     }
 
@@ -162,14 +145,6 @@ fn moment(seconds: f64, end: f64) -> String {
     }
 }
 
-/// The line breaks where a value is missing.
-fn line(page: &mut Markup, axes: &Axes, n: usize, series: &Series) {
-    let class = format!("line s{}", n % 6);
-    for piece in series.points.split(|(_, value)| value.is_none()).filter(|piece| !piece.is_empty()) {
-        let places: Vec<String> = piece
-            .iter()
-            .filter_map(|(at, value)| Some(format!("{:.1},{:.1}", axes.x(*at), axes.y((*value)?))))
-            .collect();
-        page.empty("polyline", &[("class", &class), ("points", &places.join(" "))]);
-    }
+fn seconds(at: Stamp) -> f64 {
+    at.0 as f64 / 1e6
 }

@@ -1,7 +1,5 @@
 //! A cluster as plain files that run without replab: for Docker Compose, with short scripts that say what they do.
 
-use std::fmt::Write as _;
-
 use crate::model::NodeName;
 use crate::model::basics::text::conf_value;
 use crate::model::nodes::limits::ORIGINS;
@@ -48,6 +46,10 @@ impl Plan<'_> {
         &self.cluster.topology
     }
 
+    fn has_subscriptions(&self) -> bool {
+        !self.topology().subscriptions.is_empty()
+    }
+
     fn has_settings(&self, node: &NodePlan) -> bool {
         node.upstream.is_none() || self.cluster.own.contains_key(&node.name)
     }
@@ -69,7 +71,7 @@ impl Plan<'_> {
         ];
         let with_settings = self.topology().nodes.iter().filter(|node| self.has_settings(node));
         files.extend(with_settings.map(|node| file(&format!("{}.conf", node.name), 0o644, self.settings(node))));
-        if !self.topology().subscriptions.is_empty() {
+        if self.has_subscriptions() {
             files.push(file("subscribe.sh", 0o755, self.subscribe()));
         }
         files
@@ -79,7 +81,7 @@ impl Plan<'_> {
         let mut text = format!("\n# {}: what differs from PostgreSQL's defaults.\n", node.name);
         let mut line = |name: &str, value: &str| text += &format!("{name} = {}\n", conf_value(value));
         if node.upstream.is_none() {
-            if !self.topology().subscriptions.is_empty() {
+            if self.has_subscriptions() {
                 line("wal_level", "logical");
                 let known = |name: &str| name != ORIGINS || self.major >= 18;
                 for ((name, need), usual) in self.topology().needs().into_iter().zip(USUAL) {
@@ -104,31 +106,24 @@ impl Plan<'_> {
             format!("# PostgreSQL {} as replab had it. README.md says how to begin.\nservices:\n", self.major);
         for (number, node) in self.topology().nodes.iter().enumerate() {
             let NodePlan { name, upstream, .. } = node;
-            let (image, port) = (self.image, PORT + number);
-            let _ = write!(
-                text,
+            let (image, port, group) = (self.image, PORT + number, self.first_of(node));
+            text += &format!(
                 "  {name}:\n    image: {image}\n    hostname: {name}\n    restart: unless-stopped\n    ports: [\"127.0.0.1:{port}:5432\"]\n    environment:\n      \
                  POSTGRES_PASSWORD: ${{POSTGRES_PASSWORD}}\n      REPLICATION_PASSWORD: ${{REPLICATION_PASSWORD}}\n"
             );
-            let _ = write!(
-                text,
-                "      PGDATA: {VOLUME}/server\n      NAME: {name}\n      GROUP: {}\n",
-                self.first_of(node)
-            );
+            text += &format!("      PGDATA: {VOLUME}/server\n      NAME: {name}\n      GROUP: {group}\n");
             if let Some(upstream) = upstream {
-                let _ = writeln!(text, "      UPSTREAM: {upstream}");
+                text += &format!("      UPSTREAM: {upstream}\n");
             }
+            text += "    entrypoint: [\"/start.sh\"]\n";
+            text += &format!("    volumes:\n      - {name}-data:{VOLUME}\n      - cluster:/cluster\n");
             // `z` is for SELinux, which lets no container read them otherwise.
-            let _ = write!(
-                text,
-                "    entrypoint: [\"/start.sh\"]\n    volumes:\n      - {name}-data:{VOLUME}\n      - cluster:/cluster\n      \
-                 - ./start.sh:/start.sh:ro,z\n"
-            );
+            text += "      - ./start.sh:/start.sh:ro,z\n";
             if upstream.is_none() {
                 text += "      - ./primary.sh:/docker-entrypoint-initdb.d/primary.sh:ro,z\n";
             }
             if self.has_settings(node) {
-                let _ = writeln!(text, "      - ./{name}.conf:/setup/settings.conf:ro,z");
+                text += &format!("      - ./{name}.conf:/setup/settings.conf:ro,z\n");
             }
             // By TCP: while a new server is set up, it answers only on its Unix socket.
             text += "    healthcheck:\n      test: [\"CMD\", \"pg_isready\", \"--host=127.0.0.1\", \"--username=postgres\"]\n      interval: 1s\n      retries: 60\n\n";
@@ -141,14 +136,9 @@ impl Plan<'_> {
 
     /// The primary whose data this node has.
     fn first_of<'a>(&'a self, node: &'a NodePlan) -> &'a NodeName {
-        let mut at = node;
-        for _ in &self.topology().nodes {
-            let Some(up) = self.topology().nodes.iter().find(|up| Some(&up.name) == at.upstream.as_ref()) else {
-                break;
-            };
-            at = up;
-        }
-        &at.name
+        let nodes = &self.topology().nodes;
+        let upstream = |of: &&NodePlan| nodes.iter().find(|up| Some(&up.name) == of.upstream.as_ref());
+        &std::iter::successors(Some(node), upstream).take(nodes.len() + 1).last().unwrap_or(node).name
     }
 
     /// Publisher, subscriber and origin of each subscription.
@@ -192,34 +182,31 @@ impl Plan<'_> {
             "# A cluster of your own\n\nPostgreSQL {}, with Docker Compose. replab is not needed.\n\n    docker compose up -d        # or docker-compose up -d\n",
             self.major
         );
-        if !self.topology().subscriptions.is_empty() {
+        if self.has_subscriptions() {
             text += "    sh subscribe.sh             # once: the primaries get each other's writes\n";
         }
-        let _ = write!(
-            text,
+        text += &format!(
             "    docker compose exec {first} psql -U postgres -c 'TABLE pg_stat_replication'\n    docker compose down -v      # removes all of it, data too\n\n\
              | node | port on 127.0.0.1 | follows |\n|---|---|---|\n"
         );
         for (number, node) in self.topology().nodes.iter().enumerate() {
             let follows = node.upstream.as_ref().map_or("nobody: a primary", |name| name.as_str());
-            let _ = writeln!(text, "| {} | {} | {follows} |", node.name, PORT + number);
+            text += &format!("| {} | {} | {follows} |\n", node.name, PORT + number);
         }
         for distance in &self.topology().distances {
             let ([a, b], ms) = (&distance.between, distance.round_trip_us as f64 / 1e3);
-            let _ = writeln!(
-                text,
-                "\nIn the lab a round trip between {a} and {b} took {ms} ms. Here all nodes are side by side."
+            text += &format!(
+                "\nIn the lab a round trip between {a} and {b} took {ms} ms. Here all nodes are side by side.\n"
             );
         }
         text += &include_str!("../../assets/eject/later.md").replace("PROJECT", self.project);
         if self.image.starts_with("replab/") {
             let (image, major) = (self.image, self.major);
-            let _ = writeln!(
-                text,
-                "\nreplab built the image `{image}`, and no registry has it. On another machine write `image: postgres:{major}` in `compose.yaml`."
+            text += &format!(
+                "\nreplab built the image `{image}`, and no registry has it. On another machine write `image: postgres:{major}` in `compose.yaml`.\n"
             );
         }
-        if !self.topology().subscriptions.is_empty() {
+        if self.has_subscriptions() {
             text += "\nSubscriptions don't follow a promotion: create them anew.\n";
             text += &self.new_table();
         }

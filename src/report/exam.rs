@@ -1,7 +1,7 @@
 //! The result of an exam in each form of a report.
 
 use super::junit::{self, Case, Fate};
-use super::sections::{Row, Section, Sheet};
+use super::sections::{Row, Sheet, section};
 use super::{Form, html, markdown};
 use crate::exam::{ExamReport, TrialReport};
 use crate::model::lab::journal::Tone;
@@ -31,7 +31,7 @@ pub fn summary(report: &ExamReport) -> String {
 pub fn text(report: &ExamReport, form: Form) -> String {
     match form {
         Form::Json => format!("{:#}\n", serde_json::json!(report)),
-        Form::Junit => for_ci(report),
+        Form::Junit => junit_page(report),
         Form::Markdown => markdown::page(&sheet(report)),
         Form::Html => {
             let sheet = sheet(report);
@@ -45,7 +45,7 @@ pub fn text(report: &ExamReport, form: Form) -> String {
 fn sheet(report: &ExamReport) -> Sheet {
     let row = |trial: &TrialReport| {
         let words = [trial.trial.told().to_owned(), format!("{} {}", trial.why, trial.advice)];
-        Row { tone: trial.grade.tone(), cells: [&cells(trial)[..], &words].concat(), prose: false, more: Vec::new() }
+        Row::new(trial.grade.tone(), cells(trial).into_iter().chain(words))
     };
     let head = [&HEAD[..], &["what happens", "why"]].concat();
     let is_good = report.error.is_none() && report.count(Grade::Failed) == 0;
@@ -53,11 +53,11 @@ fn sheet(report: &ExamReport) -> Sheet {
         title: format!("Exam of {}", report.program),
         verdict: (if is_good { Tone::Good } else { Tone::Bad }, summary(report)),
         findings: report.error.iter().cloned().collect(),
-        sections: vec![Section { title: "Trials".to_owned(), head, rows: report.trials.iter().map(row).collect() }],
+        sections: vec![section("Trials", &head, report.trials.iter().map(row))],
     }
 }
 
-fn for_ci(report: &ExamReport) -> String {
+fn junit_page(report: &ExamReport) -> String {
     let case = |trial: &TrialReport| {
         let (why, figures) = (trial.why.clone(), &trial.figures);
         let (fate, waited) = match trial.grade {
@@ -65,10 +65,9 @@ fn for_ci(report: &ExamReport) -> String {
             Grade::Failed => (Fate::Failed { message: why, more: trial.advice.clone() }, report.recover_ms),
             Grade::Running | Grade::Skipped => (Fate::Skipped(why), 0),
         };
-        let seconds = (figures.outage_ms + figures.recovered_ms.unwrap_or(waited)) as f64 / 1e3;
-        Case { name: trial.trial.to_string(), seconds, fate }
+        Case::new(trial.trial.to_string(), figures.outage_ms + figures.recovered_ms.unwrap_or(waited), fate)
     };
-    let error = report.error.clone().map(|why| Case { name: "exam".to_owned(), seconds: 0.0, fate: Fate::Error(why) });
+    let error = report.error.clone().map(|why| Case::new("exam", 0, Fate::Error(why)));
     let cases: Vec<Case> = report.trials.iter().map(case).chain(error).collect();
     let properties =
         [("program", report.program.clone()), ("postgres", report.postgres.clone()), ("seed", report.seed.to_string())];

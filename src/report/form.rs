@@ -42,9 +42,6 @@ impl Form {
 
 /// The path of a report; the error lists the extensions.
 pub fn file(text: &str) -> Result<PathBuf, String> {
-    let path = PathBuf::from(text);
-    match Form::of(&path) {
-        Some(_) => Ok(path),
-        None => Err("a report's form is told by its ending: .json, .xml (JUnit), .md or .html".to_owned()),
-    }
+    let wrong = "a report's form is told by its ending: .json, .xml (JUnit), .md or .html";
+    Form::of(Path::new(text)).map(|_| PathBuf::from(text)).ok_or_else(|| wrong.to_owned())
 }

@@ -52,34 +52,33 @@ pub fn page(lesson: &Scenario) -> String {
 }
 
 fn step_text(script: &Script, step: &Step) -> String {
-    let codes = |step: &Step| step.commands().iter().map(|c| format!("`{c}`")).collect::<Vec<_>>().join(", ");
+    let codes = step.commands().iter().map(|c| format!("`{c}`")).collect::<Vec<_>>().join(", ");
     match &step.kind {
         StepKind::Say(text) | StepKind::Look(text) | StepKind::Task(text) => format!("\n{}\n", lowered(text)),
-        StepKind::Do(_) if step.solves && step.may_fail => format!("\n→ if needed: {}\n", codes(step)),
-        StepKind::Do(_) if step.name.starts_with("if ") => format!("\n→ {}: {}\n", step.name, codes(step)),
-        StepKind::Do(_) => format!("\n→ {}\n", codes(step)),
-        StepKind::Together(_) => format!("\n→ at once: {}\n", codes(step)),
+        StepKind::Do(_) if step.solves && step.may_fail => format!("\n→ if needed: {codes}\n"),
+        StepKind::Do(_) if step.name.starts_with("if ") => format!("\n→ {}: {codes}\n", step.name),
+        StepKind::Do(_) => format!("\n→ {codes}\n"),
+        StepKind::Together(_) => format!("\n→ at once: {codes}\n"),
         StepKind::Sql(Query { sql, .. }) => format!("\n→ on {}:\n\n```sql\n{}\n```\n", sql.node, sql.text),
-        StepKind::Ask(question) => asked(question),
+        StepKind::Ask(question) => {
+            format!("\n**Question.** {}\n\n{}", lowered(&question.text), numbered(&question.choices))
+        }
         StepKind::Reveal(of) => script.question(*of).map_or(String::new(), answered),
         StepKind::Goal { conditions, .. } => {
             let goal = conditions.iter().map(|c| format!("`{}`", c.text)).collect::<Vec<_>>().join(" and ");
-            let hints: String = step.hints.iter().enumerate().map(|(n, hint)| format!("{}. {hint}\n", n + 1)).collect();
-            let hints = if hints.is_empty() { hints } else { hidden("Hints", &hints) };
+            let hints = if step.hints.is_empty() { String::new() } else { hidden("Hints", &numbered(&step.hints)) };
             format!("\nThe goal is reached when {goal}.\n{hints}")
         }
         StepKind::Wait { .. } | StepKind::Expect { .. } | StepKind::Pause(_) => String::new(),
     }
 }
 
-fn asked(question: &Question) -> String {
-    let choices: String = question.choices.iter().enumerate().map(|(n, c)| format!("{}. {c}\n", n + 1)).collect();
-    format!("\n**Question.** {}\n\n{choices}", lowered(&question.text))
+fn numbered(items: &[String]) -> String {
+    (1..).zip(items).map(|(n, item)| format!("{n}. {item}\n")).collect()
 }
 
 fn answered(question: &Question) -> String {
-    let right = question.choices.get(question.answer).map_or("", String::as_str);
-    hidden("Answer", &format!("**{right}**\n\n{}\n", lowered(&question.why)))
+    hidden("Answer", &format!("**{}**\n\n{}\n", question.right(), lowered(&question.why)))
 }
 
 fn hidden(title: &str, text: &str) -> String {

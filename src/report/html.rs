@@ -1,5 +1,7 @@
 //! The report as one HTML page, with nothing from elsewhere. It is well-formed XML too, so that a program can read it.
 
+use std::collections::BTreeSet;
+
 use crate::model::basics::text::size;
 use crate::model::lab::journal::Tone;
 use crate::model::work::history::Point;
@@ -110,11 +112,7 @@ fn cells(page: &mut Markup, row: &Row) {
     let last = row.cells.len().saturating_sub(1);
     for (n, cell) in row.cells.iter().enumerate() {
         // A figure and its unit stay together, and so does a name.
-        if cell.chars().count() <= SHORT {
-            page.open("td", &[("class", &"short")]);
-        } else {
-            page.open("td", &[]);
-        }
+        page.open("td", if cell.chars().count() <= SHORT { &[("class", &"short")] } else { &[] });
         if row.prose {
             page.prose(cell);
         } else {
@@ -134,69 +132,45 @@ fn charts(page: &mut Markup, model: Model) {
     if points.is_empty() {
         return;
     }
-    let line = |name: &str, value: fn(&Point) -> Option<f64>| Series {
-        name: name.to_owned(),
-        points: points.iter().map(|p| (seconds(p), value(p))).collect(),
-    };
-    let ms = |us: Option<u64>| us.map(|us| us as f64 / 1e3);
-    let mut charts = vec![
-        ("Replication lag, bytes behind the upstream", lags(model, &points), Scale::Linear, bytes as fn(f64) -> String),
-        (
-            "Commit latency",
-            vec![
-                line("median", |p| p.p50_us.map(|us| us as f64 / 1e3)),
-                line("99th percentile", |p| p.p99_us.map(|us| us as f64 / 1e3)),
-                Series {
-                    name: "oldest under way".to_owned(),
-                    points: points.iter().map(|p| (seconds(p), ms(Some(p.oldest_us).filter(|us| *us > 0)))).collect(),
-                },
-            ],
-            Scale::Log(0.1),
-            milliseconds,
-        ),
-        ("Throughput, commits per second", vec![line("commits", |p| Some(p.commits_per_s))], Scale::Linear, per_second),
-    ];
-    if points.iter().any(|point| point.stale.is_some()) {
-        charts.push(("Stale reads, of 100", vec![line("stale reads", |p| p.stale)], Scale::Linear, |n| {
-            format!("{n:.0}")
-        }));
-    }
     let group_suffix = model.called.as_ref().map_or(String::new(), |group| format!(": group {group}"));
     page.leaf("h2", &[], &format!("Over time{group_suffix}"));
     if !model.fault_log.is_empty() {
         page.leaf("p", &[], "A shaded band is a fault while it lasted.");
     }
-    let end = model.shared.now.0 as f64 / 1e6;
+    let mut draw = |title, series, scale, unit: fn(f64) -> String| {
+        Chart::new(title, series, scale, model.shared.now).draw(page, unit, &model.fault_log);
+    };
     // Without standbys there is no lag to draw.
-    for (title, series, scale, unit) in charts.into_iter().filter(|(_, series, ..)| !series.is_empty()) {
-        Chart { title, series, scale, unit, end, faults: &model.fault_log }.draw(page);
+    let lags = lags(model, &points);
+    if !lags.is_empty() {
+        draw("Replication lag, bytes behind the upstream", lags, Scale::Linear, |bytes| size(bytes as u64));
+    }
+    let latencies = vec![
+        series("median", &points, |p| p.p50_us.map(|us| us as f64 / 1e3)),
+        series("99th percentile", &points, |p| p.p99_us.map(|us| us as f64 / 1e3)),
+        series("oldest under way", &points, |p| (p.oldest_us > 0).then_some(p.oldest_us as f64 / 1e3)),
+    ];
+    draw("Commit latency", latencies, Scale::Log(0.1), milliseconds);
+    let commits = series("commits", &points, |p| Some(p.commits_per_s));
+    draw("Throughput, commits per second", vec![commits], Scale::Linear, |n| format!("{n:.0}/s"));
+    let stale = series("stale reads", &points, |p| p.stale);
+    if stale.has_values() {
+        draw("Stale reads, of 100", vec![stale], Scale::Linear, |n| format!("{n:.0}"));
     }
 }
 
-fn seconds(point: &Point) -> f64 {
-    point.at.0 as f64 / 1e6
+fn series(name: &str, points: &[&Point], value: impl Fn(&Point) -> Option<f64>) -> Series {
+    Series { name: name.to_owned(), points: points.iter().map(|point| (point.at, value(point))).collect() }
 }
 
 /// One line for each node that ever was a standby.
 fn lags(model: Model, points: &[&Point]) -> Vec<Series> {
-    let mut names: Vec<&NodeName> = model.names().collect();
-    names.extend(points.iter().flat_map(|p| p.behind.iter().map(|(name, _)| name)));
-    let mut seen = Vec::new();
-    names.retain(|name| {
-        !seen.contains(name) && {
-            seen.push(*name);
-            true
-        }
-    });
+    let mut seen = BTreeSet::new();
+    let names = model.names().chain(points.iter().flat_map(|point| &point.behind).map(|(name, _)| name));
     let of = |name: &NodeName| {
-        let value = |p: &&&Point| p.behind.iter().find(|(n, _)| n == name).map(|(_, bytes)| *bytes as f64);
-        Series { name: name.to_string(), points: points.iter().map(|p| (seconds(p), value(&p))).collect() }
+        series(name.as_str(), points, |p| p.behind.iter().find(|(n, _)| n == name).map(|(_, bytes)| *bytes as f64))
     };
-    names.into_iter().map(of).filter(|s| s.points.iter().any(|(_, value)| value.is_some())).collect()
-}
-
-fn bytes(value: f64) -> String {
-    size(value as u64)
+    names.filter(|name| seen.insert(*name)).map(of).filter(Series::has_values).collect()
 }
 
 fn milliseconds(value: f64) -> String {
@@ -205,8 +179,4 @@ fn milliseconds(value: f64) -> String {
         1.0.. => format!("{value:.0} ms"),
         _ => format!("{value:.1} ms"),
     }
-}
-
-fn per_second(value: f64) -> String {
-    format!("{value:.0}/s")
 }

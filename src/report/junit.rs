@@ -1,7 +1,9 @@
 //! The report as JUnit's XML for CI systems: a test case for each step, for the bring-up, the verdict, and a run that broke off.
 
-use super::markup::Markup;
-use super::{Report, StepReport};
+use super::Report;
+use super::chaos::ChaosReport;
+use super::markup::{Attribute, Markup};
+use super::sections::moment;
 use crate::model::{Lab, Shared};
 
 pub(super) enum Fate {
@@ -12,36 +14,40 @@ pub(super) enum Fate {
 }
 
 pub(super) struct Case {
-    pub name: String,
+    name: String,
     pub seconds: f64,
-    pub fate: Fate,
+    fate: Fate,
+}
+
+impl Case {
+    pub(super) fn new(name: impl Into<String>, ms: u64, fate: Fate) -> Self {
+        Self { name: name.into(), seconds: ms as f64 / 1e3, fate }
+    }
 }
 
 pub(super) fn page(report: &Report, lab: &Lab) -> String {
     let suite = report.scenario.as_deref().unwrap_or(if report.chaos.is_some() { "chaos" } else { "lab" });
     let mut page = begin(suite, &cases(report, &lab.shared), lab.shared.now.0 as f64 / 1e6, &properties(report));
-    page.leaf("system-out", &[], &crate::report::sections::journal(&lab.shared).join("\n"));
+    let journal = lab.shared.journal.entries().map(|e| format!("{}  {}  {}", moment(e.at), e.who.word(), e.text));
+    page.leaf("system-out", &[], &journal.collect::<Vec<_>>().join("\n"));
     page.finish()
 }
 
 /// A suite with its cases, still open.
 pub(super) fn begin(suite: &str, cases: &[Case], seconds: f64, properties: &[(&str, String)]) -> Markup {
     let count = |is: fn(&Fate) -> bool| cases.iter().filter(|case| is(&case.fate)).count();
-    let (failed, errors, skipped) = (
-        count(|f| matches!(f, Fate::Failed { .. })),
-        count(|f| matches!(f, Fate::Error(_))),
-        count(|f| matches!(f, Fate::Skipped(_))),
-    );
     let mut page = Markup::beginning("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
-    let totals: [super::markup::Attribute<'_>; 5] = [
-        ("tests", &cases.len()),
-        ("failures", &failed),
-        ("errors", &errors),
-        ("skipped", &skipped),
-        ("time", &format!("{seconds:.3}")),
-    ];
-    page.open("testsuites", &[&[("name", &"replab" as &dyn std::fmt::Display)][..], &totals].concat());
-    page.open("testsuite", &[&[("name", &suite as &dyn std::fmt::Display)][..], &totals].concat());
+    for (element, name) in [("testsuites", "replab"), ("testsuite", suite)] {
+        let totals: [Attribute<'_>; 6] = [
+            ("name", &name),
+            ("tests", &cases.len()),
+            ("failures", &count(|fate| matches!(fate, Fate::Failed { .. }))),
+            ("errors", &count(|fate| matches!(fate, Fate::Error(_)))),
+            ("skipped", &count(|fate| matches!(fate, Fate::Skipped(_)))),
+            ("time", &format!("{seconds:.3}")),
+        ];
+        page.open(element, &totals);
+    }
     page.open("properties", &[]);
     for (name, value) in properties {
         page.empty("property", &[("name", name), ("value", value)]);
@@ -71,54 +77,30 @@ fn properties(report: &Report) -> [(&'static str, String); 10] {
 
 fn cases(report: &Report, lab: &Shared) -> Vec<Case> {
     let error = report.error.clone().map(Fate::Error);
-    let (unborn, broken_off) = if report.bring_up_ms.is_none() { (error, None) } else { (None, error) };
-    let fate = unborn.unwrap_or(Fate::Passed);
-    let bring_up = Case { name: "bring-up".to_owned(), seconds: seconds(report.bring_up_ms), fate };
-    let run = broken_off.map(|fate| Case { name: "run".to_owned(), seconds: 0.0, fate });
-    let steps = report.steps.iter().enumerate().map(|(n, step)| of_step(n, step));
-    std::iter::once(bring_up)
-        .chain(steps)
-        .chain(unreached(report, lab))
-        .chain(rounds(report))
-        .chain(run)
-        .chain([verdict(report)])
-        .collect()
+    let (at_start, later) = if report.bring_up_ms.is_none() { (error, None) } else { (None, error) };
+    let mut cases = vec![Case::new("bring-up", report.bring_up_ms.unwrap_or(0), at_start.unwrap_or(Fate::Passed))];
+    for (n, step) in (1..).zip(&report.steps) {
+        // `detail` has what was logged at that moment.
+        let fate =
+            if step.ok { Fate::Passed } else { Fate::Failed { message: step.detail.clone(), more: String::new() } };
+        cases.push(Case::new(format!("{n:02} {}: {}", step.kind, step.name), step.ms, fate));
+    }
+    for (n, step) in (1..).zip(lab.lesson().into_iter().flat_map(|script| &script.steps)).skip(report.steps.len()) {
+        let fate = Fate::Skipped("the lesson ended before this step".to_owned());
+        cases.push(Case::new(format!("{n:02} {}: {}", step.word(), step.name), 0, fate));
+    }
+    cases.extend(report.chaos.iter().flat_map(rounds));
+    cases.extend(later.map(|fate| Case::new("run", 0, fate)));
+    cases.push(verdict(report));
+    cases
 }
 
-fn seconds(ms: Option<u64>) -> f64 {
-    ms.unwrap_or_default() as f64 / 1e3
-}
-
-fn of_step(n: usize, step: &StepReport) -> Case {
-    // `detail` has what was logged at that moment.
-    let fate = if step.ok { Fate::Passed } else { Fate::Failed { message: step.detail.clone(), more: String::new() } };
-    Case { name: format!("{:02} {}: {}", n + 1, step.kind, step.name), seconds: seconds(Some(step.ms)), fate }
-}
-
-fn unreached(report: &Report, lab: &Shared) -> Vec<Case> {
-    let steps = lab.lesson().into_iter().flat_map(|script| script.steps.iter().enumerate()).skip(report.steps.len());
-    let case = |(n, step): (usize, &crate::model::lessons::script::Step)| Case {
-        name: format!("{:02} {}: {}", n + 1, step.word(), step.name),
-        seconds: 0.0,
-        fate: Fate::Skipped("the lesson ended before this step".to_owned()),
-    };
-    steps.map(case).collect()
-}
-
-/// A failure belongs to the last round.
-fn rounds(report: &Report) -> Vec<Case> {
-    let Some(chaos) = &report.chaos else { return Vec::new() };
-    let last = chaos.rounds.len();
-    let case = |(n, round): (usize, &super::chaos::RoundReport)| {
-        let why = chaos.failure.as_ref().filter(|_| n + 1 == last);
-        let failed = |why: &String| Fate::Failed { message: why.clone(), more: round.line() };
-        Case {
-            name: format!("round {} of seed {}: {}", round.number, chaos.seed, round.kinds.join(", ")),
-            seconds: seconds(round.whole_after_ms),
-            fate: why.map_or(Fate::Passed, failed),
-        }
-    };
-    chaos.rounds.iter().enumerate().map(case).collect()
+fn rounds(chaos: &ChaosReport) -> impl Iterator<Item = Case> {
+    chaos.rounds_with_failure().map(|(round, failure)| {
+        let name = format!("round {} of seed {}: {}", round.number, chaos.seed, round.kinds.join(", "));
+        let fate = failure.map_or(Fate::Passed, |why| Fate::Failed { message: why.to_owned(), more: round.line() });
+        Case::new(name, round.whole_after_ms.unwrap_or(0), fate)
+    })
 }
 
 fn verdict(report: &Report) -> Case {
@@ -128,7 +110,7 @@ fn verdict(report: &Report) -> Case {
         "sound" => Fate::Passed,
         other => Fate::Skipped(format!("{other}: {found}")),
     };
-    Case { name: "verdict".to_owned(), seconds: 0.0, fate }
+    Case::new("verdict", 0, fate)
 }
 
 fn write(page: &mut Markup, suite: &str, case: &Case) {

@@ -1,8 +1,8 @@
 //! Builds XML and HTML piece by piece, so that no foreign text can become markup.
 
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
 
-use pulldown_cmark::{Event, Parser, Tag, TagEnd};
+use pulldown_cmark::{Event, Parser, TagEnd};
 
 use crate::model::basics::text::is_risky;
 
@@ -26,8 +26,7 @@ impl Markup {
         self.text.push('<');
         self.text.push_str(name);
         for (name, value) in attributes {
-            // Writing to a String can't fail.
-            let _ = write!(self.text, " {name}=\"{}\"", escape(&value.to_string()));
+            self.text += &format!(" {name}=\"{}\"", escape(&value.to_string()));
         }
         self.text.push_str(end);
     }
@@ -42,59 +41,32 @@ impl Markup {
     /// Closes the element opened last.
     pub(crate) fn close(&mut self) -> &mut Self {
         if let Some(name) = self.open.pop() {
-            let _ = writeln!(self.text, "</{name}>");
+            self.text += &format!("</{name}>\n");
         }
         self
     }
 
-    /// Adds a lesson's Markdown: emphasis and code become elements, the rest is text.
+    /// Adds a lesson's Markdown in one line: emphasis and code become elements, the rest is text.
     pub(crate) fn prose(&mut self, markdown: &str) -> &mut Self {
-        let kept: String = shown(markdown).collect();
-        for event in Parser::new(&kept) {
-            match event {
-                Event::Start(Tag::Strong) => self.tag("strong", &[], ">"),
-                Event::End(TagEnd::Strong) => self.text.push_str("</strong>"),
-                Event::Start(Tag::Emphasis) => self.tag("em", &[], ">"),
-                Event::End(TagEnd::Emphasis) => self.text.push_str("</em>"),
-                Event::Code(code) => {
-                    self.tag("code", &[], ">");
-                    self.text(&code).text.push_str("</code>");
-                }
-                Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => {
-                    self.text(&text);
-                }
-                Event::SoftBreak | Event::HardBreak | Event::End(TagEnd::Paragraph | TagEnd::Item) => {
-                    self.text.push(' ');
-                }
-                _ => {}
-            }
-        }
-        self
+        self.markdown(markdown, ' ', |end| element(end).filter(|name| ["em", "strong"].contains(name)))
     }
 
     /// Adds a lesson's Markdown with its paragraphs, lists, headings and blocks of code.
     pub(crate) fn article(&mut self, markdown: &str) -> &mut Self {
+        self.markdown(markdown, '\n', element)
+    }
+
+    fn markdown(&mut self, markdown: &str, line_break: char, element: fn(TagEnd) -> Option<&'static str>) -> &mut Self {
         let kept: String = shown(markdown).collect();
         for event in Parser::new(&kept) {
             match event {
-                Event::Start(tag) => {
-                    if let Some(name) = element(tag.to_end()) {
-                        self.tag(name, &[], ">");
-                    }
+                Event::Start(tag) if let Some(name) = element(tag.to_end()) => self.tag(name, &[], ">"),
+                Event::End(end) if let Some(name) = element(end) => self.text += &format!("</{name}>"),
+                Event::Code(code) => self.text += &format!("<code>{}</code>", escape(&code)),
+                Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => self.text += &escape(&text),
+                Event::SoftBreak | Event::HardBreak | Event::End(TagEnd::Paragraph | TagEnd::Item) => {
+                    self.text.push(line_break);
                 }
-                Event::End(end) => {
-                    if let Some(name) = element(end) {
-                        self.text.push_str(&format!("</{name}>"));
-                    }
-                }
-                Event::Code(code) => {
-                    self.tag("code", &[], ">");
-                    self.text(&code).text.push_str("</code>");
-                }
-                Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => {
-                    self.text(&text);
-                }
-                Event::SoftBreak | Event::HardBreak => self.text.push('\n'),
                 _ => {}
             }
         }
@@ -156,7 +128,7 @@ fn element(of: TagEnd) -> Option<&'static str> {
 }
 
 /// Escapes a text. Characters that can't be shown, or turn the reading direction, are dropped: XML can't express them.
-pub(crate) fn escape(text: &str) -> String {
+fn escape(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for c in shown(text) {
         match c {

@@ -1,40 +1,39 @@
 //! The content of a report for people, whatever its form: sections of texts and tables.
 
+use std::iter::{once, repeat_n};
+
 use crate::model::lab::journal::{Entry, Tone};
-use crate::model::lessons::script::{Question, Script, Step, StepKind};
+use crate::model::lessons::script::{Script, Step, StepKind};
 use crate::model::work::comparison::{Case, Comparison};
+use crate::model::work::ledger;
 use crate::model::work::readers::Tally;
 use crate::model::work::verdict::{Verdict, Verification};
-use crate::model::{Lab, Model, Node, NodeName, Shared, Stamp};
-use crate::report::chaos::ChaosReport;
-use crate::report::{FaultReport, HandoverReport, NodeReport, Report};
+use crate::model::{Lab, Logged, Model, Node, NodeName, Stamp};
+use crate::report::chaos::{ChaosReport, RoundReport};
+use crate::report::{
+    FaultReport, HandoverReport, NodeReport, RejoinReport, Report, SideReport, StepReport, TimelineReport,
+};
 
 const LOG_LINES: usize = 20;
 
 pub(super) struct Sheet {
-    /// Its heading.
     pub title: String,
     /// The verdict and its colour.
     pub verdict: (Tone, String),
     /// The sentences that explain it.
     pub findings: Vec<String>,
-    /// The tables.
     pub sections: Vec<Section>,
 }
 
+/// A table with a title.
 pub(super) struct Section {
-    /// The heading.
     pub title: String,
-    /// The columns.
     pub head: Vec<&'static str>,
-    /// The rows.
     pub rows: Vec<Row>,
 }
 
 pub(super) struct Row {
-    /// Its colour.
     pub tone: Tone,
-    /// Its cells.
     pub cells: Vec<String>,
     /// Whether the cells are a lesson's Markdown.
     pub prose: bool,
@@ -43,9 +42,17 @@ pub(super) struct Row {
 }
 
 impl Row {
-    fn new(cells: Vec<String>) -> Self {
-        Self { tone: Tone::Plain, cells, prose: false, more: Vec::new() }
+    pub(super) fn new(tone: Tone, cells: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self { tone, cells: cells.into_iter().map(Into::into).collect(), prose: false, more: Vec::new() }
     }
+
+    fn plain(cells: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self::new(Tone::Plain, cells)
+    }
+}
+
+pub(super) fn section(title: &str, head: &[&'static str], rows: impl Iterator<Item = Row>) -> Section {
+    Section { title: title.to_owned(), head: head.into(), rows: rows.collect() }
 }
 
 pub(super) fn of(report: &Report, lab: &Lab) -> Sheet {
@@ -56,24 +63,22 @@ pub(super) fn of(report: &Report, lab: &Lab) -> Sheet {
         (None, None) => "A lab".to_owned(),
     };
     let failed = report.steps.iter().filter(|s| !s.ok).map(|s| format!("failed: {} ({})", s.name, s.detail));
-    let mut findings: Vec<String> = failed.chain(report.broke_off()).collect();
-    findings.extend(Some(report.losses.clone()).filter(|l| !l.is_empty()));
-    let mut all = vec![to_remember(lab), questions(lab), about(report, lab), chapters(lab)];
-    all.extend([steps(report), rounds(report.chaos.as_ref())]);
-    all.extend(report.each().iter().zip(lab.iter()).map(|(of_group, model)| writes(of_group, model)));
-    all.extend(lab.iter().map(reads));
-    all.extend(lab.shared.measured.iter().map(compared));
-    all.extend([
-        nodes(&report.nodes),
-        handovers(&report.handovers),
-        faults(&report.faults),
-        timelines(report),
-        rejoins(report),
-        sides(report),
-        story(&lab.shared),
-        logs(lab),
-    ]);
-    let sections = all.into_iter().filter(|s| !s.rows.is_empty()).collect();
+    let losses = Some(report.losses.clone()).filter(|losses| !losses.is_empty());
+    let findings = failed.chain(report.broke_off()).chain(losses).collect();
+    let mut sections = Vec::new();
+    sections.extend(script.map(to_remember));
+    sections.extend(script.map(questions));
+    sections.push(about(report, lab));
+    sections.extend(script.map(chapters));
+    sections.push(steps(report));
+    sections.extend(report.chaos.as_ref().map(rounds));
+    sections.extend(report.each().iter().zip(lab.iter()).map(|(of_group, model)| writes(of_group, model)));
+    sections.extend(lab.iter().map(reads));
+    sections.extend(lab.shared.measured.iter().map(compared));
+    sections.extend([nodes(report), handovers(report), faults(report)]);
+    sections.extend((report.timelines.len() > 1).then(|| timelines(report)));
+    sections.extend([rejoins(report), sides(report), journal(lab), logs(lab)]);
+    sections.retain(|section| !section.rows.is_empty());
     Sheet { title, verdict: verdicts(lab), findings, sections }
 }
 
@@ -82,10 +87,9 @@ fn verdicts(lab: &Lab) -> (Tone, String) {
         let (tone, text) = verdict(model.verification.as_ref());
         (tone, model.called.as_ref().map_or(text.clone(), |group| format!("{group}: {text}")))
     };
-    let all: Vec<(Tone, String)> = lab.iter().map(of).collect();
-    let has = |tone: Tone| all.iter().any(|(t, _)| *t == tone);
-    let worst = [Tone::Bad, Tone::Warn].into_iter().find(|tone| has(*tone)).unwrap_or(Tone::Good);
-    (worst, all.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join("; "))
+    let (tones, texts): (Vec<Tone>, Vec<String>) = lab.iter().map(of).unzip();
+    let worst = [Tone::Bad, Tone::Warn].into_iter().find(|tone| tones.contains(tone)).unwrap_or(Tone::Good);
+    (worst, texts.join("; "))
 }
 
 /// The durability promises, in the words and colours of the screen: lost writes are never shown in green.
@@ -101,107 +105,84 @@ fn verdict(verification: Option<&Verification>) -> (Tone, String) {
     (tone, v.promises_in_words())
 }
 
-pub(super) fn journal(lab: &Shared) -> Vec<String> {
-    lab.journal.entries().map(|e| format!("{}  {}  {}", moment(e.at.0 / 1_000), e.who.word(), e.text)).collect()
-}
-
-fn moment(ms: u64) -> String {
+fn seconds(ms: u64) -> String {
     format!("{:.3} s", ms as f64 / 1e3)
 }
 
-fn section<const N: usize>(title: &str, head: [&'static str; N], rows: Vec<Row>) -> Section {
-    Section { title: title.to_owned(), head: head.into(), rows }
+pub(super) fn moment(at: Stamp) -> String {
+    seconds(at.0 / 1_000)
+}
+
+fn or_empty(value: Option<&impl ToString>) -> String {
+    value.map(ToString::to_string).unwrap_or_default()
 }
 
 fn about(report: &Report, lab: &Lab) -> Section {
-    let e = &report.expectations;
     let nodes = lab.iter().flat_map(|model| &model.group.nodes).map(|n| n.name.as_str()).collect::<Vec<_>>().join(", ");
-    let up = report.bring_up_ms.map_or("not at all".to_owned(), |ms| format!("in {}", moment(ms)));
-    let expectations = match e.passed + e.failed {
-        0 => String::new(),
-        _ => format!("{} held, {} did not", e.passed, e.failed),
+    let expectations = match (report.expectations.passed, report.expectations.failed) {
+        (0, 0) => String::new(),
+        (passed, failed) => format!("{passed} held, {failed} did not"),
     };
     let all = [
-        ("Lesson", report.scenario.clone().unwrap_or_default()),
-        ("Summary", lab.shared.lesson().map(|s| s.summary.clone()).unwrap_or_default()),
+        ("Lesson", or_empty(report.scenario.as_ref())),
+        ("Summary", or_empty(lab.shared.lesson().map(|script| &script.summary))),
         ("PostgreSQL", format!("{}, {}, {}", report.postgres, report.runtime, lab.shared.source)),
         ("Nodes", nodes),
-        ("Came up", up),
-        ("Lasted", moment(lab.shared.now.0 / 1_000)),
+        ("Came up", report.bring_up_ms.map_or("not at all".to_owned(), |ms| format!("in {}", seconds(ms)))),
+        ("Lasted", moment(lab.shared.now)),
         ("Expectations", expectations),
         ("replab", report.replab.clone()),
     ];
-    let rows = all.into_iter().filter(|(_, value)| !value.is_empty());
-    let row =
-        |(name, value): (&str, String)| Row { prose: name == "Summary", ..Row::new(vec![name.to_owned(), value]) };
-    section("The lab", ["", ""], rows.map(row).collect())
+    let row = |(name, value): (&str, String)| Row { prose: name == "Summary", ..Row::plain([name, &value]) };
+    section("The lab", &["", ""], all.into_iter().filter(|(_, value)| !value.is_empty()).map(row))
 }
 
 /// The rules at the lesson's end, if it got so far.
-fn to_remember(lab: &Lab) -> Section {
+fn to_remember(script: &Script) -> Section {
     const TITLE: &str = "What to remember";
-    let reached = lab.shared.lesson().into_iter().flat_map(|script| script.steps.iter().take(script.stands_at() + 1));
+    let reached = script.steps.iter().take(script.stands_at() + 1);
     let texts = reached.filter(|step| step.headline() == TITLE).filter_map(|step| match &step.kind {
         StepKind::Say(text) => Some(text.split_once('\n')?.1),
         _ => None,
     });
     let rules = texts.flat_map(|text| text.split("\n- ")).map(str::trim).filter(|rule| !rule.is_empty());
-    section(TITLE, [""], rules.map(|rule| Row { prose: true, ..Row::new(vec![rule.to_owned()]) }).collect())
+    section(TITLE, &[""], rules.map(|rule| Row { prose: true, ..Row::plain([rule]) }))
 }
 
-fn chapters(lab: &Lab) -> Section {
-    let script = lab.shared.lesson();
-    let begun = script
-        .into_iter()
-        .flat_map(|script| script.chapters_begun.iter().zip(&script.scenes).map(move |(c, s)| (script, c, s)));
-    let row = |(script, (at, when), scene): (&Script, &(usize, Stamp), &String)| {
-        let name = script.chapter_of(*at).map_or("", |(_, name)| name);
-        Row::new(vec![name.to_owned(), moment(when.0 / 1_000), scene.clone()])
-    };
-    section("Chapters", ["Chapter", "Began at", "The cluster then"], begun.map(row).collect())
+fn chapters(script: &Script) -> Section {
+    let rows = script.chapters_begun.iter().zip(&script.scenes).map(|((step, began), scene)| {
+        let name = script.chapter_of(*step).map_or("", |(_, name)| name);
+        Row::plain([name, &moment(*began), scene])
+    });
+    section("Chapters", &["Chapter", "Began at", "The cluster then"], rows)
 }
 
 /// The questions whose answers were shown, with what the learner answered.
-fn questions(lab: &Lab) -> Section {
-    let told = |script: &Script, step: &Step| match step.kind {
-        StepKind::Reveal(of) => Some((of, script.question(of)?.clone())),
-        _ => None,
+fn questions(script: &Script) -> Section {
+    let row = |step: usize| {
+        let question = script.question(step)?;
+        let tone = script.is_answered_rightly(step).map_or(Tone::Plain, |is| if is { Tone::Good } else { Tone::Warn });
+        let answer = script.answers.get(&step).map_or("–", |n| question.choices.get(*n).map_or("", String::as_str));
+        let asked = question.text.trim_start_matches(['#', ' ']);
+        Some(Row { prose: true, ..Row::new(tone, [asked, answer, question.right(), &question.why]) })
     };
-    let row = |(answered, question): (Option<usize>, Question)| {
-        let choice = |n: usize| question.choices.get(n).cloned().unwrap_or_default();
-        let tone = match answered {
-            Some(n) if n == question.answer => Tone::Good,
-            Some(_) => Tone::Warn,
-            None => Tone::Plain,
-        };
-        let answer = answered.map_or("–".to_owned(), choice);
-        let asked = question.text.trim_start_matches(['#', ' ']).to_owned();
-        Row { tone, prose: true, ..Row::new(vec![asked, answer, choice(question.answer), question.why.clone()]) }
-    };
-    let rows = lab.shared.lesson().map_or_else(Vec::new, |script| {
-        let reached = script.steps.iter().take(script.results.len());
-        let asked = reached.filter_map(|step| told(script, step));
-        asked.map(|(of, question)| row((script.answers.get(&of).copied(), question))).collect()
-    });
-    section("Questions and answers", ["Question", "Answered", "Right", "Why"], rows)
+    let revealed = script.steps.iter().take(script.results.len()).filter_map(Step::reveals);
+    section("Questions and answers", &["Question", "Answered", "Right", "Why"], revealed.filter_map(row))
 }
 
 fn steps(report: &Report) -> Section {
-    let told = report.steps.iter().enumerate().filter(|(_, s)| s.kind != "say" || !s.ok);
-    let row = |(n, step): (usize, &crate::report::StepReport)| Row {
-        tone: if step.ok { Tone::Good } else { Tone::Bad },
-        cells: vec![
-            (n + 1).to_string(),
-            step.kind.clone(),
-            step.name.clone(),
-            if step.ok { "ok" } else { "FAILED" }.to_owned(),
-            moment(step.ms),
-            step.detail.clone(),
-        ],
-        prose: ["say", "ask", "reveal"].contains(&step.kind.as_str()),
-        more: Vec::new(),
+    let row = |(number, step): (usize, &StepReport)| {
+        let (tone, result) = if step.ok { (Tone::Good, "ok") } else { (Tone::Bad, "FAILED") };
+        let row =
+            Row::new(tone, [&number.to_string(), &step.kind, &step.name, result, &seconds(step.ms), &step.detail]);
+        Row { prose: ["say", "ask", "reveal"].contains(&step.kind.as_str()), ..row }
     };
-    section("Steps and expectations", ["#", "Kind", "Step", "Result", "Took", "Evidence"], told.map(row).collect())
+    let shown = (1..).zip(&report.steps).filter(|(_, step)| step.kind != "say" || !step.ok);
+    section("Steps and expectations", &["#", "Kind", "Step", "Result", "Took", "Evidence"], shown.map(row))
+}
+
+fn of_group(title: &str, model: Model) -> String {
+    model.called.as_ref().map_or(title.to_owned(), |group| format!("{title} of group {group}"))
 }
 
 /// Lost writes are on no node. Those that only the primary lacks may still be on a node that wasn't read.
@@ -218,12 +199,10 @@ fn writes(report: &Report, model: Model) -> Section {
     ];
     let gone = model.verification.as_ref().and_then(Verification::gone);
     all.extend(gone.map(|gone| ("of those, lost, on no node", gone, Tone::Bad)));
-    let row = |(name, count, tone): (&str, u64, Tone)| Row {
-        tone: if count > 0 { tone } else { Tone::Plain },
-        ..Row::new(vec![name.to_owned(), count.to_string()])
+    let row = |(name, count, tone): (&str, u64, Tone)| {
+        Row::new(if count > 0 { tone } else { Tone::Plain }, [name, &count.to_string()])
     };
-    let group_suffix = report.group.as_ref().map_or(String::new(), |group| format!(" of group {group}"));
-    section(&format!("Writes{group_suffix}"), ["", "Writes"], all.into_iter().map(row).collect())
+    section(&of_group("Writes", model), &["", "Writes"], all.into_iter().map(row))
 }
 
 fn reads(model: Model) -> Section {
@@ -232,8 +211,7 @@ fn reads(model: Model) -> Section {
         let shown = t.shown_after(99).map_or("–".to_owned(), ms);
         let counts = [t.reads, t.stale, t.own, t.back, t.most].map(|n| n.to_string());
         let tone = if t.stale > 0 { Tone::Warn } else { Tone::Plain };
-        let cells = std::iter::once(node.to_string()).chain(counts).chain([ms(t.oldest_us), shown]);
-        Row { tone, ..Row::new(cells.collect()) }
+        Row::new(tone, once(node.to_string()).chain(counts).chain([ms(t.oldest_us), shown]))
     };
     let head = [
         "Server",
@@ -245,163 +223,109 @@ fn reads(model: Model) -> Section {
         "Oldest of them",
         "99 of 100 show all writes after",
     ];
-    let reads_suffix = model.called.as_ref().map_or(String::new(), |group| format!(" of group {group}"));
-    section(&format!("Reads{reads_suffix}"), head, model.readers.nodes.iter().map(row).collect())
+    section(&of_group("Reads", model), &head, model.readers.nodes.iter().map(row))
 }
 
 /// A table of `compare`. Notes on how to read the figures come last.
 fn compared(table: &Comparison) -> Section {
     let columns = table.columns();
-    let row = |case: &Case| {
-        Row::new(std::iter::once(case.told.clone()).chain(columns.iter().map(|column| case.shown(*column))).collect())
-    };
-    let blanks = || std::iter::repeat_n(String::new(), columns.len());
-    let note = |note: &String| Row::new(std::iter::once(note.clone()).chain(blanks()).collect());
-    let rows = table.cases.iter().map(row).chain(table.notes.iter().map(note)).collect();
-    let head = std::iter::once("").chain(columns.iter().map(|column| column.told())).collect();
-    Section { title: format!("Compared: {}", table.subject.told()), head, rows }
+    let row = |case: &Case| Row::plain(once(case.told.clone()).chain(columns.iter().map(|column| case.shown(*column))));
+    let note = |note: &String| Row::plain(once(note.as_str()).chain(repeat_n("", columns.len())));
+    let rows = table.cases.iter().map(row).chain(table.notes.iter().map(note));
+    let head: Vec<&str> = once("").chain(columns.iter().map(|column| column.told())).collect();
+    section(&format!("Compared: {}", table.subject.told()), &head, rows)
 }
 
-fn nodes(all: &[NodeReport]) -> Section {
+fn nodes(report: &Report) -> Section {
     let row = |n: &NodeReport| {
         let figure = |count: u64| if n.unreadable.is_some() { "–".to_owned() } else { count.to_string() };
         let tone = if n.missing > 0 || n.unreadable.is_some() { Tone::Warn } else { Tone::Plain };
-        let cells = [n.node.clone(), figure(n.rows), figure(n.present), figure(n.missing)];
-        Row { tone, ..Row::new(cells.into_iter().chain(Some(n.unreadable.clone().unwrap_or_default())).collect()) }
+        let unreadable = or_empty(n.unreadable.as_ref());
+        Row::new(tone, [n.node.clone(), figure(n.rows), figure(n.present), figure(n.missing), unreadable])
     };
     let head = ["Node", "Rows of the writer", "Acknowledged ones there", "Missing", "Could not be read"];
-    section("Each node at the last reading", head, all.iter().map(row).collect())
+    section("Each node at the last reading", &head, report.nodes.iter().map(row))
 }
 
-fn part(ms: Option<f64>) -> String {
-    ms.map_or("–".to_owned(), |ms| format!("{ms:.0} ms"))
-}
-
-fn handovers(all: &[HandoverReport]) -> Section {
+fn handovers(report: &Report) -> Section {
+    let part = |ms: Option<f64>| ms.map_or("–".to_owned(), |ms| format!("{ms:.0} ms"));
     let row = |h: &HandoverReport| {
-        let who = |name: &Option<String>| name.clone().unwrap_or_else(|| "nobody".to_owned());
+        let [old, new] = [&h.old, &h.new].map(|name| name.as_deref().unwrap_or("nobody"));
         let s = &h.split;
-        let mut cells =
-            vec![h.kind.clone(), h.cause.clone(), format!("{} → {}", who(&h.old), who(&h.new)), h.from.clone()];
+        let mut cells = vec![h.kind.clone(), h.cause.clone(), format!("{old} → {new}"), h.from.clone()];
         cells.extend([s.detection_ms, s.election_ms, s.promotion_ms, s.first_ack_ms, s.rto_ms, s.repoint_ms].map(part));
-        cells.push(h.failed.clone().unwrap_or_default());
-        Row { tone: if h.failed.is_some() { Tone::Bad } else { Tone::Plain }, ..Row::new(cells) }
+        cells.push(or_empty(h.failed.as_ref()));
+        Row::new(if h.failed.is_some() { Tone::Bad } else { Tone::Plain }, cells)
     };
-    let head = [
-        "Kind",
-        "Cause",
-        "Primary",
-        "Counted from",
-        "Detection",
-        "Election",
-        "Promotion",
-        "First write",
-        "RTO",
-        "Others follow",
-        "Failed",
-    ];
-    section("Handovers", head, all.iter().map(row).collect())
+    let times = ["Detection", "Election", "Promotion", "First write", "RTO", "Others follow"];
+    let head = [&["Kind", "Cause", "Primary", "Counted from"][..], &times, &["Failed"]].concat();
+    section("Handovers", &head, report.handovers.iter().map(row))
 }
 
-fn faults(all: &[FaultReport]) -> Section {
+fn faults(report: &Report) -> Section {
     let row = |f: &FaultReport| {
-        let to = f.to_ms.map_or("to the end".to_owned(), moment);
-        Row::new(vec![f.kind.clone(), f.what.clone(), moment(f.from_ms), to])
+        Row::plain([&f.kind, &f.what, &seconds(f.from_ms), &f.to_ms.map_or("to the end".to_owned(), seconds)])
     };
-    section("Faults", ["Kind", "What", "From", "To"], all.iter().map(row).collect())
+    section("Faults", &["Kind", "What", "From", "To"], report.faults.iter().map(row))
 }
 
 fn timelines(report: &Report) -> Section {
-    let row = |t: &crate::report::TimelineReport| {
-        let parent = t.parent.map(|p| p.to_string()).unwrap_or_default();
-        Row::new(vec![t.id.to_string(), parent, t.fork.clone().unwrap_or_default(), t.node.clone(), moment(t.at_ms)])
+    let row = |t: &TimelineReport| {
+        let (parent, fork) = (or_empty(t.parent.as_ref()), or_empty(t.fork.as_ref()));
+        Row::plain([t.id.to_string(), parent, fork, t.node.clone(), seconds(t.at_ms)])
     };
-    let rows = if report.timelines.len() > 1 { report.timelines.iter().map(row).collect() } else { Vec::new() };
-    section("Timelines", ["Timeline", "Parent", "Forked at", "Node", "At"], rows)
+    section("Timelines", &["Timeline", "Parent", "Forked at", "Node", "At"], report.timelines.iter().map(row))
 }
 
 fn rejoins(report: &Report) -> Section {
-    let thrown = |ids: &std::collections::BTreeMap<u32, Vec<(u64, u64)>>| {
-        ids.values().flatten().map(|(first, last)| last - first + 1).sum::<u64>().to_string()
+    let row = |r: &RejoinReport| {
+        let away =
+            r.thrown_away.as_ref().map_or("could not be counted".to_owned(), |ids| ledger::count(ids).to_string());
+        Row::plain([&r.node, &seconds(r.at_ms), &r.road, &away, &or_empty(r.detour.as_ref())])
     };
-    let row = |r: &crate::report::RejoinReport| {
-        let away = r.thrown_away.as_ref().map_or("could not be counted".to_owned(), thrown);
-        Row::new(vec![r.node.clone(), moment(r.at_ms), r.road.clone(), away, r.detour.clone().unwrap_or_default()])
-    };
-    section(
-        "Nodes that came back",
-        ["Node", "At", "How", "Rows of the writer thrown away", "Why not shorter"],
-        report.rejoins.iter().map(row).collect(),
-    )
+    let head = ["Node", "At", "How", "Rows of the writer thrown away", "Why not shorter"];
+    section("Nodes that came back", &head, report.rejoins.iter().map(row))
 }
 
 fn sides(report: &Report) -> Section {
-    let row = |s: &crate::report::SideReport| {
-        let only: u64 = s.only.values().flatten().map(|(first, last)| last - first + 1).sum();
-        Row { tone: Tone::Warn, ..Row::new(vec![s.node.clone(), only.to_string(), s.lost_if_it_loses.to_string()]) }
+    let row = |s: &SideReport| {
+        Row::new(Tone::Warn, [s.node.clone(), ledger::count(&s.only).to_string(), s.lost_if_it_loses.to_string()])
     };
     let head = ["Primary", "Rows of the writer only it has", "Acknowledged ones lost if another wins"];
-    section("Two primaries", head, report.sides.iter().map(row).collect())
+    section("Two primaries", &head, report.sides.iter().map(row))
 }
 
-fn rounds(chaos: Option<&ChaosReport>) -> Section {
-    let row = |r: &crate::report::chaos::RoundReport, bad: bool| Row {
-        tone: if bad { Tone::Bad } else { Tone::Good },
+fn rounds(chaos: &ChaosReport) -> Section {
+    let row = |(r, failure): (&RoundReport, Option<&str>)| Row {
+        tone: if failure.is_some() { Tone::Bad } else { Tone::Good },
         cells: vec![
             r.number.to_string(),
-            moment(r.at_ms),
+            seconds(r.at_ms),
             format!("{}, {}", r.rule, r.level),
             r.acts.iter().map(|a| format!("{} ({})", a.command, a.outcome)).collect::<Vec<_>>().join("; "),
-            r.whole_after_ms.map_or("not again".to_owned(), moment),
-            r.verdict.clone().unwrap_or_default(),
+            r.whole_after_ms.map_or("not again".to_owned(), seconds),
+            or_empty(r.verdict.as_ref()),
         ],
         prose: false,
-        more: r.mends.iter().map(|a| format!("{} {}: {}", moment(a.at_ms), a.command, a.outcome)).collect(),
+        more: r.mends.iter().map(|a| format!("{} {}: {}", seconds(a.at_ms), a.command, a.outcome)).collect(),
     };
-    let rows = chaos.map_or_else(Vec::new, |c| {
-        let last = c.rounds.len().saturating_sub(1);
-        let mut rows: Vec<Row> =
-            c.rounds.iter().enumerate().map(|(n, r)| row(r, n == last && c.failure.is_some())).collect();
-        if let Some(why) = &c.failure {
-            rows.push(Row {
-                tone: Tone::Bad,
-                ..Row::new(vec![
-                    "failed".to_owned(),
-                    String::new(),
-                    String::new(),
-                    why.clone(),
-                    String::new(),
-                    String::new(),
-                ])
-            });
-        }
-        rows
-    });
-    section("Rounds of chaos", ["Round", "At", "Rule", "Faults", "Whole after", "Verdict"], rows)
+    let failure = chaos.failure.as_deref().map(|why| Row::new(Tone::Bad, ["failed", "", "", why, "", ""]));
+    let head = ["Round", "At", "Rule", "Faults", "Whole after", "Verdict"];
+    section("Rounds of chaos", &head, chaos.rounds_with_failure().map(row).chain(failure))
 }
 
-fn story(lab: &Shared) -> Section {
+fn journal(lab: &Lab) -> Section {
     let row = |e: &Entry| Row {
-        tone: e.tone,
-        cells: vec![moment(e.at.0 / 1_000), e.who.word().to_owned(), e.text.clone()],
-        prose: false,
         more: e.steps.iter().map(ToString::to_string).collect(),
+        ..Row::new(e.tone, [&moment(e.at), e.who.word(), &e.text])
     };
-    section("What happened", ["At", "Who", "What"], lab.journal.entries().map(row).collect())
+    section("What happened", &["At", "Who", "What"], lab.shared.journal.entries().map(row))
 }
 
 fn logs(lab: &Lab) -> Section {
-    let of = |node: &Node| {
-        let name = node.name.to_string();
-        let first = node.logs.len().saturating_sub(LOG_LINES);
-        let row = move |l: &crate::model::Logged| {
-            Row::new(vec![name.clone(), moment(l.at.0 / 1_000), l.line.severity.clone(), l.line.text.clone()])
-        };
-        node.logs.iter().skip(first).map(row).collect::<Vec<_>>()
-    };
-    section(
-        "What the nodes logged last",
-        ["Node", "At", "Severity", "Line"],
-        lab.iter().flat_map(|model| &model.group.nodes).flat_map(of).collect(),
-    )
+    let row = |node: &Node, l: &Logged| Row::plain([node.name.as_str(), &moment(l.at), &l.line.severity, &l.line.text]);
+    let rows = lab.iter().flat_map(|model| &model.group.nodes).flat_map(|node| {
+        node.logs.iter().skip(node.logs.len().saturating_sub(LOG_LINES)).map(move |logged| row(node, logged))
+    });
+    section("What the nodes logged last", &["Node", "At", "Severity", "Line"], rows)
 }

@@ -39,7 +39,7 @@ fn screen(at: Stamp, playing: bool) -> Buffer {
     let (_, film) = replab::recording::shipped::named(LESSON).unwrap();
     let film = film.to_vec();
     let (reel, _) = Reel::load(&film).unwrap();
-    let mut player = Player::new();
+    let mut player = Player::default();
     player.seek(&reel, &film, at).unwrap();
     let mut view = View { size: SIZE, medium: Medium::Film, ..View::new(ColourMode::Full, Shade::Dark) };
     view.past = Some(position(&reel, at, playing, PACE, false));

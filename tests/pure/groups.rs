@@ -143,7 +143,8 @@ fn a_report_has_one_of_each_group_and_their_sum() {
     assert_eq!((report.writes.tried, report.writes.acked, report.verdict.as_str()), (8, 6, "unknown"));
     assert_eq!(report.findings, ["a: the nodes were not read", "b: the nodes were not read"]);
     assert!(report.acked_ids.is_empty(), "client 1 is another one in each group");
-    let each: Vec<_> = report.groups.iter().map(|r| (r.group.as_deref(), r.acked_ids[&1].clone())).collect();
+    let each: Vec<_> =
+        report.groups.iter().map(|r| (r.group.as_deref(), r.acked_ids[&1].as_slice().to_vec())).collect();
     assert_eq!(each, [(Some("a"), vec![(1, 4)]), (Some("b"), vec![(1, 2)])]);
     for (_, form) in ENDINGS {
         let page = form.text(&report, &lab.model);

@@ -219,7 +219,8 @@ async fn a_promised_write_that_goes_missing_breaks_the_verdict<R: Runtime>(mut s
     let findings = ["1 lost write was promised by the synchronous rule in force"];
     assert_eq!((report.verdict.as_str(), &report.findings[..]), ("broken", &findings.map(str::to_owned)[..]));
     assert!(!report.good(), "the exit code hangs on this");
-    assert_eq!((report.writes.lost, &report.lost_ids), (1, &[(client, vec![(seq, seq)])].into()));
+    let lost: Vec<_> = report.lost_ids.iter().map(|(client, ids)| (*client, ids.as_slice().to_vec())).collect();
+    assert_eq!((report.writes.lost, lost), (1, vec![(client, vec![(seq, seq)])]));
     assert_eq!(agree_on(&mut stage, "p", &report).await, HashSet::from([(client, seq)]));
     stage.close().await;
 }

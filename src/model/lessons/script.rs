@@ -59,8 +59,11 @@ impl Progress {
     pub fn since(&self) -> Option<Stamp> {
         match *self {
             Self::Fresh => None,
-            Self::Reading(since) | Self::Asking(since) | Self::Yours(since) => Some(since),
-            Self::Doing { since, .. } | Self::Watching { since, .. } => Some(since),
+            Self::Reading(since)
+            | Self::Asking(since)
+            | Self::Yours(since)
+            | Self::Doing { since, .. }
+            | Self::Watching { since, .. } => Some(since),
         }
     }
 

@@ -351,7 +351,7 @@ fn sample(node: &Node) -> Option<&Sample> {
 
 /// The server that the clients write to, if it answers.
 fn serving(model: Model<'_>) -> Option<&Node> {
-    model.group.node(&model.serving_node()?.name).filter(|node| node.answers())
+    model.group.node(model.serving()?).filter(|node| node.answers())
 }
 
 fn position(sample: &Sample) -> String {
