@@ -3,9 +3,8 @@
 
 use ratatui::Frame;
 use ratatui::buffer::Buffer;
-use ratatui::layout::{Alignment, Rect};
+use ratatui::layout::Rect;
 use ratatui::style::Color;
-use ratatui::text::{Line, Span};
 
 use crate::model::{Lab, Model, Stage};
 use layout::SMALLEST;
@@ -29,7 +28,6 @@ mod large_text;
 mod layout;
 pub mod lesson;
 mod markdown;
-mod mouse_target;
 mod node_badge;
 pub mod notes;
 pub mod past;
@@ -74,7 +72,7 @@ pub fn picture(lab: &Lab, view: &View) -> Buffer {
 fn canvas(buf: &mut Buffer, view: &View, draw: impl FnOnce(&mut Buffer)) {
     let area = buf.area;
     buf.set_style(area, view.theme.base);
-    if start_menu::fits(area) {
+    if area.width >= SMALLEST.0 && area.height >= SMALLEST.1 {
         draw(buf);
     } else {
         too_small(buf, view);
@@ -92,9 +90,7 @@ fn too_small(buf: &mut Buffer, view: &View) {
         "replab needs {}×{}; this terminal has {}×{}. Make it larger, or q to quit.",
         SMALLEST.0, SMALLEST.1, area.width, area.height
     );
-    let lines = prose::wrap(&text, view.theme.warn, usize::from(area.width));
-    let top = area.height.saturating_sub(lines.len() as u16) / 2;
-    widgets::lines(buf, widgets::below(area, top), lines.into_iter().map(|l| l.alignment(Alignment::Center)));
+    widgets::centred(buf, area, prose::wrap(&text, view.theme.warn, usize::from(area.width)));
 }
 
 fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
@@ -111,7 +107,7 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
         for place in &screen.places {
             panel(buf, place, lab, view);
         }
-        highlight::mark(buf, &marked, view);
+        highlight::mark(buf, &marked, &view.theme);
         if model.shared.engine_down.is_some() {
             plain::greyed(buf, screen.body, view.theme.dim.fg.unwrap_or(Color::Reset));
         }
@@ -120,8 +116,8 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
     }
     match &view.past {
         Some(past) => {
-            past::hints(buf, screen.hints, past, view);
-            past::timeline(buf, screen.timeline.unwrap_or_default(), past, view);
+            past::hints(buf, screen.hints, past, &view.theme);
+            past::timeline(buf, screen.timeline, past, &view.theme);
         }
         None => hints::render(buf, screen.hints, model, view),
     }
@@ -132,44 +128,28 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
 }
 
 fn panel(buf: &mut Buffer, place: &Place, lab: &Lab, view: &View) {
-    let model = lab.nth(view.group);
-    match place.panel {
-        Panel::Cluster => topology::render(buf, place, lab, view),
+    let (model, panel, area) = (lab.nth(view.group), place.panel, place.area);
+    // For the panels that draw only the inside of their frame.
+    let mut framed = |title: String, inside: fn(&mut Buffer, Rect, Model, &View)| {
+        let inner = widgets::panel(buf, area, title, view.focus == panel, &view.theme);
+        inside(buf, inner, model, view);
+    };
+    match panel {
+        Panel::Cluster => topology::render(buf, area, lab, view),
         Panel::Replication => replication::render(buf, place, model, view),
-        Panel::Commits => commits::render(buf, place, model, view),
-        Panel::Words => rule_text::render(buf, place, model, view),
-        Panel::Lesson => lesson::render(buf, place.area, model, view),
-        Panel::Writes
-        | Panel::Reads
-        | Panel::Compared
-        | Panel::Latency
-        | Panel::Throughput
-        | Panel::Slots
-        | Panel::Journal => framed(buf, place, model, view),
+        Panel::Commits => commits::render(buf, area, model, view),
+        Panel::Words => rule_text::render(buf, area, model, view),
+        Panel::Lesson => lesson::render(buf, area, model, view),
+        Panel::Writes => framed(of_group(&writes::title(model), model), writes::render),
+        Panel::Reads => framed(of_group(&reads::title(model), model), reads::render),
+        Panel::Compared => framed(comparison::title(model), comparison::render),
+        Panel::Latency => framed(of_group(panel.title(), model), charts::latency),
+        Panel::Throughput => framed(of_group(panel.title(), model), charts::throughput),
+        Panel::Slots => framed(of_group(panel.title(), model), slots::render),
+        Panel::Journal => framed(panel.title().to_owned(), journal::render),
     }
     if !place.deck.is_empty() {
-        tabs(buf, place, view);
-    }
-}
-
-/// These panels draw only the inside of their frame, which several may share.
-fn framed(buf: &mut Buffer, place: &Place, model: Model, view: &View) {
-    let title = match place.panel {
-        Panel::Writes => of_group(&writes::title(model), model),
-        Panel::Reads => of_group(&reads::title(model), model),
-        Panel::Compared => comparison::title(model),
-        Panel::Journal => Panel::Journal.title().to_owned(),
-        panel => of_group(panel.title(), model),
-    };
-    let inner = widgets::panel(buf, place.area, Line::from(title), view.focus == place.panel, &view.theme);
-    match place.panel {
-        Panel::Writes => writes::render(buf, inner, model, view),
-        Panel::Reads => reads::render(buf, inner, model, view),
-        Panel::Compared => comparison::render(buf, inner, model, view),
-        Panel::Latency => charts::latency(buf, inner, model, view),
-        Panel::Throughput => charts::throughput(buf, inner, model, view),
-        Panel::Slots => slots::render(buf, inner, model, view),
-        _ => journal::render(buf, inner, model, view),
+        place.draw_tabs(buf, view);
     }
 }
 
@@ -178,37 +158,4 @@ fn of_group(title: &str, model: Model) -> String {
     let Some(group) = &model.called else { return title.to_owned() };
     let (subject, rest) = title.split_at(title.find(" · ").unwrap_or(title.len()));
     format!("{subject} of {group}{rest}")
-}
-
-/// The tabs that fit; where not all do, the panel shown comes first.
-fn tab_titles(place: &Place) -> Vec<(Panel, &'static str)> {
-    let room = usize::from(place.area.width).saturating_sub(3);
-    let full: usize = place.deck.iter().map(|p| p.short().len() + 3).sum();
-    let shown = place.deck.iter().position(|p| *p == place.panel).unwrap_or(0);
-    let first = if full <= room { 0 } else { shown };
-    let mut used = 0;
-    let round = place.deck.iter().cycle().skip(first).take(place.deck.len()).map(|p| (*p, p.short()));
-    let fits = round.take_while(|(_, title)| {
-        used += title.len() + 3;
-        used <= room
-    });
-    fits.collect()
-}
-
-fn tabs(buf: &mut Buffer, place: &Place, view: &View) {
-    let theme = &view.theme;
-    let mut spans = vec![Span::raw(if view.focus == place.panel { "▸" } else { " " })];
-    for (panel, title) in tab_titles(place) {
-        if panel == place.panel {
-            spans.push(Span::styled(format!("[{title}]"), theme.title));
-        } else {
-            spans.push(Span::styled(format!(" {title} "), theme.dim));
-        }
-        spans.push(Span::raw(" "));
-    }
-    let area = place.area;
-    let line = Line::from(spans);
-    let width = (line.width() as u16).min(area.width.saturating_sub(2));
-    let y = area.bottom().saturating_sub(1);
-    widgets::lines(buf, Rect { x: area.x + 1, y, width, height: 1.min(area.height) }, [line]);
 }

@@ -42,7 +42,7 @@ pub async fn run(common: &Common, mut recording: Option<String>, manner: &Manner
     }
     let Shown { name, film, reel, end, .. } = find(recording.as_deref())?;
     if let Some(why) = &reel.damage {
-        let until = crate::ui::past::moment(reel.end());
+        let until = reel.end().clock();
         print::complain(&format!("{name}: {why}; what comes before, up to {until}, is shown"))?;
     }
     reports::write(&manner.reports, &Report::of_lab(&end), &end, || Some(film.clone()))?;

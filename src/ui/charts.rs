@@ -2,15 +2,20 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::text::{Line, Span};
+use ratatui::macros::{line, span};
+use ratatui::text::Span;
 
 use crate::model::Model;
 use crate::model::work::history::Point;
+use crate::ui::theme::Theme;
 use crate::ui::view::View;
 use crate::ui::widgets::{self, put};
 use crate::ui::{figures, prose};
 
-const WINDOW_US: u64 = 60_000_000;
+pub(super) const WINDOW_US: u64 = 60_000_000;
+
+/// Bars by their height in eighths of a line.
+pub(super) const EIGHTHS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
 
 /// There is a point about every 250 ms: so many cover the window, and some to spare.
 const POINTS: usize = 260;
@@ -24,11 +29,10 @@ struct Column {
 }
 
 fn buckets(model: Model<'_>, columns: usize) -> Vec<Vec<&Point>> {
-    let start = model.shared.now.0.saturating_sub(WINDOW_US);
     let mut buckets = vec![Vec::new(); columns];
     for point in model.group.history.last(POINTS) {
         let age = model.shared.now.0.saturating_sub(point.at.0);
-        if point.at.0 >= start && age <= WINDOW_US && columns > 0 {
+        if age <= WINDOW_US && columns > 0 {
             let from_right = (age * columns as u64 / (WINDOW_US + 1)) as usize;
             buckets[columns - 1 - from_right.min(columns - 1)].push(point);
         }
@@ -37,60 +41,44 @@ fn buckets(model: Model<'_>, columns: usize) -> Vec<Vec<&Point>> {
 }
 
 pub(super) fn throughput(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
-    let plot = plot(inner, 8);
+    let (theme, plot) = (&view.theme, plot(inner, 8));
     let buckets = buckets(model, usize::from(plot.width));
-    let mean = |points: &Vec<&Point>| match points.len() {
-        0 => None,
-        n => Some(points.iter().map(|p| p.commits_per_s).sum::<f64>() / n as f64),
-    };
-    let values = filled(buckets.iter().map(mean));
-    let top = nice(values.iter().flatten().copied().fold(0.0, f64::max).max(1.0));
-    let columns: Vec<Column> = values.iter().map(|v| bar(v.unwrap_or(0.0) / top)).collect();
+    let mean = |points: &[&Point]| points.iter().map(|p| p.commits_per_s).sum::<f64>() / points.len() as f64;
+    let values = filled(&buckets, mean);
+    let top = nice(values.iter().copied().fold(1.0, f64::max));
+    let columns: Vec<Column> = values.iter().map(|value| Column { solid: value / top, ..Column::default() }).collect();
     let now = figures::per_second(super::writes::rate(model));
-    let head = Line::from(vec![Span::styled(now, view.theme.strong), Span::styled(" commits now", view.theme.dim)]);
-    widgets::lines(buf, inner, [head]);
-    axes(
-        buf,
-        inner,
-        plot,
-        &[(1.0, figures::per_second(top)), (0.5, figures::per_second(top / 2.0)), (0.0, "0/s".into())],
-        view,
-    );
-    bars(buf, plot, &columns, view);
+    widgets::line(buf, inner, line![Span::styled(now, theme.strong), Span::styled(" commits now", theme.dim)]);
+    axes(buf, inner, plot, &[1.0, 0.5, 0.0].map(|share| (share, figures::per_second(top * share))), theme);
+    bars(buf, plot, &columns, theme);
 }
 
 /// Powers of ten, in microseconds, between which latency is drawn: 0.1 ms and 100 s.
 const DECADES: (f64, f64) = (2.0, 8.0);
 
 pub(super) fn latency(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
-    let plot = plot(inner, 7);
+    let (theme, plot) = (&view.theme, plot(inner, 7));
     let buckets = buckets(model, usize::from(plot.width));
     let top = buckets.iter().flatten().map(|p| p.oldest_us.max(p.p99_us.unwrap_or(0))).max().unwrap_or(0);
     let most = (top.max(10_000) as f64).log10().ceil().min(DECADES.1);
     let share = |us: u64| ((us.max(1) as f64).log10() - DECADES.0).max(0.02) / (most - DECADES.0);
     let max = |points: &[&Point], f: fn(&Point) -> Option<u64>| points.iter().filter_map(|p| f(p)).max();
-    let summed = buckets.iter().map(|points| {
-        (!points.is_empty()).then(|| Column {
-            solid: max(points, |p| p.p50_us).map_or(0.0, share),
-            shade: max(points, |p| p.p99_us).map_or(0.0, share),
-            alarm: max(points, |p| Some(p.oldest_us)).filter(|us| *us > 50_000).map_or(0.0, share),
-        })
+    let columns = filled(&buckets, |points| Column {
+        solid: max(points, |p| p.p50_us).map_or(0.0, share),
+        shade: max(points, |p| p.p99_us).map_or(0.0, share),
+        alarm: max(points, |p| Some(p.oldest_us)).filter(|us| *us > 50_000).map_or(0.0, share),
     });
-    let columns: Vec<Column> = filled(summed).into_iter().map(Option::unwrap_or_default).collect();
     let waited = columns.iter().any(|c| c.alarm > 0.0);
-    widgets::lines(buf, inner, [Line::from(latency_head(model, inner.width, waited, view))]);
-    let marks: Vec<(f64, String)> = (DECADES.0 as i32..=most as i32)
-        .map(|d| ((f64::from(d) - DECADES.0) / (most - DECADES.0), decade(d)))
-        .rev()
-        .collect();
-    axes(buf, inner, plot, &marks, view);
-    bars(buf, plot, &columns, view);
+    widgets::line(buf, inner, latency_head(model, inner.width, waited, theme));
+    let mark = |power| ((f64::from(power) - DECADES.0) / (most - DECADES.0), decade(power));
+    let marks: Vec<(f64, String)> = (DECADES.0 as i32..=most as i32).rev().map(mark).collect();
+    axes(buf, inner, plot, &marks, theme);
+    bars(buf, plot, &columns, theme);
 }
 
 /// `waited`: the chart shows commits that waited for long, even if none does now.
-fn latency_head(model: Model, width: u16, waited: bool, view: &View) -> Vec<Span<'static>> {
+fn latency_head(model: Model, width: u16, waited: bool, theme: &Theme) -> Vec<Span<'static>> {
     let pulse = &model.writer.pulse;
-    let theme = &view.theme;
     let text = |us: Option<u64>| us.map_or_else(|| "–".to_owned(), figures::micros);
     let mut spans = Vec::new();
     let wide = width >= 44;
@@ -100,17 +88,17 @@ fn latency_head(model: Model, width: u16, waited: bool, view: &View) -> Vec<Span
         ("", theme.info, "max", pulse.max_us),
     ];
     for (glyph, style, word, value) in values.into_iter().take(if wide { 3 } else { 2 }) {
-        spans.push(Span::styled(glyph, style));
-        spans.push(Span::styled(format!("{word} "), theme.dim));
-        spans.push(Span::styled(format!("{}  ", text(value)), theme.strong));
+        spans.extend([
+            Span::styled(glyph, style),
+            span!(theme.dim; "{word} "),
+            span!(theme.strong; "{}  ", text(value)),
+        ]);
     }
     if let Some(oldest) = pulse.waiting.iter().map(|w| w.age_us).max() {
-        spans.push(Span::styled("░ ", theme.warn));
-        let word = if wide { "waiting " } else { "wait " };
-        spans.push(Span::styled(format!("{word}{}", figures::lasted(oldest / 1_000)), theme.warn));
+        let word = if wide { "waiting" } else { "wait" };
+        spans.push(span!(theme.warn; "░ {word} {}", figures::lasted(oldest / 1_000)));
     } else if waited {
-        spans.push(Span::styled("░ ", theme.warn));
-        spans.push(Span::styled("waited", theme.dim));
+        spans.extend([Span::styled("░ ", theme.warn), Span::styled("waited", theme.dim)]);
     }
     spans
 }
@@ -123,20 +111,14 @@ fn decade(power: i32) -> String {
     }
 }
 
-/// Empty columns take the value before them, so that a chart with more columns than points has no holes.
-fn filled<T: Copy>(values: impl Iterator<Item = Option<T>>) -> Vec<Option<T>> {
-    let mut values: Vec<Option<T>> = values.collect();
-    let last = values.iter().rposition(Option::is_some).unwrap_or(0);
-    for i in 1..last {
-        if values[i].is_none() {
-            values[i] = values[i - 1];
-        }
+/// The value of each column. Empty ones between others take the value before them, so that a chart with more columns than points has no holes.
+fn filled<T: Copy + Default>(buckets: &[Vec<&Point>], value: impl Fn(&[&Point]) -> T) -> Vec<T> {
+    let end = buckets.iter().rposition(|points| !points.is_empty()).map_or(0, |last| last + 1);
+    let mut values: Vec<T> = Vec::with_capacity(end);
+    for points in &buckets[..end] {
+        values.push(if points.is_empty() { values.last().copied().unwrap_or_default() } else { value(points) });
     }
     values
-}
-
-fn bar(share: f64) -> Column {
-    Column { solid: share, ..Column::default() }
 }
 
 /// Rounds up to 1, 2 or 5 times a power of ten.
@@ -147,18 +129,13 @@ fn nice(value: f64) -> f64 {
 
 /// Where the columns go: right of the labels, under the headline, over the time axis.
 fn plot(inner: Rect, labels: u16) -> Rect {
-    Rect {
-        x: inner.x + labels.min(inner.width),
-        y: inner.y + 1.min(inner.height),
-        width: inner.width.saturating_sub(labels + 1),
-        height: inner.height.saturating_sub(2),
-    }
+    let (x, y) = (inner.x + labels.min(inner.width), inner.y + 1.min(inner.height));
+    Rect::new(x, y, inner.width.saturating_sub(labels + 1), inner.height.saturating_sub(2))
 }
 
 /// Marks come from the top down; those too near to the one above are left out.
-fn axes(buf: &mut Buffer, inner: Rect, plot: Rect, marks: &[(f64, String)], view: &View) {
-    let theme = &view.theme;
-    if plot.height == 0 || plot.width == 0 {
+fn axes(buf: &mut Buffer, inner: Rect, plot: Rect, marks: &[(f64, String)], theme: &Theme) {
+    if plot.is_empty() {
         return;
     }
     for y in plot.top()..plot.bottom() {
@@ -179,9 +156,7 @@ fn axes(buf: &mut Buffer, inner: Rect, plot: Rect, marks: &[(f64, String)], view
     put(buf, inner, plot.right().saturating_sub(3), y, "now", theme.dim);
 }
 
-fn bars(buf: &mut Buffer, plot: Rect, columns: &[Column], view: &View) {
-    const EIGHTHS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
-    let theme = &view.theme;
+fn bars(buf: &mut Buffer, plot: Rect, columns: &[Column], theme: &Theme) {
     let height = f64::from(plot.height);
     for (column, x) in columns.iter().zip(plot.x..) {
         for row in 0..plot.height {

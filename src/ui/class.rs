@@ -133,13 +133,13 @@ impl Room {
         let viewers = self.stuck.iter().map(|(text, count)| stuck(*count, "viewer", *text));
         let pairs =
             places.iter().map(|((lesson, text), count)| format!("{} of {lesson}", stuck(*count, "pair", *text)));
-        let each = self.pairs.iter().enumerate().map(|(n, pair)| format!("pair {}  {}", n + 1, pair.told()));
+        let each = self.pairs.iter().enumerate().map(|(n, pair)| format!("pair {}  {}", n + 1, pair.in_words()));
         viewers.chain(pairs).chain(each).map(|line| safe_text(&line)).collect()
     }
 }
 
 impl Pair {
-    fn told(&self) -> String {
+    fn in_words(&self) -> String {
         let Self { lesson, text, reached, goals, .. } = self;
         let way = if self.was_shown { "the lab's own way".to_owned() } else { self.way.join("; ") };
         let away = if self.is_away { " (away)" } else { "" };

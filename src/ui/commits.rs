@@ -2,6 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
@@ -10,50 +11,33 @@ use crate::model::nodes::sample::NodeState;
 use crate::model::replication::sync_rule::{Standing, SyncCandidate, SyncRule};
 use crate::model::replication::waiting_commits::Wait;
 use crate::model::{Model, Node};
-use crate::ui::place::Place;
 use crate::ui::rows::{self, Spoken};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{self, Cell};
-use crate::ui::{detection, figures, prose};
+use crate::ui::{detection, figures, prose, rule_text};
 
-pub(super) fn render(buf: &mut Buffer, place: &Place, model: Model, view: &View) {
-    let theme = &view.theme;
-    let (waits, whom) = (model.waits(), model.needs().in_words());
-    // Beside another primary, the server must be named.
-    let place_of =
-        model.serving().filter(|_| model.serves_beside_another()).map_or(String::new(), |n| format!(" on {n}"));
+pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+    let (theme, waits) = (&view.theme, model.waits());
     let group = model.called.as_ref().map_or(String::new(), |group| format!(" in {group}"));
-    let place_of = group + &place_of;
-    let title = match waits.len() {
-        0 => Line::from(format!("Commits waiting{place_of}")),
-        n => {
-            Line::from(vec![Span::raw(format!("Commits waiting{place_of}: ")), Span::styled(n.to_string(), theme.warn)])
-        }
-    };
-    let inner = widgets::panel(buf, place.area, title, view.focus == Panel::Commits, theme);
-    if waits.is_empty() {
-        idle(buf, inner, model, theme);
-        return;
+    let server = rule_text::server_to_name(model).map_or(String::new(), |server| format!(" on {server}"));
+    let mut title = line![format!("Commits waiting{group}{server}")];
+    if !waits.is_empty() {
+        title.extend([Span::raw(": "), span!(theme.warn; "{}", waits.len())]);
     }
+    let inner = widgets::panel(buf, area, title, view.focus == Panel::Commits, theme);
+    let Some(oldest) = waits.first() else { return idle(buf, inner, model, theme) };
     let foot = foot(model, inner.width, theme);
     let tall = (foot.len() as u16).min(inner.height.saturating_sub(1));
     let list = Rect { height: inner.height - tall, ..inner };
+    let whom = model.needs().in_words();
     if list.height < 2 && waits.len() > 1 {
-        widgets::lines(buf, list, [summary(&waits, &whom, model, theme)]);
+        let longest = span!(theme.warn; "longest {}", figures::lasted(oldest.age_us / 1_000));
+        widgets::line(buf, list, line![longest, ", ", why(oldest, &whom, model, false)]);
     } else {
         table(buf, list, &waits, &whom, model, view);
     }
     widgets::lines(buf, widgets::below(inner, list.height), foot);
-}
-
-fn summary(waits: &[Wait], whom: &str, model: Model, theme: &Theme) -> Line<'static> {
-    let oldest = waits.first().map_or(0, |w| w.age_us / 1_000);
-    let why = waits.first().map_or_else(String::new, |w| why(w, whom, model, false));
-    Line::from(vec![
-        Span::styled(format!("longest {}", figures::lasted(oldest)), theme.warn),
-        Span::raw(format!(", {why}")),
-    ])
 }
 
 fn table(buf: &mut Buffer, area: Rect, waits: &[Wait], whom: &str, model: Model, view: &View) {
@@ -63,25 +47,17 @@ fn table(buf: &mut Buffer, area: Rect, waits: &[Wait], whom: &str, model: Model,
     let end = if area.width >= 92 { 14 } else { 0 };
     let rest = area.width.saturating_sub(who + age + local + end + 4);
     let spoken = Spoken::of(model);
-    let is_spoken_of = |wait: &Wait| spoken.has(&wait.who);
-    let (shown, left) = rows::fitting(waits, (area.height, 1), view.scrolled(Panel::Commits), is_spoken_of);
-    rows::more(buf, area, left, theme);
-    for (wait, y) in shown.into_iter().zip(area.y..) {
-        let old = figures::lasted(wait.age_us / 1_000);
-        let (local_text, why) = (local_flush(wait, wide), why(wait, whom, model, wide));
+    let shown = rows::fit(buf, area, waits, (1, view.scrolled(Panel::Commits)), |wait| spoken.has(&wait.who), theme);
+    for (wait, row) in shown {
         let what = wait.seq.map_or_else(|| wait.query.clone(), |seq| format!("write {}", figures::count(seq)));
-        widgets::row(
-            buf,
-            area,
-            y,
-            &[
-                Cell::new(who, &wait.who, theme.strong),
-                Cell::right(age, &old, theme.warn),
-                Cell::new(local, local_text, if wait.listed { theme.good } else { theme.dim }),
-                Cell::new(rest, &why, Style::new()),
-                Cell::new(end, &what, theme.dim),
-            ],
-        );
+        let cells = [
+            Cell::new(who, &wait.who, theme.strong),
+            Cell::right(age, figures::lasted(wait.age_us / 1_000), theme.warn),
+            Cell::new(local, local_flush(wait, wide), if wait.listed { theme.good } else { theme.dim }),
+            Cell::new(rest, why(wait, whom, model, wide), Style::new()),
+            Cell::new(end, what, theme.dim),
+        ];
+        widgets::row(buf, row, &cells);
     }
 }
 
@@ -99,21 +75,13 @@ fn why(wait: &Wait, whom: &str, model: Model, wide: bool) -> String {
     match (whom.is_empty(), wide) {
         _ if !wait.listed => format!("waits for an answer from {}", server(model)),
         (true, _) => "no rule holds it any more".to_owned(),
-        (false, true) => format!("waits for {whom} to {}", verb(model)),
+        (false, true) => format!("waits for {whom} to {}", confirms(model.writer.plan.level, false)),
         (false, false) => format!("waits for {whom}"),
     }
 }
 
 fn server(model: Model<'_>) -> &str {
     model.group.serving().map_or("the primary", |p| p.as_str())
-}
-
-fn verb(model: Model) -> &'static str {
-    match model.writer.plan.level {
-        CommitLevel::RemoteWrite => "write it",
-        CommitLevel::RemoteApply => "replay it",
-        _ => "flush it",
-    }
 }
 
 fn idle(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) {
@@ -131,8 +99,7 @@ fn idle(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) {
         lines.push(Line::default());
         lines.extend(steps);
     }
-    let top = inner.height.saturating_sub(lines.len() as u16) / 2;
-    widgets::lines(buf, widgets::below(inner, top), lines.into_iter().map(Line::centered));
+    widgets::centred(buf, inner, lines);
 }
 
 fn commit_steps(model: Model) -> Vec<String> {
@@ -175,25 +142,16 @@ fn confirms(level: CommitLevel, one: bool) -> &'static str {
 }
 
 fn none_waiting(model: Model) -> String {
-    match model.serving_node() {
-        None => return "There is no primary.".to_owned(),
+    let Some(server) = model.serving_node() else { return "There is no primary.".to_owned() };
+    let name = &server.name;
+    let is_off = || model.serving_rule().is_some_and(|rule| !rule.is_on()) || !model.writer.plan.level.waits();
+    match server.state {
         // Clients that waited there have lost their connections.
-        Some(server) if matches!(server.state, NodeState::Exited(_)) => {
-            return format!("{} is down. The commits that waited there got no answer.", server.name);
-        }
-        Some(server) if server.state == NodeState::Frozen => {
-            return format!("{} is frozen: no commit returns there.", server.name);
-        }
-        Some(server) if !server.answers() => {
-            return format!("{} does not answer: whether commits wait there is not known.", server.name);
-        }
-        Some(_) => {}
-    }
-    let off = model.serving_rule().is_some_and(|r| !r.is_on());
-    if off || !model.writer.plan.level.waits() {
-        "None: commits don't wait for standbys now.".to_owned()
-    } else {
-        "None has waited for half a second.".to_owned()
+        NodeState::Exited(_) => format!("{name} is down. The commits that waited there got no answer."),
+        NodeState::Frozen => format!("{name} is frozen: no commit returns there."),
+        _ if !server.answers() => format!("{name} does not answer: whether commits wait there is not known."),
+        _ if is_off() => "None: commits don't wait for standbys now.".to_owned(),
+        _ => "None has waited for half a second.".to_owned(),
     }
 }
 
@@ -207,10 +165,7 @@ fn foot(model: Model, width: u16, theme: &Theme) -> Vec<Line<'static>> {
     if wide {
         let full = usize::from(width.saturating_sub(2));
         let left = (full as u64 * ms.min(drop.timeout_ms) / drop.timeout_ms.max(1)) as usize;
-        lines.push(Line::from(vec![
-            Span::styled("━".repeat(left), theme.warn),
-            Span::styled("╌".repeat(full - left), theme.border),
-        ]));
+        lines.push(Span::styled("━".repeat(left), theme.warn) + Span::styled("╌".repeat(full - left), theme.border));
     }
     lines
 }

@@ -3,11 +3,11 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
+use ratatui::text::Span;
 
 use crate::model::Model;
 use crate::model::work::comparison::{Column, Comparison};
 use crate::ui::prose;
-use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{self, Cell};
 
@@ -25,35 +25,33 @@ pub(super) fn title(model: Model) -> String {
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let Some(table) = model.shared.measured.last() else {
-        widgets::hollow(buf, inner, "Nothing was compared yet. `compare statements` is one way to begin.", theme);
-        return;
+        return widgets::hollow(
+            buf,
+            inner,
+            "Nothing was compared yet. `compare statements` is one way to begin.",
+            theme,
+        );
     };
     let inner = widgets::inset(inner, 1);
     if inner.height == 0 || table.cases.is_empty() {
         return widgets::hollow(buf, inner, "Measuring …", theme);
     }
     let widths = Widths::of(table, inner.width);
-    let heads = widths.columns.iter().map(|(column, _)| column.head().to_owned()).collect();
-    widths.draw(buf, inner, inner.y, &Line { name: "", values: heads, styles: [theme.dim; 3], bar: 0 });
+    let heads = widths.columns.iter().map(|(column, width)| Cell::right(*width, column.head(), theme.dim));
+    widgets::row(buf, inner, &widths.cells("", heads, Span::raw("")));
     let most = table.cases.iter().filter_map(|case| case.figures.first()).map(|(_, value)| *value).fold(0.0, f64::max);
-    let room = usize::from(inner.height - 1);
-    let first = view.scrolled(Panel::Compared).min(table.cases.len().saturating_sub(room));
-    for (case, y) in table.cases.iter().skip(first).take(room).zip(inner.y + 1..) {
-        let values = widths.columns.iter().map(|(column, _)| case.shown(*column)).collect();
+    let body = widgets::below(inner, 1);
+    let first = view.scrolled(Panel::Compared).min(table.cases.len().saturating_sub(body.height.into()));
+    for (case, row) in table.cases.iter().skip(first).zip(body.rows()) {
         let share = case.figures.first().filter(|_| most > 0.0).map_or(0.0, |(_, value)| value / most);
-        let bar = (share * f64::from(widths.bar)).round() as u16;
-        let bar = if share > 0.0 { bar.max(1) } else { 0 };
-        let styles = [Style::new(), theme.strong, theme.dim];
-        widths.draw(buf, inner, y, &Line { name: &case.told, values, styles, bar });
+        let bar = if share > 0.0 { (share * f64::from(widths.bar)).round().max(1.0) as usize } else { 0 };
+        let values = widths.columns.iter().enumerate().map(|(at, (column, width))| {
+            Cell::right(*width, case.shown(*column), if at == 0 { theme.strong } else { theme.dim })
+        });
+        widgets::row(buf, row, &widths.cells(&case.told, values, Span::styled("█".repeat(bar), theme.strong)));
     }
-    notes(buf, widgets::below(inner, 1 + table.cases.len() as u16), table, theme);
-}
-
-fn notes(buf: &mut Buffer, area: Rect, table: &Comparison, theme: &Theme) {
-    if area.height > 1 {
-        let text = table.notes.join(" ");
-        widgets::lines(buf, widgets::below(area, 1), prose::wrap(&text, theme.dim, usize::from(area.width)));
-    }
+    let notes = prose::wrap(&table.notes.join(" "), theme.dim, usize::from(inner.width));
+    widgets::lines(buf, widgets::below(body, table.cases.len() as u16 + 1), notes);
 }
 
 struct Widths {
@@ -85,23 +83,12 @@ impl Widths {
         Self { name, columns, bar: left.saturating_sub(1).min(BAR.1) }
     }
 
-    fn draw(&self, buf: &mut Buffer, area: Rect, y: u16, line: &Line) {
-        let bars = "█".repeat(usize::from(line.bar));
-        let mut cells = vec![Cell::new(self.name, line.name, line.styles[0])];
-        for (i, ((_, width), value)) in self.columns.iter().zip(&line.values).enumerate() {
-            cells.push(Cell::right(*width, value, line.styles[if i == 0 { 1 } else { 2 }]));
-            if i == 0 && self.bar >= BAR.0 {
-                cells.push(Cell::new(self.bar, &bars, line.styles[1]));
-            }
+    /// A row: the name, the first figure, its bar where there is room, and the other figures.
+    fn cells<'a>(&self, name: &'a str, figures: impl Iterator<Item = Cell<'a>>, bar: Span<'a>) -> Vec<Cell<'a>> {
+        let mut cells: Vec<Cell> = std::iter::once(Cell::new(self.name, name, Style::new())).chain(figures).collect();
+        if cells.len() > 1 && self.bar >= BAR.0 {
+            cells.insert(2, Cell::new(self.bar, bar.content, bar.style));
         }
-        widgets::row(buf, area, y, &cells);
+        cells
     }
-}
-
-struct Line<'a> {
-    name: &'a str,
-    values: Vec<String>,
-    /// Of the name, the first figure, and the others.
-    styles: [Style; 3],
-    bar: u16,
 }

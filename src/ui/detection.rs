@@ -6,12 +6,10 @@ use crate::ui::figures;
 /// `p gives up on s1 in 0.9 s (wal_sender_timeout 5 s)`, or without the setting.
 pub(super) fn words(countdown: &Countdown, long: bool) -> String {
     let Countdown { by, on, setting, timeout_ms, .. } = countdown;
-    match (countdown.left_ms(), long) {
-        (Some(ms), true) => {
-            let (left, limit) = (figures::lasted(ms), figures::setting(*timeout_ms));
-            format!("{by} gives up on {on} in {left} ({setting} {limit})")
-        }
-        (Some(ms), false) => format!("{by} gives up on {on} in {}", figures::lasted(ms)),
+    let left = countdown.left_ms().map(figures::lasted);
+    match (left, long) {
+        (Some(left), true) => format!("{by} gives up on {on} in {left} ({setting} {})", figures::setting(*timeout_ms)),
+        (Some(left), false) => format!("{by} gives up on {on} in {left}"),
         (None, true) => format!("{by} never gives up on {on} ({setting} is 0)"),
         (None, false) => format!("{by} never gives up on {on}"),
     }

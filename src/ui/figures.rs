@@ -1,13 +1,8 @@
 //! Numbers with their units: the one place that spells bytes, times, counts and moments.
 
 use crate::model::Stamp;
-pub(crate) use crate::model::basics::text::micros;
-use crate::model::basics::text::minutes;
-
-/// Bytes in PostgreSQL's units (1 kB = 1024 B).
-pub(crate) fn bytes(n: u64) -> String {
-    crate::model::basics::text::size(n)
-}
+pub(crate) use crate::model::basics::text::{micros, size as bytes};
+use crate::model::basics::text::{minutes, things};
 
 /// A time that goes on: in seconds with one decimal, so that its unit doesn't change while it is watched.
 pub(crate) fn lasted(ms: u64) -> String {
@@ -44,17 +39,12 @@ pub(crate) fn per_second(rate: f64) -> String {
 
 /// `1 standby`, `2 standbys`.
 pub(crate) fn plural(n: usize, thing: &str) -> String {
-    format!("{} {}", count(n as u64), crate::model::basics::text::things(n as u64, thing))
+    format!("{} {}", count(n as u64), things(n as u64, thing))
 }
 
-/// The time since the lab began: `03:12`.
-pub(crate) fn clock(at: Stamp) -> String {
-    at.clock()
-}
-
-/// The same with tenths of a second: `03:12.4`.
+/// The time since the lab began, with tenths of a second: `03:12.4`.
 pub(crate) fn moment(at: Stamp) -> String {
-    format!("{}.{}", clock(at), at.0 / 100_000 % 10)
+    format!("{}.{}", at.clock(), at.0 / 100_000 % 10)
 }
 
 #[cfg(test)]
@@ -78,7 +68,7 @@ mod tests {
             (per_second(0.0), per_second(0.5), per_second(1_203.4)),
             ("0/s".into(), "0.5/s".into(), "1,203/s".into())
         );
-        assert_eq!((clock(Stamp(192_400_000)), moment(Stamp(192_400_000))), ("03:12".into(), "03:12.4".into()));
+        assert_eq!((Stamp(192_400_000).clock(), moment(Stamp(192_400_000))), ("03:12".into(), "03:12.4".into()));
         assert_eq!((plural(1, "fault"), plural(0, "fault")), ("1 fault".into(), "0 faults".into()));
     }
 }

@@ -1,11 +1,10 @@
 //! A film for a page in a browser: pictures as differences, in JSON that `src/app/page/screen.js` draws.
 
-use ratatui::buffer::{Buffer, Cell};
-use ratatui::style::Modifier;
+use ratatui::buffer::Buffer;
 use serde_json::{Value, json};
 use unicode_width::UnicodeWidthStr as _;
 
-use super::svg::{Look, look};
+use super::svg::{KINDS, Look, look};
 use super::theme::Theme;
 
 /// Stands for the second cell of a wide character.
@@ -47,7 +46,7 @@ impl Film {
                 self.looks.push([own, look(&drawn.content[n], &self.themes[1])]);
                 self.looks.len() - 1
             });
-            now.push((if covered { COVERED } else { character(cell) }, number));
+            now.push((if covered { COVERED } else { cell.symbol().chars().next().unwrap_or(' ') }, number));
             covered = !covered && cell.symbol().width() > 1;
         }
         let changes = changes(&self.before, &now);
@@ -57,18 +56,12 @@ impl Film {
 
     /// The colours and kinds of type that the pictures name by number.
     pub fn looks(&self) -> Vec<Value> {
-        let one = |pair: &[Look; 2]| {
-            let [a, b] = pair;
-            let kind = [Modifier::BOLD, Modifier::ITALIC, Modifier::UNDERLINED, Modifier::DIM];
-            let kind: u8 = kind.iter().enumerate().map(|(n, one)| u8::from(a.kind.contains(*one)) << n).sum();
+        let one = |[a, b]: &[Look; 2]| {
+            let kind: u8 = KINDS.iter().enumerate().map(|(n, (one, ..))| u8::from(a.kind.contains(*one)) << n).sum();
             json!([a.ink, a.ground, b.ink, b.ground, kind])
         };
         self.looks.iter().map(one).collect()
     }
-}
-
-fn character(cell: &Cell) -> char {
-    cell.symbol().chars().next().unwrap_or(' ')
 }
 
 /// `[cells passed over, look, text, ...]`: what has changed, run by run.

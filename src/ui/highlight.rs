@@ -2,12 +2,13 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::style::{Modifier, Style};
+use ratatui::style::Style;
 use ratatui::text::Line;
 
 use crate::model::Lab;
 use crate::model::lessons::script::{Script, Spot};
 use crate::ui::layout::Screen;
+use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::{prose, topology, widgets};
 
@@ -25,8 +26,8 @@ pub(super) fn areas(screen: &Screen, lab: &Lab, view: &View) -> Vec<Rect> {
     spots.iter().filter_map(area).collect()
 }
 
-pub(super) fn mark(buf: &mut Buffer, areas: &[Rect], view: &View) {
-    let style = view.theme.key.add_modifier(Modifier::BOLD);
+pub(super) fn mark(buf: &mut Buffer, areas: &[Rect], theme: &Theme) {
+    let style = theme.key.bold();
     let screen = buf.area;
     for area in areas.iter().map(|area| area.intersection(screen)).filter(|area| !area.is_empty()) {
         // A node in the list has no frame.
@@ -35,7 +36,7 @@ pub(super) fn mark(buf: &mut Buffer, areas: &[Rect], view: &View) {
 }
 
 fn frame(buf: &mut Buffer, area: Rect, style: Style) {
-    let inside = Rect { x: area.x + 1, y: area.y + 1, width: area.width.saturating_sub(2), height: area.height - 2 };
+    let inside = widgets::inside(area);
     for at in area.positions().filter(|at| !inside.contains(*at)) {
         let cell = &mut buf[at];
         if let Some((_, line)) = DOUBLE.iter().find(|(lines, _)| lines.contains(cell.symbol())) {
@@ -44,32 +45,25 @@ fn frame(buf: &mut Buffer, area: Rect, style: Style) {
     }
     let (below, above) = (area.bottom() - 1, area.y);
     let labels = [(below, " ▲ look here "), (above, " ▼ look here "), (below, " ▲ here "), (above, " ▼ here ")];
-    for (y, text) in labels {
-        if let Some(x) = free(buf, inside.x..inside.right(), y, text, "═") {
-            return widgets::lines(
-                buf,
-                Rect { x, y, width: prose::width(text) as u16, height: 1 },
-                [Line::styled(text, style)],
-            );
-        }
+    let found = labels.into_iter().find_map(|(y, text)| Some((free(buf, inside, y, text, "═")?, text)));
+    if let Some((at, text)) = found {
+        widgets::line(buf, at, Line::styled(text, style));
     }
 }
 
 fn row(buf: &mut Buffer, area: Rect, style: Style) {
     let text = " ◀ here ";
-    let place =
-        (area.top()..area.bottom()).rev().find_map(|y| Some((free(buf, area.x..area.right(), y, text, " ")?, y)));
-    if let Some((x, y)) = place {
-        widgets::lines(buf, Rect { x, y, width: prose::width(text) as u16, height: 1 }, [Line::styled(text, style)]);
+    if let Some(at) = area.rows().rev().find_map(|row| free(buf, area, row.y, text, " ")) {
+        widgets::line(buf, at, Line::styled(text, style));
     } else {
         // The first column is for marks.
         buf[(area.x, area.y)].set_symbol("▶").set_style(style);
     }
 }
 
-/// The last column from which on a text covers only such cells.
-fn free(buf: &Buffer, columns: std::ops::Range<u16>, y: u16, text: &str, symbol: &str) -> Option<u16> {
+/// The last place in a row, within the columns of `area`, where a text covers only cells with this symbol.
+fn free(buf: &Buffer, area: Rect, y: u16, text: &str, symbol: &str) -> Option<Rect> {
     let width = prose::width(text) as u16;
-    let last = columns.end.checked_sub(width)?;
-    (columns.start..=last).rev().find(|x| (*x..x + width).all(|x| buf[(x, y)].symbol() == symbol))
+    let mut places = (area.x..=area.right().checked_sub(width)?).rev().map(|x| Rect::new(x, y, width, 1));
+    places.find(|place| place.positions().all(|at| buf[at].symbol() == symbol))
 }

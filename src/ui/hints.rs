@@ -2,9 +2,10 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::style::{Modifier, Style};
+use ratatui::macros::span;
 use ratatui::text::{Line, Span};
 
+use crate::keys::Key;
 use crate::model::{Model, Stage};
 use crate::ui::bindings::TABLE;
 use crate::ui::bindings::row::Row;
@@ -15,46 +16,35 @@ use crate::ui::{prose, widgets};
 /// The key with the last place (quit) is always shown, the others as far as they fit; on a narrow screen only those that can act.
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
-    let live = model.shared.stage == Stage::Live;
     let placed = TABLE.iter().map(|row| (row.place(model, view), row));
     let mut rows: Vec<(u8, &Row)> = placed.filter(|(place, _)| *place > 0).collect();
     rows.sort_by_key(|(place, _)| *place);
-    let rows: Vec<&Row> = rows.into_iter().map(|(_, row)| row).collect();
-    let (last, rest) = rows.split_last().map_or((None, &rows[..]), |(last, rest)| (Some(*last), rest));
-    let room = usize::from(area.width).saturating_sub(1 + last.map_or(0, |r| width(r, r.label)));
-    let mut spans = vec![Span::raw(" ")];
-    let mut used = 0;
-    for row in rest {
-        let why = row.why_not(model, view);
-        let lesson = row.hint == 1;
-        if (lesson && model.shared.script.is_none())
-            || (why.is_some() && (area.width < 120 || !live))
-            || (!live && row.hint < 17)
-        {
-            continue;
+    let Some((_, quit)) = rows.pop() else { return };
+    let quit = hint(quit.keys[0], quit.label, theme);
+    let shown = rows.into_iter().filter(|_| model.shared.stage == Stage::Live).filter_map(|(_, row)| {
+        let can_act = row.why_not(model, view).is_none();
+        if (row.goes_on() && model.shared.script.is_none()) || (!can_act && area.width < 120) {
+            return None;
         }
-        let label = row.label(model, view);
-        if used + width(row, label) > room {
-            break;
-        }
-        used += width(row, label);
-        spans.extend(hint(row, label, why.is_none(), theme));
-    }
-    if let Some(row) = last {
-        spans.extend(hint(row, row.label, true, theme));
-    }
-    widgets::lines(buf, area, [Line::from(spans)]);
+        let hint = hint(row.keys[0], row.label(model, view), theme);
+        Some(if can_act { hint } else { hint.map(|span| span.style(theme.dim.dim())) })
+    });
+    let mut line = fitting(shown, usize::from(area.width).saturating_sub(prose::width_of(&quit)));
+    line.extend(quit);
+    widgets::line(buf, area, line);
 }
 
-fn width(row: &Row, label: &str) -> usize {
-    prose::width(&row.keys[0].to_string()) + prose::width(label) + 3
+/// A key with its label.
+pub(super) fn hint(key: Key, label: &str, theme: &Theme) -> [Span<'static>; 2] {
+    [span!(theme.key; "{key}"), span!(" {label}  ")]
 }
 
-fn hint(row: &Row, label: &str, can: bool, theme: &Theme) -> [Span<'static>; 2] {
-    let (key, word) = if can { (theme.key, Style::new()) } else { (off(theme.dim), off(theme.dim)) };
-    [Span::styled(row.keys[0].to_string(), key), Span::styled(format!(" {label}  "), word)]
-}
-
-fn off(dim: Style) -> Style {
-    dim.add_modifier(Modifier::DIM)
+/// The first hints, as many as fit.
+pub(super) fn fitting(hints: impl Iterator<Item = [Span<'static>; 2]>, room: usize) -> Line<'static> {
+    let mut used = 1;
+    let fit = hints.take_while(|hint| {
+        used += prose::width_of(hint);
+        used <= room
+    });
+    std::iter::once(Span::raw(" ")).chain(fit.flatten()).collect()
 }

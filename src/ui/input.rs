@@ -5,9 +5,10 @@ use crate::model::lab::journal::Tone;
 use crate::model::{Lab, Model};
 use crate::ui::bindings::row::{Does, Row};
 use crate::ui::bindings::{TABLE, acts};
+use crate::ui::place::Place;
 use crate::ui::view::{Outcome, Panel, View};
 use crate::ui::windows::confirm::{ConfirmWindow, Question};
-use crate::ui::{layout, mouse_target, past};
+use crate::ui::{journal, layout, past, topology};
 
 impl View {
     /// Changes the view, and returns what the app has to do. While the past is shown, keys move in time or look around, and nothing acts.
@@ -22,11 +23,8 @@ impl View {
         let acts = key.and_then(row_of).is_some_and(|row| matches!(row.does, Does::Act(_)));
         let intent = if acts { None } else { self.input(lab, input) };
         if acts || matches!(intent, Some(Intent::Command(_) | Intent::Play(_) | Intent::Share(_))) {
-            return self.refuse(if live {
-                "this is the past: t returns to now"
-            } else {
-                "a recording can't be changed"
-            });
+            let why = if live { "this is the past: t returns to now" } else { "a recording can't be changed" };
+            return self.refuse(why);
         }
         intent
     }
@@ -34,17 +32,10 @@ impl View {
     fn input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
         match input {
             KeyInput::Resized(w, h) => self.size = (w, h),
-            KeyInput::Click(x, y) if self.windows.is_empty() => {
-                let hit = mouse_target::at(lab, self, x, y)?;
-                self.focus_on(hit.panel);
-                if let Some((group, node)) = hit.node {
-                    (self.group, self.node) = (group, Some(node));
-                }
-                self.journal = hit.entry.or(self.journal);
-            }
+            KeyInput::Click(x, y) if self.windows.is_empty() => self.click(lab, x, y),
             KeyInput::Click(..) => {}
             KeyInput::Wheel(up, x, y) if self.windows.is_empty() => {
-                self.focus_on(mouse_target::at(lab, self, x, y)?.panel);
+                self.focus_at(lab, x, y)?;
                 acts::step(lab, self, if up { -1 } else { 1 });
             }
             KeyInput::Wheel(up, ..) => return self.pressed(lab, if up { Key::Up } else { Key::Down }),
@@ -58,6 +49,25 @@ impl View {
             KeyInput::Key(key) => return self.pressed(lab, key),
         }
         None
+    }
+
+    /// Focuses the panel or the tab under the mouse, found through the same layout that is drawn. Returns its place as it was.
+    fn focus_at(&mut self, lab: &Lab, x: u16, y: u16) -> Option<Place> {
+        let places = layout::last_screen(lab.nth(self.group), self).places;
+        let place = places.into_iter().find(|place| place.area.contains((x, y).into()))?;
+        self.focus_on(place.panel_at(x, y));
+        Some(place)
+    }
+
+    fn click(&mut self, lab: &Lab, x: u16, y: u16) {
+        let Some(place) = self.focus_at(lab, x, y).filter(|place| place.panel == self.focus) else { return };
+        if place.panel == Panel::Journal {
+            self.journal = journal::entry_at(place.area, lab.nth(self.group), self, y).or(self.journal);
+        } else if place.panel == Panel::Cluster
+            && let Some((group, node)) = topology::node_at(place.area, lab, self, x, y)
+        {
+            (self.group, self.node) = (group, Some(node));
+        }
     }
 
     fn pressed(&mut self, lab: &Lab, key: Key) -> Option<Intent> {
@@ -103,13 +113,13 @@ impl View {
     fn act(&mut self, lab: &Lab, row: &Row) -> Option<Intent> {
         let model = lab.nth(self.group);
         // The key that goes on turns the page first, where the text is longer than its panel.
-        if let Some(line) = layout::next_page(model, self).filter(|_| row.hint == 1) {
+        if let Some(line) = layout::next_page(model, self).filter(|_| row.goes_on()) {
             self.scroll.insert(Panel::Lesson, line);
             return None;
         }
         let done = match row.does {
             Does::Act(make) => {
-                make(model, self).and_then(|command| self.order(model, command.aimed_at(model.called.as_ref())))
+                make(model, self).and_then(|made| self.order(model, made.aimed_at(model.called.as_ref())))
             }
             Does::Open(make) => make(model, self).map(|window| {
                 self.windows.push(window);

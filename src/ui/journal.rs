@@ -1,14 +1,14 @@
 //! The journal: what happened, in whole sentences, with the exact steps behind each where there is room.
 
-use std::borrow::Cow;
-
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
 use crate::model::Model;
 use crate::model::commands::steps::joined;
 use crate::model::lab::journal::{Entry, Who};
-use crate::model::lessons::script::{Script, without_outlook};
+use crate::model::lessons::script::Script;
+use crate::ui::lesson::text::without_answer;
+use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{self, Cell, sign, tone};
 use crate::ui::{figures, prose};
@@ -17,24 +17,28 @@ use crate::ui::{figures, prose};
 const BEFORE: u16 = 7 + 1 + 6 + 1 + 1 + 1;
 
 /// An entry's number, the entry, and its sentence line by line.
-pub(super) type Shown<'a> = (usize, &'a Entry, Vec<String>);
+type Shown<'a> = (usize, &'a Entry, Vec<String>);
 
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     if model.shared.journal.written() == 0 {
-        widgets::hollow(buf, inner, "Nothing has happened yet.", &view.theme);
-        return;
+        return widgets::hollow(buf, inner, "Nothing has happened yet.", &view.theme);
     }
     let cursor = cursor(model, view).filter(|_| view.focus == Panel::Journal);
-    let mut y = inner.y;
+    let mut rest = inner;
     for (number, entry, text) in shown(inner, model, view) {
-        let height = (text.len() as u16).min(inner.bottom().saturating_sub(y));
-        let lines = Rect { y, height, ..inner };
         if cursor == Some(number) {
-            buf.set_style(lines.intersection(buf.area), view.theme.selected);
+            buf.set_style(widgets::top(rest, text.len() as u16), view.theme.selected);
         }
-        draw(buf, lines, entry, &text, view);
-        y += height;
+        draw(buf, rest, entry, &text, &view.theme);
+        rest = widgets::below(rest, text.len() as u16);
     }
+}
+
+/// The number of the entry in this row of the screen; `area` is the panel's.
+pub(super) fn entry_at(area: Rect, model: Model, view: &View, y: u16) -> Option<usize> {
+    let inner = widgets::inside(area);
+    let mut rows = shown(inner, model, view).into_iter().flat_map(|(n, _, text)| std::iter::repeat_n(n, text.len()));
+    rows.nth(usize::from(y.checked_sub(inner.y)?))
 }
 
 fn cursor(model: Model, view: &View) -> Option<usize> {
@@ -42,46 +46,33 @@ fn cursor(model: Model, view: &View) -> Option<usize> {
 }
 
 /// The entries that fit, the newest at the bottom; a cursor further back scrolls to its entry.
-pub(super) fn shown<'a>(inner: Rect, model: Model<'a>, view: &View) -> Vec<Shown<'a>> {
-    let rows = usize::from(inner.height);
-    let first = model.shared.journal.written() - model.shared.journal.entries().len();
+fn shown<'a>(inner: Rect, model: Model<'a>, view: &View) -> Vec<Shown<'a>> {
+    let journal = &model.shared.journal;
     let hidden = model.shared.script.as_ref().map(Script::hidden_entries);
-    let is_open = |(n, _): &(usize, &Entry)| !hidden.as_ref().is_some_and(|hidden| hidden.has(*n));
-    let numbered = || (first..).zip(model.shared.journal.entries()).filter(is_open);
-    let last = model.shared.journal.written();
-    let asks = model.shared.script.as_ref().is_some_and(Script::asks);
-    let laid = |(n, entry): (usize, &'a Entry)| {
-        let text = if asks { Cow::Owned(without_outlook(&entry.text)) } else { Cow::Borrowed(entry.text.as_str()) };
-        (n, entry, lines(&text, widths(entry, inner.width).0))
-    };
+    let numbered = || (journal.written() - journal.entries().len()..journal.written()).zip(journal.entries());
     let until_full = |entries: &mut dyn Iterator<Item = (usize, &'a Entry)>| {
-        let mut used = 0;
-        let mut fits = Vec::new();
-        for one in entries.map(laid) {
-            used += one.2.len();
-            if used > rows && !fits.is_empty() {
+        let (mut fits, mut used) = (Vec::new(), 0);
+        for (n, entry) in entries.filter(|(n, _)| !hidden.as_ref().is_some_and(|hidden| hidden.has(*n))) {
+            let text = lines(&without_answer(model, &entry.text), widths(entry, inner.width).0);
+            used += text.len();
+            if used > usize::from(inner.height) && !fits.is_empty() {
                 break;
             }
-            fits.push(one);
+            fits.push((n, entry, text));
         }
         fits
     };
-    // There are as many numbers as entries, so that both can be walked from the newest back.
-    let newest =
-        &mut model.shared.journal.entries().rev().zip((first..last).rev()).map(|(entry, n)| (n, entry)).filter(is_open);
-    let mut shown = until_full(newest);
+    let mut shown = until_full(&mut numbered().rev());
     shown.reverse();
-    match cursor(model, view) {
-        Some(at) if shown.first().is_some_and(|(n, ..)| at < *n) => {
-            until_full(&mut numbered().skip_while(|(n, _)| *n < at))
-        }
-        _ => shown,
+    match cursor(model, view).filter(|at| shown.first().is_some_and(|(n, ..)| at < n)) {
+        Some(at) => until_full(&mut numbered().skip_while(|(n, _)| *n < at)),
+        None => shown,
     }
 }
 
 pub(super) fn has_room(area: Rect, entry: &Entry) -> bool {
-    lines(&entry.text, widths(entry, area.width.saturating_sub(2)).0).len()
-        <= usize::from(area.height.saturating_sub(2))
+    let inner = widgets::inside(area);
+    lines(&entry.text, widths(entry, inner.width).0).len() <= usize::from(inner.height)
 }
 
 /// Columns of the sentence and of the steps.
@@ -95,16 +86,10 @@ fn widths(entry: &Entry, width: u16) -> (u16, u16) {
 }
 
 fn lines(text: &str, width: u16) -> Vec<String> {
-    let width = usize::from(width);
-    if prose::width(text) <= width {
-        return vec![text.to_owned()];
-    }
-    let wrapped = prose::wrap(text, ratatui::style::Style::new(), width);
-    wrapped.iter().map(ToString::to_string).collect()
+    if prose::width(text) <= width.into() { vec![text.to_owned()] } else { prose::wrap_plain(text, width.into()) }
 }
 
-fn draw(buf: &mut Buffer, area: Rect, entry: &Entry, text: &[String], view: &View) {
-    let theme = &view.theme;
+fn draw(buf: &mut Buffer, area: Rect, entry: &Entry, text: &[String], theme: &Theme) {
     let at = figures::moment(entry.at);
     let steps = joined(&entry.steps, " ; ");
     let (width, steps_width) = widths(entry, area.width);
@@ -116,17 +101,13 @@ fn draw(buf: &mut Buffer, area: Rect, entry: &Entry, text: &[String], view: &Vie
     let tone_style = tone(theme, entry.tone);
     for (i, (line, text)) in area.rows().zip(text).enumerate() {
         let head = |said| if i == 0 { said } else { "" };
-        widgets::row(
-            buf,
-            line,
-            line.y,
-            &[
-                Cell::new(7, head(&at), theme.dim),
-                Cell::new(6, head(entry.who.word()), who),
-                Cell::new(1, head(sign(entry.tone)), tone_style),
-                Cell::new(width, text, tone_style),
-                Cell::new(steps_width, head(&steps), theme.dim),
-            ],
-        );
+        let cells = [
+            Cell::new(7, head(at.as_str()), theme.dim),
+            Cell::new(6, head(entry.who.word()), who),
+            Cell::new(1, head(sign(entry.tone)), tone_style),
+            Cell::new(width, text, tone_style),
+            Cell::new(steps_width, head(&steps), theme.dim),
+        ];
+        widgets::row(buf, line, &cells);
     }
 }

@@ -13,7 +13,7 @@ use crate::model::work::verdict::Verification;
 use crate::ui::theme::Glyphs;
 use crate::ui::view::View;
 use crate::ui::widgets::{self, below};
-use crate::ui::{node_badge, prose};
+use crate::ui::{lesson, node_badge, prose, writes};
 
 /// Columns and lines of a letter: two by two of its dots are one character.
 pub(super) const LETTER: (u16, u16) = (4, 4);
@@ -55,10 +55,7 @@ fn own_sentence(model: Model, view: &View) -> (String, Style) {
     }
     match model.verification.as_ref().and_then(Verification::gone) {
         Some(lost @ 1..) => (lost_writes(lost), theme.bad),
-        _ => {
-            let rate = crate::ui::figures::per_second(crate::ui::writes::rate(model)).replacen("/s", " writes/s", 1);
-            (rate, theme.good)
-        }
+        _ => (writes::rate_in_words(model), theme.good),
     }
 }
 
@@ -77,7 +74,7 @@ fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
         return (found.gone().filter(|gone| *gone > 0).map_or_else(missing, lost_writes), theme.bad);
     }
     let figure = step.show.first().filter(|_| matches!(step.kind, StepKind::Look(_)));
-    (figure.map_or_else(|| words_of(model, step), |figure| first_up(&view.told(figure, model))), theme.strong)
+    (figure.map_or_else(|| words_of(model, step), |figure| first_up(&view.figure(figure, model))), theme.strong)
 }
 
 /// Whether all nodes were read between the text before the present one and this: what it found is what this text is about.
@@ -94,7 +91,7 @@ fn words_of(model: Model, step: &Step) -> String {
     match &step.kind {
         StepKind::Reveal(of) => question(*of).and_then(|q| q.choices.get(q.answer).cloned()).unwrap_or_default(),
         StepKind::Ask(question) => {
-            let text = question.text.split_whitespace().collect::<Vec<_>>().join(" ");
+            let text = prose::in_one_line(&question.text);
             let asked = text.split_inclusive(['.', '?', ':']).rfind(|sentence| sentence.trim_end().ends_with('?'));
             asked.unwrap_or(&text).trim().replace(['*', '`', '#'], "")
         }
@@ -102,20 +99,14 @@ fn words_of(model: Model, step: &Step) -> String {
     }
 }
 
-/// The choices of the question that is asked now, each with its digit.
-fn choices(model: Model) -> Vec<String> {
-    let asked = model.shared.script.as_ref().filter(|script| !script.over());
-    let question = asked.and_then(|script| script.question(script.text_at()?));
-    let all = question.into_iter().flat_map(|question| &question.choices).enumerate();
-    all.map(|(number, choice)| format!("{} {choice}", number + 1)).collect()
-}
-
-/// A question with its choices, if there is room for all of it.
-fn with_choices(text: &str, choices: &[String], area: Rect) -> Option<Vec<String>> {
-    let columns = usize::from(area.width / LETTER.0).max(1);
+/// The question that is asked now with its choices, if there is room for all of it.
+fn with_choices(text: &str, model: Model, area: Rect) -> Option<Vec<String>> {
+    let script = model.shared.script.as_ref().filter(|script| !script.over())?;
+    let choices: Vec<String> =
+        lesson::text::choices(script).map(|(digit, choice)| format!("{digit} {choice}")).collect();
     let texts = std::iter::once(text).chain(choices.iter().map(String::as_str));
     let lines: Vec<String> =
-        texts.flat_map(|text| prose::wrap(text, Style::new(), columns)).map(|line| format!("{line}")).collect();
+        texts.flat_map(|text| prose::wrap_plain(text, usize::from(area.width / LETTER.0))).collect();
     (!choices.is_empty() && lines.len() <= usize::from(area.height / LETTER.1)).then_some(lines)
 }
 
@@ -123,12 +114,12 @@ fn with_choices(text: &str, choices: &[String], area: Rect) -> Option<Vec<String
 fn letter_lines(text: &str, area: Rect) -> Vec<String> {
     let columns = usize::from(area.width / LETTER.0).max(1);
     let room = usize::from((area.height / LETTER.1).clamp(1, LINES));
-    let lines = prose::wrap(text, Style::new(), columns);
-    let mut texts: Vec<String> = lines.iter().map(ToString::to_string).take(room).collect();
-    if let Some(last) = texts.last_mut().filter(|_| lines.len() > room) {
-        *last = last.chars().take(columns.saturating_sub(3)).collect::<String>() + "...";
+    let mut lines = prose::wrap_plain(text, columns);
+    if lines.len() > room {
+        lines.truncate(room);
+        lines[room - 1] = lines[room - 1].chars().take(columns.saturating_sub(3)).collect::<String>() + "...";
     }
-    texts
+    lines
 }
 
 pub(super) fn height(area: Rect, model: Model, view: &View) -> u16 {
@@ -138,7 +129,7 @@ pub(super) fn height(area: Rect, model: Model, view: &View) -> u16 {
     let text = sentence(model, view).0;
     let most = Rect { height: area.height.saturating_sub(LESSON), ..area };
     let half = Rect { height: area.height / 2, ..area };
-    let lines = with_choices(&text, &choices(model), most).unwrap_or_else(|| letter_lines(&text, half));
+    let lines = with_choices(&text, model, most).unwrap_or_else(|| letter_lines(&text, half));
     (lines.len() as u16 * LETTER.1).min(area.height)
 }
 
@@ -146,9 +137,9 @@ pub(super) fn height(area: Rect, model: Model, view: &View) -> u16 {
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let (text, style) = sentence(model, view);
     if view.glyphs != Glyphs::All || area.height < LETTER.1 {
-        return widgets::lines(buf, area, [Line::styled(text.to_uppercase(), style)]);
+        return widgets::line(buf, area, Line::styled(text.to_uppercase(), style));
     }
-    let lines = with_choices(&text, &choices(model), area).unwrap_or_else(|| letter_lines(&text, area));
+    let lines = with_choices(&text, model, area).unwrap_or_else(|| letter_lines(&text, area));
     for (number, line) in lines.iter().enumerate() {
         let line_area = below(area, number as u16 * LETTER.1);
         if line_area.height >= LETTER.1 {

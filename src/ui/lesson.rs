@@ -2,6 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::{Margin, Rect};
+use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
@@ -10,8 +11,7 @@ use crate::model::lessons::condition::Condition;
 use crate::model::lessons::script::{Script, Step};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
-use crate::ui::widgets;
-use crate::ui::{figures, markdown, prose};
+use crate::ui::{figures, markdown, prose, widgets};
 
 mod next;
 pub(super) mod sql_answers;
@@ -30,7 +30,7 @@ impl Page {
     fn of(area: Rect, script: &Script, model: Model, view: &View) -> Self {
         let inner = widgets::inset(area.inner(Margin::new(1, 1)), 2);
         let mut lines = markdown::render(&text::narration(script), usize::from(inner.width), &view.theme);
-        let mut foot = foot(script, model, (inner.width, inner.height), &lines, view);
+        let mut foot = foot(script, model, inner, &lines, view);
         // The keys that would go on act on the present.
         if let Some(last) = foot.last_mut().filter(|_| view.past.is_some() && script.over()) {
             last.spans.truncate(1);
@@ -100,10 +100,9 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let chapter = script.chapter_of(script.stands_at()).map(|(_, name)| name);
     let whole = chapter.map_or_else(|| script.title.clone(), |name| format!("{} · {name}", script.title));
     // The chapter says better where the lesson is. And the lesson's title could give away the answer to a question.
-    let asks = script.text_at().is_some_and(|at| script.question(at).is_some());
+    let asks = text::question(script).is_some();
     let title = if prose::width(&whole) <= room && !asks { whole } else { chapter.unwrap_or(&script.title).to_owned() };
-    let title = prose::clip(&title, room);
-    widgets::panel(buf, area, Line::from(title), view.focus == Panel::Lesson, theme);
+    widgets::panel(buf, area, prose::clip(&title, room), view.focus == Panel::Lesson, theme);
     widgets::corner(buf, area, corner);
     let page = Page::of(area, script, model, view);
     let (hidden, text) = (page.hidden(), page.text);
@@ -112,7 +111,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     if hidden > 0 {
         let more = Rect { y: text.bottom().saturating_sub(1), height: 1, ..text };
         let text = format!("▼ {} more", figures::plural(hidden + 1, "line"));
-        widgets::lines(buf, more, [Line::styled(text, theme.key)]);
+        widgets::line(buf, more, Line::styled(text, theme.key));
     }
     let below = Rect { y: text.bottom(), height: page.foot.len() as u16 + 1, ..text };
     let line = "─".repeat(usize::from(text.width));
@@ -122,25 +121,18 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
 
 fn corner(script: &Script, theme: &Theme) -> Line<'static> {
     let (at, of) = script.page();
-    let step = Span::styled(format!("text {at} of {of}"), theme.dim);
-    match script.auto.filter(|_| !script.over()) {
-        Some(_) => {
-            Line::from(vec![Span::styled(format!("▶ auto ×{}", script.pace()), theme.key), Span::raw("  "), step])
-        }
-        None => Line::from(step),
-    }
+    let step = span!(theme.dim; "text {at} of {of}");
+    let is_auto = script.auto.is_some() && !script.over();
+    if is_auto { line![span!(theme.key; "▶ auto ×{}", script.pace()), "  ", step] } else { step.into() }
 }
 
 fn choices(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let asked = script.text_at().and_then(|at| Some((at, script.question(at)?)));
-    let Some((at, question)) = asked else { return Vec::new() };
-    let one = |(n, choice): (usize, &String)| {
-        let (sign, style) =
-            if script.answers.get(&at) == Some(&n) { ("▸", theme.strong) } else { (" ", Style::new()) };
-        let spans = [Span::styled(format!("{sign}{}  ", n + 1), theme.key), Span::styled(choice.clone(), style)];
-        prose::wrap_spans(&spans, width, 4)
+    let answered = script.text_at().and_then(|at| script.answers.get(&at));
+    let one = |(digit, choice): (usize, &String)| {
+        let (sign, style) = if answered == Some(&(digit - 1)) { ("▸", theme.strong) } else { (" ", Style::new()) };
+        prose::wrap_spans(&[span!(theme.key; "{sign}{digit}  "), Span::styled(choice, style)], width, 4)
     };
-    question.choices.iter().enumerate().flat_map(one).collect()
+    text::choices(script).flat_map(one).collect()
 }
 
 /// The figures that the text speaks of, as they are now. Of a goal: what is reached, and what is still to be done.
@@ -156,7 +148,7 @@ fn figures_of(script: &Script, model: Model, width: usize, view: &View) -> Vec<L
     };
     let all = goal.iter().enumerate().map(asked);
     let mut spans = Vec::new();
-    for ((sign, style), text) in all.chain(shown.map(|figure| (("◆\u{a0}", theme.key), view.told(figure, model)))) {
+    for ((sign, style), text) in all.chain(shown.map(|figure| (("◆\u{a0}", theme.key), view.figure(figure, model)))) {
         if !spans.is_empty() {
             spans.push(Span::raw("  "));
         }
@@ -172,40 +164,29 @@ fn figures_of(script: &Script, model: Model, width: usize, view: &View) -> Vec<L
 }
 
 /// What stays on the screen however long the text is: figures, choices, the last check, and what happens now.
-fn foot(
-    script: &Script,
-    model: Model,
-    (width, height): (u16, u16),
-    text: &[Line<'_>],
-    view: &View,
-) -> Vec<Line<'static>> {
+fn foot(script: &Script, model: Model, area: Rect, text: &[Line<'_>], view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
-    let width = usize::from(width);
+    let (width, height) = (usize::from(area.width), area.height);
     let mut lines = figures_of(script, model, width, view);
     lines.extend(choices(script, width, theme));
     let vote = view.room.as_ref().and_then(|room| room.vote(script, false));
     lines.extend(vote.iter().flat_map(|vote| prose::wrap(vote, theme.info, width)));
     let above = lines.len();
-    let finishes = script.over() && script.stopped_at().is_none() && script.reread.is_none();
     // A check that held is no news to a learner. A failed one gets more lines where the lesson stopped for it: the text above is over then.
     let checked = |step: &Step| !step.is_text() && (step.checks() || step.word() == "wait");
     let last = script.steps.iter().zip(&script.results).rev().find(|(step, result)| !result.ok || checked(step));
     if let Some((step, result)) = last.filter(|(_, result)| !result.ok) {
         let most = if script.stopped_at().is_some() { usize::from(height.saturating_sub(5).max(1)) } else { 3 };
-        let spans = [Span::styled("✖ ", theme.bad), Span::styled(result.in_words(step), theme.bad)];
-        let evidence = prose::wrap_spans(&spans, width, 2);
-        let cut = evidence.len() > most;
-        lines.extend(evidence.into_iter().take(most));
-        if let Some(last) = lines.last_mut().filter(|_| cut) {
-            prose::goes_on(last, width);
-        }
+        let mut evidence = prose::wrap_spans(&[span!(theme.bad; "✖ {}", result.in_words(step))], width, 2);
+        prose::keep_lines(&mut evidence, most, width);
+        lines.extend(evidence);
     }
     if script.tells_of_the_past(model.shared.now) {
         lines.push(Line::styled("▲ This is over now: the cluster has gone on.", theme.warn));
     }
     match (script.stopped_at(), script.reread) {
         (Some(at), None) => lines.extend(stopped(script, at, width, theme)),
-        _ if finishes => lines.extend(finished(script, width, view)),
+        (None, None) if script.over() => lines.extend(finished(script, width, view)),
         _ => lines.extend(next::lines(script, model, width, view)),
     }
     let room = room_beside(text, usize::from(height), lines.len()).min(if height < 14 { 3 } else { 6 });
@@ -219,12 +200,9 @@ fn stopped(script: &Script, at: usize, width: usize, theme: &Theme) -> Vec<Line<
     let badge = widgets::badge(&format!("✖ Stopped at step {} of {}", at + 1, script.steps.len()), theme.badge_bad);
     let offer = "[ begins the chapter anew, X leaves";
     match width {
-        ..60 => vec![Line::from(badge), Line::from(vec![Span::raw(""), Span::styled(offer, theme.key)])],
-        60..100 => vec![Line::from(vec![badge, Span::styled(format!(" {offer}"), theme.key)])],
-        _ => {
-            let text = format!(" What it has left to tell is not so. {offer}");
-            vec![Line::from(vec![badge, Span::styled(text, theme.key)])]
-        }
+        ..60 => vec![Line::from(badge), line!["", Span::styled(offer, theme.key)]],
+        60..100 => vec![line![badge, span!(theme.key; " {offer}")]],
+        _ => vec![line![badge, span!(theme.key; " What it has left to tell is not so. {offer}")]],
     }
 }
 
@@ -238,15 +216,11 @@ fn finished(script: &Script, width: usize, view: &View) -> Vec<Line<'static>> {
         (right, asked) => format!("{right} of {asked} questions right"),
     };
     let next = if view.next_lesson(script).is_some() { "N next lesson  " } else { "" };
-    let keys = |text: String| Span::styled(text, theme.key);
     if width < 60 {
-        let below = Line::from(vec![Span::raw(format!(" {score}")), keys(format!("  {next}X leaves"))]);
+        let below = line![format!(" {score}"), span!(theme.key; "  {next}X leaves")];
         return vec![Line::from(widgets::badge(&held, style)), below];
     }
     let gap = if score.is_empty() { "" } else { ", " };
     let badge = Line::from(widgets::badge(&format!("{held}{gap}{score}."), style));
-    vec![
-        badge,
-        Line::from(vec![Span::raw(""), keys(format!(" {next}X leaves, the lab stays  q then b: start screen"))]),
-    ]
+    vec![badge, line!["", span!(theme.key; " {next}X leaves, the lab stays  q then b: start screen")]]
 }

@@ -1,36 +1,29 @@
 //! A little markdown as wrapped lines: paragraphs, lists, emphasis, code, headings, quotes; no links, no HTML.
 
-use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag, TagEnd};
-use ratatui::style::{Modifier, Style};
+use pulldown_cmark::{Event, Parser, Tag, TagEnd};
+use ratatui::macros::{line, span};
+use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use super::prose;
 use super::theme::Theme;
 
 pub(super) fn render(text: &str, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let mut out = Writer {
-        width,
-        theme,
-        lines: Vec::new(),
-        spans: Vec::new(),
-        styles: vec![Style::new()],
-        lists: Vec::new(),
-        code: false,
-        quote: false,
-    };
+    let mut out = Writer { width, theme: *theme, ..Writer::default() };
     for event in Parser::new(text) {
         out.event(event);
     }
-    out.flush("", 0);
+    out.flush("");
     while out.lines.last().is_some_and(|l| l.width() == 0) {
         out.lines.pop();
     }
     out.lines
 }
 
-struct Writer<'t> {
+#[derive(Default)]
+struct Writer {
     width: usize,
-    theme: &'t Theme,
+    theme: Theme,
     lines: Vec<Line<'static>>,
     spans: Vec<Span<'static>>,
     styles: Vec<Style>,
@@ -40,7 +33,7 @@ struct Writer<'t> {
     quote: bool,
 }
 
-impl Writer<'_> {
+impl Writer {
     fn event(&mut self, event: Event<'_>) {
         match event {
             Event::Start(tag) => self.start(&tag),
@@ -58,29 +51,29 @@ impl Writer<'_> {
     fn start(&mut self, tag: &Tag<'_>) {
         match tag {
             Tag::Strong => self.push(self.theme.strong),
-            Tag::Emphasis => self.push(Style::new().add_modifier(Modifier::ITALIC | Modifier::UNDERLINED)),
+            Tag::Emphasis => self.push(Style::new().italic().underlined()),
             Tag::Heading { .. } => self.push(self.theme.title),
             Tag::BlockQuote(_) => self.quote = true,
             Tag::List(first) => {
                 self.item(); // the text before an inner list
                 self.lists.push(*first);
             }
-            Tag::CodeBlock(CodeBlockKind::Fenced(_) | CodeBlockKind::Indented) => self.code = true,
+            Tag::CodeBlock(_) => self.code = true,
             _ => {}
         }
     }
 
     fn end(&mut self, tag: TagEnd) {
         match tag {
-            TagEnd::Strong | TagEnd::Emphasis => self.pop(),
+            TagEnd::Strong | TagEnd::Emphasis => _ = self.styles.pop(),
             TagEnd::Heading(_) => {
-                self.pop();
-                self.flush("", 0);
+                self.styles.pop();
+                self.flush("");
                 self.gap();
             }
-            TagEnd::Paragraph if self.quote => self.flush("│ ", 2),
+            TagEnd::Paragraph if self.quote => self.flush("│ "),
             TagEnd::Paragraph if self.lists.is_empty() => {
-                self.flush("", 0);
+                self.flush("");
                 self.gap();
             }
             TagEnd::Item => self.item(),
@@ -107,12 +100,6 @@ impl Writer<'_> {
         self.styles.push(below.patch(style));
     }
 
-    fn pop(&mut self) {
-        if self.styles.len() > 1 {
-            self.styles.pop();
-        }
-    }
-
     fn text(&mut self, text: &str) {
         let style = self.styles.last().copied().unwrap_or_default();
         self.spans.push(Span::styled(text.to_owned(), style));
@@ -121,7 +108,7 @@ impl Writer<'_> {
     fn block(&mut self, text: &str) {
         for line in text.trim_end_matches('\n').split('\n') {
             let clipped = prose::clip(line, self.width.saturating_sub(4));
-            self.lines.push(Line::from(vec![Span::raw("  "), Span::styled(format!(" {clipped} "), self.theme.code)]));
+            self.lines.push(line![Span::raw("  "), span!(self.theme.code; " {clipped} ")]);
         }
     }
 
@@ -137,17 +124,17 @@ impl Writer<'_> {
             }
             _ => format!("{inner}• "),
         };
-        let indent = prose::width(&mark);
-        self.flush(&mark, indent);
+        self.flush(&mark);
     }
 
-    fn flush(&mut self, mark: &str, indent: usize) {
+    /// Ends a paragraph: its first line begins with `mark`, the others are indented as far.
+    fn flush(&mut self, mark: &str) {
         if self.spans.is_empty() {
             return;
         }
         let mut spans = vec![Span::styled(mark.to_owned(), self.theme.dim)];
         spans.append(&mut self.spans);
-        self.lines.extend(prose::wrap_spans(&spans, self.width, indent));
+        self.lines.extend(prose::wrap_spans(&spans, self.width, prose::width(mark)));
     }
 
     fn gap(&mut self) {

@@ -11,7 +11,6 @@ pub(super) struct Face {
     pub glyph: &'static str,
     /// Its role, or what is wrong with it.
     pub word: &'static str,
-    /// Its colour.
     pub style: Style,
 }
 
@@ -24,18 +23,13 @@ pub(super) fn of(model: Model, node: &Node, theme: &Theme) -> Face {
         _ if model.shared.engine_down.is_some() => face("?", "last known", theme.dim),
         NodeState::Running if model.is_starting(node) => face("◌", "starting", theme.dim),
         NodeState::Running if node.unreachable.is_some() && node.sample.is_some() => face("▲", "no answer", theme.bad),
-        _ => running(model, node, theme),
-    }
-}
-
-fn running(model: Model, node: &Node, theme: &Theme) -> Face {
-    let face = |glyph, word, style| Face { glyph, word, style };
-    match &node.sample {
-        None => face("◌", "starting", theme.dim),
-        Some(s) if s.role == Role::Primary => face("◆", "primary", theme.primary),
-        Some(_) if model.stopped_by(&node.name).is_some() => face("◇", "no replay", theme.bad),
-        Some(s) if s.replay_paused => face("◇", "paused", theme.warn),
-        Some(_) => face("◇", "standby", theme.standby),
+        _ => match &node.sample {
+            None => face("◌", "starting", theme.dim),
+            Some(s) if s.role == Role::Primary => face("◆", "primary", theme.primary),
+            Some(_) if model.stopped_by(&node.name).is_some() => face("◇", "no replay", theme.bad),
+            Some(s) if s.replay_paused => face("◇", "paused", theme.warn),
+            Some(_) => face("◇", "standby", theme.standby),
+        },
     }
 }
 

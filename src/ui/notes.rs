@@ -3,6 +3,7 @@
 use ratatui::Frame;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use serde::{Deserialize, Serialize};
@@ -10,8 +11,9 @@ use serde::{Deserialize, Serialize};
 use crate::model::lessons::script::{Progress, Script, StepKind};
 use crate::model::{Shared, Stamp, safe_text};
 use crate::ui::class::Schedule;
+use crate::ui::theme::Theme;
 use crate::ui::view::View;
-use crate::ui::{figures, prose, widgets};
+use crate::ui::{prose, widgets};
 
 /// A running lesson as its presenter sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,21 +77,24 @@ impl Notes {
             next: step(script, at + 1).filter(|_| goes_on),
             coming: (at + 1..script.steps.len()).find_map(|i| Some((script.page_of(i), note(i)?))).filter(|_| goes_on),
             began_us: script.began.map(|Stamp(us)| us),
-            class: None,
-            shows: None,
-            room: Vec::new(),
+            ..Self::default()
         })
     }
 
     /// How long the lesson has gone on, in minutes and seconds; `now` is the age of its lab in microseconds.
     pub fn clock(&self, now: u64) -> String {
-        figures::clock(Stamp(now.saturating_sub(self.began_us.unwrap_or(now))))
+        Stamp(now.saturating_sub(self.began_us.unwrap_or(now))).clock()
+    }
+
+    /// "text 3 of 12 · chapter"
+    fn place(&self) -> String {
+        let chapter = self.chapter.as_ref().map_or(String::new(), |name| format!(" · {name}"));
+        format!("text {} of {}{chapter}", self.step.min(self.steps), self.steps)
     }
 
     /// As plain lines; `now` as for `clock`.
     pub fn lines(&self, now: u64) -> String {
-        let chapter = self.chapter.as_ref().map_or(String::new(), |name| format!(" · {}", safe_text(name)));
-        let mut text = format!("{}  text {} of {}{chapter}\n", self.clock(now), self.step.min(self.steps), self.steps);
+        let mut text = format!("{}  {}\n", self.clock(now), safe_text(&self.place()));
         let mut part = |word: &str, what: &str| {
             for (n, line) in what.lines().enumerate() {
                 text.push_str(&format!("  {:<5} {}\n", if n == 0 { word } else { "" }, safe_text(line)));
@@ -98,9 +103,7 @@ impl Notes {
         if let Some(class) = &self.class {
             part("class", &class.clock(now));
         }
-        if let Some(shows) = &self.shows {
-            part("shown", shows);
-        }
+        part("shown", self.shows.as_deref().unwrap_or_default());
         part("room", &self.room.join("\n"));
         part("now", &format!("{} ({})", self.now, self.state));
         part("text", &self.text);
@@ -113,17 +116,15 @@ impl Notes {
 /// A step in a line, with a question's answer: only the presenter reads it.
 fn step(script: &Script, at: usize) -> Option<String> {
     let step = script.steps.get(at)?;
-    let more = match &step.kind {
+    let text = match &step.kind {
         StepKind::Ask(question) => {
             let right = question.choices.get(question.answer).map_or("", String::as_str);
-            format!(" (right is {}: {right})", question.answer + 1)
+            format!("ask {} (right is {}: {right})", step.headline(), question.answer + 1)
         }
-        StepKind::Reveal(of) => format!(" to text {}", script.page_of(*of)),
-        _ => String::new(),
+        StepKind::Reveal(of) => format!("answer to text {}", script.page_of(*of)),
+        _ => format!("{} {}", step.word(), step.headline()),
     };
-    let headline = if matches!(step.kind, StepKind::Reveal(_)) { String::new() } else { step.headline() };
-    let word = if step.word() == "reveal" { "answer" } else { step.word() };
-    Some(format!("{word} {headline}{more}").split_whitespace().collect::<Vec<_>>().join(" "))
+    Some(prose::in_one_line(&text))
 }
 
 fn state(script: &Script, now: Stamp) -> &'static str {
@@ -148,7 +149,7 @@ fn state(script: &Script, now: Stamp) -> &'static str {
 pub fn render_waiting(frame: &mut Frame, why: &str, view: &View) {
     super::canvas(frame.buffer_mut(), view, |buf| {
         let theme = &view.theme;
-        head(buf, " notes", view);
+        head(buf, " notes", theme);
         let body = foot(buf, &["  q quits"], theme.dim);
         let width = usize::from(body.width);
         let mut lines = prose::wrap("Waiting for a lesson: replab play 07", theme.strong, width);
@@ -157,70 +158,53 @@ pub fn render_waiting(frame: &mut Frame, why: &str, view: &View) {
     });
 }
 
-fn head(buf: &mut Buffer, text: &str, view: &View) -> Rect {
-    let head = Rect { height: 1, ..buf.area };
-    buf.set_style(head, view.theme.badge);
-    let width = usize::from(buf.area.width).saturating_sub(9);
-    widgets::lines(buf, head, [Line::styled(prose::clip(text, width), view.theme.strong)]);
-    head
+fn head(buf: &mut Buffer, text: &str, theme: &Theme) {
+    let head = widgets::top(buf.area, 1);
+    buf.set_style(head, theme.badge);
+    widgets::line(buf, head, prose::clipped(text, theme.strong, usize::from(head.width).saturating_sub(9)));
 }
 
 /// Draws the last lines, and returns the room between them and the head.
 fn foot(buf: &mut Buffer, texts: &[&str], style: Style) -> Rect {
-    let tall = (texts.len() as u16).min(buf.area.height);
-    let foot = Rect { y: buf.area.bottom() - tall, height: tall, ..buf.area };
-    let width = usize::from(buf.area.width);
-    widgets::lines(buf, foot, texts.iter().map(|text| Line::styled(prose::clip(text, width), style)));
-    let above = Rect { height: buf.area.height - tall, ..buf.area };
-    widgets::inset(widgets::below(above, 2), 2)
+    let (area, above) = (buf.area, buf.area.height.saturating_sub(texts.len() as u16));
+    let lines = texts.iter().map(|text| prose::clipped(text, style, usize::from(area.width)));
+    widgets::lines(buf, widgets::below(area, above), lines);
+    widgets::inset(widgets::below(widgets::top(area, above), 2), 2)
 }
 
 /// Draws the notes. `now` is the lab's age in microseconds.
 pub fn render(frame: &mut Frame, lab: &str, notes: Option<&Notes>, now: u64, view: &View) {
-    super::canvas(frame.buffer_mut(), view, |buf| draw(buf, lab, notes, now, view));
+    super::canvas(frame.buffer_mut(), view, |buf| draw(buf, lab, notes, now, &view.theme));
 }
 
-fn draw(buf: &mut Buffer, lab: &str, notes: Option<&Notes>, now: u64, view: &View) {
-    let theme = &view.theme;
-    let title = notes.map_or_else(|| "no lesson plays".to_owned(), |n| n.title.clone());
-    let head = head(buf, &format!(" notes · {title} · lab {}", safe_text(lab)), view);
-    let width = usize::from(buf.area.width);
+fn draw(buf: &mut Buffer, lab: &str, notes: Option<&Notes>, now: u64, theme: &Theme) {
+    const KEYS: [&str; 2] = [
+        "  Space next   Backspace back   1-9 answer   H hint   [ ] chapter   q quits",
+        "  projector: Z large  t past  J steps  i SQL  Tab panel  U share  N next lesson",
+    ];
+    let title = notes.map_or("no lesson plays", |notes| &notes.title);
+    head(buf, &format!(" notes · {title} · lab {}", safe_text(lab)), theme);
     let Some(notes) = notes else { return };
-    let clock = format!(" {} ", notes.clock(now));
-    let right = prose::width(&clock).min(width) as u16;
-    let corner = Rect { x: head.right() - right, width: right, ..head };
-    widgets::lines(buf, corner, [Line::styled(clock, theme.strong)]);
+    widgets::at_right(buf, buf.area, Line::styled(format!(" {} ", notes.clock(now)), theme.strong));
     let body = match &notes.shows {
         Some(shows) => {
             let shows = format!("  The projector shows {}.", safe_text(shows));
             foot(buf, &[&shows, "  All keys go there. Ctrl-C quits the notes."], theme.warn)
         }
-        None => foot(
-            buf,
-            &[
-                "  Space next   Backspace back   1-9 answer   H hint   [ ] chapter   q quits",
-                "  projector: Z large  t past  J steps  i SQL  Tab panel  U share  N next lesson",
-            ],
-            theme.dim,
-        ),
+        None => foot(buf, &KEYS, theme.dim),
     };
-    widgets::lines(buf, body, body_of(notes, now, usize::from(body.width), view));
+    widgets::lines(buf, body, body_of(notes, now, usize::from(body.width), theme));
 }
 
-fn body_of(notes: &Notes, now: u64, width: usize, view: &View) -> Vec<Line<'static>> {
-    let theme = &view.theme;
-    let chapter = notes.chapter.as_ref().map_or(String::new(), |name| format!(" · {name}"));
-    let place = format!("text {} of {}{chapter}", notes.step.min(notes.steps), notes.steps);
-    let mut lines = vec![Line::styled(prose::clip(&place, width), theme.dim)];
-    if let Some(class) = &notes.class {
-        lines.push(Line::styled(prose::clip(&class.clock(now), width), theme.info));
-    }
+fn body_of(notes: &Notes, now: u64, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    let mut lines = vec![prose::clipped(&notes.place(), theme.dim, width)];
+    lines.extend(notes.class.as_ref().map(|class| prose::clipped(&class.clock(now), theme.info, width)));
     // The list may be long: it comes last.
     let (room, list) = notes.room.split_at(notes.room.len().min(2));
     lines.extend(room.iter().flat_map(|line| prose::wrap(line, theme.info, width)));
     lines.push(Line::default());
     lines.extend(prose::wrap(&notes.now, theme.title, width));
-    lines.push(Line::styled(prose::clip(&notes.state, width), theme.info));
+    lines.push(prose::clipped(&notes.state, theme.info, width));
     lines.push(Line::default());
     lines.extend(super::markdown::render(&notes.text, width, theme));
     lines.push(Line::default());
@@ -230,12 +214,10 @@ fn body_of(notes: &Notes, now: u64, width: usize, view: &View) -> Vec<Line<'stat
     }
     lines.push(Line::default());
     if let Some(next) = &notes.next {
-        let spans = [Span::styled("next  ", theme.key), Span::styled(next.as_str(), Style::new())];
-        lines.extend(prose::wrap_spans(&spans, width, 6));
+        lines.extend(prose::wrap_spans(&[Span::styled("next  ", theme.key), Span::raw(next)], width, 6));
     }
     if let Some((step, note)) = &notes.coming {
-        let spans = [Span::styled(format!("note at text {step}  "), theme.dim), Span::styled(note.as_str(), theme.dim)];
-        lines.extend(prose::wrap_spans(&spans, width, 6));
+        lines.extend(prose::wrap_spans(&[span!(theme.dim; "note at text {step}  {note}")], width, 6));
     }
     lines.extend(list.iter().flat_map(|line| prose::wrap(line, theme.info, width)));
     lines

@@ -2,14 +2,16 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::macros::{line, span};
 use ratatui::text::{Line, Span};
 
 use crate::keys::Key::{self, Char as C};
 use crate::keys::Wind;
 use crate::model::Stamp;
 use crate::ui::bindings::row::{Does, Group, Row};
-use crate::ui::view::{Past, View};
-use crate::ui::{figures, prose, widgets};
+use crate::ui::theme::Theme;
+use crate::ui::view::Past;
+use crate::ui::{hints, prose, widgets};
 
 /// Speeds, as multiples of the recorded one.
 pub const SPEEDS: [f64; 9] = [0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0];
@@ -22,25 +24,18 @@ pub fn share(at: Stamp, end: Stamp) -> u16 {
     u16::try_from(share).unwrap_or(1_000).min(1_000)
 }
 
-/// A moment as the clock shows it.
-pub fn moment(at: Stamp) -> String {
-    figures::clock(at)
-}
-
-pub(super) fn clock(past: &Past, view: &View) -> Vec<Span<'static>> {
+pub(super) fn clock(past: &Past, theme: &Theme) -> Line<'static> {
     let (glyph, word) = match (past.playing, past.live) {
         (true, _) => ("▶", "replay"),
         (false, true) => ("◀", "the past"),
         (false, false) => ("■", "replay"),
     };
     let speed = if past.speed == PACE { String::new() } else { format!(" ×{}", SPEEDS[past.speed]) };
-    let text = format!(" {glyph} {word} {} of {}{speed} ", figures::clock(past.at), figures::clock(past.end));
-    vec![Span::styled(text, view.theme.badge_warn)]
+    span!(theme.badge_warn; " {glyph} {word} {} of {}{speed} ", past.at.clock(), past.end.clock()).into()
 }
 
 /// A line over the hints: the whole time, the moment shown, the marks, and the text of the last one.
-pub(super) fn timeline(buf: &mut Buffer, area: Rect, past: &Past, view: &View) {
-    let theme = &view.theme;
+pub(super) fn timeline(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme) {
     let width = usize::from(area.width);
     let last = prose::clip(&past.last, width * 2 / 5);
     let room = width.saturating_sub(prose::width(&last) + 4);
@@ -51,64 +46,41 @@ pub(super) fn timeline(buf: &mut Buffer, area: Rect, past: &Past, view: &View) {
         cells[mark] = if mark < here { "╋" } else { "┼" };
     }
     let Some((before, after)) = cells.split_at_checked(here).filter(|(_, after)| !after.is_empty()) else { return };
-    let spans = [
-        Span::raw(" "),
-        Span::styled(before.concat(), theme.key),
-        Span::styled("●", theme.strong),
-        Span::styled(after[1..].concat(), theme.dim),
-        Span::raw("  "),
-        Span::styled(last, theme.dim),
-    ];
-    widgets::lines(buf, area, [Line::from(spans.to_vec())]);
+    let (before, after) = (Span::styled(before.concat(), theme.key), Span::styled(after[1..].concat(), theme.dim));
+    widgets::line(
+        buf,
+        area,
+        line![" ", before, Span::styled("●", theme.strong), after, "  ", Span::styled(last, theme.dim)],
+    );
 }
 
-pub(super) fn hints(buf: &mut Buffer, area: Rect, past: &Past, view: &View) {
-    let theme = &view.theme;
-    let (mut spans, mut used) = (vec![Span::raw(" ")], 1);
-    for row in PAST {
-        let label = match row.wind {
-            Wind::Play if past.playing => "pause",
-            _ if past.live => row.label,
-            _ => row.alone,
-        };
-        let key = row.keys[0].to_string();
-        used += prose::width(&key) + prose::width(label) + 3;
-        if used > usize::from(area.width) {
-            break;
-        }
-        spans.extend([Span::styled(key, theme.key), Span::raw(format!(" {label}  "))]);
-    }
-    widgets::lines(buf, area, [Line::from(spans)]);
+pub(super) fn hints(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme) {
+    let all = PAST.iter().map(|row| match row.wind {
+        Wind::Play if past.playing => hints::hint(row.keys[0], "pause", theme),
+        Wind::Leave if !past.live => hints::hint(row.keys[0], "leave", theme),
+        _ => hints::hint(row.keys[0], row.label, theme),
+    });
+    widgets::line(buf, area, hints::fitting(all, usize::from(area.width)));
 }
 
-/// Keys that do the same.
-#[derive(Debug)]
-pub struct PastRow {
+/// Keys that make the same move.
+pub(super) struct PastRow {
     /// The keys, the first one shown.
     pub keys: &'static [Key],
-    /// What it does in a running lab, in a word or two.
+    /// One or two words for the hint line.
     pub label: &'static str,
-    /// The same in a recording.
-    pub alone: &'static str,
     /// One sentence.
     pub help: &'static str,
-    /// The move.
-    pub wind: Wind,
+    wind: Wind,
 }
 
 const fn row(keys: &'static [Key], label: &'static str, help: &'static str, wind: Wind) -> PastRow {
-    PastRow { keys, label, alone: label, help, wind }
+    PastRow { keys, label, help, wind }
 }
 
 /// All rows, in the order of the hint line.
-pub const PAST: &[PastRow] = &[
-    PastRow {
-        keys: &[C('t'), Key::Esc],
-        label: "back to now",
-        alone: "leave",
-        help: "back to now; a recording is left (`q` too)",
-        wind: Wind::Leave,
-    },
+pub(super) const PAST: &[PastRow] = &[
+    row(&[C('t'), Key::Esc], "back to now", "back to now; a recording is left (`q` too)", Wind::Leave),
     row(&[C(' ')], "play", "time goes on, or stands", Wind::Play),
     row(&[Key::Left], "5 s back", "five seconds back", Wind::By(-5)),
     row(&[Key::Right], "on", "five seconds on", Wind::By(5)),
@@ -132,11 +104,11 @@ pub const PAST: &[PastRow] = &[
 const FOR_ACTS: [Key; 3] = [C('F'), C('i'), C(':')];
 
 /// The keys of a row of the main table that work in the past as ever; none where the row acts.
-pub fn as_ever(row: &Row, live: bool) -> Vec<Key> {
+pub(super) fn as_ever(row: &Row, live: bool) -> Vec<Key> {
     let looks = match row.does {
         Does::Look(_) => true,
-        Does::Send(_) => matches!(row.group, Group::Look | Group::Lab),
-        Does::Open(_) => matches!(row.group, Group::Node | Group::Lesson | Group::Look | Group::Lab),
+        Does::Send(_) => matches!(row.group, Group::Looking | Group::Lab),
+        Does::Open(_) => matches!(row.group, Group::Node | Group::Lesson | Group::Looking | Group::Lab),
         Does::Act(_) => false,
     };
     row.keys.iter().copied().filter(|key| looks && !FOR_ACTS.contains(key) && wind(*key, live).is_none()).collect()

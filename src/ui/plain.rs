@@ -2,7 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::style::{Color, Modifier};
+use ratatui::style::{Color, Style};
 
 use crate::model::basics::text::is_risky;
 use crate::ui::theme::Glyphs;
@@ -107,13 +107,5 @@ pub(super) fn without_colour(buf: &mut Buffer) {
 }
 
 pub(super) fn greyed(buf: &mut Buffer, area: Rect, colour: Color) {
-    for y in area.top()..area.bottom() {
-        for x in area.left()..area.right() {
-            if let Some(cell) = buf.cell_mut((x, y)) {
-                cell.fg = colour;
-                cell.modifier.remove(Modifier::BOLD);
-                cell.modifier.insert(Modifier::DIM);
-            }
-        }
-    }
+    buf.set_style(area, Style::new().fg(colour).not_bold().dim());
 }

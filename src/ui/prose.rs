@@ -9,6 +9,11 @@ pub(crate) fn width(text: &str) -> usize {
     text.width()
 }
 
+/// Columns that spans take.
+pub(super) fn width_of(spans: &[Span<'_>]) -> usize {
+    spans.iter().map(Span::width).sum()
+}
+
 /// The text, or its beginning and `…` where it is too wide.
 pub(crate) fn clip(text: &str, max: usize) -> String {
     if text.width() <= max {
@@ -17,10 +22,25 @@ pub(crate) fn clip(text: &str, max: usize) -> String {
     if max == 0 {
         return String::new();
     }
-    let mut kept = head(text, max - 1).to_owned();
-    kept.truncate(kept.trim_end().len());
-    kept.push('…');
-    kept
+    [head(text, max - 1).trim_end(), "…"].concat()
+}
+
+/// A line of one style, clipped.
+pub(super) fn clipped(text: &str, style: Style, max: usize) -> Line<'static> {
+    Line::styled(clip(text, max), style)
+}
+
+/// The first of these texts that is not too wide.
+pub(super) fn first_fitting<T: AsRef<str>>(texts: impl IntoIterator<Item = T>, max: usize) -> Option<T> {
+    texts.into_iter().find(|text| width(text.as_ref()) <= max)
+}
+
+/// Keeps the first `most` lines, which must be one at least; the last one says if others are left out.
+pub(super) fn keep_lines(lines: &mut Vec<Line<'static>>, most: usize, width: usize) {
+    if lines.len() > most {
+        lines.truncate(most);
+        goes_on(&mut lines[most - 1], width);
+    }
 }
 
 /// Ends a line in `…`: there is no room for the lines after it.
@@ -49,6 +69,16 @@ pub(crate) fn tail(text: &str, max: usize) -> &str {
 /// Wraps text of one style.
 pub(crate) fn wrap(text: &str, style: Style, max: usize) -> Vec<Line<'static>> {
     wrap_spans(&[Span::styled(text, style)], max, 0)
+}
+
+/// Wraps text that has no style.
+pub(super) fn wrap_plain(text: &str, max: usize) -> Vec<String> {
+    wrap(text, Style::new(), max).iter().map(ToString::to_string).collect()
+}
+
+/// The words of a text, with one blank between them.
+pub(super) fn in_one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// Wraps at blanks, so that a word of several styles stays together, and indents the wrapped lines. Line feeds break, too.

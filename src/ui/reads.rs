@@ -2,18 +2,16 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use crate::model::work::readers::{Readers, Tally};
 use crate::model::{Model, Node, NodeName};
+use crate::ui::charts::{EIGHTHS, WINDOW_US};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
-use crate::ui::widgets::{self, Cell};
-use crate::ui::{figures, prose};
-
-const BARS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
-const WINDOW_US: u64 = 60_000_000;
+use crate::ui::{figures, prose, widgets};
 
 pub(super) fn title(model: Model) -> String {
     let clients = model.readers.plan.as_ref().map_or(0, |plan| plan.clients);
@@ -23,8 +21,7 @@ pub(super) fn title(model: Model) -> String {
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let Some(plan) = &model.readers.plan else {
-        widgets::hollow(buf, inner, "No client reads. `readers 4 from standbys` starts four.", theme);
-        return;
+        return widgets::hollow(buf, inner, "No client reads. `readers 4 from standbys` starts four.", theme);
     };
     let inner = widgets::inset(inner, 1);
     let width = usize::from(inner.width);
@@ -33,66 +30,51 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let took = model.readers.pulse.p50_us.map_or(String::new(), |us| format!(" · p50 {}", figures::micros(us)));
     let head = [
         Span::styled(figures::per_second(model.readers.per_second()), theme.strong),
-        Span::styled(format!(" {from} ({}){took}", plan.route), theme.dim),
+        span!(theme.dim; " {from} ({}){took}", plan.route),
     ];
     let mut top = prose::wrap_spans(&head, width, 0);
     if let Some(why) = &model.readers.pulse.trouble {
         let is_of = |node: &&Node| why.starts_with(&format!("{}: ", node.name)) && model.is_starting(node);
         let starting = model.nodes.iter().find(is_of).map(|node| format!("{} is starting", node.name));
         let text = format!("▲ {}", starting.as_ref().unwrap_or(why));
-        top.push(Line::styled(prose::clip(&text, width), theme.warn));
+        top.push(prose::clipped(&text, theme.warn, width));
     }
-    let used = top.len() as u16;
-    widgets::lines(buf, inner, top);
-    let rest = widgets::below(inner, used);
-    let rows = table(buf, rest, model, view);
-    let rest = widgets::below(rest, rows);
-    if rest.height > 0 {
-        widgets::lines(buf, rest, [minute(&model.readers, model.shared.now.0, width, theme)]);
-    }
+    let rest = widgets::lines(buf, inner, top);
+    let rest = table(buf, rest, model, view);
+    widgets::line(buf, rest, minute(&model.readers, model.shared.now.0, width, theme));
 }
 
-/// Widths of what `figures_of` gives; the last column is left out in a narrow panel.
-const WIDTHS: [u16; 6] = [7, 5, 5, 7, 5, 12];
-const NAME: u16 = 5;
-const HEADS: [&str; 6] = ["reads", "stale", "lacks", "oldest", "back", "99% see it"];
+/// The last column is left out in a narrow panel.
+const WIDTHS: [u16; 7] = [5, 7, 5, 5, 7, 5, 12];
+const HEADS: [&str; 7] = ["", "reads", "stale", "lacks", "oldest", "back", "99% see it"];
 
-/// A row for each server below the heads of the columns; returns the rows used.
-fn table(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> u16 {
-    let theme = &view.theme;
-    if area.height == 0 {
-        return 0;
+/// A row for each server below the heads of the columns; returns the area below them.
+fn table(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Rect {
+    let (theme, nodes) = (&view.theme, &model.readers.nodes);
+    let widths = if area.width >= 52 { &WIDTHS } else { &WIDTHS[..6] };
+    widgets::row(buf, area, &widgets::cells(widths, 1, HEADS.map(|head| Span::styled(head, theme.dim))));
+    let body = widgets::below(area, 1);
+    let first = view.scrolled(Panel::Reads).min(nodes.len().saturating_sub(body.height.into()));
+    for ((name, tally), row) in nodes.iter().skip(first).zip(body.rows()) {
+        widgets::row(buf, row, &widgets::cells(widths, 1, row_of(name, tally, theme)));
     }
-    let columns = if area.width >= 52 { 6 } else { 5 };
-    let mut draw = |y: u16, name: &str, figures: [(String, Style); 6]| {
-        let cells =
-            figures.iter().zip(WIDTHS).take(columns).map(|((text, style), width)| Cell::right(width, text, *style));
-        let cells: Vec<Cell<'_>> = std::iter::once(Cell::new(NAME, name, theme.strong)).chain(cells).collect();
-        widgets::row(buf, area, y, &cells);
-    };
-    draw(area.y, "", HEADS.map(|head| (head.to_owned(), theme.dim)));
-    let nodes = &model.readers.nodes;
-    let room = usize::from(area.height - 1);
-    let first = view.scrolled(Panel::Reads).min(nodes.len().saturating_sub(room));
-    for ((name, tally), y) in nodes.iter().skip(first).take(room).zip(area.y + 1..) {
-        draw(y, name.as_str(), figures_of(tally, theme));
-    }
-    1 + nodes.len().min(room) as u16
+    widgets::below(body, nodes.len() as u16)
 }
 
-fn figures_of(tally: &Tally, theme: &Theme) -> [(String, Style); 6] {
+fn row_of<'a>(name: &'a NodeName, tally: &Tally, theme: &Theme) -> [Span<'a>; 7] {
     let dash = || "–".to_owned();
     let is = |some: bool, style: Style| if some { style } else { theme.dim };
     let stale = is(tally.stale > 0, theme.warn);
     let if_stale = |text: String| if tally.stale > 0 { text } else { dash() };
     let shown = |us| if us == 0 { "at once".to_owned() } else { format!("in ≤{}", figures::micros(us)) };
     [
-        (figures::count(tally.reads), Style::new()),
-        (tally.stale_of_100().map_or_else(dash, of_100), stale),
-        (if_stale(figures::count(tally.most)), stale),
-        (if_stale(figures::micros(tally.oldest_us)), stale),
-        (figures::count(tally.back), is(tally.back > 0, theme.bad)),
-        (tally.shown_after(99).map_or_else(dash, shown), Style::new()),
+        Span::styled(name.as_str(), theme.strong),
+        Span::raw(figures::count(tally.reads)),
+        Span::styled(tally.stale_of_100().map_or_else(dash, of_100), stale),
+        Span::styled(if_stale(figures::count(tally.most)), stale),
+        Span::styled(if_stale(figures::micros(tally.oldest_us)), stale),
+        Span::styled(figures::count(tally.back), is(tally.back > 0, theme.bad)),
+        Span::raw(tally.shown_after(99).map_or_else(dash, shown)),
     ]
 }
 
@@ -120,10 +102,8 @@ fn minute(readers: &Readers, now: u64, width: usize, theme: &Theme) -> Line<'sta
         let column = columns - 1 - (age as usize * (columns - 1) / WINDOW_US as usize);
         sums[column] = (sums[column].0 + reads, sums[column].1 + stale);
     }
-    let height = |(reads, stale): &(u64, u64)| match (*reads, *stale) {
-        (0, _) | (_, 0) => 0,
-        (reads, stale) => (stale * 8).div_ceil(reads).min(8) as usize,
-    };
-    let bars: String = sums.iter().map(|sum| BARS[height(sum)]).collect();
-    Line::from(vec![Span::styled(WORD, theme.dim), Span::styled(bars, theme.warn)])
+    let height =
+        |(reads, stale): &(u64, u64)| if *reads == 0 { 0 } else { (stale * 8).div_ceil(*reads).min(8) as usize };
+    let bars: String = sums.iter().map(|sum| EIGHTHS[height(sum)]).collect();
+    line![Span::styled(WORD, theme.dim), Span::styled(bars, theme.warn)]
 }

@@ -2,6 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
@@ -13,8 +14,7 @@ use crate::ui::place::Place;
 use crate::ui::rows::{self, Spoken};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
-use crate::ui::widgets::{self, Cell};
-use crate::ui::{detection, figures, node_badge, prose};
+use crate::ui::{detection, figures, node_badge, prose, subscriptions, widgets};
 
 /// The bar's pieces, from the beginning of the log to its end.
 const PIECES: [(&str, &str); 5] =
@@ -34,17 +34,16 @@ pub(super) fn render(buf: &mut Buffer, place: &Place, model: Model, view: &View)
     let inner = widgets::panel(buf, place.area, title(model, &rungs), view.focus == Panel::Replication, theme);
     // Below the standbys, the subscriptions between groups.
     let ladder = if rungs.is_empty() { 0 } else { 1 + 2 * rungs.len() as u16 };
-    let table = crate::ui::subscriptions::lines(model).min(inner.height.saturating_sub(ladder));
+    let table = subscriptions::lines(model).min(inner.height.saturating_sub(ladder));
     let at = Rect { y: inner.y + ladder.min(inner.height - table), height: table, ..inner };
     let inner = Rect { height: at.y - inner.y, ..inner };
     if table > 1 {
-        crate::ui::subscriptions::table(buf, at, model, theme);
-    }
-    if rungs.is_empty() && table > 1 {
-        return;
+        subscriptions::table(buf, at, model, theme);
     }
     if rungs.is_empty() {
-        widgets::hollow(buf, inner, "No standby follows anything. Press a to add one.", theme);
+        if table <= 1 {
+            widgets::hollow(buf, inner, "No standby follows anything. Press a to add one.", theme);
+        }
         return;
     }
     let columns = Columns::of(inner.width, &rungs, model);
@@ -58,22 +57,19 @@ pub(super) fn render(buf: &mut Buffer, place: &Place, model: Model, view: &View)
     let each = if whole { usize::from(WHOLE) } else { 1 + usize::from(deep) };
     let spoken = Spoken::of(model);
     let is_spoken_of = |rung: &Rung| spoken.has(rung.name.as_str());
-    let (shown, left) = rows::fitting(&rungs, (body.height, each), view.scrolled(Panel::Replication), is_spoken_of);
-    rows::more(buf, body, left, theme);
     let span = span(&rungs);
-    for (rung, y) in shown.into_iter().zip((body.y..body.bottom()).step_by(each)) {
-        columns.rung(buf, body, y, rung, span, model, theme);
+    for (rung, row) in rows::fit(buf, body, &rungs, (each, view.scrolled(Panel::Replication)), is_spoken_of, theme) {
+        columns.rung(buf, row, rung, span, model, theme);
+        let under = |indent, margin| Rect::new(row.x + indent, row.y + 1, row.width.saturating_sub(margin), 1);
         if whole {
-            let at = Rect { x: body.x + 4, y: y + 1, width: body.width.saturating_sub(4), height: WHOLE - 2 };
-            let at = at.intersection(body);
-            widgets::lines(buf, at, step_lines(rung, theme).into_iter().take(usize::from(at.height)));
+            widgets::lines(buf, Rect { height: WHOLE - 2, ..under(4, 4) }.intersection(body), step_lines(rung, theme));
         } else if deep && columns.bar == 0 {
-            let bar = Rect { x: body.x + 2, y: y + 1, width: body.width.saturating_sub(4), height: 1 };
-            widgets::lines(buf, bar, [bar_line(rung, bar.width, span, theme)]);
+            let at = under(2, 4);
+            widgets::line(buf, at, bar_line(rung, at.width, span, theme));
         } else if deep {
-            let at = Rect { x: body.x + 2, y: y + 1, width: body.width.saturating_sub(2), height: 1 };
+            let at = under(2, 2);
             let line = trouble_line(model, &rung.name, at.width, theme);
-            widgets::lines(buf, at, [line.unwrap_or_else(|| steps_line(rung, at.width, theme))]);
+            widgets::line(buf, at, line.unwrap_or_else(|| steps_line(rung, at.width, theme)));
         }
     }
     if place.area.width < 80 {
@@ -86,7 +82,7 @@ pub(super) fn render(buf: &mut Buffer, place: &Place, model: Model, view: &View)
             widgets::corner(buf, place.area, legend(theme, &[0, 3]));
         }
         if rungs.len() * each < usize::from(body.height) {
-            let free = Rect { y: body.bottom().saturating_sub(1), height: 1, ..body };
+            let free = widgets::last_row(body);
             let countdowns = detection::line(&model.countdowns(), usize::from(free.width));
             let silent = (!countdowns.is_empty()).then(|| Line::styled(countdowns, theme.warn));
             let danger = || model.slots().iter().filter(|s| s.fresh).find_map(|s| slot_line(s, free.width, theme));
@@ -106,7 +102,7 @@ fn trouble_line(model: Model, standby: &NodeName, width: u16, theme: &Theme) -> 
     let upstream = model.node(node.upstream.as_ref()?).filter(|up| up.answers())?;
     if model.impostors_that_count(upstream).iter().any(|row| row.name.eq_ignore_ascii_case(standby.as_str())) {
         let text = format!("another connection is called {standby} too: which one confirms a commit isn't known");
-        return Some(Line::styled(prose::clip(&text, usize::from(width)), theme.warn));
+        return Some(prose::clipped(&text, theme.warn, usize::from(width)));
     }
     slot_line(&model.slot_of(node)?, width, theme)
 }
@@ -121,11 +117,11 @@ fn slot_line(slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'static>> {
         _ => return None,
     };
     let style = if status == WalStatus::Lost { theme.bad } else { theme.warn };
-    Some(Line::styled(prose::clip(&text, usize::from(width)), style))
+    Some(prose::clipped(&text, style, usize::from(width)))
 }
 
 /// The upstreams: first the server that the clients write to, if it has standbys. The rows of the others' standbys name them again.
-fn title(model: Model, rungs: &[Rung]) -> Line<'static> {
+fn title(model: Model, rungs: &[Rung]) -> String {
     let upstreams = || rungs.iter().filter_map(|r| r.upstream.as_ref());
     let mut from: Vec<&str> = Vec::new();
     for upstream in model.serving().into_iter().filter(|n| upstreams().any(|u| u == *n)).chain(upstreams()) {
@@ -133,7 +129,7 @@ fn title(model: Model, rungs: &[Rung]) -> Line<'static> {
             from.push(upstream.as_str());
         }
     }
-    Line::from(if from.is_empty() { "Replication".to_owned() } else { format!("Replication from {}", from.join(", ")) })
+    if from.is_empty() { "Replication".to_owned() } else { format!("Replication from {}", from.join(", ")) }
 }
 
 /// The standby's name; with its upstream, which all figures compare it with, where that isn't the server that the clients write to.
@@ -145,19 +141,17 @@ fn row_name(rung: &Rung, model: Model) -> String {
 }
 
 fn legend(theme: &Theme, pieces: &[usize]) -> Line<'static> {
-    let all: Vec<_> = PIECES.iter().zip(theme.steps).collect();
-    let spans = pieces.iter().map(|n| all[*n]).enumerate().flat_map(|(i, ((glyph, word), style))| {
-        let gap = if i > 0 { " " } else { "" };
-        [Span::raw(gap), Span::styled(*glyph, style), Span::styled(format!(" {word}"), theme.dim)]
-    });
-    Line::from(spans.collect::<Vec<_>>())
+    let piece = |n: &usize| {
+        let (glyph, word) = PIECES[*n];
+        [Span::raw(" "), Span::styled(glyph, theme.steps[*n]), span!(theme.dim; " {word}")]
+    };
+    pieces.iter().flat_map(piece).skip(1).collect()
 }
 
 /// Bytes that the bar's last three quarters stand for.
 fn span(rungs: &[Rung]) -> u64 {
-    let most =
-        rungs.iter().flat_map(|r| r.steps.iter().flatten().filter_map(|s| Some(r.wal?.bytes_ahead_of(*s)))).max();
-    most.unwrap_or(0).max(SMALLEST_SPAN)
+    let gaps = rungs.iter().flat_map(|r| r.steps.iter().flatten().filter_map(|s| Some(r.wal?.bytes_ahead_of(*s))));
+    gaps.fold(SMALLEST_SPAN, u64::max)
 }
 
 /// Widths; 0 where a column has no room.
@@ -192,57 +186,37 @@ impl Columns {
         c
     }
 
-    fn used(&self) -> u16 {
+    fn widths(&self) -> [u16; 6] {
         [self.name, self.state, self.sync, self.bar, self.behind, self.lag]
-            .iter()
-            .map(|w| w + u16::from(*w > 0))
-            .sum::<u16>()
-            - 1
+    }
+
+    fn used(&self) -> u16 {
+        self.widths().iter().map(|w| w + u16::from(*w > 0)).sum::<u16>() - 1
     }
 
     fn head(&self, buf: &mut Buffer, area: Rect, theme: &Theme) {
-        let dim = theme.dim;
-        let bar = prose::clip("sent ▸ write ▸ flush ▸ replay", usize::from(self.bar));
-        widgets::row(
-            buf,
-            area,
-            area.y,
-            &[
-                Cell::new(self.name, if self.name < 7 { "node" } else { "standby" }, dim),
-                Cell::new(self.state, "state", dim),
-                Cell::new(self.sync, "sync", dim),
-                Cell::new(self.bar, &bar, dim),
-                Cell::right(self.behind, "behind", dim),
-                Cell::right(self.lag, "time", dim),
-            ],
-        );
+        let name = if self.name < 7 { "node" } else { "standby" };
+        let heads = [name, "state", "sync", "sent ▸ write ▸ flush ▸ replay", "behind", "time"];
+        widgets::row(buf, area, &widgets::cells(&self.widths(), 4, heads.map(|head| Span::styled(head, theme.dim))));
     }
 
-    #[expect(clippy::too_many_arguments, reason = "one row's parts")]
-    fn rung(&self, buf: &mut Buffer, area: Rect, y: u16, rung: &Rung, span: u64, model: Model, theme: &Theme) {
-        let face = model.node(&rung.name).map(|n| node_badge::of(model, n, theme));
-        let name = format!("{} {}", face.as_ref().map_or("?", |f| f.glyph), row_name(rung, model));
-        let (state, style) = state(rung, self.state, theme);
-        let value = if fresh(rung) { Style::new() } else { theme.dim };
-        let (behind, lag) = (behind(rung), lag(rung));
-        let sync = sync(rung, theme, value);
-        widgets::row(
-            buf,
-            area,
-            y,
-            &[
-                Cell::new(self.name, &name, face.map_or(value, |f| f.style)),
-                Cell::new(self.state, &state, style),
-                Cell::new(self.sync, sync.0, sync.1),
-                Cell::new(self.bar, "", value),
-                Cell::right(self.behind, &behind, value),
-                Cell::right(self.lag, &lag, value),
-            ],
-        );
+    fn rung(&self, buf: &mut Buffer, row: Rect, rung: &Rung, span: u64, model: Model, theme: &Theme) {
+        let value = value_style(rung, theme);
+        let face = model.node(&rung.name).map(|node| node_badge::of(model, node, theme));
+        let (glyph, style) = face.map_or(("?", value), |face| (face.glyph, face.style));
+        let lag = if rung.idle { "idle".to_owned() } else { rung.lag_us.map_or_else(|| "?".to_owned(), lag) };
+        let texts = [
+            span!(style; "{glyph} {}", row_name(rung, model)),
+            state(rung, self.state, theme),
+            sync(rung, theme),
+            Span::raw(""),
+            Span::styled(rung.behind.map_or_else(|| "?".to_owned(), figures::bytes), value),
+            Span::styled(lag, value),
+        ];
+        widgets::row(buf, row, &widgets::cells(&self.widths(), 4, texts));
         if self.bar > 0 {
-            let x = area.x + self.name + self.state + self.sync + 3;
-            let at = Rect { x, y, width: self.bar, height: 1 };
-            widgets::lines(buf, at, [bar_line(rung, self.bar, span, theme)]);
+            let at = Rect { x: row.x + self.name + self.state + self.sync + 3, width: self.bar, ..row };
+            widgets::line(buf, at, bar_line(rung, self.bar, span, theme));
         }
     }
 }
@@ -251,40 +225,35 @@ fn fresh(rung: &Rung) -> bool {
     matches!(rung.link, Link::Connected(_))
 }
 
-fn state(rung: &Rung, width: u16, theme: &Theme) -> (String, Style) {
+/// Old figures are dim.
+fn value_style(rung: &Rung, theme: &Theme) -> Style {
+    if fresh(rung) { Style::new() } else { theme.dim }
+}
+
+fn state(rung: &Rung, width: u16, theme: &Theme) -> Span<'static> {
     match &rung.link {
-        Link::Connected(Stream::Streaming) => ("streaming".to_owned(), theme.good),
-        Link::Connected(state) => (state.word().to_owned(), theme.info),
+        Link::Connected(Stream::Streaming) => Span::styled("streaming", theme.good),
+        Link::Connected(state) => Span::styled(state.word(), theme.info),
         Link::LastKnown { ms, .. } => {
             let heard = format!("heard {} ago", figures::lasted(*ms));
-            let last = format!("last {heard}");
-            (if prose::width(&last) <= usize::from(width) { last } else { heard }, theme.warn)
+            Span::styled(prose::first_fitting([format!("last {heard}")], width.into()).unwrap_or(heard), theme.warn)
         }
-        Link::Disconnected => ("disconnected".to_owned(), theme.bad),
-        Link::Forked => ("can't follow".to_owned(), theme.bad),
-        Link::Unseen => ("not seen yet".to_owned(), theme.dim),
+        Link::Disconnected => Span::styled("disconnected", theme.bad),
+        Link::Forked => Span::styled("can't follow", theme.bad),
+        Link::Unseen => Span::styled("not seen yet", theme.dim),
     }
 }
 
-fn sync(rung: &Rung, theme: &Theme, stale: Style) -> (&'static str, Style) {
+fn sync(rung: &Rung, theme: &Theme) -> Span<'static> {
     match rung.sync_state {
-        None => ("–", theme.dim),
-        Some(part) if !fresh(rung) => (part.word(), stale),
-        Some(part @ (SyncState::Sync | SyncState::Quorum)) => (part.word(), theme.strong),
-        Some(part) => (part.word(), Style::new()),
+        None => Span::styled("–", theme.dim),
+        Some(part @ (SyncState::Sync | SyncState::Quorum)) if fresh(rung) => Span::styled(part.word(), theme.strong),
+        Some(part) => Span::styled(part.word(), value_style(rung, theme)),
     }
 }
 
-fn behind(rung: &Rung) -> String {
-    rung.behind.map_or_else(|| "?".to_owned(), figures::bytes)
-}
-
-fn lag(rung: &Rung) -> String {
-    match rung.lag_us {
-        _ if rung.idle => "idle".to_owned(),
-        Some(us) => figures::micros(us.max(0).unsigned_abs()),
-        None => "?".to_owned(),
-    }
+fn lag(us: i64) -> String {
+    figures::micros(us.max(0).unsigned_abs())
 }
 
 fn bar_line(rung: &Rung, width: u16, span: u64, theme: &Theme) -> Line<'static> {
@@ -294,7 +263,7 @@ fn bar_line(rung: &Rung, width: u16, span: u64, theme: &Theme) -> Line<'static> 
             Link::Unseen => "nothing known",
             _ => "nothing to compare with",
         };
-        return Line::styled(prose::clip(why, usize::from(width)), theme.dim);
+        return prose::clipped(why, theme.dim, usize::from(width));
     };
     let width = u64::from(width);
     let reach =
@@ -314,23 +283,19 @@ fn bar_line(rung: &Rung, width: u16, span: u64, theme: &Theme) -> Line<'static> 
 
 /// The position of each step, and how far it is behind in bytes and time: PostgreSQL has no time for what was sent.
 fn step_lines(rung: &Rung, theme: &Theme) -> Vec<Line<'static>> {
-    let value = if fresh(rung) { Style::new() } else { theme.dim };
+    let value = value_style(rung, theme);
     let lags = [None, rung.lags_us[0], rung.lags_us[1], rung.lag_us];
-    let line = |((word, lsn), lag): ((&str, Option<Lsn>), Option<i64>)| {
-        let at = lsn.map_or_else(|| "–".to_owned(), |lsn| lsn.to_string());
+    let line = |((word, lsn), lag_us): ((&str, Option<Lsn>), Option<i64>)| {
         let behind = lsn.zip(rung.wal).map(|(lsn, wal)| figures::bytes(wal.bytes_ahead_of(lsn)));
-        let time = lag.map(|us| figures::micros(us.max(0).unsigned_abs()));
-        let [behind, time] = [behind, time].map(|text| text.unwrap_or_else(|| "–".to_owned()));
-        Line::from(vec![
-            Span::styled(format!("{word:<8}"), theme.dim),
-            Span::styled(format!("{at:<14} {behind:>10} behind {time:>10}"), value),
-        ])
+        let known = [lsn.map(|lsn| lsn.to_string()), behind, lag_us.map(lag)];
+        let [at, behind, time] = known.map(|text| text.unwrap_or_else(|| "–".to_owned()));
+        line![span!(theme.dim; "{word:<8}"), span!(value; "{at:<14} {behind:>10} behind {time:>10}")]
     };
     STEPS.into_iter().zip(rung.steps).zip(lags).map(line).collect()
 }
 
 fn steps_line(rung: &Rung, width: u16, theme: &Theme) -> Line<'static> {
-    let value = if fresh(rung) { Style::new() } else { theme.dim };
+    let value = value_style(rung, theme);
     let long = width >= 112;
     let lead = if rung.wal.is_some() { "behind: " } else { "at: " };
     let mut spans = vec![Span::styled(if long { "" } else { lead }, theme.dim)];
@@ -343,7 +308,7 @@ fn steps_line(rung: &Rung, width: u16, theme: &Theme) -> Line<'static> {
             Some((lsn, wal)) if long => format!("{lsn} (−{})", figures::bytes(wal.bytes_ahead_of(lsn))),
             Some((lsn, wal)) => figures::bytes(wal.bytes_ahead_of(lsn)),
         };
-        spans.push(Span::styled(format!("{word} "), theme.dim));
+        spans.push(span!(theme.dim; "{word} "));
         spans.push(Span::styled(text, value));
     }
     Line::from(spans)

@@ -28,7 +28,6 @@ impl Spoken {
         Self(words)
     }
 
-    /// Whether it speaks of this.
     pub fn has(&self, name: &str) -> bool {
         self.0.contains(name)
     }
@@ -39,31 +38,28 @@ fn words_of(text: &str) -> BTreeSet<String> {
     words.filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
-/// The rows shown in so many lines, and how many come after them. Where all fit, they keep their order.
-pub(super) fn fitting<T>(
-    rows: &[T],
-    (lines, each): (u16, usize),
-    scrolled: usize,
+/// The items shown in an area, with `each` lines for one and so many `scrolled` away; each with its first line. Where all fit, they keep their
+/// order. Else the last line says "▼ 3 more".
+pub(super) fn fit<'a, T>(
+    buf: &mut Buffer,
+    area: Rect,
+    items: &'a [T],
+    (each, scrolled): (usize, usize),
     is_spoken_of: impl Fn(&T) -> bool,
-) -> (Vec<&T>, usize) {
-    let all = usize::from(lines) / each;
-    if rows.len() <= all {
-        return (rows.iter().collect(), 0);
+    theme: &Theme,
+) -> Vec<(&'a T, Rect)> {
+    let (rows, all) = (area.rows().step_by(each), usize::from(area.height) / each);
+    if items.len() <= all {
+        return items.iter().zip(rows).collect();
     }
-    let (spoken, others): (Vec<&T>, Vec<&T>) = rows.iter().partition(|row| is_spoken_of(row));
-    let first = scrolled.min(rows.len() - all);
-    let last_page = first + all >= rows.len();
+    let (spoken, others): (Vec<&T>, Vec<&T>) = items.iter().partition(|item| is_spoken_of(item));
+    let first = scrolled.min(items.len() - all);
+    let last_page = first + all >= items.len();
     // The line that says how many are left takes the place of a row, unless there is only one.
-    let room = if last_page { all } else { (usize::from(lines).saturating_sub(1) / each).max(1) };
-    let shown: Vec<&T> = spoken.into_iter().chain(others).skip(first).take(room).collect();
-    let left = rows.len() - first - shown.len();
-    (shown, left)
-}
-
-/// "▼ 3 more" in the last line, if rows are left and the line is free.
-pub(super) fn more(buf: &mut Buffer, area: Rect, left: usize, theme: &Theme) {
+    let room = if last_page { all } else { (usize::from(area.height).saturating_sub(1) / each).max(1) };
+    let left = items.len().saturating_sub(first + room);
     if left > 0 && area.height > 1 {
-        let last = Rect { y: area.bottom() - 1, height: 1, ..area };
-        widgets::lines(buf, last, [Line::styled(format!("▼ {left} more"), theme.key)]);
+        widgets::line(buf, widgets::last_row(area), Line::styled(format!("▼ {left} more"), theme.key));
     }
+    spoken.into_iter().chain(others).skip(first).take(room).zip(rows).collect()
 }

@@ -21,18 +21,15 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let slots = model.slots();
     let list = Rect { height: inner.height.saturating_sub(1), ..inner };
     if slots.is_empty() {
-        widgets::lines(buf, inner, [Line::styled("No slot keeps any WAL.", theme.dim)]);
+        widgets::line(buf, inner, Line::styled("No slot keeps any WAL.", theme.dim));
     }
     let columns = Columns::of(inner.width, &slots, model);
     let spoken = Spoken::of(model);
     let is_spoken_of = |slot: &Slot| spoken.has(&slot.row.name);
-    let (shown, left) = rows::fitting(&slots, (list.height, 1), view.scrolled(Panel::Slots), is_spoken_of);
-    rows::more(buf, list, left, theme);
-    for (slot, y) in shown.into_iter().zip(list.y..list.bottom()) {
-        columns.row(buf, inner, y, (slot, &slot_name(slot, model)), theme);
+    for (slot, row) in rows::fit(buf, list, &slots, (1, view.scrolled(Panel::Slots)), is_spoken_of, theme) {
+        columns.row(buf, row, slot, model, theme);
     }
-    let foot = Rect { y: inner.bottom().saturating_sub(1), height: 1.min(inner.height), ..inner };
-    widgets::lines(buf, foot, [disk(model, usize::from(inner.width), theme)]);
+    widgets::line(buf, widgets::last_row(inner), disk(model, usize::from(inner.width), theme));
 }
 
 /// Widths; 0 where a column has no room.
@@ -55,44 +52,35 @@ impl Columns {
         columns
     }
 
-    fn row(&self, buf: &mut Buffer, area: Rect, y: u16, (slot, name): (&Slot, &str), theme: &Theme) {
+    fn row(&self, buf: &mut Buffer, row: Rect, slot: &Slot, model: Model, theme: &Theme) {
         let (glyph, style) = status_looks(slot, theme);
         let word = match slot.row.copy {
             Some(true) => "ready copy",
             Some(false) => "copying",
             None => slot.row.wal_status.map_or("empty", WalStatus::word),
         };
-        let status = format!("{glyph} {word}");
         let kept = slot.kept().map_or_else(|| "–".to_owned(), figures::bytes);
         let limit = slot.limit.map_or_else(|| "no limit".to_owned(), |l| format!("of {}", figures::bytes(l)));
         let value = if slot.fresh { Style::new() } else { theme.dim };
-        widgets::row(
-            buf,
-            area,
-            y,
-            &[
-                Cell::new(self.name, name, value),
-                Cell::new(self.status, &status, style),
-                Cell::right(self.kept, &kept, value),
-                Cell::new(self.gauge, "", value),
-                Cell::new(self.limit, &limit, theme.dim),
-            ],
-        );
+        let cells = [
+            Cell::new(self.name, slot_name(slot, model), value),
+            Cell::new(self.status, format!("{glyph} {word}"), style),
+            Cell::right(self.kept, kept, value),
+            Cell::new(self.gauge, "", value),
+            Cell::new(self.limit, limit, theme.dim),
+        ];
+        widgets::row(buf, row, &cells);
         if self.gauge > 0 {
-            let x = area.x + self.name + self.status + self.kept + 3;
-            let at = Rect { x, y, width: self.gauge, height: 1 };
-            widgets::lines(buf, at, [gauge(slot, self.gauge, style, theme)]);
+            let at = Rect { x: row.x + self.name + self.status + self.kept + 3, width: self.gauge, ..row };
+            widgets::line(buf, at, gauge(slot, self.gauge, style, theme));
         }
     }
 }
 
 /// The slot's name, which is its standby's; and the server it is on, if that isn't the primary.
 fn slot_name(slot: &Slot, model: Model) -> String {
-    if model.primary.as_ref() == Some(&slot.on) {
-        slot.row.name.clone()
-    } else {
-        format!("{}@{}", slot.row.name, slot.on)
-    }
+    let name = &slot.row.name;
+    if model.primary.as_ref() == Some(&slot.on) { name.clone() } else { format!("{name}@{}", slot.on) }
 }
 
 fn status_looks(slot: &Slot, theme: &Theme) -> (&'static str, Style) {
@@ -110,22 +98,17 @@ fn status_looks(slot: &Slot, theme: &Theme) -> (&'static str, Style) {
 fn gauge(slot: &Slot, width: u16, style: Style, theme: &Theme) -> Line<'static> {
     let Some((kept, limit)) = slot.kept().zip(slot.limit) else { return Line::default() };
     let used = (kept.min(limit) * u64::from(width)).div_ceil(limit.max(1)).min(u64::from(width)) as usize;
-    Line::from(vec![
-        Span::styled("█".repeat(used), style),
-        Span::styled("░".repeat(usize::from(width) - used), theme.border),
-    ])
+    Span::styled("█".repeat(used), style) + Span::styled("░".repeat(usize::from(width) - used), theme.border)
 }
 
 fn disk(model: Model, width: usize, theme: &Theme) -> Line<'static> {
-    let free = model
-        .shared
-        .disk_free
-        .map_or_else(|| "free room not known".to_owned(), |n| format!("{} free", figures::bytes(n)));
+    let free = model.shared.disk_free.map(figures::bytes);
+    let free = free.map_or_else(|| "free room not known".to_owned(), |size| format!("{size} free"));
     let floor = match model.shared.disk_floor {
         0 => "no floor".to_owned(),
         floor if model.shared.disk_low => format!("writer held (floor {})", figures::bytes(floor)),
         floor => format!("floor {}", figures::bytes(floor)),
     };
     let style = if model.shared.disk_low { theme.bad } else { theme.dim };
-    Line::styled(prose::clip(&format!("disk: {free}, {floor}"), width), style)
+    prose::clipped(&format!("disk: {free}, {floor}"), style, width)
 }

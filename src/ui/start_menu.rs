@@ -3,15 +3,18 @@
 use ratatui::Frame;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use crate::keys::{Key, KeyInput};
 use crate::model::Lab;
 use crate::model::lab::journal::Tone;
+use crate::ui::prose;
+use crate::ui::theme::Theme;
 use crate::ui::view::View;
 use crate::ui::widgets::{self, Cell};
-use crate::ui::{layout, prose};
+use crate::ui::windows::cursor::moved;
 
 /// Wider lines are hard to follow from one end to the other.
 const WIDEST: u16 = 100;
@@ -85,7 +88,6 @@ pub enum StartIntent {
 impl StartMenu {
     /// What this input means; `size` is the terminal's.
     pub fn key(&mut self, size: (u16, u16), input: &KeyInput) -> Option<StartIntent> {
-        let last = self.entries.len().saturating_sub(1);
         let typed = std::mem::take(&mut self.typed);
         match input {
             KeyInput::Click(_, y) => {
@@ -94,17 +96,15 @@ impl StartMenu {
                     return self.open();
                 }
             }
-            KeyInput::Wheel(up, ..) => {
-                self.picked = if *up { self.picked.saturating_sub(1) } else { (self.picked + 1).min(last) }
-            }
+            KeyInput::Wheel(up, ..) => self.move_by(if *up { -1 } else { 1 }),
             KeyInput::Key(key) => match key {
                 Key::Char(digit @ '0'..='9') => self.type_digit(typed, *digit),
-                Key::Up | Key::BackTab | Key::Char('k') => self.picked = self.picked.saturating_sub(1),
-                Key::Down | Key::Tab | Key::Char('j') => self.picked = (self.picked + 1).min(last),
-                Key::PageUp => self.picked = self.picked.saturating_sub(10),
-                Key::PageDown => self.picked = (self.picked + 10).min(last),
-                Key::Home => self.picked = 0,
-                Key::End => self.picked = last,
+                Key::Up | Key::BackTab | Key::Char('k') => self.move_by(-1),
+                Key::Down | Key::Tab | Key::Char('j') => self.move_by(1),
+                Key::PageUp => self.move_by(-10),
+                Key::PageDown => self.move_by(10),
+                Key::Home => self.move_by(isize::MIN),
+                Key::End => self.move_by(isize::MAX),
                 Key::Enter | Key::Char(' ') => return self.open(),
                 Key::Char('q') | Key::Ctrl('c') => return Some(StartIntent::Quit),
                 Key::Char('?') => return Some(StartIntent::Help),
@@ -125,12 +125,15 @@ impl StartMenu {
         None
     }
 
+    fn move_by(&mut self, by: isize) {
+        self.picked = moved(self.picked, by, self.entries.len());
+    }
+
     /// "08" goes to lesson 8, and so does "8"; to its recording where that comes first.
     fn type_digit(&mut self, typed: String, digit: char) {
-        let number = |text: &str| text.parse::<u32>().ok();
-        let lesson = |wanted: Option<u32>| self.entries.iter().position(|e| e.number == wanted && wanted.is_some());
+        let lesson = |text: &str| text.parse().ok().and_then(|n| self.entries.iter().position(|e| e.number == Some(n)));
         let both = format!("{typed}{digit}");
-        let found = lesson(number(&both)).or_else(|| lesson(number(&digit.to_string())));
+        let found = lesson(&both).or_else(|| lesson(&digit.to_string()));
         self.picked = found.unwrap_or(self.picked);
         self.typed = if both.len() < 2 { both } else { String::new() };
     }
@@ -142,9 +145,8 @@ impl StartMenu {
 
 /// Draws the screen.
 pub fn render(frame: &mut Frame, menu: &StartMenu, view: &View) {
-    let buf = frame.buffer_mut();
-    crate::ui::canvas(buf, view, |buf| {
-        draw(buf, menu, view);
+    super::canvas(frame.buffer_mut(), view, |buf| {
+        draw(buf, menu, &view.theme);
         if let Some(window) = view.windows.last() {
             window.draw(buf, Lab::default().first(), view);
         }
@@ -152,52 +154,35 @@ pub fn render(frame: &mut Frame, menu: &StartMenu, view: &View) {
 }
 
 fn areas(area: Rect, menu: &StartMenu) -> (Rect, Rect, Rect) {
-    let column = Rect { x: area.x + area.width.saturating_sub(WIDEST) / 2, width: area.width.min(WIDEST), ..area };
-    let inner = widgets::inset(column, 2);
+    let inner = widgets::inset(widgets::middle(area, (WIDEST, area.height)), 2);
     let wanted: usize = menu.notes.iter().map(|(tone, text)| note(*tone, text, inner.width, Style::new()).len()).sum();
     let foot = (wanted as u16).min(inner.height / 3);
     let list = Rect { y: inner.y + 4, height: inner.height.saturating_sub(4 + foot + 3), ..inner };
     (inner, list, Rect { y: list.bottom() + 1, height: foot, ..inner })
 }
 
-fn draw(buf: &mut Buffer, menu: &StartMenu, view: &View) {
-    let theme = &view.theme;
+fn draw(buf: &mut Buffer, menu: &StartMenu, theme: &Theme) {
     let (inner, list, said) = areas(buf.area, menu);
-    let title = vec![
-        Line::default(),
-        Line::from(vec![
-            Span::styled("replab", theme.primary),
-            Span::styled("  a PostgreSQL replication lab: real servers, broken on purpose", theme.dim),
-        ]),
-        Line::styled(prose::clip(&menu.machine, usize::from(inner.width)), theme.dim),
-    ];
-    widgets::lines(buf, inner, title);
-    entries(buf, list, menu, view);
+    let what = Span::styled("  a PostgreSQL replication lab: real servers, broken on purpose", theme.dim);
+    let machine = prose::clipped(&menu.machine, theme.dim, usize::from(inner.width));
+    widgets::lines(buf, widgets::below(inner, 1), [Span::styled("replab", theme.primary) + what, machine]);
+    entries(buf, list, menu, theme);
     let lines = menu.notes.iter().flat_map(|(t, text)| note(*t, text, inner.width, widgets::tone(theme, *t)));
     widgets::lines(buf, said, lines);
     let keys = [("↑↓", "choose"), ("08", "by number"), ("Enter", "open"), ("?", "help"), ("q", "quit")];
-    let spans =
-        keys.iter().flat_map(|(k, w)| [Span::styled(*k, theme.key), Span::styled(format!(" {w}   "), theme.dim)]);
-    let foot = Rect { y: inner.bottom().saturating_sub(1), height: 1, ..inner };
-    widgets::lines(buf, foot, [Line::from(spans.collect::<Vec<_>>())]);
+    let spans = keys.into_iter().flat_map(|(key, word)| [Span::styled(key, theme.key), span!(theme.dim; " {word}   ")]);
+    widgets::line(buf, widgets::last_row(inner), spans.collect::<Line>());
 }
 
 fn note(tone: Tone, text: &str, width: u16, style: Style) -> Vec<Line<'static>> {
-    let spans = [Span::styled(format!("{} ", widgets::sign(tone)), style), Span::styled(text, style)];
-    prose::wrap_spans(&spans, usize::from(width), 2)
+    prose::wrap_spans(&[span!(style; "{} {text}", widgets::sign(tone))], usize::from(width), 2)
 }
 
-/// A line of the list; `More` is one of an entry's explanation.
+/// A line of the list.
 enum Row<'a> {
-    Gap,
-    Heading(String),
-    Entry(usize, &'a Entry),
-    More(usize, Line<'static>),
-}
-
-fn more(entry: &Entry, width: u16, style: Style) -> Vec<Line<'static>> {
-    let text = [Span::raw(" ".repeat(BELOW)), Span::styled(entry.line.clone(), style)];
-    prose::wrap_spans(&text, usize::from(width), BELOW)
+    /// A heading, a gap, or a line that explains the picked entry.
+    Text(Line<'static>),
+    Entry(&'a Entry),
 }
 
 fn heading(menu: &StartMenu, group: &str) -> String {
@@ -208,56 +193,47 @@ fn heading(menu: &StartMenu, group: &str) -> String {
     }
 }
 
-fn rows(menu: &StartMenu, width: u16, style: Style) -> Vec<Row<'_>> {
-    let mut rows = Vec::new();
-    let mut group = "";
-    for (i, entry) in menu.entries.iter().enumerate() {
+/// The lines of the list, each with the index of its entry; and the first one shown in this area, so that the picked entry is seen.
+fn rows<'a>(menu: &'a StartMenu, area: Rect, theme: &Theme) -> (Vec<(Row<'a>, Option<usize>)>, usize) {
+    let (mut rows, mut group) = (Vec::new(), "");
+    for (at, entry) in menu.entries.iter().enumerate() {
         if entry.group != group {
             if !rows.is_empty() {
-                rows.push(Row::Gap);
+                rows.push((Row::Text(Line::default()), None));
             }
-            rows.push(Row::Heading(heading(menu, &entry.group)));
+            rows.push((Row::Text(Line::styled(heading(menu, &entry.group), theme.title)), None));
             group = &entry.group;
         }
-        rows.push(Row::Entry(i, entry));
-        if i == menu.picked {
-            rows.extend(more(entry, width, style).into_iter().map(|line| Row::More(i, line)));
+        rows.push((Row::Entry(entry), Some(at)));
+        if at == menu.picked {
+            let text = [Span::raw(" ".repeat(BELOW)), Span::styled(&entry.line, theme.dim)];
+            let lines = prose::wrap_spans(&text, usize::from(area.width), BELOW);
+            rows.extend(lines.into_iter().map(|line| (Row::Text(line), Some(at))));
         }
     }
-    rows
+    let last = rows.iter().rposition(|(_, at)| *at == Some(menu.picked)).unwrap_or(0);
+    let first = (last + 3).min(rows.len()).saturating_sub(usize::from(area.height));
+    (rows, first)
 }
 
-/// The first row shown, so that the picked entry is in the window.
-fn first(rows: &[Row<'_>], picked: usize, height: usize) -> usize {
-    let at = |row: &Row<'_>| matches!(row, Row::Entry(i, _) | Row::More(i, _) if *i == picked);
-    let last = rows.iter().rposition(at).unwrap_or(0);
-    (last + 3).min(rows.len()).saturating_sub(height)
-}
-
-fn entries(buf: &mut Buffer, area: Rect, menu: &StartMenu, view: &View) {
-    let theme = &view.theme;
-    let rows = rows(menu, area.width, theme.dim);
-    let from = first(&rows, menu.picked, usize::from(area.height));
-    for (row, y) in rows.iter().skip(from).zip(area.y..area.bottom()) {
-        let line = Rect { y, height: 1, ..area };
+fn entries(buf: &mut Buffer, area: Rect, menu: &StartMenu, theme: &Theme) {
+    let (rows, first) = rows(menu, area, theme);
+    let goes_on = rows.len() > first + usize::from(area.height);
+    for ((row, at), line) in rows.into_iter().skip(first).zip(area.rows()) {
         match row {
-            Row::Gap => {}
-            Row::Heading(text) => widgets::lines(buf, line, [Line::styled(text.clone(), theme.title)]),
-            Row::More(_, more) => widgets::lines(buf, line, [more.clone()]),
-            Row::Entry(i, entry) => draw_entry(buf, line, entry, *i == menu.picked, view),
+            Row::Text(text) => widgets::line(buf, line, text),
+            Row::Entry(entry) => draw_entry(buf, line, entry, at == Some(menu.picked), theme),
         }
     }
-    let below = rows.len().saturating_sub(from + usize::from(area.height));
-    for (y, there, text) in [(area.y, from, "▲ more"), (area.bottom().saturating_sub(1), below, "▼ more")] {
-        if there > 0 {
-            let at = Rect { x: area.right().saturating_sub(6), y, width: 6, height: 1 };
-            widgets::lines(buf, at, [Line::styled(text, theme.key)]);
-        }
+    if first > 0 {
+        widgets::at_right(buf, area, Line::styled("▲ more", theme.key));
+    }
+    if goes_on {
+        widgets::at_right(buf, widgets::last_row(area), Line::styled("▼ more", theme.key));
     }
 }
 
-fn draw_entry(buf: &mut Buffer, line: Rect, entry: &Entry, picked: bool, view: &View) {
-    let theme = &view.theme;
+fn draw_entry(buf: &mut Buffer, line: Rect, entry: &Entry, picked: bool, theme: &Theme) {
     let number = entry.number.map(|n| format!("{n:>2}")).unwrap_or_default();
     let minutes = entry.minutes.map(|n| format!("{n} min")).unwrap_or_default();
     let cells = [
@@ -272,15 +248,7 @@ fn draw_entry(buf: &mut Buffer, line: Rect, entry: &Entry, picked: bool, view: &
 /// The entry drawn in this row of the screen.
 fn entry_at(size: (u16, u16), menu: &StartMenu, y: u16) -> Option<usize> {
     let (_, list, _) = areas(Rect::new(0, 0, size.0, size.1), menu);
-    let rows = rows(menu, list.width, Style::new());
-    let from = first(&rows, menu.picked, usize::from(list.height));
+    let (rows, first) = rows(menu, list, &Theme::default());
     let row = y.checked_sub(list.y).filter(|row| *row < list.height)?;
-    match rows.get(from + usize::from(row))? {
-        Row::Entry(i, _) | Row::More(i, _) => Some(*i),
-        _ => None,
-    }
-}
-
-pub(super) fn fits(area: Rect) -> bool {
-    area.width >= layout::SMALLEST.0 && area.height >= layout::SMALLEST.1
+    rows.get(first + usize::from(row))?.1
 }

@@ -2,11 +2,13 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use crate::model::nodes::sample::NodeState;
 use crate::model::{Model, Node, Stage};
+use crate::ui::theme::Theme;
 use crate::ui::view::View;
 use crate::ui::widgets::{self, spinner};
 use crate::ui::{figures, prose};
@@ -15,26 +17,23 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let width = area.width.min(76);
     let failed = matches!(model.shared.stage, Stage::Failed(_));
-    let mut lines = head(model, view);
-    lines.extend(model.nodes.iter().map(|n| node(n, model, view)));
+    let mut lines = vec![Line::styled(head(model), theme.dim), Line::default()];
+    lines.extend(model.nodes.iter().map(|n| node(n, model, theme)));
     lines.push(Line::default());
     if let Stage::Failed(why) = &model.shared.stage {
         lines.extend(prose::wrap(why, Style::new(), usize::from(width.saturating_sub(4))));
         lines.push(Line::default());
-        for (key, what) in
-            [("replab doctor", "checks engine, image, programs and paths"), ("q", "quits; nothing is left behind")]
-        {
-            lines.push(Line::from(vec![Span::styled(format!("{key:<16}"), theme.key), Span::styled(what, theme.dim)]));
-        }
+        let advice = |key, what| line![span!(theme.key; "{key:<16}"), Span::styled(what, theme.dim)];
+        lines.push(advice("replab doctor", "checks engine, image, programs and paths"));
+        lines.push(advice("q", "quits; nothing is left behind"));
     } else {
         let what = if model.shared.phase.is_empty() { "getting ready" } else { model.shared.phase.as_str() };
-        let spin = Span::styled(format!("{} ", spinner(model.shared.now)), theme.info);
-        lines.push(Line::from(vec![spin, Span::raw(prose::clip(what, usize::from(width.saturating_sub(8))))]));
+        let spin = span!(theme.info; "{} ", spinner(model.shared.now));
+        lines.push(line![spin, Span::raw(prose::clip(what, usize::from(width.saturating_sub(8))))]);
     }
-    let height = (lines.len() as u16 + 4).min(area.height);
-    let at = Rect { x: area.x + (area.width - width) / 2, y: area.y + (area.height - height) / 2, width, height };
+    let at = widgets::middle(area, (width, lines.len() as u16 + 4));
     let title = if failed { "The lab did not start" } else { "Starting a real PostgreSQL cluster" };
-    let inner = widgets::panel(buf, at, Line::styled(title, if failed { theme.bad } else { theme.title }), true, theme);
+    let inner = widgets::panel(buf, at, title, true, theme);
     if !failed {
         let elapsed = figures::lasted(model.shared.now.0 / 1_000);
         widgets::corner(buf, at, Line::styled(elapsed, theme.dim));
@@ -42,36 +41,31 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     widgets::lines(buf, widgets::inset(widgets::below(inner, 1), 1), lines);
 }
 
-fn head(model: Model, view: &View) -> Vec<Line<'static>> {
+fn head(model: Model) -> String {
     let from = if model.shared.source.is_empty() { String::new() } else { format!(" from {}", model.shared.source) };
     let groups = match model.shared.group_names.len() {
         0 => String::new(),
         count => format!(" in {}", figures::plural(count, "group")),
     };
-    let what = format!(
-        "{}{groups} on {}{from}",
-        figures::plural(model.shared.topology.nodes.len().max(model.nodes.len()), "server"),
-        if model.shared.runtime.is_empty() { "this machine" } else { &model.shared.runtime }
-    );
-    vec![Line::styled(what, view.theme.dim), Line::default()]
+    let servers = figures::plural(model.shared.topology.nodes.len().max(model.nodes.len()), "server");
+    let runtime = if model.shared.runtime.is_empty() { "this machine" } else { &model.shared.runtime };
+    format!("{servers}{groups} on {runtime}{from}")
 }
 
-fn node(node: &Node, model: Model, view: &View) -> Line<'static> {
-    let theme = &view.theme;
-    let (glyph, word, style) = match (&node.phase, &node.state) {
-        (Some(phase), _) if model.shared.stage == Stage::Starting => {
-            (spinner(model.shared.now), phase.clone(), theme.info)
-        }
-        (Some(phase), _) => ("✖", phase.clone(), theme.bad),
-        (None, _) if node.sample.is_some() => ("✔", "answers".to_owned(), theme.good),
-        (None, NodeState::Running) => (spinner(model.shared.now), "starting".to_owned(), theme.info),
-        _ => ("·", "waits".to_owned(), theme.dim),
+fn node<'a>(node: &'a Node, model: Model, theme: &Theme) -> Line<'a> {
+    let spinner = spinner(model.shared.now);
+    let (glyph, word, style) = match (node.phase.as_deref(), &node.state) {
+        (Some(phase), _) if model.shared.stage == Stage::Starting => (spinner, phase, theme.info),
+        (Some(phase), _) => ("✖", phase, theme.bad),
+        (None, _) if node.sample.is_some() => ("✔", "answers", theme.good),
+        (None, NodeState::Running) => (spinner, "starting", theme.info),
+        _ => ("·", "waits", theme.dim),
     };
     let follows = node.upstream.as_ref().map_or_else(|| "primary".to_owned(), |u| format!("follows {u}"));
-    Line::from(vec![
-        Span::styled(format!("{glyph} "), style),
-        Span::styled(format!("{:<10} ", node.name), theme.strong),
-        Span::styled(format!("{follows:<16} "), theme.dim),
+    line![
+        span!(style; "{glyph} "),
+        span!(theme.strong; "{:<10} ", node.name),
+        span!(theme.dim; "{follows:<16} "),
         Span::styled(word, style),
-    ])
+    ]
 }

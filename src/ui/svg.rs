@@ -4,7 +4,7 @@ use ratatui::buffer::{Buffer, Cell};
 use ratatui::style::{Color, Modifier};
 
 use super::theme::Theme;
-use crate::report::markup::Markup;
+use crate::report::markup::{Attribute, Markup};
 
 /// The size of a character's cell, in the picture's units.
 const WIDTH: f64 = 8.4;
@@ -12,10 +12,32 @@ const HEIGHT: f64 = 18.0;
 /// The line that characters stand on, from the top of their cell.
 const FOOT: f64 = 13.5;
 
-/// The terminal's sixteen colours, as xterm has them.
-const SIXTEEN: [u32; 16] = [
-    0x00_0000, 0xcd_0000, 0x00_cd00, 0xcd_cd00, 0x5c_5cff, 0xcd_00cd, 0x00_cdcd, 0xe5_e5e5, 0x7f_7f7f, 0xff_0000,
-    0x00_ff00, 0xff_ff00, 0x8c_8cff, 0xff_00ff, 0x00_ffff, 0xff_ffff,
+/// The terminal's sixteen colours in their order, as xterm has them.
+const SIXTEEN: [(Color, u32); 16] = [
+    (Color::Black, 0x00_0000),
+    (Color::Red, 0xcd_0000),
+    (Color::Green, 0x00_cd00),
+    (Color::Yellow, 0xcd_cd00),
+    (Color::Blue, 0x5c_5cff),
+    (Color::Magenta, 0xcd_00cd),
+    (Color::Cyan, 0x00_cdcd),
+    (Color::Gray, 0xe5_e5e5),
+    (Color::DarkGray, 0x7f_7f7f),
+    (Color::LightRed, 0xff_0000),
+    (Color::LightGreen, 0x00_ff00),
+    (Color::LightYellow, 0xff_ff00),
+    (Color::LightBlue, 0x8c_8cff),
+    (Color::LightMagenta, 0xff_00ff),
+    (Color::LightCyan, 0x00_ffff),
+    (Color::White, 0xff_ffff),
+];
+
+/// The kinds of type that a picture shows, each with its attribute in SVG.
+pub(super) const KINDS: [(Modifier, &str, &str); 4] = [
+    (Modifier::BOLD, "font-weight", "bold"),
+    (Modifier::ITALIC, "font-style", "italic"),
+    (Modifier::UNDERLINED, "text-decoration", "underline"),
+    (Modifier::DIM, "opacity", "0.6"),
 ];
 
 /// How a cell looks: the colours as 24 bits, reversed ones already turned round.
@@ -56,15 +78,9 @@ pub fn moving(buffers: &[Buffer], theme: &Theme, seconds: u32) -> String {
 fn canvas(buffer: &Buffer, theme: &Theme) -> Markup {
     let (columns, rows) = (f64::from(buffer.area.width), f64::from(buffer.area.height));
     let mut page = Markup::beginning("");
-    page.open(
-        "svg",
-        &[
-            ("xmlns", &"http://www.w3.org/2000/svg"),
-            ("viewBox", &format!("0 0 {:.1} {:.1}", columns * WIDTH, rows * HEIGHT)),
-            ("font-family", &"DejaVu Sans Mono, Menlo, Consolas, monospace"),
-            ("font-size", &14),
-        ],
-    );
+    let view_box = format!("0 0 {:.1} {:.1}", columns * WIDTH, rows * HEIGHT);
+    let (space, fonts) = ("http://www.w3.org/2000/svg", "DejaVu Sans Mono, Menlo, Consolas, monospace");
+    page.open("svg", &[("xmlns", &space), ("viewBox", &view_box), ("font-family", &fonts), ("font-size", &14)]);
     page.empty("rect", &[("width", &"100%"), ("height", &"100%"), ("fill", &hex(ground(theme)))]);
     page
 }
@@ -105,16 +121,9 @@ impl Run<'_> {
         if self.look.ground == ground {
             return;
         }
-        page.empty(
-            "rect",
-            &[
-                ("x", &place(self.first)),
-                ("y", &(y as f64 * HEIGHT)),
-                ("width", &place(self.cells.len())),
-                ("height", &HEIGHT),
-                ("fill", &hex(self.look.ground)),
-            ],
-        );
+        let (x, y, width, fill) =
+            (place(self.first), y as f64 * HEIGHT, place(self.cells.len()), hex(self.look.ground));
+        page.empty("rect", &[("x", &x), ("y", &y), ("width", &width), ("height", &HEIGHT), ("fill", &fill)]);
     }
 
     /// Word by word: a renderer may know only the first of an element's places (librsvg does).
@@ -137,26 +146,12 @@ impl Run<'_> {
             places.extend(std::iter::repeat_n(here, cell.symbol().chars().count()));
             text.push_str(cell.symbol());
         }
-        let places = places.join(" ");
-        let foot = y as f64 * HEIGHT + FOOT;
-        let kind = self.look.kind;
-        let weight = if kind.contains(Modifier::BOLD) { "bold" } else { "normal" };
-        let slant = if kind.contains(Modifier::ITALIC) { "italic" } else { "normal" };
-        let line = if kind.contains(Modifier::UNDERLINED) { "underline" } else { "none" };
-        let opacity = if kind.contains(Modifier::DIM) { "0.6" } else { "1" };
-        let ink = hex(self.look.ink);
-        let all: [crate::report::markup::Attribute<'_>; 7] = [
-            ("x", &places),
-            ("y", &foot),
-            ("fill", &ink),
-            ("font-weight", &weight),
-            ("font-style", &slant),
-            ("text-decoration", &line),
-            ("opacity", &opacity),
-        ];
-        let plain = ["normal", "none", "1"];
-        let used: Vec<_> = all.into_iter().filter(|(_, value)| !plain.contains(&value.to_string().as_str())).collect();
-        page.leaf("text", &used, &text);
+        let (places, foot, ink) = (places.join(" "), y as f64 * HEIGHT + FOOT, hex(self.look.ink));
+        let mut attributes: Vec<Attribute<'_>> = vec![("x", &places), ("y", &foot), ("fill", &ink)];
+        for (_, name, value) in KINDS.iter().filter(|(kind, ..)| self.look.kind.contains(*kind)) {
+            attributes.push((name, value));
+        }
+        page.leaf("text", &attributes, &text);
     }
 }
 
@@ -166,7 +161,7 @@ fn is_blank(cell: &Cell) -> bool {
 
 pub(super) fn look(cell: &Cell, theme: &Theme) -> Look {
     let ink = colour(Some(cell.fg), colour(theme.base.fg, 0xd7_dee8));
-    let ground = colour(Some(cell.bg), colour(theme.base.bg, 0x0f_141b));
+    let ground = colour(Some(cell.bg), ground(theme));
     let (ink, ground) = if cell.modifier.contains(Modifier::REVERSED) { (ground, ink) } else { (ink, ground) };
     Look { ink, ground, kind: cell.modifier }
 }
@@ -181,26 +176,11 @@ fn hex(colour: u32) -> String {
 
 /// As 24 bits; `own` where a cell leaves the colour to the terminal.
 fn colour(colour: Option<Color>, own: u32) -> u32 {
-    let number = match colour {
-        None | Some(Color::Reset) => return own,
-        Some(Color::Rgb(r, g, b)) => return u32::from(r) << 16 | u32::from(g) << 8 | u32::from(b),
-        Some(Color::Indexed(n)) => usize::from(n),
-        Some(Color::Black) => 0,
-        Some(Color::Red) => 1,
-        Some(Color::Green) => 2,
-        Some(Color::Yellow) => 3,
-        Some(Color::Blue) => 4,
-        Some(Color::Magenta) => 5,
-        Some(Color::Cyan) => 6,
-        Some(Color::Gray) => 7,
-        Some(Color::DarkGray) => 8,
-        Some(Color::LightRed) => 9,
-        Some(Color::LightGreen) => 10,
-        Some(Color::LightYellow) => 11,
-        Some(Color::LightBlue) => 12,
-        Some(Color::LightMagenta) => 13,
-        Some(Color::LightCyan) => 14,
-        Some(Color::White) => 15,
+    let known = match colour {
+        None | Some(Color::Reset) => None,
+        Some(Color::Rgb(r, g, b)) => return u32::from_be_bytes([0, r, g, b]),
+        Some(Color::Indexed(n)) => SIXTEEN.get(usize::from(n)),
+        Some(named) => SIXTEEN.iter().find(|(name, _)| *name == named),
     };
-    SIXTEEN.get(number).copied().unwrap_or(own)
+    known.map_or(own, |(_, bits)| *bits)
 }

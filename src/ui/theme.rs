@@ -1,6 +1,6 @@
 //! Colours by meaning, one table per theme. Nothing is shown by colour alone, so that a theme may have none.
 
-use ratatui::style::{Color, Modifier, Style};
+use ratatui::style::{Color, Style};
 
 /// How many colours the terminal shows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -101,6 +101,12 @@ pub struct Theme {
     pub badge_good: Style,
     /// The bar of a standby: replayed, flushed, written, sent, not sent.
     pub steps: [Style; 5],
+}
+
+impl Default for Theme {
+    fn default() -> Self {
+        DARK
+    }
 }
 
 impl Theme {
@@ -228,65 +234,58 @@ const LIGHT_NAMED: Theme = sixteen(&Named {
     steps: [Color::Blue, Color::Blue, Color::Magenta, Color::Magenta],
 });
 
-const fn rgb(hex: u32) -> Color {
-    Color::Rgb((hex >> 16) as u8, (hex >> 8) as u8, hex as u8)
+const fn ink(hex: u32) -> Style {
+    Style::new().fg(Color::from_u32(hex))
 }
 
 const fn full(p: &Palette) -> Theme {
-    let on = Style::new().bg(rgb(p.ground));
-    let badge = Style::new().fg(rgb(p.ground)).add_modifier(Modifier::BOLD);
+    let badge = ink(p.ground).bold();
     Theme {
         mode: ColourMode::Full,
-        base: on.fg(rgb(p.text)),
-        dim: Style::new().fg(rgb(p.dim)),
-        strong: Style::new().fg(rgb(p.text)).add_modifier(Modifier::BOLD),
-        border: Style::new().fg(rgb(p.line)),
-        focus: Style::new().fg(rgb(p.focus)),
-        title: Style::new().fg(rgb(p.text)).add_modifier(Modifier::BOLD),
-        good: Style::new().fg(rgb(p.good)),
-        warn: Style::new().fg(rgb(p.warn)),
-        bad: Style::new().fg(rgb(p.bad)),
-        info: Style::new().fg(rgb(p.info)),
-        primary: Style::new().fg(rgb(p.primary)).add_modifier(Modifier::BOLD),
-        standby: Style::new().fg(rgb(p.info)).add_modifier(Modifier::BOLD),
-        key: Style::new().fg(rgb(p.focus)).add_modifier(Modifier::BOLD),
-        selected: Style::new().bg(rgb(p.raised)).add_modifier(Modifier::BOLD),
-        code: Style::new().fg(rgb(p.info)).bg(rgb(p.raised)),
-        badge: Style::new().fg(rgb(p.text)).bg(rgb(p.raised)),
-        badge_bad: badge.bg(rgb(p.bad)),
-        badge_warn: badge.bg(rgb(p.warn)),
-        badge_good: badge.bg(rgb(p.good)),
-        steps: [
-            Style::new().fg(rgb(p.steps[0])),
-            Style::new().fg(rgb(p.steps[1])),
-            Style::new().fg(rgb(p.steps[2])),
-            Style::new().fg(rgb(p.steps[3])),
-            Style::new().fg(rgb(p.line)),
-        ],
+        base: ink(p.text).bg(Color::from_u32(p.ground)),
+        dim: ink(p.dim),
+        strong: ink(p.text).bold(),
+        border: ink(p.line),
+        focus: ink(p.focus),
+        title: ink(p.text).bold(),
+        good: ink(p.good),
+        warn: ink(p.warn),
+        bad: ink(p.bad),
+        info: ink(p.info),
+        primary: ink(p.primary).bold(),
+        standby: ink(p.info).bold(),
+        key: ink(p.focus).bold(),
+        selected: Style::new().bg(Color::from_u32(p.raised)).bold(),
+        code: ink(p.info).bg(Color::from_u32(p.raised)),
+        badge: ink(p.text).bg(Color::from_u32(p.raised)),
+        badge_bad: badge.bg(Color::from_u32(p.bad)),
+        badge_warn: badge.bg(Color::from_u32(p.warn)),
+        badge_good: badge.bg(Color::from_u32(p.good)),
+        steps: [ink(p.steps[0]), ink(p.steps[1]), ink(p.steps[2]), ink(p.steps[3]), ink(p.line)],
     }
 }
 
 const fn sixteen(named: &Named) -> Theme {
-    let bold = Style::new().add_modifier(Modifier::BOLD);
-    let reverse = bold.add_modifier(Modifier::REVERSED);
+    let bold = Style::new().bold();
+    let reverse = bold.reversed();
     Theme {
         mode: ColourMode::Sixteen,
         base: Style::new().fg(Color::Reset).bg(Color::Reset),
-        dim: Style::new().add_modifier(Modifier::DIM),
+        dim: Style::new().dim(),
         strong: bold,
-        border: Style::new().add_modifier(Modifier::DIM),
-        focus: Style::new().fg(named.blue).add_modifier(Modifier::BOLD),
+        border: Style::new().dim(),
+        focus: Style::new().fg(named.blue).bold(),
         title: bold,
         good: Style::new().fg(named.good),
         warn: Style::new().fg(named.amber),
-        bad: Style::new().fg(Color::Red).add_modifier(Modifier::BOLD),
+        bad: Style::new().fg(Color::Red).bold(),
         info: Style::new().fg(named.blue),
         primary: bold.fg(named.amber),
         standby: bold.fg(named.blue),
         key: bold.fg(named.blue),
         selected: reverse,
         code: Style::new().fg(named.blue),
-        badge: Style::new().add_modifier(Modifier::REVERSED),
+        badge: Style::new().reversed(),
         badge_bad: reverse.fg(Color::Red),
         badge_warn: reverse.fg(named.amber),
         badge_good: reverse.fg(named.good),
@@ -295,7 +294,7 @@ const fn sixteen(named: &Named) -> Theme {
             Style::new().fg(named.steps[1]),
             Style::new().fg(named.steps[2]),
             Style::new().fg(named.steps[3]),
-            Style::new().add_modifier(Modifier::DIM),
+            Style::new().dim(),
         ],
     }
 }

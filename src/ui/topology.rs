@@ -1,21 +1,23 @@
 //! The cluster panel: nodes, their upstreams, and the links between them. A drawing where there is room, else a tree of lines.
 
+use std::cell::OnceCell;
+
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
 
+use crate::model::basics::text::one_or;
 use crate::model::failover::handover::Timeline;
 use crate::model::network::links::{End, Harm};
 use crate::model::nodes::sample::{Role, Sample};
 use crate::model::replication::status::{Link, Rung};
 use crate::model::{Lab, Model, Node, NodeName};
-use crate::ui::figures;
 use crate::ui::node_badge::{self, Face};
-use crate::ui::place::Place;
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{self, spinner};
+use crate::ui::{figures, prose, writes};
 
 mod graph;
 mod list;
@@ -23,41 +25,39 @@ mod mesh;
 mod ring;
 mod side;
 
-pub(super) fn render(buf: &mut Buffer, place: &Place, lab: &Lab, view: &View) {
-    let focused = view.focus == Panel::Cluster;
-    let inner = widgets::panel(buf, place.area, Line::from("Cluster"), focused, &view.theme);
+pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
+    let inner = widgets::panel(buf, area, "Cluster", view.focus == Panel::Cluster, &view.theme);
     let count = figures::plural(lab.iter().map(|model| model.nodes.len()).sum(), "node");
     if lab.count() > 1 {
         let text = format!("{}, {count}", figures::plural(lab.count(), "group"));
-        widgets::corner(buf, place.area, Line::styled(text, view.theme.dim));
+        widgets::corner(buf, area, Line::styled(text, view.theme.dim));
         if !mesh::render(buf, inner, lab, view) {
-            widgets::corner_below(buf, place.area, Line::styled("no room to draw them", view.theme.dim));
+            widgets::corner_below(buf, area, Line::styled("no room to draw them", view.theme.dim));
         }
         return;
     }
-    let model = lab.nth(0);
-    let room = widgets::corner_room(place.area).saturating_sub(super::prose::width(&count));
-    let header = lineage(model, room);
-    widgets::corner(buf, place.area, Line::styled(format!("{header}{count}"), view.theme.dim));
-    let tree = Tree::of(model);
+    let tree = Tree::of(lab.first());
+    let header = lineage(tree.model, widgets::corner_room(area).saturating_sub(prose::width(&count)));
+    widgets::corner(buf, area, Line::styled(format!("{header}{count}"), view.theme.dim));
     match Drawing::of(&tree, inner) {
-        Drawing::Upright(boxes) => graph::render(buf, inner, &tree, &boxes, model, view, &header),
+        Drawing::Upright(boxes) => graph::render(buf, inner, &tree, &boxes, view, &header),
         Drawing::Side(boxes) => {
             // Its boxes have no line for where a timeline forked off, but the lower frame is free.
-            let below = if header.is_empty() { lineage(model, usize::from(inner.width) - 3) } else { String::new() };
+            let below =
+                if header.is_empty() { lineage(tree.model, usize::from(inner.width) - 3) } else { String::new() };
             if let Some(text) = below.strip_suffix(" · ") {
-                widgets::corner_below(buf, place.area, Line::styled(text.to_owned(), view.theme.dim));
+                widgets::corner_below(buf, area, Line::styled(text, view.theme.dim));
             }
-            side::render(buf, inner, &tree, &boxes, model, view, &(header + &below));
+            side::render(buf, inner, &tree, &boxes, view, &(header + &below));
         }
-        Drawing::List => list::render(buf, inner, &tree, model, view, &header),
+        Drawing::List => list::render(buf, inner, &tree, view, &header),
     }
 }
 
-/// How the nodes of one group are drawn; boxes by their index in the tree.
+/// How the nodes of one group are drawn; boxes are in the order of the tree.
 enum Drawing {
-    Upright(Vec<(usize, Rect)>),
-    Side(Vec<(usize, Rect)>),
+    Upright(Vec<Rect>),
+    Side(Vec<Rect>),
     List,
 }
 
@@ -75,7 +75,7 @@ impl Drawing {
 fn lineage(model: Model, room: usize) -> String {
     let forks: Vec<&Timeline> = model.timelines.iter().filter(|t| t.parent.is_some()).collect();
     let texts = (0..forks.len()).map(|first| format!("tl {} · ", branches(model, &forks[first..])));
-    texts.into_iter().find(|text| super::prose::width(text) <= room).unwrap_or_default()
+    prose::first_fitting(texts, room).unwrap_or_default()
 }
 
 fn branches(model: Model, forks: &[&Timeline]) -> String {
@@ -112,59 +112,42 @@ fn fork_of(model: Model, node: &Node, header: &str) -> Option<String> {
 }
 
 /// The node drawn at this point of the panel, and the number of its group.
-pub(crate) fn node_at(area: Rect, lab: &Lab, view: &View, x: u16, y: u16) -> Option<(usize, NodeName)> {
-    places(area, lab, view)
-        .into_iter()
-        .rfind(|(_, _, r)| r.contains((x, y).into()))
-        .map(|(group, name, _)| (group, name))
+pub(super) fn node_at(area: Rect, lab: &Lab, view: &View, x: u16, y: u16) -> Option<(usize, NodeName)> {
+    let found = places(area, lab, view).into_iter().rfind(|(.., at)| at.contains((x, y).into()));
+    found.map(|(group, name, _)| (group, name.clone()))
 }
 
 pub(super) fn area_of(area: Rect, lab: &Lab, view: &View, name: &NodeName) -> Option<Rect> {
-    places(area, lab, view).into_iter().find(|(_, found, _)| found == name).map(|(_, _, at)| at)
+    places(area, lab, view).into_iter().find(|(_, found, _)| *found == name).map(|(_, _, at)| at)
 }
 
 /// Every node that is drawn, with the number of its group.
-fn places(area: Rect, lab: &Lab, view: &View) -> Vec<(usize, NodeName, Rect)> {
-    let inner = Rect {
-        x: area.x + 1,
-        y: area.y + 1,
-        width: area.width.saturating_sub(2),
-        height: area.height.saturating_sub(2),
-    };
-    let named = |model: Model, tree: &Tree, found: Vec<(usize, Rect)>| {
-        let name = |at: usize| model.nodes[tree.branches[at].node].name.clone();
-        found.into_iter().map(|(at, rect)| (model.number, name(at), rect)).collect::<Vec<_>>()
+fn places<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a NodeName, Rect)> {
+    let inner = widgets::inside(area);
+    let of_group = |tree: Tree<'a>, area: Rect, boxes: Vec<Rect>| {
+        let found = if boxes.is_empty() { list::place(&tree, area, view) } else { (0..).zip(boxes).collect() };
+        found.into_iter().map(move |(at, rect)| (tree.model.number, &tree.node(at).name, rect))
     };
     if lab.count() > 1 {
-        let (parts, _) = mesh::parts(inner, lab, view);
-        let places = |part: &mesh::Part| {
-            let model = lab.nth(part.number);
-            let tree = Tree::of(model);
-            named(model, &tree, part.places(&tree, model, view))
-        };
-        return parts.iter().flat_map(places).collect();
+        let parts = lab.iter().zip(mesh::parts(inner, lab, view).0);
+        return parts.flat_map(|(model, part)| of_group(Tree::of(model), part.area, part.boxes)).collect();
     }
-    let model = lab.nth(0);
-    let tree = Tree::of(model);
-    let found = match Drawing::of(&tree, inner) {
+    let tree = Tree::of(lab.first());
+    let boxes = match Drawing::of(&tree, inner) {
         Drawing::Upright(boxes) | Drawing::Side(boxes) => boxes,
-        Drawing::List => list::place(&tree, inner, model, view),
+        Drawing::List => Vec::new(),
     };
-    named(model, &tree, found)
+    of_group(tree, inner, boxes).collect()
 }
 
 /// The nodes in the panel's order, each with the number of its group: for moving from one to the next.
-pub(crate) fn order(lab: &Lab) -> Vec<(usize, NodeName)> {
-    let names = |model: Model| {
-        let tree = Tree::of(model);
-        tree.branches.iter().map(|b| (model.number, model.nodes[b.node].name.clone())).collect::<Vec<_>>()
-    };
-    lab.iter().flat_map(names).collect()
+pub(super) fn order(lab: &Lab) -> Vec<(usize, &NodeName)> {
+    let branches = lab.iter().flat_map(|model| Tree::of(model).branches.into_iter().map(move |b| (model.number, b)));
+    branches.map(|(group, branch)| (group, &branch.node.name)).collect()
 }
 
-struct Branch {
-    /// Index in `Group::nodes`.
-    node: usize,
+struct Branch<'a> {
+    node: &'a Node,
     /// Index in `Tree::branches`.
     parent: Option<usize>,
     depth: usize,
@@ -172,40 +155,43 @@ struct Branch {
     last: bool,
 }
 
-/// The nodes as a forest, parents before children.
-struct Tree {
-    branches: Vec<Branch>,
+/// The nodes of a group as a forest, parents before children. The drawings name a node by its index here.
+struct Tree<'a> {
+    model: Model<'a>,
+    branches: Vec<Branch<'a>>,
+    /// How the standbys stand. Only drawing needs that, and placing doesn't.
+    rungs: OnceCell<Vec<Rung>>,
 }
 
-impl Tree {
-    fn of(model: Model) -> Self {
-        let mut tree = Self { branches: Vec::with_capacity(model.nodes.len()) };
-        let mut taken = vec![false; model.nodes.len()];
-        let first = model.nodes.iter().position(|n| Some(&n.name) == model.primary.as_ref());
-        let roots = first.into_iter().chain((0..model.nodes.len()).filter(|i| parent(model, *i).is_none()));
-        for root in roots {
-            tree.grow(model, root, None, &mut taken);
-        }
-        for left in 0..model.nodes.len() {
-            tree.grow(model, left, None, &mut taken); // circles, which shouldn't be
+impl<'a> Tree<'a> {
+    fn of(model: Model<'a>) -> Self {
+        let nodes = &model.group.nodes;
+        let mut tree = Self { model, branches: Vec::with_capacity(nodes.len()), rungs: OnceCell::new() };
+        let roots = nodes.iter().filter(|node| upstream(model, node).is_none());
+        // The nodes that are left in the end follow each other in circles, which shouldn't be.
+        for root in model.group.primary_node().into_iter().chain(roots).chain(nodes) {
+            tree.grow(root, None);
         }
         tree
     }
 
-    fn grow(&mut self, model: Model, node: usize, on: Option<usize>, taken: &mut [bool]) {
-        if std::mem::replace(&mut taken[node], true) {
+    fn grow(&mut self, node: &'a Node, parent: Option<usize>) {
+        if self.branches.iter().any(|branch| std::ptr::eq(branch.node, node)) {
             return;
         }
-        let depth = on.map_or(0, |p| self.branches[p].depth + 1);
-        let me = self.branches.len();
-        self.branches.push(Branch { node, parent: on, depth, last: false });
-        let primary = |i: usize| Some(&model.nodes[i].name) == model.primary.as_ref();
-        for child in (0..model.nodes.len()).filter(|i| parent(model, *i) == Some(node) && !primary(*i)) {
-            self.grow(model, child, Some(me), taken);
+        let (model, me) = (self.model, self.branches.len());
+        let depth = parent.map_or(0, |p| self.branches[p].depth + 1);
+        self.branches.push(Branch { node, parent, depth, last: false });
+        for child in model.group.nodes.iter().filter(|child| upstream(model, child) == Some(&node.name)) {
+            self.grow(child, Some(me));
         }
-        if let Some(last) = self.branches.iter_mut().skip(me).rfind(|b| b.parent == Some(me)) {
-            last.last = true;
+        if let Some(last) = self.children(me).last() {
+            self.branches[last].last = true;
         }
+    }
+
+    fn node(&self, at: usize) -> &'a Node {
+        self.branches[at].node
     }
 
     /// Nodes without standbys: a drawing has a column for each.
@@ -213,19 +199,66 @@ impl Tree {
         (0..self.branches.len()).filter(|i| self.children(*i).next().is_none()).count() as u16
     }
 
-    fn roots(&self) -> usize {
-        self.branches.iter().filter(|branch| branch.parent.is_none()).count()
+    fn roots(&self) -> impl Iterator<Item = usize> {
+        (0..self.branches.len()).filter(|i| self.branches[*i].parent.is_none())
     }
 
-    fn children(&self, of: usize) -> impl Iterator<Item = usize> + '_ {
+    fn children(&self, of: usize) -> impl Iterator<Item = usize> {
         (0..self.branches.len()).filter(move |i| self.branches[*i].parent == Some(of))
+    }
+
+    fn rung(&self, at: usize) -> Option<&Rung> {
+        self.rungs.get_or_init(|| self.model.ladder()).iter().find(|rung| rung.name == self.node(at).name)
+    }
+
+    fn is_selected(&self, at: usize, view: &View) -> bool {
+        view.selected_in(self.model) == Some(&self.node(at).name)
+    }
+
+    fn is_cut(&self, one: usize, other: usize) -> bool {
+        self.model.is_cut(&self.node(one).name, &self.node(other).name)
+    }
+
+    /// The state of a node's link to its upstream.
+    fn flow(&self, at: usize) -> Flow {
+        let (model, node) = (self.model, self.node(at));
+        let Some(rung) = self.rung(at) else { return Flow::Gone };
+        match (&rung.link, &node.upstream) {
+            (_, Some(up)) if model.is_cut(up, &node.name) => Flow::Cut,
+            (Link::Connected(_), _) => Flow::Live(!rung.idle && model.writer.pulse.commits > 0),
+            (Link::LastKnown { .. }, _) => Flow::Silent,
+            _ => Flow::Gone,
+        }
+    }
+
+    /// What is wrong with a node's link to its upstream; else the distance, while the link is live.
+    fn link_remark(&self, at: usize, room: usize) -> Option<String> {
+        let node = self.node(at);
+        let (up, own) = (End::Node(node.upstream.clone()?), End::Node(node.name.clone()));
+        remark(self.model, &up, &own, room, matches!(self.flow(at), Flow::Live(_)))
+    }
+
+    /// What is wrong between the clients and a node; else the distance, where they write there.
+    fn clients_remark(&self, at: usize, room: usize) -> Option<String> {
+        let name = &self.node(at).name;
+        remark(self.model, &End::Client, &End::Node(name.clone()), room, self.model.writer.writes_to(name))
+    }
+
+    /// The sign and colour of the clients at a node, where they write there or their route has a remark.
+    fn clients_sign(&self, at: usize, arrow: char, has_remark: bool, theme: &Theme) -> Option<(char, Style)> {
+        let (writer, name) = (&self.model.writer, &self.node(at).name);
+        let is_served = writer.writes_to(name) && !writer.plan.paused && writer.plan.clients > 0;
+        (has_remark || is_served).then(|| match has_remark {
+            _ if self.model.shared.links.is_cut(&End::Client, &End::Node(name.clone())) => ('╳', theme.bad),
+            true => (arrow, theme.warn),
+            false => (arrow, theme.good),
+        })
     }
 }
 
-fn parent(model: Model, node: usize) -> Option<usize> {
-    let node = &model.nodes[node];
-    let upstream = node.upstream.as_ref().filter(|_| node.role() != Some(Role::Primary))?;
-    model.nodes.iter().position(|n| n.name == *upstream)
+/// The node that this one follows, if it is a standby and that node is there.
+fn upstream<'a>(model: Model, node: &'a Node) -> Option<&'a NodeName> {
+    node.upstream.as_ref().filter(|up| node.role() != Some(Role::Primary) && model.node(up).is_some())
 }
 
 /// The state of a replication link.
@@ -259,47 +292,23 @@ impl Flow {
     }
 }
 
-fn flow(model: Model, node: &Node, rung: &Rung) -> Flow {
-    match (&rung.link, &node.upstream) {
-        (_, Some(up)) if model.is_cut(up, &node.name) => Flow::Cut,
-        (Link::Connected(_), _) => Flow::Live(!rung.idle && model.writer.pulse.commits > 0),
-        (Link::LastKnown { .. }, _) => Flow::Silent,
-        _ => Flow::Gone,
-    }
-}
-
-/// What is wrong with a link; else the distance, else its state.
-fn said(model: Model, node: &Node, flow: Flow, room: usize) -> String {
-    let Some(up) = &node.upstream else { return flow.word().to_owned() };
-    let (up, own) = (End::Node(up.clone()), End::Node(node.name.clone()));
-    let fault = wrong(model, &up, &own, room);
-    let far =
-        || model.shared.places.away(&up, &own).filter(|_| matches!(flow, Flow::Live(_))).map(|away| away.to_string());
-    if fault.is_empty() { far().unwrap_or_else(|| flow.word().to_owned()) } else { fault }
-}
-
-/// What is wrong between the clients and a node; else the distance, where they write there.
-fn clients_way(model: Model, node: &Node, room: usize) -> String {
-    let here = End::Node(node.name.clone());
-    let fault = wrong(model, &End::Client, &here, room);
-    let writes = model.writer.writes_to(&node.name);
-    let far = model.shared.places.away(&End::Client, &here).filter(|_| fault.is_empty() && writes);
-    far.map_or(fault, |away| away.to_string())
+/// The faults of a link; without any, its distance if it `is_used`.
+fn remark(model: Model, up: &End, below: &End, room: usize, is_used: bool) -> Option<String> {
+    let distance = || model.shared.places.away(up, below).filter(|_| is_used).map(|away| away.to_string());
+    Some(faults(model, up, below, room)).filter(|text| !text.is_empty()).or_else(distance)
 }
 
 /// What is wrong with a link, worst first. A fault of one direction has an arrow: down from the upper end, or up to it. Beside a cut the
 /// others are shown only if all fit: they matter when the cut is healed.
-fn wrong(model: Model, up: &End, below: &End, room: usize) -> String {
+fn faults(model: Model, up: &End, below: &End, room: usize) -> String {
     let (down, back) = (model.shared.links.lane(up, below), model.shared.links.lane(below, up));
-    let one = |harm: Harm, arrow: &str| format!("{}{arrow}", harm.word());
-    let mut words: Vec<(Harm, String)> =
-        down.harms().map(|h| (h, one(h, if back.has(h) { "" } else { "↓" }))).collect();
-    words.extend(back.harms().filter(|h| !down.has(*h)).map(|h| (h, one(h, "↑"))));
-    let text = words.iter().map(|(_, word)| word.as_str()).collect::<Vec<_>>().join(" + ");
-    let cut = words.iter().any(|(harm, word)| *harm == Harm::Cut && word == "cut");
-    if cut && super::prose::width(&text) > room { "cut".to_owned() } else { text }
+    let downward = down.harms().map(|harm| format!("{}{}", harm.word(), if back.has(harm) { "" } else { "↓" }));
+    let upward = back.harms().filter(|harm| !down.has(*harm)).map(|harm| format!("{}↑", harm.word()));
+    let text = downward.chain(upward).collect::<Vec<_>>().join(" + ");
+    if down.has(Harm::Cut) && back.has(Harm::Cut) && prose::width(&text) > room { "cut".to_owned() } else { text }
 }
 
+/// What every drawing shows of a node.
 struct Card {
     name: String,
     face: Face,
@@ -308,13 +317,16 @@ struct Card {
     /// The node that began the timeline, where another timeline has the same number.
     began_by: String,
     note: String,
-    stale: bool,
-    /// Commits wait there.
-    stalled: bool,
+    /// The style of its figures: dim where they are old.
+    value: Style,
+    /// The style of the note, where the figures are old or commits wait there.
+    warning: Option<Style>,
 }
 
 impl Card {
-    fn of(model: Model, node: &Node, rung: Option<&Rung>, theme: &Theme) -> Self {
+    fn of(tree: &Tree, at: usize, theme: &Theme) -> Self {
+        let (model, node, rung) = (tree.model, tree.node(at), tree.rung(at));
+        let stale = !node.answers() || model.shared.engine_down.is_some();
         let sample = node.sample.as_ref();
         // The upstream's sample has both positions of one moment. By a sample of its own, a standby would seem to be ahead of its primary.
         let streams = rung.filter(|r| matches!(r.link, Link::Connected(_))).and_then(|r| r.steps[3]);
@@ -331,20 +343,20 @@ impl Card {
             timeline: sample.map(|s| format!("tl {}", s.timeline)).unwrap_or_default(),
             began_by: model.began_by(node).map(|by| format!(" of {by}")).unwrap_or_default(),
             note: note(model, node, rung, waits),
-            stale: !node.answers() || model.shared.engine_down.is_some(),
-            stalled: waits > 0,
+            value: if stale { theme.dim } else { Style::new() },
+            warning: (stale || waits > 0).then_some(theme.warn),
         }
     }
 }
 
 fn note(model: Model, node: &Node, rung: Option<&Rung>, waits: usize) -> String {
-    let told = activity(model, node, rung, waits);
-    match (model.has_diverged(node), told.as_str()) {
+    let text = activity(model, node, rung, waits);
+    match (model.has_diverged(node), text.as_str()) {
         // The text says so itself, or the node is shown as a second primary.
-        _ if rung.is_some_and(|r| r.link == Link::Forked) || model.rivals().any(|n| n.name == node.name) => told,
+        _ if rung.is_some_and(|r| r.link == Link::Forked) || model.rivals().any(|n| n.name == node.name) => text,
         (true, "") => "diverged".to_owned(),
-        (true, told) => format!("diverged · {told}"),
-        (false, _) => told,
+        (true, text) => format!("diverged · {text}"),
+        (false, _) => text,
     }
 }
 
@@ -352,7 +364,7 @@ fn activity(model: Model, node: &Node, rung: Option<&Rung>, waits: usize) -> Str
     if let Some(phase) = &node.phase {
         return format!("{} {phase}", spinner(model.shared.now));
     }
-    if let (Some(ms), true) = (model.stale_ms(node), node.sample.is_some()) {
+    if let Some(ms) = model.stale_ms(node).filter(|_| node.sample.is_some()) {
         return format!("seen {} ago", figures::lasted(ms));
     }
     let stranger =
@@ -365,14 +377,10 @@ fn activity(model: Model, node: &Node, rung: Option<&Rung>, waits: usize) -> Str
         }
         (Some(Role::Primary), _) if model.writer.writes_to(&node.name) => {
             // "0 writes/s" alone would not say why.
-            if waits > 0 && super::writes::rate(model) < 1.0 {
-                return format!("{} wait", figures::plural(waits, "commit")).replacen(
-                    "1 commit wait",
-                    "1 commit waits",
-                    1,
-                );
+            if waits > 0 && writes::rate(model) < 1.0 {
+                return format!("{} {}", figures::plural(waits, "commit"), one_or(waits as u64, "waits", "wait"));
             }
-            format!("{} writes", figures::per_second(super::writes::rate(model))).replacen("/s writes", " writes/s", 1)
+            writes::rate_in_words(model)
         }
         (Some(Role::Standby), Some(rung)) => behind(rung),
         _ => String::new(),

@@ -16,9 +16,10 @@ use crate::ui::theme::{ColourMode, Glyphs, Shade, Theme};
 use crate::ui::windows::input_line::InputLine;
 
 /// A panel of the main screen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Panel {
     /// The nodes and the links between them.
+    #[default]
     Cluster,
     /// How far each standby is behind.
     Replication,
@@ -62,18 +63,25 @@ impl Panel {
     ];
 
     /// The panels that there are now, in the order of Tab.
-    pub(crate) fn all_of(model: Model) -> Vec<Self> {
-        let lesson = model.shared.script.is_some();
+    pub(super) fn all_of(model: Model) -> Vec<Self> {
         let mut all = Self::ALL;
         // The lesson, the last of them, comes first.
         all.rotate_right(1);
-        let is_there = |panel: &Self| match panel {
-            Self::Lesson => lesson,
+        all.into_iter().filter(|panel| panel.is_there(model)).collect()
+    }
+
+    pub(super) fn is_there(self, model: Model) -> bool {
+        match self {
+            Self::Lesson => model.shared.script.is_some(),
             Self::Reads => model.readers.plan.is_some(),
             Self::Compared => !model.shared.measured.is_empty(),
             _ => true,
-        };
-        all.into_iter().filter(is_there).collect()
+        }
+    }
+
+    /// The panel that a lesson points at, unless it points at a node.
+    pub(super) fn of_spot(spot: &Spot) -> Option<Self> {
+        if let Spot::Part(part) = spot { Some((*part).into()) } else { None }
     }
 
     /// Its name on a tab.
@@ -124,6 +132,9 @@ impl From<Part> for Panel {
         }
     }
 }
+
+/// What a key makes, or why it can't.
+pub type Made<T> = Result<T, String>;
 
 /// What comes of a key in a window: whether the window stays, and what it asks of the app.
 #[derive(Debug)]
@@ -189,7 +200,7 @@ impl Medium {
 }
 
 /// What the user looks at, and how.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct View {
     /// What the picture is made for.
     pub medium: Medium,
@@ -242,37 +253,18 @@ pub struct View {
 impl View {
     /// The view at the start.
     pub fn new(colours: ColourMode, shade: Shade) -> Self {
-        Self {
-            medium: Medium::Terminal,
-            theme: Theme::new(colours, shade),
-            glyphs: Glyphs::All,
-            size: (80, 24),
-            mouse: true,
-            keep: false,
-            class: None,
-            room: None,
-            pair: None,
-            group: 0,
-            elsewhere: BTreeMap::new(),
-            focus: Panel::Cluster,
-            recent: Vec::new(),
-            zoom: false,
-            large: false,
-            node: None,
-            journal: None,
-            scroll: BTreeMap::new(),
-            text: None,
-            windows: Vec::new(),
-            statements: Vec::new(),
-            toast: None,
-            past: None,
-        }
+        Self { theme: Theme::new(colours, shade), size: (80, 24), mouse: true, ..Self::default() }
     }
 
     /// The selected node: the one chosen, else the primary, else the first.
     pub fn selected<'a>(&self, model: Model<'a>) -> Option<&'a Node> {
-        let chosen = self.node.as_ref().and_then(move |name| model.group.node(name));
-        chosen.or_else(move || model.group.primary_node()).or_else(move || model.group.nodes.first())
+        let chosen = self.node.as_ref().and_then(|name| model.group.node(name));
+        chosen.or_else(|| model.group.primary_node()).or_else(|| model.group.nodes.first())
+    }
+
+    /// The selected node, for a key that needs one.
+    pub(super) fn needs_node<'a>(&self, model: Model<'a>) -> Made<&'a Node> {
+        self.selected(model).ok_or_else(|| "there is no node yet".to_owned())
     }
 
     /// The selected node, if this is the group shown: the cluster panel draws the others, too.
@@ -341,10 +333,7 @@ impl View {
     fn look_where_the_text_does(&mut self, lab: &Lab) {
         let Some(script) = &lab.shared.script else { return };
         let marked = script.looks_at();
-        let pointed = marked.iter().find_map(|spot| {
-            let Spot::Node(name) = spot else { return None };
-            lab.iter().position(|model| model.node(name).is_some())
-        });
+        let pointed = marked.iter().find_map(|spot| if let Spot::Node(name) = spot { lab.home(name) } else { None });
         let shown = || {
             let mut figures = script.text_step().into_iter().flat_map(|step| &step.show);
             let of_one = |figure: &Figure| {
@@ -356,8 +345,7 @@ impl View {
         if let Some(group) = pointed.or_else(shown).filter(|group| *group != self.group) {
             (self.group, self.node) = (group, None);
         }
-        let mut parts =
-            marked.iter().filter_map(|spot| if let Spot::Part(part) = spot { Some((*part).into()) } else { None });
+        let mut parts = marked.iter().filter_map(Panel::of_spot);
         let is_a_place_of_its_own = matches!(self.focus, Panel::Cluster | Panel::Lesson);
         if let Some(part) = parts.next().filter(|_| !is_a_place_of_its_own && !parts.any(|part| part == self.focus)) {
             self.focus_on(part);
@@ -365,12 +353,12 @@ impl View {
     }
 
     /// What a figure says now, also one of a group that isn't shown.
-    pub fn told(&self, figure: &Figure, model: Model) -> String {
+    pub(super) fn figure(&self, figure: &Figure, model: Model) -> String {
         self.elsewhere.get(&figure.to_string()).cloned().unwrap_or_else(|| figure.told(model))
     }
 
     /// What is to be reached of a goal, and how it stands.
-    pub fn goal(&self, condition: &Condition, model: Model) -> String {
+    pub(super) fn goal(&self, condition: &Condition, model: Model) -> String {
         self.elsewhere.get(&condition.text).cloned().unwrap_or_else(|| condition.as_goal(model))
     }
 

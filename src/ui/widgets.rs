@@ -1,7 +1,10 @@
 //! Building blocks that all panels share: frames, rows of columns, choices, badges, spinners, windows.
 
+use std::borrow::Cow;
+
 use ratatui::buffer::Buffer;
-use ratatui::layout::{Alignment, Rect};
+use ratatui::layout::Rect;
+use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, BorderType, Widget};
@@ -24,11 +27,31 @@ pub(super) fn put(buf: &mut Buffer, area: Rect, x: u16, y: u16, text: &str, styl
     }
 }
 
-/// Writes lines from the top of `area` on; what doesn't fit is left out.
-pub(super) fn lines<'a>(buf: &mut Buffer, area: Rect, lines: impl IntoIterator<Item = Line<'a>>) {
+/// Writes lines from the top of `area` on, and returns the area below them. What doesn't fit is left out.
+pub(super) fn lines<'a>(buf: &mut Buffer, area: Rect, lines: impl IntoIterator<Item = Line<'a>>) -> Rect {
+    let mut rest = area;
     for (row, line) in area.rows().zip(lines) {
         line.render(row, buf);
+        rest = below(rest, 1);
     }
+    rest
+}
+
+/// Writes a line at the top of `area`.
+pub(super) fn line<'a>(buf: &mut Buffer, area: Rect, line: impl Into<Line<'a>>) {
+    lines(buf, area, [line.into()]);
+}
+
+/// Writes a line at the top of `area`, so that it ends at the right edge.
+pub(super) fn at_right(buf: &mut Buffer, area: Rect, text: Line<'_>) {
+    let width = (text.width() as u16).min(area.width);
+    line(buf, Rect { x: area.right() - width, width, ..area }, text);
+}
+
+/// Writes lines in the middle of `area`.
+pub(super) fn centred(buf: &mut Buffer, area: Rect, text: Vec<Line<'_>>) {
+    let top = area.height.saturating_sub(text.len() as u16) / 2;
+    lines(buf, below(area, top), text.into_iter().map(Line::centered));
 }
 
 /// Writes a text from its line `first` on, or its last page.
@@ -37,13 +60,24 @@ pub(super) fn page(buf: &mut Buffer, area: Rect, text: Vec<Line<'_>>, first: usi
     lines(buf, area, text.into_iter().skip(first));
 }
 
-/// A frame with a title; returns the area inside. The focused one is heavy and has a mark, so that it needs no colour.
-pub(super) fn panel(buf: &mut Buffer, area: Rect, title: Line<'_>, focused: bool, theme: &Theme) -> Rect {
+/// The frame of a panel or of a node. The focused one is heavy, so that it needs no colour.
+pub(super) fn frame(focused: bool, theme: &Theme) -> Block<'static> {
     let (kind, style) = if focused { (BorderType::Thick, theme.focus) } else { (BorderType::Rounded, theme.border) };
+    Block::bordered().border_type(kind).border_style(style)
+}
+
+/// A frame with a title, which has a mark if it is focused; returns the area inside.
+pub(super) fn panel<'a>(
+    buf: &mut Buffer,
+    area: Rect,
+    title: impl Into<Line<'a>>,
+    focused: bool,
+    theme: &Theme,
+) -> Rect {
     let mut spans = vec![Span::raw(if focused { "▸" } else { " " })];
-    spans.extend(title.spans);
+    spans.extend(title.into().spans);
     spans.push(Span::raw(" "));
-    let block = Block::bordered().border_type(kind).border_style(style).title(Line::from(spans).style(theme.title));
+    let block = frame(focused, theme).title(Line::from(spans).style(theme.title));
     let inner = block.inner(area);
     block.render(area, buf);
     inner
@@ -68,60 +102,59 @@ pub(super) fn corner_below(buf: &mut Buffer, area: Rect, note: Line<'_>) {
 }
 
 fn in_frame(buf: &mut Buffer, area: Rect, y: u16, note: Line<'_>) {
-    let width = note.width() as u16 + 2;
-    let at = Rect { x: area.right() - width - 1, y, width, height: 1 };
-    let mut spans = vec![Span::raw(" ")];
-    spans.extend(note.spans.into_iter().map(|s| s.patch_style(note.style)));
-    spans.push(Span::raw(" "));
-    lines(buf, at, [Line::from(spans)]);
+    let spans = note.spans.into_iter().map(|span| span.patch_style(note.style));
+    let apart = [Span::raw(" ")].into_iter().chain(spans).chain([Span::raw(" ")]);
+    at_right(buf, Rect { y, width: area.width - 1, height: 1, ..area }, apart.collect());
 }
 
 pub(super) fn badge(text: &str, style: Style) -> Span<'static> {
-    Span::styled(format!(" {text} "), style)
+    span!(style; " {text} ")
 }
 
+/// A column's part of a row.
 pub(super) struct Cell<'a> {
-    /// Its width.
-    pub width: u16,
-    /// Its text.
-    pub text: &'a str,
-    /// Its style.
-    pub style: Style,
-    /// Whether the text is at the right.
-    pub right: bool,
+    width: u16,
+    text: Span<'a>,
+    right: bool,
 }
 
 impl<'a> Cell<'a> {
     /// A cell with its text at the left.
-    pub fn new(width: u16, text: &'a str, style: Style) -> Self {
-        Self { width, text, style, right: false }
+    pub fn new(width: u16, text: impl Into<Cow<'a, str>>, style: Style) -> Self {
+        Self { width, text: Span::styled(text, style), right: false }
     }
 
     /// A cell with its text at the right, as for numbers.
-    pub fn right(width: u16, text: &'a str, style: Style) -> Self {
-        Self { width, text, style, right: true }
+    pub fn right(width: u16, text: impl Into<Cow<'a, str>>, style: Style) -> Self {
+        Self { width, text: Span::styled(text, style), right: true }
     }
 }
 
-/// A row of columns with a blank between; those of width 0 are left out.
-pub(super) fn row(buf: &mut Buffer, area: Rect, y: u16, cells: &[Cell<'_>]) {
+/// A row of columns with a blank between, at the top of `area`; those of width 0 are left out.
+pub(super) fn row(buf: &mut Buffer, area: Rect, cells: &[Cell<'_>]) {
     let mut x = area.x;
     for cell in cells.iter().filter(|c| c.width > 0) {
-        let text = prose::clip(cell.text, usize::from(cell.width));
+        let text = prose::clip(&cell.text.content, usize::from(cell.width));
         let pad = if cell.right { cell.width - prose::width(&text) as u16 } else { 0 };
-        put(buf, area, x + pad, y, &text, cell.style);
+        put(buf, area, x + pad, area.y, &text, cell.text.style);
         x = x.saturating_add(cell.width + 1);
     }
+}
+
+/// The cells of a table's row: the first `words` columns have their text at the left, the others are figures.
+pub(super) fn cells<'a>(widths: &[u16], words: usize, texts: impl IntoIterator<Item = Span<'a>>) -> Vec<Cell<'a>> {
+    let columns = texts.into_iter().zip(widths).enumerate();
+    columns.map(|(at, (text, &width))| Cell { width, text, right: at >= words }).collect()
 }
 
 /// A row of a list, at the top of `area`: the one under the cursor has a mark and a colour.
 pub(super) fn choice(buf: &mut Buffer, area: Rect, picked: bool, cells: &[Cell<'_>], theme: &Theme) {
     if picked {
-        buf.set_style(Rect { height: area.height.min(1), ..area }, theme.selected);
+        buf.set_style(top(area, 1), theme.selected);
     }
     put(buf, area, area.x, area.y, if picked { "▸" } else { " " }, theme.key);
     let rest = Rect { x: area.x + 2, width: area.width.saturating_sub(2), ..area };
-    row(buf, rest, area.y, cells);
+    row(buf, rest, cells);
 }
 
 pub(super) fn tone(theme: &Theme, tone: Tone) -> Style {
@@ -144,20 +177,13 @@ pub(super) fn sign(tone: Tone) -> &'static str {
 
 /// A window in the middle of the screen, at most as large as `wanted`; returns the area inside.
 pub(super) fn window(buf: &mut Buffer, wanted: (u16, u16), title: &str, foot: &str, theme: &Theme) -> Rect {
-    let screen = buf.area;
-    let (width, height) = (wanted.0.min(screen.width), wanted.1.min(screen.height));
-    let at =
-        Rect { x: screen.x + (screen.width - width) / 2, y: screen.y + (screen.height - height) / 2, width, height };
+    let at = middle(buf.area, wanted);
     blank(buf, at, theme);
-    let inner = panel(buf, at, Line::from(title.to_owned()), true, theme);
-    if height > 2 && width > 4 {
-        let at = Rect { x: at.x + 2, y: at.bottom() - 1, width: width - 4, height: 1 };
-        let text = prose::clip(foot, usize::from(at.width).saturating_sub(2));
-        if !text.is_empty() {
-            let line = Line::from(vec![Span::raw(" "), Span::raw(text), Span::raw(" ")]).style(theme.dim);
-            let width = line.width() as u16;
-            lines(buf, Rect { width: width.min(at.width), ..at }, [line]);
-        }
+    let inner = panel(buf, at, title, true, theme);
+    let foot = prose::clip(foot, usize::from(at.width).saturating_sub(6));
+    if at.height > 2 && !foot.is_empty() {
+        let foot = line![" ", foot, " "].style(theme.dim);
+        line(buf, Rect { x: at.x + 2, width: foot.width() as u16, ..last_row(at) }, foot);
     }
     inset(inner, 1)
 }
@@ -181,9 +207,27 @@ pub(super) fn below(area: Rect, n: u16) -> Rect {
     Rect { y: area.y + n, height: area.height - n, ..area }
 }
 
+/// Its first `n` rows.
+pub(super) fn top(area: Rect, n: u16) -> Rect {
+    Rect { height: n.min(area.height), ..area }
+}
+
+pub(super) fn last_row(area: Rect) -> Rect {
+    below(area, area.height.saturating_sub(1))
+}
+
+/// The area inside a frame.
+pub(super) fn inside(area: Rect) -> Rect {
+    Rect::new(area.x + 1, area.y + 1, area.width.saturating_sub(2), area.height.saturating_sub(2))
+}
+
+/// An area of at most this size, in the middle of another one.
+pub(super) fn middle(area: Rect, (width, height): (u16, u16)) -> Rect {
+    let (width, height) = (width.min(area.width), height.min(area.height));
+    Rect { x: area.x + (area.width - width) / 2, y: area.y + (area.height - height) / 2, width, height }
+}
+
 /// A sentence in the middle of an empty panel.
 pub(super) fn hollow(buf: &mut Buffer, area: Rect, text: &str, theme: &Theme) {
-    let wrapped = prose::wrap(text, theme.dim, usize::from(area.width));
-    let top = area.height.saturating_sub(wrapped.len() as u16) / 2;
-    lines(buf, below(area, top), wrapped.into_iter().map(|l| l.alignment(Alignment::Center)));
+    centred(buf, area, prose::wrap(text, theme.dim, usize::from(area.width)));
 }

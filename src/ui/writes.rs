@@ -2,6 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
@@ -28,21 +29,24 @@ pub(super) fn rate(model: Model) -> f64 {
     pulse.commits as f64 * 1e6 / pulse.interval_us as f64
 }
 
+/// "120 writes/s"
+pub(super) fn rate_in_words(model: Model) -> String {
+    figures::per_second(rate(model)).replacen("/s", " writes/s", 1)
+}
+
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let inner = widgets::inset(inner, 1);
     let width = usize::from(inner.width);
     let mut top = prose::wrap_spans(&orders(model, width, theme), width, 0);
     if let Some(why) = trouble(model) {
-        top.push(Line::styled(prose::clip(&format!("▲ {why}"), width), theme.warn));
+        top.push(prose::clipped(&format!("▲ {why}"), theme.warn, width));
     }
-    top.extend(programs(model).map(|text| Line::styled(prose::clip(&text, width), theme.info)));
+    top.extend(programs(model).map(|text| prose::clipped(&text, theme.info, width)));
     let verdict = model.verification.as_ref().map_or_else(Vec::new, |v| verdict(model, v, width, theme));
-    let used = top.len() as u16;
-    widgets::lines(buf, inner, top);
-    let room = inner.height.saturating_sub(used + verdict.len() as u16);
-    let grid = figures_grid(buf, widgets::below(inner, used), room, model, theme);
-    widgets::lines(buf, widgets::below(inner, used + grid), verdict);
+    let rest = widgets::lines(buf, inner, top);
+    let grid = figures_grid(buf, rest, rest.height.saturating_sub(verdict.len() as u16), model, theme);
+    widgets::lines(buf, widgets::below(rest, grid), verdict);
 }
 
 /// The connections of the user's own programs.
@@ -132,7 +136,7 @@ fn verdict(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<L
     let (aside, losses): (Vec<_>, Vec<_>) =
         v.parts().into_iter().filter(|_| v.judged).partition(|(weight, _)| *weight == Weight::Aside);
     // The end may be cut off: where the verdict is out of date, its time comes first.
-    let (clock, before) = (figures::clock(v.at), before(model, v));
+    let (clock, before) = (v.at.clock(), before(model, v));
     // With two primaries, too: what only one of them has grows with every write.
     let first = match &before {
         Some(before) => format!("Read at {clock}, {before}: "),
@@ -150,10 +154,10 @@ fn verdict(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<L
     };
     let (promises, why) = v.promises();
     spans.extend([widgets::badge(&format!("{sign} {promises}"), style), Span::raw(" ")]);
-    spans.extend(why.map(|why| Span::styled(format!("{}. ", first_up(&why)), theme.warn)));
+    spans.extend(why.map(|why| span!(theme.warn; "{}. ", first_up(&why))));
     spans.extend(coloured(aside, theme));
     if !time_first {
-        spans.push(Span::styled(format!("read at {clock}"), theme.dim));
+        spans.push(span!(theme.dim; "read at {clock}"));
     }
     let missing = |weight| if weight == Weight::Held { theme.warn } else { theme.dim };
     spans.extend(v.by_node().map(|(weight, text)| Span::styled(format!(" · {text}"), missing(weight))));

@@ -1,63 +1,42 @@
 //! What the keys of the main screen do, each a small function named in `bindings::TABLE`.
 
 use crate::keys::{Intent, Key, QuitHow};
-use crate::model::commands::admit::admit;
-use crate::model::commands::{Command, LinkCommand, MemberCommand, NodeCommand, Power, RuleCommand, WorkloadCommand};
+use crate::model::commands::{Command, LinkCommand, MemberCommand, NodeCommand, Power, RuleCommand};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::Playback;
-use crate::model::lessons::script::{Progress, Step};
+use crate::model::lessons::script::{Progress, Script, Step};
 use crate::model::network::links::{Harm, Which};
 use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Lab, Model, Node, NodeName};
-use crate::ui::bindings::Made;
+use crate::model::{Lab, Model, NodeName, Stage};
 use crate::ui::lesson::sql_answers;
 use crate::ui::topology;
-use crate::ui::view::{Panel, View, Window};
+use crate::ui::view::{Made, Panel, View};
 use crate::ui::windows::confirm::{ConfirmWindow, Question};
-use crate::ui::windows::cursor::round;
-use crate::ui::windows::files::FilesWindow;
-use crate::ui::windows::follow::FollowWindow;
-use crate::ui::windows::input_line::InputLine;
-use crate::ui::windows::logs::LogsWindow;
-use crate::ui::windows::sql::SqlWindow;
+use crate::ui::windows::cursor::{moved, round};
 use crate::ui::windows::steps::StepsWindow;
 
-fn node<'a>(model: Model<'a>, view: &View) -> Made<&'a Node> {
-    view.selected(model).ok_or_else(|| "there is no node yet".to_owned())
+pub fn name(model: Model, view: &View) -> Made<NodeName> {
+    Ok(view.needs_node(model)?.name.clone())
 }
 
-pub(in crate::ui) fn name(model: Model, view: &View) -> Made<NodeName> {
-    Ok(node(model, view)?.name.clone())
+pub fn script(model: Model<'_>) -> Made<&Script> {
+    model.shared.script.as_ref().ok_or_else(|| "no lesson plays".to_owned())
 }
 
-/// The node is asked while the window opens.
-pub(in crate::ui) fn files(model: Model, view: &mut View) -> Made<Option<Intent>> {
-    if view.past.is_some() {
-        return Err("only a server that runs can be asked for its files".to_owned());
-    }
-    let node = name(model, view)?;
-    let command = Command::from(NodeCommand::Files(node.clone()));
-    admit(model, &command)?;
-    view.windows.push(Box::new(FilesWindow { node, scroll: 0 }));
-    Ok(Some(Intent::Command(command)))
+pub fn freeze(model: Model, view: &View) -> Made<Command> {
+    let node = view.needs_node(model)?;
+    Ok(if node.state == NodeState::Frozen { Power::Thaw } else { Power::Freeze }.of(node.name.clone()))
 }
 
-pub(in crate::ui) fn freeze(model: Model, view: &View) -> Made<Command> {
-    let node = node(model, view)?;
-    let name = node.name.clone();
-    Ok(if node.state == NodeState::Frozen { Power::Thaw.of(name) } else { Power::Freeze.of(name) })
-}
-
-pub(in crate::ui) fn on_off(model: Model, view: &View) -> Made<Command> {
-    let node = node(model, view)?;
-    let name = node.name.clone();
+pub fn on_off(model: Model, view: &View) -> Made<Command> {
+    let node = view.needs_node(model)?;
     let down = matches!(node.state, NodeState::Exited(_) | NodeState::Created);
-    Ok(if down { Power::Start.of(name) } else { Power::Stop.of(name) })
+    Ok(if down { Power::Start } else { Power::Stop }.of(node.name.clone()))
 }
 
-pub(in crate::ui) fn cut(model: Model, view: &View) -> Made<Command> {
-    let node = node(model, view)?;
+pub fn cut(model: Model, view: &View) -> Made<Command> {
+    let node = view.needs_node(model)?;
     let me = node.name.clone();
     let upstream = node.upstream.clone().filter(|_| node.role() != Some(Role::Primary));
     let Some(up) = upstream else {
@@ -68,28 +47,14 @@ pub(in crate::ui) fn cut(model: Model, view: &View) -> Made<Command> {
     Ok(if cut { LinkCommand::Heal(link).into() } else { LinkCommand::Harm(Harm::Cut, link).into() })
 }
 
-pub(in crate::ui) fn replay(model: Model, view: &View) -> Made<Command> {
-    let node = node(model, view)?;
+pub fn replay(model: Model, view: &View) -> Made<Command> {
+    let node = view.needs_node(model)?;
     let paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
-    Ok(if paused {
-        NodeCommand::ResumeReplay(node.name.clone()).into()
-    } else {
-        NodeCommand::PauseReplay(node.name.clone()).into()
-    })
+    let name = node.name.clone();
+    Ok(if paused { NodeCommand::ResumeReplay(name) } else { NodeCommand::PauseReplay(name) }.into())
 }
 
-pub(in crate::ui) fn follow(model: Model, view: &View) -> Made<Box<dyn Window>> {
-    let node = node(model, view)?;
-    if node.role() == Some(Role::Primary) {
-        return Err(format!("{} is a primary; select a standby", node.name));
-    }
-    if model.nodes.len() < 2 {
-        return Err("there is no other node".to_owned());
-    }
-    Ok(Box::new(FollowWindow { standby: node.name.clone(), choice: 0 }))
-}
-
-pub(in crate::ui) fn add(model: Model, view: &View) -> Made<Command> {
+pub fn add(model: Model, view: &View) -> Made<Command> {
     let from = name(model, view)?;
     let free = (1..1_000).filter_map(|n| format!("s{n}").parse::<NodeName>().ok()).find(|n| model.node(n).is_none());
     let name = free.ok_or("there are too many nodes")?;
@@ -97,27 +62,12 @@ pub(in crate::ui) fn add(model: Model, view: &View) -> Made<Command> {
     Ok(MemberCommand::Add { name, from }.into())
 }
 
-pub(in crate::ui) fn sql(model: Model, view: &View) -> Made<Box<dyn Window>> {
-    Ok(Box::new(SqlWindow::new(name(model, view)?)))
-}
-
-pub(in crate::ui) fn logs(model: Model, view: &View, typing: bool) -> Made<Box<dyn Window>> {
-    Ok(Box::new(LogsWindow { node: name(model, view)?, filter: InputLine::default(), typing, up: 0 }))
-}
-
-/// The standbys of the server that the clients write to, in the order shown.
-fn standbys(model: Model) -> Vec<String> {
-    let follows = |n: &&Node| n.upstream.is_some() && n.upstream.as_ref() == model.serving();
-    model.nodes.iter().filter(follows).map(|n| n.name.to_string()).collect()
-}
-
-pub(in crate::ui) fn next_rule(model: Model, _: &View) -> Made<Command> {
-    let names = standbys(model);
+pub fn next_rule(model: Model, _: &View) -> Made<Command> {
+    let server = model.serving().ok_or("there is no primary")?;
+    let standbys = model.nodes.iter().filter(|node| node.upstream.as_ref() == Some(server));
+    let names: Vec<String> = standbys.map(|node| node.name.to_string()).collect();
     if names.is_empty() {
-        return Err(model.serving().map_or_else(
-            || "there is no primary".to_owned(),
-            |server| format!("{server} has no standby to wait for"),
-        ));
+        return Err(format!("{server} has no standby to wait for"));
     }
     let mut rules = vec![SyncRule::Off, SyncRule::First(1, names.clone())];
     if names.len() > 1 {
@@ -129,23 +79,25 @@ pub(in crate::ui) fn next_rule(model: Model, _: &View) -> Made<Command> {
     Ok(RuleCommand::Sync(rules.swap_remove(next)).into())
 }
 
-pub(in crate::ui) fn next_level(model: Model) -> Command {
-    WorkloadCommand::Commit(model.writer.plan.level.next()).into()
+pub fn cancel(model: Model, _: &View) -> Made<Command> {
+    model.waiting().first().ok_or("no commit waits for a standby")?;
+    Ok(RuleCommand::Cancel.into())
 }
 
-pub(in crate::ui) fn cancel(model: Model, _: &View) -> Made<Command> {
-    if model.waiting().is_empty() {
-        Err("no commit waits for a standby".to_owned())
-    } else {
-        Ok(RuleCommand::Cancel.into())
-    }
-}
-
-pub(in crate::ui) fn heal_all(model: Model, _: &View) -> Made<Command> {
+pub fn heal_all(model: Model, _: &View) -> Made<Command> {
     if model.faults().is_empty() { Err("nothing is broken".to_owned()) } else { Ok(Command::HEAL) }
 }
 
-pub(in crate::ui) fn next_step(model: Model, view: &mut View) -> Made<Option<Intent>> {
+pub fn past(model: Model, _: &mut View) -> Made<Option<Intent>> {
+    if model.shared.stage == Stage::Live { Ok(Some(Intent::Past)) } else { Err("nothing has happened yet".into()) }
+}
+
+pub fn stuck(_: Model, view: &mut View) -> Made<Option<Intent>> {
+    view.pair.as_ref().ok_or("this lab has joined no class (--join)")?;
+    Ok(Some(Intent::Stuck))
+}
+
+pub fn next_step(model: Model, view: &mut View) -> Made<Option<Intent>> {
     if let Some(why) = why_no_next(model) {
         return Err(why);
     }
@@ -153,37 +105,30 @@ pub(in crate::ui) fn next_step(model: Model, view: &mut View) -> Made<Option<Int
     Ok(Some(Intent::Play(Playback::Next)))
 }
 
-pub(in crate::ui) fn why_no_next(model: Model) -> Option<String> {
-    let why = match &model.shared.script {
-        None => "no lesson plays",
-        Some(script) if script.stands_by(model.shared.now).is_some() || script.wanted().is_some() => return None,
-        Some(script) if script.stopped_at().is_some() && script.reread.is_none() => {
+pub fn why_no_next(model: Model) -> Option<String> {
+    let Some(script) = &model.shared.script else { return script(model).err() };
+    if script.stands_by(model.shared.now).is_some() || script.wanted().is_some() || script.reread.is_some() {
+        return None;
+    }
+    let why = match script.progress {
+        _ if script.stopped_at().is_some() => {
             "the lesson stopped: its step failed. [ makes the cluster anew, X leaves the lesson"
         }
-        Some(script) if script.over() && script.reread.is_none() => {
-            "the lesson is over; X leaves it, and the lab stays"
-        }
-        Some(script) if script.reread.is_some() => return None,
-        Some(script) if matches!(script.progress, Progress::Asking(_)) => {
-            "the lesson asks: answer with a digit, or H for a hint"
-        }
-        Some(script) if !script.goal().is_empty() => "the lesson goes on when the goal is reached; H gives a hint",
-        Some(script) if !matches!(script.progress, Progress::Reading(_)) => {
-            "the lesson goes on by itself when this step is done"
-        }
-        Some(_) => return None,
+        _ if script.over() => "the lesson is over; X leaves it, and the lab stays",
+        Progress::Asking(_) => "the lesson asks: answer with a digit, or H for a hint",
+        _ if !script.goal().is_empty() => "the lesson goes on when the goal is reached; H gives a hint",
+        Progress::Reading(_) => return None,
+        _ => "the lesson goes on by itself when this step is done",
     };
     Some(why.to_owned())
 }
 
 /// Keys that move the lesson in another way than on; None for other keys, and where no lesson plays.
-pub(in crate::ui) fn in_lesson(model: Model, key: Key) -> Option<Playback> {
+pub fn in_lesson(model: Model, key: Key) -> Option<Playback> {
     let script = model.shared.script.as_ref()?;
     let chapter = |step: usize| script.chapters().position(|(at, _)| at == step);
     match key {
-        Key::Char(digit @ '1'..='9') if matches!(script.progress, Progress::Asking(_)) => {
-            Some(Playback::Answer(digit as usize - '1' as usize))
-        }
+        Key::Char(digit @ '1'..='9') if script.asks() => Some(Playback::Answer(digit as usize - '1' as usize)),
         Key::Char('<') => Some(Playback::Pace { faster: false }),
         Key::Char('>') => Some(Playback::Pace { faster: true }),
         Key::Char('[') => Some(chapter(script.chapter_back()).map_or(Playback::Restart, Playback::Jump)),
@@ -192,8 +137,8 @@ pub(in crate::ui) fn in_lesson(model: Model, key: Key) -> Option<Playback> {
     }
 }
 
-pub(in crate::ui) fn reread(model: Model, view: &mut View) -> Made<Option<Intent>> {
-    let script = model.shared.script.as_ref().ok_or("no lesson plays")?;
+pub fn reread(model: Model, view: &mut View) -> Made<Option<Intent>> {
+    let script = script(model)?;
     let from = script.reread.unwrap_or(script.stands_at()).min(script.steps.len());
     if !script.steps[..from].iter().any(Step::is_text) {
         return Err("this is the lesson's first text".to_owned());
@@ -202,8 +147,8 @@ pub(in crate::ui) fn reread(model: Model, view: &mut View) -> Made<Option<Intent
     Ok(Some(Intent::Play(Playback::Back)))
 }
 
-pub(in crate::ui) fn hint(model: Model, view: &mut View) -> Made<Option<Intent>> {
-    let script = model.shared.script.as_ref().ok_or("no lesson plays")?;
+pub fn hint(model: Model, view: &mut View) -> Made<Option<Intent>> {
+    let script = script(model)?;
     match script.step().map(|s| s.hints.len()) {
         Some(n) if n > script.hints || script.can_show_way() => {
             view.scroll.remove(&Panel::Lesson);
@@ -214,8 +159,8 @@ pub(in crate::ui) fn hint(model: Model, view: &mut View) -> Made<Option<Intent>>
     }
 }
 
-pub(in crate::ui) fn auto(model: Model, view: &mut View) -> Made<Option<Intent>> {
-    let script = model.shared.script.as_ref().ok_or("no lesson plays")?;
+pub fn auto(model: Model, view: &mut View) -> Made<Option<Intent>> {
+    let script = script(model)?;
     if script.over() {
         return Err("the lesson is over".to_owned());
     }
@@ -228,24 +173,21 @@ pub(in crate::ui) fn auto(model: Model, view: &mut View) -> Made<Option<Intent>>
     Ok(Some(Intent::Play(Playback::Auto)))
 }
 
-pub(in crate::ui) fn leave(model: Model, view: &mut View) -> Made<Option<Intent>> {
-    match (&model.shared.script, &model.shared.set_aside) {
-        (Some(script), _) => {
-            let text = if script.over() {
-                "X shows the lesson again"
-            } else {
-                "X comes back to the lesson: it waits where it is, and the lab is yours"
-            };
-            view.say(Tone::Plain, text);
-            Ok(Some(Intent::Play(Playback::Leave)))
-        }
-        (None, Some(_)) => Ok(Some(Intent::Play(Playback::Return))),
-        (None, None) => Err("no lesson plays".to_owned()),
+pub fn leave(model: Model, view: &mut View) -> Made<Option<Intent>> {
+    if model.shared.script.is_none() && model.shared.set_aside.is_some() {
+        return Ok(Some(Intent::Play(Playback::Return)));
     }
+    let text = if script(model)?.over() {
+        "X shows the lesson again"
+    } else {
+        "X comes back to the lesson: it waits where it is, and the lab is yours"
+    };
+    view.say(Tone::Plain, text);
+    Ok(Some(Intent::Play(Playback::Leave)))
 }
 
-pub(in crate::ui) fn next_lesson(model: Model, view: &mut View) -> Made<Option<Intent>> {
-    let script = model.shared.script.as_ref().ok_or("no lesson plays")?;
+pub fn next_lesson(model: Model, view: &mut View) -> Made<Option<Intent>> {
+    let script = script(model)?;
     if !script.over() && view.class.is_none() {
         return Err("the lesson is not over yet; C shows what comes".to_owned());
     }
@@ -258,7 +200,7 @@ pub(in crate::ui) fn next_lesson(model: Model, view: &mut View) -> Made<Option<I
     Ok(Some(Intent::Quit(QuitHow::Next(next))))
 }
 
-pub(in crate::ui) fn mouse(view: &mut View) -> Intent {
+pub fn mouse(view: &mut View) -> Intent {
     view.mouse = !view.mouse;
     let text = if view.mouse {
         "the mouse selects panels and nodes again"
@@ -269,7 +211,7 @@ pub(in crate::ui) fn mouse(view: &mut View) -> Intent {
     Intent::Mouse(view.mouse)
 }
 
-pub(in crate::ui) fn copy(model: Model, view: &mut View) -> Made<Option<Intent>> {
+pub fn copy(model: Model, view: &mut View) -> Made<Option<Intent>> {
     // An entry that the user has chosen comes first.
     if let Some(sql) = sql_answers::to_copy(model).filter(|_| view.journal.is_none()) {
         return Ok(Some(view.copy(sql, ": the lesson's SQL")));
@@ -277,7 +219,7 @@ pub(in crate::ui) fn copy(model: Model, view: &mut View) -> Made<Option<Intent>>
     StepsWindow::new(model, view).copy(model, view).map(Some).ok_or_else(|| "the journal is empty".to_owned())
 }
 
-pub(in crate::ui) fn next_group(lab: &Lab, view: &mut View) {
+pub fn next_group(lab: &Lab, view: &mut View) {
     if lab.count() < 2 {
         view.say(Tone::Plain, "this lab has one group");
         return;
@@ -286,7 +228,7 @@ pub(in crate::ui) fn next_group(lab: &Lab, view: &mut View) {
     view.node = None;
 }
 
-pub(in crate::ui) fn step(lab: &Lab, view: &mut View, by: isize) {
+pub fn step(lab: &Lab, view: &mut View, by: isize) {
     let model = lab.nth(view.group);
     match view.focus {
         Panel::Cluster => choose(lab, view, by),
@@ -305,7 +247,7 @@ pub(in crate::ui) fn step(lab: &Lab, view: &mut View, by: isize) {
 }
 
 /// The cluster panel needs no pages: during a lesson, the lesson's text moves instead.
-pub(in crate::ui) fn page(lab: &Lab, view: &mut View, by: isize) {
+pub fn page(lab: &Lab, view: &mut View, by: isize) {
     if view.focus == Panel::Cluster && lab.shared.script.is_some() {
         let line = view.scroll.entry(Panel::Lesson).or_default();
         *line = line.saturating_add_signed(by * 5).min(1_000);
@@ -315,25 +257,22 @@ pub(in crate::ui) fn page(lab: &Lab, view: &mut View, by: isize) {
 }
 
 fn choose(lab: &Lab, view: &mut View, by: isize) {
-    let order = topology::order(lab);
-    let now =
-        view.selected(lab.nth(view.group)).and_then(|n| order.iter().position(|(_, o)| *o == n.name)).unwrap_or(0);
+    let (order, selected) = (topology::order(lab), view.selected(lab.nth(view.group)).map(|node| &node.name));
+    let now = order.iter().position(|(_, name)| Some(*name) == selected).unwrap_or(0);
     // From the last node the arrow leads to the first; Home and End stay at the ends.
-    let clamped = || now.saturating_add_signed(by).min(order.len().saturating_sub(1));
-    let next = if by.abs() == 1 { round(now, by, order.len()) } else { clamped() };
-    if let Some((group, node)) = order.into_iter().nth(next) {
-        (view.group, view.node) = (group, Some(node));
+    let next = if by.abs() == 1 { round(now, by, order.len()) } else { moved(now, by, order.len()) };
+    if let Some(&(group, node)) = order.get(next) {
+        (view.group, view.node) = (group, Some(node.clone()));
     }
 }
 
-pub(in crate::ui) fn turn(lab: &Lab, view: &mut View, by: isize) {
+pub fn turn(lab: &Lab, view: &mut View, by: isize) {
     let panels = Panel::all_of(lab.first());
     let now = panels.iter().position(|p| *p == view.focus).unwrap_or(0);
-    let next = round(now, by, panels.len());
-    view.focus_on(panels[next]);
+    view.focus_on(panels[round(now, by, panels.len())]);
 }
 
-pub(in crate::ui) fn details(lab: &Lab, view: &mut View) {
+pub fn details(lab: &Lab, view: &mut View) {
     if view.focus == Panel::Journal {
         view.windows.push(Box::new(StepsWindow::new(lab.nth(view.group), view)));
     } else {
@@ -341,7 +280,7 @@ pub(in crate::ui) fn details(lab: &Lab, view: &mut View) {
     }
 }
 
-pub(in crate::ui) fn back(_: &Lab, view: &mut View) {
+pub fn back(_: &Lab, view: &mut View) {
     if view.zoom || view.large {
         (view.zoom, view.large) = (false, false);
     } else if view.journal.is_some() {

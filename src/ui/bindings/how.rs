@@ -4,15 +4,15 @@ use crate::keys::Key;
 use crate::model::commands::Command;
 use crate::model::{Model, NodeName};
 use crate::ui::bindings::TABLE;
-use crate::ui::bindings::row::{Does, Row};
-use crate::ui::theme::{ColourMode, Shade};
+use crate::ui::bindings::row::{Does, Group, Row};
 use crate::ui::view::View;
 
 /// Tells how to give a command, with keys and typed text between backticks: "choose s1 with the arrow keys and press `k`, or type `:kill s1`".
 pub(in crate::ui) fn how_to_give(command: &Command, model: Model, view: &View) -> String {
     if let Some(sql) = command.sql() {
         let run = format!("run `{}` (`\u{2191}` brings it)", sql.text);
-        return press(view.selected(model).map(|node| &node.name), Some(&sql.node), key_of("SQL"), &run);
+        let key = row_of("SQL").map_or(Key::Other, |row| row.keys[0]);
+        return press(view.selected(model).map(|node| &node.name), Some(&sql.node), key, &run);
     }
     let typed = format!("type `:{command}`");
     match key_for(command, model, view) {
@@ -25,38 +25,29 @@ pub(in crate::ui) fn how_to_give(command: &Command, model: Model, view: &View) -
 fn key_for(command: &Command, model: Model, view: &View) -> Option<String> {
     let (group, plain) = command.aim();
     if let Some(group) = group.filter(|group| model.called.as_ref() != Some(*group)) {
-        let key = key_of(window_for(plain)?);
+        let key = window_for(plain)?.keys[0];
         return Some(format!("choose a server of {group} with the arrow keys, press `{key}` and choose it there"));
     }
     let selected = view.selected(model).map(|node| &node.name);
-    let others = model.nodes.iter().map(|node| &node.name).filter(|name| Some(*name) != selected);
-    let names: Vec<&NodeName> = model.nodes.iter().map(|node| &node.name).collect();
-    for node in selected.into_iter().chain(others) {
-        let seen = View { node: Some(node.clone()), group: view.group, ..View::new(ColourMode::Full, Shade::Dark) };
-        let makes_it = |row: &&Row| match row.does {
-            Does::Act(make) => {
-                make(model, &seen).is_ok_and(|made| command.comes_to_the_same(&made, names.iter().copied()))
-            }
-            Does::Open(_) | Does::Send(_) | Does::Look(_) => false,
-        };
+    let names = || model.nodes.iter().map(|node| &node.name);
+    for node in selected.into_iter().chain(names().filter(|name| Some(*name) != selected)) {
+        let seen = View { node: Some(node.clone()), group: view.group, ..View::default() };
+        let is_it = |made: Command| command.comes_to_the_same(&made, names());
+        let makes_it = |row: &&Row| matches!(row.does, Does::Act(make) if make(model, &seen).is_ok_and(is_it));
         if let Some(row) = TABLE.iter().find(makes_it) {
             return Some(press(selected, Some(node), row.keys[0], ""));
         }
     }
-    let label = window_for(plain)?;
-    let node = command.facts().names.into_iter().find(|name| label == "link" && model.node(name).is_some());
-    Some(press(selected, node.as_ref(), key_of(label), "choose it there"))
+    let row = window_for(plain)?;
+    let node = command.facts().names.into_iter().find(|name| row.group == Group::Node && model.node(name).is_some());
+    Some(press(selected, node.as_ref(), row.keys[0], "choose it there"))
 }
 
-/// The label of the key that opens a window with this command.
-fn window_for(command: &Command) -> Option<&'static str> {
-    match command.to_string().split(' ').next()? {
-        "sync" => Some("edit rule"),
-        "cut" | "refuse" | "slow" | "throttle" | "expire" | "isolate" | "heal" => Some("link"),
-        "diff" | "conflict" | "resolve" | "settle" => Some("copies"),
-        "clients" | "rate" | "commit" => Some("writer"),
-        _ => None,
-    }
+/// The row of the key that opens a window with this command.
+fn window_for(command: &Command) -> Option<&'static Row> {
+    let words = command.to_string();
+    let verb = words.split(' ').next()?;
+    TABLE.iter().find(|row| row.offers.contains(&verb))
 }
 
 /// Which node to choose, if it isn't chosen yet, which key to press, and what to do `then`.
@@ -69,11 +60,7 @@ fn press(selected: Option<&NodeName>, node: Option<&NodeName>, key: Key, then: &
     }
 }
 
-/// The key of a row of the table.
+/// The row of the table with this label.
 pub(in crate::ui) fn row_of(label: &str) -> Option<&'static Row> {
     TABLE.iter().find(|row| row.label == label)
-}
-
-fn key_of(label: &str) -> Key {
-    row_of(label).map_or(Key::Other, |row| row.keys[0])
 }

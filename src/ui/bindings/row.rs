@@ -5,9 +5,8 @@ use crate::model::commands::Command;
 use crate::model::commands::admit::admit;
 use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::{Lab, Model};
-use crate::ui::bindings::Made;
-use crate::ui::bindings::acts::why_no_next;
-use crate::ui::view::{View, Window};
+use crate::ui::bindings::acts::{script, why_no_next};
+use crate::ui::view::{Made, View, Window};
 
 /// What a key does.
 #[derive(Clone, Copy, Debug)]
@@ -30,11 +29,16 @@ pub enum Group {
     Rule,
     Writes,
     Lesson,
-    Look,
+    Looking,
     Lab,
 }
 
 impl Group {
+    /// A row under this heading.
+    pub(super) const fn row(self, keys: &'static [Key], label: &'static str, does: Does) -> Row {
+        Row { keys, label, help: "", group: self, hint: 0, offers: &[], does }
+    }
+
     /// Its heading.
     pub fn title(self) -> &'static str {
         match self {
@@ -42,7 +46,7 @@ impl Group {
             Self::Rule => "Rule and commits",
             Self::Writes => "Writes",
             Self::Lesson => "Lesson",
-            Self::Look => "Looking",
+            Self::Looking => "Looking",
             Self::Lab => "The lab",
         }
     }
@@ -61,6 +65,8 @@ pub struct Row {
     pub group: Group,
     /// Its place in the hint line, from the left; 0: not there. 1 is for lessons only.
     pub hint: u8,
+    /// The verbs of the commands that can be chosen in its window.
+    pub offers: &'static [&'static str],
     /// What it does.
     pub does: Does,
 }
@@ -69,16 +75,28 @@ pub struct Row {
 const KEYS_LISTED: usize = 4;
 
 impl Row {
-    /// All its keys.
-    pub fn all_keys(&self) -> String {
-        self.listed(|key| key).join(" ")
+    pub(super) const fn help(self, help: &'static str) -> Self {
+        Self { help, ..self }
     }
 
-    pub(super) fn listed(&self, dress: impl Fn(String) -> String) -> Vec<String> {
-        let key = |key: &Key| dress(key.to_string());
+    pub(super) const fn hint(self, hint: u8) -> Self {
+        Self { hint, ..self }
+    }
+
+    pub(super) const fn offers(self, offers: &'static [&'static str]) -> Self {
+        Self { offers, ..self }
+    }
+
+    /// Whether it is the key that goes on with a lesson.
+    pub fn goes_on(&self) -> bool {
+        self.hint == 1
+    }
+
+    /// All its keys, each as `spell` writes it.
+    pub fn listed(&self, spell: impl Fn(&Key) -> String) -> String {
         match self.keys {
-            [first, .., last] if self.keys.len() > KEYS_LISTED => vec![key(first), "…".to_owned(), key(last)],
-            keys => keys.iter().map(key).collect(),
+            [first, .., last] if self.keys.len() > KEYS_LISTED => format!("{} … {}", spell(first), spell(last)),
+            keys => keys.iter().map(spell).collect::<Vec<_>>().join(" "),
         }
     }
 
@@ -87,11 +105,9 @@ impl Row {
         match self.does {
             Does::Act(make) => make(model, view).and_then(|c| admit(model, &c)).err(),
             Does::Open(make) => make(model, view).err(),
-            Does::Send(_) if self.hint == 1 => why_no_next(model),
+            Does::Send(_) if self.goes_on() => why_no_next(model),
             Does::Send(_) if self.keys.contains(&Key::Char('X')) && model.shared.set_aside.is_some() => None,
-            Does::Send(_) if self.group == Group::Lesson => {
-                model.shared.script.is_none().then(|| "no lesson plays".to_owned())
-            }
+            Does::Send(_) if self.group == Group::Lesson => script(model).err(),
             Does::Send(_) | Does::Look(_) => None,
         }
     }

@@ -1,11 +1,12 @@
 //! What the lesson does now, or which key or command it waits for.
 
+use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
-use crate::model::Model;
 use crate::model::commands::admit::admit;
 use crate::model::lessons::script::{Progress, Script, StepKind};
+use crate::model::{Model, Stamp};
 use crate::ui::bindings::how::{how_to_give, row_of};
 use crate::ui::bindings::row::Group;
 use crate::ui::theme::Theme;
@@ -27,101 +28,86 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
     if script.reread.is_none() {
         if let Some(command) = script.stands_by(model.shared.now) {
             let text = format!(" brings the cluster back to the lesson: `{command}` was your own way");
-            return words(&[widgets::badge("Space", theme.badge_good)], &text, width, theme);
+            return words(widgets::badge("Space", theme.badge_good), &text, width, theme);
         }
         if let Some(wanted) = script.wanted() {
             let how = how_to_give(wanted, model, view);
             let why_not = || admit(model, wanted).err().filter(|_| !wanted.is_for_another(model));
             let text = match &script.meddled {
                 Some(own) => {
-                    let how = why_not().unwrap_or(how);
-                    format!(" {how}. Or `Space` brings the cluster back to before `{own}`")
+                    format!(" {}. Or `Space` brings the cluster back to before `{own}`", why_not().unwrap_or(how))
                 }
                 None => format!(" {how}. Space: the lab does it"),
             };
-            return words(&[widgets::badge("Your turn", theme.badge_good)], &text, width, theme);
+            return words(widgets::badge("Your turn", theme.badge_good), &text, width, theme);
         }
     }
     let tool = script.text_step().and_then(|step| row_of(step.tool.as_ref()?));
     let tool = tool.filter(|_| matches!(script.progress, Progress::Reading(_)) && script.reread.is_none());
     let mut lines = tool.map_or_else(Vec::new, |row| {
         let on = if row.group == Group::Node { " on the chosen server" } else { "" };
-        words(&[Span::styled("Try ", theme.strong)], &format!("`{}`{on}: {}", row.keys[0], row.help), width, theme)
+        words(Span::styled("Try ", theme.strong), &format!("`{}`{on}: {}", row.keys[0], row.help), width, theme)
     });
     lines.push(progress_line(script, model, width, view));
     lines
 }
 
 /// Text after a badge; what is between backticks is a key, or to be typed.
-fn words(badge: &[Span<'static>], text: &str, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn words(badge: Span<'static>, text: &str, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let parts = text.split('`').enumerate();
     let spans = parts.map(|(n, part)| Span::styled(part, if n % 2 == 1 { theme.key } else { Style::new() }));
-    prose::wrap_spans(&badge.iter().cloned().chain(spans).collect::<Vec<_>>(), width, 1)
+    prose::wrap_spans(&std::iter::once(badge).chain(spans).collect::<Vec<_>>(), width, 1)
 }
 
 fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Line<'static> {
     let theme = &view.theme;
     if script.reread.is_some() {
-        return Line::from(vec![
-            widgets::badge("Space", theme.badge_good),
-            Span::styled(" reads on to where the lesson is", theme.key),
-        ]);
+        return prompt("Space", " reads on to where the lesson is", "", theme);
     }
     let spin = spinner(model.shared.now);
     if let Some(jump) = script.jump.as_ref().filter(|j| script.at < j.to || j.reset.is_none()) {
         let text = format!("{spin} the cluster is made anew and taken to step {}", jump.to + 1);
-        return Line::styled(prose::clip(&text, width), theme.info);
+        return prose::clipped(&text, theme.info, width);
     }
-    let since = |at| figures::lasted(model.shared.now.ms_since(at));
+    let age = |since: &Stamp| figures::lasted(model.shared.now.ms_since(*since));
     let text = match (script.step().map(|s| &s.kind), &script.progress) {
         (Some(StepKind::Ask(question)), Progress::Asking(_)) => {
-            let badge = widgets::badge(&format!("1 to {}", question.choices.len()), theme.badge_good);
-            let more = script.step().is_some_and(|s| s.hints.len() > script.hints);
-            let text = if more { " answers, H gives a hint" } else { " answers" };
-            return Line::from(vec![badge, Span::styled(text, theme.key)]);
+            let text = if hints_left(script) { " answers, H gives a hint" } else { " answers" };
+            return prompt(&format!("1 to {}", question.choices.len()), text, "", theme);
         }
-        (Some(_), Progress::Reading(_)) if script.by_hand => {
-            return reading(script, model, width, theme);
+        (Some(_), Progress::Reading(_)) if script.by_hand => return reading(script, model, width, theme),
+        (Some(StepKind::Do(commands)), Progress::Doing { index, since, .. }) => {
+            format!("{}  {}", commands.get(*index).map(ToString::to_string).unwrap_or_default(), age(since))
         }
-        (Some(StepKind::Do(commands)), Progress::Doing { index, since: at, .. }) => {
-            let command = commands.get(*index).map(ToString::to_string).unwrap_or_default();
-            format!("{spin} {command}  {}", since(*at))
+        (Some(StepKind::Together(commands)), Progress::Doing { since, .. }) => {
+            format!("{}  {}", commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "), age(since))
         }
-        (Some(StepKind::Together(commands)), Progress::Doing { since: at, .. }) => {
-            let all: Vec<String> = commands.iter().map(ToString::to_string).collect();
-            format!("{spin} {}  {}", all.join("; "), since(*at))
+        (Some(StepKind::Sql(query)), Progress::Doing { since, .. }) => format!("{}  {}", query.sql, age(since)),
+        (Some(StepKind::Wait { condition, within_ms }), Progress::Watching { since, .. }) => {
+            format!("until {}  {} of {}", view.goal(condition, model), age(since), figures::setting(*within_ms))
         }
-        (Some(StepKind::Sql(query)), Progress::Doing { since: at, .. }) => {
-            format!("{spin} {}  {}", query.sql, since(*at))
+        (Some(StepKind::Expect { condition, .. }), Progress::Watching { since, .. }) => {
+            format!("until {}  {}", view.goal(condition, model), age(since))
         }
-        (Some(StepKind::Wait { condition, within_ms }), Progress::Watching { since: at, .. }) => {
-            let awaited = view.goal(condition, model);
-            format!("{spin} until {awaited}  {} of {}", since(*at), figures::setting(*within_ms))
-        }
-        (Some(StepKind::Expect { condition, .. }), Progress::Watching { since: at, .. }) => {
-            format!("{spin} until {}  {}", view.goal(condition, model), since(*at))
-        }
-        (Some(StepKind::Pause(ms)), Progress::Watching { since: at, .. }) => {
-            format!("{spin} pauses  {} of {}", since(*at), figures::setting(*ms))
+        (Some(StepKind::Pause(ms)), Progress::Watching { since, .. }) => {
+            format!("pauses  {} of {}", age(since), figures::setting(*ms))
         }
         (Some(StepKind::Goal { .. }), _) if script.by_hand && !script.shows_way => {
             return open_goal(script, width, theme);
         }
-        _ => format!("{spin} goes on by itself"),
+        _ => "goes on by itself".to_owned(),
     };
-    Line::styled(prose::clip(&text, width), theme.info)
+    prose::clipped(&format!("{spin} {text}"), theme.info, width)
 }
 
 fn open_goal(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
-    let hints = script.step().map_or(0, |step| step.hints.len());
-    let help = match hints.saturating_sub(script.hints) {
-        0 if script.can_show_way() => "   H: a solution",
-        0 => "",
-        _ => "   H: a hint",
-    };
-    let badge = widgets::badge("Your turn", theme.badge_good);
+    let solution = if script.can_show_way() { "   H: a solution" } else { "" };
     let text = if width >= 60 { " until the goal is reached   : types a command" } else { "" };
-    Line::from(vec![badge, Span::styled(text, theme.key), Span::styled(help, theme.dim)])
+    prompt("Your turn", text, if hints_left(script) { "   H: a hint" } else { solution }, theme)
+}
+
+fn hints_left(script: &Script) -> bool {
+    script.step().is_some_and(|step| step.hints.len() > script.hints)
 }
 
 fn reading(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'static> {
@@ -130,7 +116,10 @@ fn reading(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'
         Some(left) => ("auto", format!(" goes on in {left} s"), "   Space: at once   A: waits again"),
         None => ("Space", " goes on".to_owned(), "   A: by itself   C: all steps"),
     };
-    let more = if width >= 50 { more } else { "" };
-    let badge = widgets::badge(badge, theme.badge_good);
-    Line::from(vec![badge, Span::styled(text, theme.key), Span::styled(more, theme.dim)])
+    prompt(badge, &text, if width >= 50 { more } else { "" }, theme)
+}
+
+/// What is waited for as a badge, what it does, and other keys.
+fn prompt(badge: &str, text: &str, more: &'static str, theme: &Theme) -> Line<'static> {
+    line![widgets::badge(badge, theme.badge_good), span!(theme.key; "{text}"), Span::styled(more, theme.dim)]
 }

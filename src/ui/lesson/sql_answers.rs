@@ -1,11 +1,11 @@
 //! The SQL that the lesson has run for its text, and what each server answered.
 
-use ratatui::style::Style;
+use ratatui::macros::span;
 use ratatui::text::{Line, Span};
 
 use crate::model::lessons::script::{Script, in_a_line};
 use crate::model::{Model, NodeName};
-use crate::ui::prose;
+use crate::ui::prose::{self, in_one_line};
 use crate::ui::theme::Theme;
 
 /// A statement, and its answer from each server that was asked.
@@ -24,12 +24,6 @@ struct Answer<'a> {
     has_rows: bool,
 }
 
-impl Answer<'_> {
-    fn style(&self, theme: &Theme) -> Style {
-        if self.is_error { theme.warn } else { theme.strong }
-    }
-}
-
 /// SQL that ran for a text, for readers elsewhere than on the screen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ran {
@@ -41,11 +35,9 @@ pub struct Ran {
 
 pub(super) fn ran(script: &Script, model: Model) -> Vec<Ran> {
     let answer = |answer: &Answer<'_>| (answer.node.to_string(), answer.text.clone(), answer.is_error);
-    let ran = |row: &Row<'_>| Ran {
-        statement: row.statement.trim().to_owned(),
-        answers: row.answers.iter().map(answer).collect(),
-    };
-    rows(script, model).iter().map(ran).collect()
+    let ran =
+        |row: Row| Ran { statement: row.statement.trim().into(), answers: row.answers.iter().map(answer).collect() };
+    rows(script, model).into_iter().map(ran).collect()
 }
 
 /// The same statement on several servers is one row, and what was asked twice with the same answer, too. What a reset has made void is left
@@ -78,10 +70,6 @@ fn rows<'a>(script: &'a Script, model: Model) -> Vec<Row<'a>> {
     rows
 }
 
-fn in_one_line(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
-}
-
 /// The statements with their answers, in so many lines at most. Where room is short, a statement gives way to its answer, and one that has
 /// no rows to the others.
 pub(super) fn lines(script: &Script, model: Model, (width, most): (usize, usize), theme: &Theme) -> Vec<Line<'static>> {
@@ -100,14 +88,14 @@ pub(super) fn lines(script: &Script, model: Model, (width, most): (usize, usize)
 impl Row<'_> {
     /// One server's name stands before its statement, those of several before their answers.
     fn spans(&self, theme: &Theme) -> (Vec<Span<'static>>, Vec<Span<'static>>) {
-        let name = |answer: &Answer<'_>| Span::styled(format!("{}: ", answer.node), theme.key);
+        let name = |answer: &Answer<'_>| span!(theme.key; "{}: ", answer.node);
         let is_one = self.answers.len() == 1;
         let before = self.answers.iter().filter(|_| is_one).map(name).collect();
         let mut after = vec![Span::styled("→ ", theme.dim)];
         for (n, answer) in self.answers.iter().enumerate() {
             after.extend((n > 0).then(|| Span::raw("   ")));
             after.extend((!is_one).then(|| name(answer)));
-            after.push(Span::styled(answer.text.clone(), answer.style(theme)));
+            after.push(Span::styled(answer.text.clone(), if answer.is_error { theme.warn } else { theme.strong }));
         }
         (before, after)
     }

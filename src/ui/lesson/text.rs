@@ -1,12 +1,28 @@
 //! What the lesson says now, in markdown.
 
-use crate::model::lessons::script::{Script, StepKind};
+use std::borrow::Cow;
+
+use crate::model::Model;
+use crate::model::lessons::script::{Question, Script, StepKind, without_outlook};
+
+/// A sentence of the lab. While the lesson asks a question, it doesn't say what will happen next.
+pub(in crate::ui) fn without_answer<'a>(model: Model, text: &'a str) -> Cow<'a, str> {
+    if model.shared.script.as_ref().is_some_and(Script::asks) { without_outlook(text).into() } else { text.into() }
+}
+
+/// The choices of the present text, if it is a question, each with its digit.
+pub(in crate::ui) fn choices(script: &Script) -> impl Iterator<Item = (usize, &String)> {
+    (1..).zip(question(script).into_iter().flat_map(|question| &question.choices))
+}
+
+/// The present text, if it is a question.
+pub(super) fn question(script: &Script) -> Option<&Question> {
+    script.question(script.text_at()?)
+}
 
 /// The present text with its choices, in markdown.
 pub(in crate::ui) fn text(script: &Script) -> String {
-    let asked = script.text_at().and_then(|at| script.question(at));
-    let choices = asked.into_iter().flat_map(|question| &question.choices).enumerate();
-    let choices: String = choices.map(|(n, choice)| format!("\n{}. {choice}", n + 1)).collect();
+    let choices: String = choices(script).map(|(digit, choice)| format!("\n{digit}. {choice}")).collect();
     let gap = if choices.is_empty() { "" } else { "\n" };
     format!("{}{gap}{choices}", narration(script))
 }
@@ -14,11 +30,9 @@ pub(in crate::ui) fn text(script: &Script) -> String {
 /// The text that is read now, or was read last, with the hints taken.
 pub(super) fn narration(script: &Script) -> String {
     let Some(step) = script.text_step() else { return script.summary.clone() };
-    let hints = script
-        .step()
-        .filter(|_| script.reread.is_none())
-        .map_or(&[][..], |s| &s.hints[..script.hints.min(s.hints.len())]);
-    let hints: String = hints.iter().map(|h| format!("\n\n*Hint:* {h}")).collect();
+    let present = script.step().filter(|_| script.reread.is_none());
+    let hints = present.into_iter().flat_map(|step| &step.hints).take(script.hints);
+    let hints: String = hints.map(|hint| format!("\n\n*Hint:* {hint}")).collect();
     in_markdown(script, &step.kind) + &hints
 }
 

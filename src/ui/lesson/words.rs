@@ -31,15 +31,12 @@ pub fn words(lab: &Lab) -> Option<Words> {
     let kind = step.word();
     let values = lab.figures();
     let figures = step.show.iter().filter(|_| kind != "ask").filter_map(|figure| values.get(&figure.to_string()));
+    let answered = if let StepKind::Reveal(of) = step.kind { Some(of) } else { None };
     Some(Words {
         kind,
         text: text::narration(&script),
-        question: script.text_at().and_then(|at| script.question(at)).cloned(),
-        answers: if let StepKind::Reveal(of) = step.kind {
-            script.question(of).map(|asked| (of, asked.answer))
-        } else {
-            None
-        },
+        question: text::question(&script).cloned(),
+        answers: answered.and_then(|of| Some((of, script.question(of)?.answer))),
         figures: figures.cloned().collect(),
         sql: sql_answers::ran(&script, lab.first()),
     })

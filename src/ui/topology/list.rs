@@ -2,170 +2,108 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::style::Style;
-use ratatui::text::{Line, Span};
+use ratatui::macros::{line, span};
+use ratatui::text::Span;
 
-use crate::model::replication::status::Rung;
-use crate::model::{Model, Node};
-use crate::ui::topology::{Branch, Card, Flow, Tree, clients_way, flow, fork_of, said};
+use crate::ui::theme::Theme;
+use crate::ui::topology::{Card, Flow, Tree, fork_of};
 use crate::ui::view::View;
 use crate::ui::{prose, widgets};
 
-/// Lines per node and the first branch shown, so that the selected one is visible.
-fn window(tree: &Tree, area: Rect, model: Model, view: &View) -> (usize, usize) {
+/// The lines of each node that is shown, by its index in the tree. The selected one is among them.
+pub(super) fn place(tree: &Tree, area: Rect, view: &View) -> Vec<(usize, Rect)> {
     let (nodes, rows) = (tree.branches.len(), usize::from(area.height));
     let each = if nodes * 2 <= rows { 2 } else { 1 };
-    let selected = view.selected_in(model);
-    let at = tree.branches.iter().position(|b| Some(&model.nodes[b.node].name) == selected).unwrap_or(0);
-    let fit = (rows / each).max(1);
-    (each, (at + 1).saturating_sub(fit))
+    let selected = (0..nodes).find(|at| tree.is_selected(*at, view)).unwrap_or(0);
+    let first = (selected + 1).saturating_sub((rows / each).max(1));
+    (first..nodes).zip(area.rows().step_by(each).map(|row| Rect { height: each as u16, ..row })).collect()
 }
 
-pub(super) fn place(tree: &Tree, area: Rect, model: Model, view: &View) -> Vec<(usize, Rect)> {
-    let (each, first) = window(tree, area, model, view);
-    let rows = (first..tree.branches.len()).zip((0..usize::from(area.height)).step_by(each));
-    rows.map(|(i, row)| (i, Rect { y: area.y + row as u16, height: each as u16, ..area })).collect()
-}
-
-pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &Tree, model: Model, view: &View, header: &str) {
-    let rungs = model.ladder();
-    let selected = view.selected_in(model);
-    for (i, rect) in place(tree, area, model, view) {
-        let branch = &tree.branches[i];
-        let node = &model.nodes[branch.node];
-        let rung = rungs.iter().find(|r| r.name == node.name);
-        let mut card = Card::of(model, node, rung, &view.theme);
-        let flow = flow_of(model, branch, rung);
-        let head = head(&card, rect, branch.depth, view);
+pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &Tree, view: &View, header: &str) {
+    let theme = &view.theme;
+    for (at, rect) in place(tree, area, view) {
+        let (card, depth) = (Card::of(tree, at, theme), tree.branches[at].depth);
+        let head = head(&card, rect, depth, theme);
         // The note has a line of its own, or stands behind the head.
-        let used = if rect.height > 1 { 3 } else { 1 + head.iter().map(Span::width).sum::<usize>() };
-        let room = usize::from(rect.width).saturating_sub(used + 4 * branch.depth);
-        card.note = note(model, node, &card.note, flow, room);
-        // Where the frame has no room for the timelines, each primary shows where its own forked off.
-        if let Some(fork) = fork_of(model, node, header).filter(|_| rect.height > 1) {
-            let with_fork = joined(&[&card.note, &fork]);
-            if prose::width(&with_fork) <= room {
-                card.note = with_fork;
-            }
-        }
-        if rect.height == 1 {
-            card.note = fitted(card.note, room);
-        }
-        let chosen = selected == Some(&node.name);
+        let used = if rect.height > 1 { 3 } else { 1 + prose::width_of(&head) };
+        let room = usize::from(rect.width).saturating_sub(used + 4 * depth);
+        let note = note(tree, at, &card.note, room);
+        let chosen = tree.is_selected(at, view);
         if chosen {
-            buf.set_style(Rect { height: 1, ..rect }.intersection(buf.area), view.theme.selected);
+            buf.set_style(widgets::top(rect, 1), theme.selected);
         }
-        let mark = Span::styled(if chosen { "▸" } else { " " }, view.theme.key);
-        let mut spans = vec![mark];
-        spans.extend(stems(tree, i, view));
-        spans.extend(arrow(branch, flow, view));
-        spans.extend(head);
-        spans.extend(behind(&card, rect, view));
-        widgets::lines(buf, rect, [Line::from(spans), second(tree, i, &card, view)]);
+        let mut first = vec![Span::styled(if chosen { "▸" } else { " " }, theme.key)];
+        first.extend(arrow(tree, at, theme));
+        first.extend(head);
+        if rect.height > 1 {
+            // Where the frame has no room for the timelines, each primary shows where its own forked off.
+            let with_fork = fork_of(tree.model, tree.node(at), header).map(|fork| joined(&[&note, &fork]));
+            let note = prose::first_fitting(with_fork, room).unwrap_or(note);
+            let below = if tree.children(at).next().is_some() { "┃ " } else { "  " };
+            let stems = span!(theme.dim; "{}{below}", stems(tree, at));
+            let second = line![" ", stems, Span::styled(note, card.warning.unwrap_or(theme.dim))];
+            widgets::line(buf, widgets::below(rect, 1), second);
+        } else {
+            first.push(Span::styled(fitted(&note, room, rect.width), card.warning.unwrap_or_default()));
+        }
+        widgets::line(buf, rect, first);
     }
 }
 
 /// What is wrong with the link and with the clients' route comes before the node's own note; less of it where there is less room.
-fn note(model: Model, node: &Node, own: &str, flow: Flow, room: usize) -> String {
-    // The plain state of a link is in the node's own note.
-    let link = Some(said(model, node, flow, 0)).filter(|told| told != flow.word()).unwrap_or_default();
-    let clients = clients_way(model, node, 0);
-    if clients.is_empty() {
-        return joined(&[&link, own]);
-    }
+fn note(tree: &Tree, at: usize, own: &str, room: usize) -> String {
+    let link = tree.link_remark(at, 0).unwrap_or_default();
+    let Some(clients) = tree.clients_remark(at, 0) else { return joined(&[&link, own]) };
     let clients = format!("clients {clients}");
     let wanted = [joined(&[&link, &clients, own]), joined(&[&link, &clients])];
     let least = if link.is_empty() { clients } else { joined(&[&link, own]) };
-    wanted.into_iter().find(|text| prose::width(text) <= room).unwrap_or(least)
+    prose::first_fitting(wanted, room).unwrap_or(least)
 }
 
-/// The note; where it doesn't fit, its first part, which matters most.
-fn fitted(note: String, room: usize) -> String {
+/// The note behind the head, in a list of this `width`; where it doesn't fit, its first part, which matters most.
+fn fitted(note: &str, room: usize, width: u16) -> String {
     let firsts = [", ", ": ", " · "].into_iter().filter_map(|end| note.split_once(end).map(|(first, _)| first));
-    let fits = std::iter::once(note.as_str()).chain(firsts).find(|text| prose::width(text) <= room);
+    let fits = prose::first_fitting(std::iter::once(note).chain(firsts), room);
     // Of half a word nothing is learnt.
-    fits.map_or_else(|| if room < 8 { String::new() } else { prose::clip(&note, room) }, str::to_owned)
+    let note = fits.map_or_else(|| if room < 8 { String::new() } else { prose::clip(note, room) }, str::to_owned);
+    // "idle, up to date" is "idle" where there is no room for both.
+    if width < 44 { note.split(',').next().unwrap_or_default().to_owned() } else { note }
 }
 
 fn joined(texts: &[&str]) -> String {
-    let told: Vec<&str> = texts.iter().copied().filter(|text| !text.is_empty()).collect();
-    told.join(" · ")
+    texts.iter().copied().filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" · ")
 }
 
-fn flow_of(model: Model, branch: &Branch, rung: Option<&Rung>) -> Flow {
-    rung.map_or(Flow::Gone, |r| flow(model, &model.nodes[branch.node], r))
+/// The lines that go on below a node, to later siblings of its ancestors and of its own.
+fn stems(tree: &Tree, at: usize) -> String {
+    let branch = &tree.branches[at];
+    branch.parent.map_or_else(String::new, |parent| stems(tree, parent) + if branch.last { "    " } else { "┃   " })
 }
 
-/// Lines of the ancestors that go on below.
-fn stems(tree: &Tree, at: usize, view: &View) -> Vec<Span<'static>> {
-    let mut above = Vec::new();
-    let mut up = tree.branches[at].parent;
-    while let Some(i) = up {
-        let branch = &tree.branches[i];
-        if branch.parent.is_some() {
-            above.push(Span::styled(if branch.last { "    " } else { "┃   " }, view.theme.dim));
-        }
-        up = branch.parent;
-    }
-    above.reverse();
-    above
-}
-
-fn arrow(branch: &Branch, flow: Flow, view: &View) -> Vec<Span<'static>> {
-    if branch.parent.is_none() {
-        return Vec::new();
-    }
+fn arrow(tree: &Tree, at: usize, theme: &Theme) -> Vec<Span<'static>> {
+    let Some(parent) = tree.branches[at].parent else { return Vec::new() };
+    let flow = tree.flow(at);
     let line = match flow {
         Flow::Live(_) => "━▶ ",
         Flow::Silent => "╍▷ ",
         Flow::Cut => "╳▷ ",
         Flow::Gone => "┄  ",
     };
-    let joint = if branch.last { "┗" } else { "┣" };
-    vec![Span::styled(joint, view.theme.dim), Span::styled(line, flow.style(&view.theme))]
+    let joint = if tree.branches[at].last { "┗" } else { "┣" };
+    vec![Span::styled(stems(tree, parent) + joint, theme.dim), Span::styled(line, flow.style(theme))]
 }
 
-fn head(card: &Card, rect: Rect, depth: usize, view: &View) -> Vec<Span<'static>> {
-    let value = if card.stale { view.theme.dim } else { Style::new() };
-    let mut spans = vec![
-        Span::styled(format!("{} {} ", card.face.glyph, card.name), card.face.style),
-        Span::styled(format!("{} ", card.face.word), card.face.style),
-    ];
+fn head(card: &Card, rect: Rect, depth: usize, theme: &Theme) -> Vec<Span<'static>> {
+    let mut spans = vec![span!(card.face.style; "{} {} {} ", card.face.glyph, card.name, card.face.word)];
     // In a single short line, the note matters more than the position.
     if rect.height > 1 || rect.width >= 44 {
-        spans.push(Span::styled(card.lsn.clone(), value));
-        let used: usize = spans.iter().map(Span::width).sum();
+        spans.push(Span::styled(card.lsn.clone(), card.value));
         let full = format!(" {}{} ", card.timeline, card.began_by);
         // The mark, the stems and the arrow are before it. Cut short, a timeline would be another one.
-        let room = usize::from(rect.width).saturating_sub(used + 1 + 4 * depth);
+        let room = usize::from(rect.width).saturating_sub(prose::width_of(&spans) + 1 + 4 * depth);
         let short = format!(" {} ", card.timeline);
         let timeline = [full, short].into_iter().find(|text| prose::width(text.trim_end()) <= room);
-        spans.push(Span::styled(timeline.unwrap_or(" ".to_owned()), view.theme.dim));
+        spans.push(Span::styled(timeline.unwrap_or(" ".to_owned()), theme.dim));
     }
     spans
-}
-
-/// The note, where it has no line of its own.
-fn behind(card: &Card, rect: Rect, view: &View) -> Option<Span<'static>> {
-    if rect.height > 1 {
-        return None;
-    }
-    // "idle, up to date" is "idle" where there is no room for both.
-    let short = if rect.width < 44 { card.note.split(',').next().unwrap_or_default() } else { card.note.as_str() };
-    let style = if card.stale || card.stalled { view.theme.warn } else { Style::new() };
-    Some(Span::styled(short.to_owned(), style))
-}
-
-fn second(tree: &Tree, at: usize, card: &Card, view: &View) -> Line<'static> {
-    let mut spans = vec![Span::raw(" ")];
-    spans.extend(stems(tree, at, view));
-    let branch = &tree.branches[at];
-    let below = tree.children(at).next().is_some();
-    if branch.parent.is_some() {
-        spans.push(Span::styled(if branch.last { "    " } else { "┃   " }, view.theme.dim));
-    }
-    spans.push(Span::styled(if below { "┃ " } else { "  " }, view.theme.dim));
-    let style = if card.stale || card.stalled { view.theme.warn } else { view.theme.dim };
-    spans.push(Span::styled(card.note.clone(), style));
-    Line::from(spans)
 }

@@ -2,12 +2,14 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::macros::{line, span};
+use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::{Lab, Model};
 use crate::ui::prose;
-use crate::ui::subscriptions::Way;
+use crate::ui::subscriptions::Arrow;
 use crate::ui::theme::Theme;
 use crate::ui::topology::{Tree, graph, list, ring};
 use crate::ui::view::View;
@@ -22,75 +24,54 @@ const NAMED: u16 = 14;
 
 /// A group's place in the panel.
 pub(super) struct Part {
-    /// Its number in the lab.
-    pub number: usize,
     /// The area of its nodes.
     pub area: Rect,
-    /// Its boxes, where it is a drawing.
-    boxes: Option<Vec<(usize, Rect)>>,
+    /// Its boxes; none where it is a list.
+    pub boxes: Vec<Rect>,
     /// Where its subscriptions are named; empty where arrows show them.
     gets: Rect,
-}
-
-impl Part {
-    /// The area of each node, by its index in the tree.
-    pub fn places(&self, tree: &Tree, model: Model, view: &View) -> Vec<(usize, Rect)> {
-        self.boxes.clone().unwrap_or_else(|| list::place(tree, self.area, model, view))
-    }
 }
 
 /// A place for each group; below them, why changes can't be applied.
 pub(super) fn parts(inner: Rect, lab: &Lab, view: &View) -> (Vec<Part>, Rect) {
     let why = (troubles(lab, usize::from(inner.width), &view.theme).len() as u16).min(inner.height / 3);
     // An arrow shows what fails, too: the reasons give way to the drawing.
-    let why = if ring(Rect { height: inner.height - why, ..inner }, lab).is_none() && ring(inner, lab).is_some() {
-        0
-    } else {
-        why
-    };
-    let above = Rect { height: inner.height - why, ..inner };
-    let foot = Rect { y: above.bottom(), height: why, ..inner };
+    let hides_ring = ring(widgets::top(inner, inner.height - why), lab).is_none() && ring(inner, lab).is_some();
+    let above = if hides_ring { inner } else { widgets::top(inner, inner.height - why) };
     let drawn = columns(above, lab, ARROW).or_else(|| ring(above, lab)).or_else(|| columns(above, lab, 0));
-    (drawn.unwrap_or_else(|| rows(above, lab, view)), foot)
+    (drawn.unwrap_or_else(|| rows(above, lab, view)), widgets::below(inner, above.height))
 }
 
 fn ring(area: Rect, lab: &Lab) -> Option<Vec<Part>> {
-    let part =
-        |(number, area)| Part { number, area, boxes: Some(ring::nodes(area, lab.nth(number))), gets: Rect::default() };
-    Some(ring::place(area, lab)?.into_iter().enumerate().map(part).collect())
-}
-
-fn inflows<'a>(lab: &'a Lab, model: Model<'a>) -> impl Iterator<Item = &'a SubscriptionStatus> {
-    lab.shared.subscription_status.iter().filter(move |flow| Some(&flow.to) == model.called.as_ref())
+    let part = |(area, model)| Part { area, boxes: ring::nodes(area, model), gets: Rect::default() };
+    Some(ring::place(area, lab)?.into_iter().zip(lab.iter()).map(part).collect())
 }
 
 /// Side by side, each as wide as its nodes need; `between` is kept free for arrows, which only two groups have.
 fn columns(area: Rect, lab: &Lab, between: u16) -> Option<Vec<Part>> {
     let trees: Vec<Tree> = lab.iter().map(Tree::of).collect();
-    let has_one_root = |tree: &Tree| tree.roots() == 1;
-    if between > 0 && (trees.len() != 2 || lab.shared.subscription_status.is_empty() || !trees.iter().all(has_one_root))
-    {
+    let is_pair = trees.len() == 2 && trees.iter().all(|tree| tree.roots().count() == 1);
+    if between > 0 && (!is_pair || lab.shared.subscription_status.is_empty()) {
         return None;
     }
     let leaves: u16 = trees.iter().map(Tree::leaves).sum();
     let each = (area.width.checked_sub(between)? / leaves.max(1)).min(2 * COLUMN);
-    let most = if between > 0 { 0 } else { lab.iter().map(|model| inflows(lab, model).count()).max()? as u16 };
+    let most = if between > 0 { 0 } else { lab.iter().map(|model| model.inflows().count()).max()? as u16 };
     let height = area.height.checked_sub(most)?;
     let mut x = area.x + (area.width - between - each * leaves) / 2;
     let mut parts = Vec::with_capacity(trees.len());
-    for (number, tree) in trees.iter().enumerate() {
+    for tree in &trees {
         let column = Rect { x, y: area.y, width: each * tree.leaves(), height };
         x = column.right() + between;
-        parts.push(Part { number, area: column, boxes: Some(graph::place(tree, column)?), gets: Rect::default() });
+        parts.push(Part { area: column, boxes: graph::place(tree, column)?, gets: Rect::default() });
     }
     // The primaries stand side by side, however deep the trees below them are.
-    let boxes = |part: &Part| part.boxes.clone().unwrap_or_default();
-    let top = parts.iter().flat_map(boxes).map(|(_, rect)| rect.y).min()?;
+    let top = parts.iter().map(|part| part.boxes[0].y).min()?;
     for part in &mut parts {
-        let own = boxes(part).iter().map(|(_, rect)| rect.y).min()?;
-        part.boxes.iter_mut().flatten().for_each(|(_, rect)| rect.y -= own - top);
+        let lower = part.boxes[0].y - top;
+        part.boxes.iter_mut().for_each(|rect| rect.y -= lower);
     }
-    let bottom = parts.iter().flat_map(boxes).map(|(_, rect)| rect.bottom()).max()?;
+    let bottom = parts.iter().flat_map(|part| &part.boxes).map(|rect| rect.bottom()).max()?;
     for part in &mut parts {
         part.gets = Rect { y: bottom, height: most, ..part.area };
     }
@@ -119,12 +100,13 @@ fn rows(area: Rect, lab: &Lab, view: &View) -> Vec<Part> {
         } else {
             // Beside the name and role of its primary.
             let room = area.width.saturating_sub(NAMED);
-            let taken = words(lab, model, room, &view.theme).map_or(0, |(text, _)| prose::width(&text) as u16 + 1);
+            let taken =
+                inflows_in_words(model, room, &view.theme).map_or(0, |(text, _)| prose::width(&text) as u16 + 1);
             let free = area.width - taken;
             (Rect { width: free, ..whole }, Rect { x: area.x + free, width: taken, height: lines.min(1), y })
         };
         y = whole.bottom() + u16::from(own_lines);
-        parts.push(Part { number, area, boxes: None, gets });
+        parts.push(Part { area, boxes: Vec::new(), gets });
     }
     parts
 }
@@ -136,93 +118,88 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, lab: &Lab, view: &View) -> b
     let boxes: Vec<Rect> = parts.iter().map(|part| part.area).collect();
     if ring::place(area, lab).is_some_and(|places| places == boxes) {
         ring::render(buf, area, &boxes, lab, view);
-        widgets::lines(buf, foot, troubles(lab, usize::from(inner.width), &view.theme));
-        return true;
-    }
-    for part in &parts {
-        let (model, tree) = (lab.nth(part.number), Tree::of(lab.nth(part.number)));
-        match &part.boxes {
-            Some(boxes) => {
-                let area = Rect { y: inner.y, height: part.gets.y.max(inner.y) - inner.y, ..part.area };
-                graph::render(buf, area, &tree, boxes, model, view, "");
-                let lines = inflows(lab, model).take(usize::from(part.gets.height));
-                widgets::lines(buf, part.gets, lines.map(|flow| inflow(lab, flow, &view.theme)));
-            }
-            None => {
-                list::render(buf, part.area, &tree, model, view, "");
-                // Indented like the second line of a node, where it has a line of its own.
-                let indent = if part.gets.x == part.area.x { "   " } else { " " };
-                let room = part.gets.width.saturating_sub(prose::width(indent) as u16);
-                let line = words(lab, model, room, &view.theme).map(|(text, well)| {
-                    Line::styled(format!("{indent}{text}"), if well { view.theme.dim } else { view.theme.bad })
-                });
-                widgets::lines(buf, part.gets, line);
-            }
+    } else {
+        for (model, part) in lab.iter().zip(&parts) {
+            group(buf, part, model, view);
+        }
+        if let [left, right] = &parts[..]
+            && right.area.x >= left.area.right() + ARROW
+            && let (Some(left), Some(right)) = (left.boxes.first(), right.boxes.first())
+        {
+            arrows(buf, inner, lab, [*left, *right], &view.theme);
         }
     }
-    if let [left, right] = &parts[..]
-        && right.area.x >= left.area.right() + ARROW
-    {
-        arrows(buf, inner, lab, [left, right], view);
-    }
     widgets::lines(buf, foot, troubles(lab, usize::from(inner.width), &view.theme));
-    parts.iter().all(|part| part.boxes.is_some())
+    parts.iter().all(|part| !part.boxes.is_empty())
+}
+
+/// The nodes of a group, and its subscriptions by name.
+fn group(buf: &mut Buffer, part: &Part, model: Model, view: &View) {
+    let (tree, theme) = (Tree::of(model), &view.theme);
+    if !part.boxes.is_empty() {
+        let area = Rect { height: part.gets.y.saturating_sub(part.area.y), ..part.area };
+        graph::render(buf, area, &tree, &part.boxes, view, "");
+        widgets::lines(buf, part.gets, model.inflows().map(|flow| inflow(model, flow, theme)));
+        return;
+    }
+    list::render(buf, part.area, &tree, view, "");
+    // Indented like the second line of a node, where it has a line of its own.
+    let indent = if part.gets.x == part.area.x { "   " } else { " " };
+    if let Some((text, style)) = inflows_in_words(model, part.gets.width.saturating_sub(indent.len() as u16), theme) {
+        widgets::line(buf, part.gets, Line::styled(format!("{indent}{text}"), style));
+    }
 }
 
 /// "◀ b flows"
-fn inflow(lab: &Lab, flow: &SubscriptionStatus, theme: &Theme) -> Line<'static> {
-    let way = Way::of(&lab.shared, flow, theme);
-    let arrow = Span::styled(format!(" {} ", way.ends[1]), way.style);
-    Line::from(vec![arrow, Span::raw(format!("{} ", flow.from)), Span::styled(way.word, way.style)])
+fn inflow(model: Model, flow: &SubscriptionStatus, theme: &Theme) -> Line<'static> {
+    let arrow = Arrow::of(model.shared, flow, theme);
+    line![span!(arrow.style; " {} ", arrow.ends[1]), format!("{} ", flow.from), Span::styled(arrow.word, arrow.style)]
 }
 
-/// What a group gets, and whether all is well: "gets b, c · misses d (cut)"; where that is too long, only what it misses.
-fn words(lab: &Lab, model: Model, room: u16, theme: &Theme) -> Option<(String, bool)> {
-    let ways = inflows(lab, model).map(|flow| (flow.from.as_str(), Way::of(&lab.shared, flow, theme)));
-    let (well, ill): (Vec<_>, Vec<_>) = ways.partition(|(_, way)| way.is_well);
+/// What a group gets: "gets b, c · misses d (cut)"; where that is too long, only what it misses.
+fn inflows_in_words(model: Model, room: u16, theme: &Theme) -> Option<(String, Style)> {
+    let arrows = model.inflows().map(|flow| (flow.from.as_str(), Arrow::of(model.shared, flow, theme)));
+    let (well, ill): (Vec<_>, Vec<_>) = arrows.partition(|(_, arrow)| arrow.is_well);
     let names: Vec<&str> = well.iter().map(|(from, _)| *from).collect();
     let gets = (!names.is_empty()).then(|| format!("gets {}", names.join(", ")));
-    let each: Vec<String> = ill.iter().map(|(from, way)| format!("{from} ({})", way.word)).collect();
+    let each: Vec<String> = ill.iter().map(|(from, arrow)| format!("{from} ({})", arrow.word)).collect();
     let misses = (!ill.is_empty()).then(|| format!("misses {}", each.join(", ")));
     let all = gets.iter().chain(&misses).cloned().collect::<Vec<_>>().join(" · ");
     let shown = if prose::width(&all) <= usize::from(room) { all } else { misses.or(gets)? };
-    (!shown.is_empty()).then(|| (prose::clip(&shown, usize::from(room)), ill.is_empty()))
+    (!shown.is_empty())
+        .then(|| (prose::clip(&shown, usize::from(room)), if ill.is_empty() { theme.dim } else { theme.bad }))
 }
 
-fn arrows(buf: &mut Buffer, area: Rect, lab: &Lab, parts: [&Part; 2], view: &View) {
-    let root = |part: &Part| part.boxes.as_ref().and_then(|boxes| boxes.first()).map(|(_, rect)| *rect);
-    let [Some(left), Some(right)] = parts.map(root) else { return };
+/// The subscriptions of two groups, between the boxes of their primaries.
+fn arrows(buf: &mut Buffer, area: Rect, lab: &Lab, [left, right]: [Rect; 2], theme: &Theme) {
     let (x, width) = (left.right() + 1, right.x.saturating_sub(left.right() + 2));
     // The word is over the upper line, and under the lower one.
-    let rows = [(left.y, left.y + 1), (left.bottom() - 1, left.bottom() - 2)];
-    for (part, (back, (word_at, line_at))) in parts.into_iter().zip([false, true].into_iter().zip(rows)) {
-        let source = lab.nth(part.number);
-        let Some(flow) = lab.shared.subscription_status.iter().find(|flow| Some(&flow.from) == source.called.as_ref())
-        else {
-            continue;
-        };
-        let way = Way::of(&lab.shared, flow, &view.theme);
-        let word = prose::clip(&way.word, usize::from(width));
-        put(buf, area, x + (width - prose::width(&word) as u16) / 2, word_at, &word, way.style);
+    let rows = [(false, left.y, left.y + 1), (true, left.bottom() - 1, left.bottom() - 2)];
+    for (source, (back, word_at, line_at)) in lab.iter().zip(rows) {
+        let is_outflow = |flow: &&SubscriptionStatus| Some(&flow.from) == source.called.as_ref();
+        let Some(flow) = lab.shared.subscription_status.iter().find(is_outflow) else { continue };
+        let arrow = Arrow::of(&lab.shared, flow, theme);
+        let word = prose::clip(&arrow.word, usize::from(width));
+        put(buf, area, x + (width - prose::width(&word) as u16) / 2, word_at, &word, arrow.style);
         let mut path: Vec<(u16, u16)> = (x..x + width).map(|at| (at, line_at)).collect();
         if back {
             path.reverse();
         }
         let Some((end, stem)) = path.split_last() else { continue };
         for (x, y) in stem {
-            put(buf, area, *x, *y, way.line, way.style);
+            put(buf, area, *x, *y, arrow.line, arrow.style);
         }
-        put(buf, area, end.0, end.1, way.ends[usize::from(back)], way.style);
-        if way.is_well && source.writer.pulse.commits > 0 {
-            graph::pulse(buf, area, stem, lab.shared.now, view);
+        put(buf, area, end.0, end.1, arrow.ends[usize::from(back)], arrow.style);
+        if arrow.is_well && source.writer.pulse.commits > 0 {
+            graph::pulse(buf, area, stem, lab.shared.now, theme);
         }
     }
 }
 
 fn troubles(lab: &Lab, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let told = |flow: &SubscriptionStatus| {
+    let trouble = |flow: &SubscriptionStatus| {
         let why = flow.trouble.as_deref()?;
         Some(prose::wrap(&format!("{} can't apply what {} wrote: {why}", flow.to, flow.from), theme.bad, width))
     };
-    lab.shared.subscription_status.iter().filter_map(told).flatten().collect()
+    lab.shared.subscription_status.iter().filter_map(trouble).flatten().collect()
 }

@@ -6,8 +6,9 @@ use ratatui::layout::Rect;
 
 use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::{Lab, Model};
-use crate::ui::subscriptions::Way;
-use crate::ui::topology::{Flow, Tree, flow, graph, side};
+use crate::ui::subscriptions::Arrow;
+use crate::ui::theme::Theme;
+use crate::ui::topology::{Flow, Tree, graph, side};
 use crate::ui::view::View;
 use crate::ui::widgets::{self, put};
 use crate::ui::{node_badge, prose};
@@ -35,29 +36,25 @@ pub(super) fn place(area: Rect, lab: &Lab) -> Option<Vec<Rect>> {
     }
     let whole = (area.width - 2 * width).min(BETWEEN.1) + 2 * width;
     let gap = (area.height - levels * height).min(2) * (levels - 1);
-    let x = area.x + (area.width - whole) / 2;
-    let y = area.y + (area.height - levels * height - gap) / 2;
+    let Rect { x, y, .. } = widgets::middle(area, (whole, levels * height + gap));
     let place = |x, y| Rect { x, y, width, height };
     let all = [place(x, y), place(x + whole - width, y), place(x + (whole - width) / 2, y + height + gap)];
     Some(all.into_iter().take(usize::from(count)).collect())
 }
 
 /// The nodes of a group: the box is its first one's, and each other one has a line at its end.
-pub(super) fn nodes(rect: Rect, model: Model) -> Vec<(usize, Rect)> {
+pub(super) fn nodes(rect: Rect, model: Model) -> Vec<Rect> {
     let others = model.nodes.len().saturating_sub(1);
     let line = |at: usize| Rect { y: rect.bottom() - 1 - (others - at) as u16, height: 1, ..rect };
-    std::iter::once((0, rect)).chain((0..others).map(|at| (at + 1, line(at)))).collect()
+    std::iter::once(rect).chain((0..others).map(line)).collect()
 }
 
 /// A node inside the box of its group: how its link is, its sign and name, and what is wrong with it.
-fn inner_line(buf: &mut Buffer, line: Rect, tree: &Tree, at: usize, model: Model, view: &View) {
-    let branch = &tree.branches[at];
-    let node = &model.nodes[branch.node];
-    let rungs = model.ladder();
-    let flow = rungs.iter().find(|rung| rung.name == node.name).map_or(Flow::Gone, |rung| flow(model, node, rung));
-    let face = node_badge::of(model, node, &view.theme);
+fn inner_line(buf: &mut Buffer, line: Rect, tree: &Tree, at: usize, view: &View) {
+    let (node, flow) = (tree.node(at), tree.flow(at));
+    let face = node_badge::of(tree.model, node, &view.theme);
     let sign = match flow {
-        _ if branch.parent.is_none() => "  ",
+        _ if tree.branches[at].parent.is_none() => "  ",
         Flow::Live(_) => "┗▶",
         Flow::Silent => "┗▷",
         Flow::Cut => "┗╳",
@@ -70,7 +67,7 @@ fn inner_line(buf: &mut Buffer, line: Rect, tree: &Tree, at: usize, model: Model
     widgets::blank(buf, inside, &view.theme);
     put(buf, inside, inside.x, inside.y, sign, flow.style(&view.theme));
     put(buf, inside, inside.x + 2, inside.y, &prose::clip(&text, room), face.style);
-    if view.selected_in(model) == Some(&node.name) {
+    if tree.is_selected(at, view) {
         buf.set_style(inside, view.theme.selected);
     }
 }
@@ -78,14 +75,14 @@ fn inner_line(buf: &mut Buffer, line: Rect, tree: &Tree, at: usize, model: Model
 pub(super) fn render(buf: &mut Buffer, area: Rect, boxes: &[Rect], lab: &Lab, view: &View) {
     for (model, rect) in lab.iter().zip(boxes) {
         let tree = Tree::of(model);
-        let nodes = nodes(*rect, model);
-        side::nodes(buf, &tree, &nodes[..1], model, view, "");
-        nodes[1..].iter().for_each(|(at, line)| inner_line(buf, *line, &tree, *at, model, view));
+        side::draw_box(buf, &tree, &[*rect], 0, view, "");
+        for (at, line) in nodes(*rect, model).into_iter().enumerate().skip(1) {
+            inner_line(buf, line, &tree, at, view);
+        }
     }
     for flow in &lab.shared.subscription_status {
-        let number = |name| lab.iter().position(|model| model.called.as_ref() == Some(name));
-        if let Some((from, to)) = number(&flow.from).zip(number(&flow.to)) {
-            arrow(buf, area, &path(boxes, from, to), flow, from, lab, view);
+        if let Some((from, to)) = lab.named(&flow.from).zip(lab.named(&flow.to)) {
+            arrow(buf, area, &path(boxes, from, to), flow, lab.nth(from), &view.theme);
         }
     }
 }
@@ -114,40 +111,32 @@ fn path(boxes: &[Rect], from: usize, to: usize) -> Vec<(u16, u16)> {
     path
 }
 
-fn arrow(
-    buf: &mut Buffer,
-    area: Rect,
-    path: &[(u16, u16)],
-    flow: &SubscriptionStatus,
-    from: usize,
-    lab: &Lab,
-    view: &View,
-) {
-    let way = Way::of(&lab.shared, flow, &view.theme);
+fn arrow(buf: &mut Buffer, area: Rect, path: &[(u16, u16)], flow: &SubscriptionStatus, source: Model, theme: &Theme) {
+    let arrow = Arrow::of(source.shared, flow, theme);
     for (at, here) in path.iter().enumerate() {
         let before = at.checked_sub(1).map(|at| path[at]);
         let sign = match (before, path.get(at + 1)) {
-            (Some(before), None) if before.0 == here.0 => upward(way.ends[0]),
-            (Some(before), None) => way.ends[usize::from(before.0 > here.0)],
-            (before, after) => line(&way, before.unwrap_or(*here), *here, after.copied().unwrap_or(*here)),
+            (Some(before), None) if before.0 == here.0 => upward(arrow.ends[0]),
+            (Some(before), None) => arrow.ends[usize::from(before.0 > here.0)],
+            (before, after) => line(&arrow, before.unwrap_or(*here), *here, after.copied().unwrap_or(*here)),
         };
-        put(buf, area, here.0, here.1, sign, way.style);
+        put(buf, area, here.0, here.1, sign, arrow.style);
     }
-    if way.is_well && lab.nth(from).writer.pulse.commits > 0 {
-        graph::pulse(buf, area, &path[..path.len().saturating_sub(1)], lab.shared.now, view);
+    if arrow.is_well && source.writer.pulse.commits > 0 {
+        graph::pulse(buf, area, &path[..path.len().saturating_sub(1)], source.shared.now, theme);
     }
 }
 
 /// The character that joins a cell to those before and after it. Corners are below an upper box.
-fn line(way: &Way, before: (u16, u16), here: (u16, u16), after: (u16, u16)) -> &'static str {
+fn line(arrow: &Arrow, before: (u16, u16), here: (u16, u16), after: (u16, u16)) -> &'static str {
     let is_vertical = before.0 == here.0 && after.0 == here.0;
     let is_corner = before.0 != after.0 && before.1 != after.1;
     match (is_vertical, is_corner) {
         (_, true) if before.0.max(after.0) > here.0 => "┗",
         (_, true) => "┛",
-        (true, _) if way.line == "━" => "┃",
+        (true, _) if arrow.line == "━" => "┃",
         (true, _) => "╏",
-        _ => way.line,
+        _ => arrow.line,
     }
 }
 

@@ -2,14 +2,13 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use ratatui::widgets::{Block, BorderType, Widget};
+use ratatui::widgets::Widget;
 
-use crate::model::network::links::End;
-use crate::model::replication::status::Rung;
-use crate::model::{Model, Node};
-use crate::ui::topology::{Card, Flow, Tree, clients_way, flow, fork_of, graph, said};
+use crate::ui::theme::Theme;
+use crate::ui::topology::{Card, Flow, Tree, fork_of, graph};
 use crate::ui::view::View;
 use crate::ui::widgets::{self, put};
 use crate::ui::{node_badge, prose};
@@ -24,7 +23,7 @@ const HEIGHTS: (u16, u16) = (3, 5);
 const TALLEST: u16 = 6;
 
 /// Where each branch's box goes; None when they don't all fit, or a standby has standbys of its own.
-pub(super) fn place(tree: &Tree, area: Rect) -> Option<Vec<(usize, Rect)>> {
+pub(super) fn place(tree: &Tree, area: Rect) -> Option<Vec<Rect>> {
     let deepest = tree.branches.iter().map(|branch| branch.depth).max()?;
     let boxes = area.width.checked_sub(LINKS.0)?;
     // Notes of standbys are longer than those of primaries.
@@ -41,151 +40,86 @@ pub(super) fn place(tree: &Tree, area: Rect) -> Option<Vec<(usize, Rect)>> {
         _ => return None,
     };
     let gap = (area.width - left - right).min(LINKS.1);
-    let x = area.x + (area.width - left - gap - right) / 2;
-    let top = area.y + (area.height - step * (rows - 1) - height) / 2;
+    let Rect { x, y: top, .. } = widgets::middle(area, (left + gap + right, step * (rows - 1) + height));
     let mut row = 0;
     let place = |(at, branch): (usize, &super::Branch)| {
         let y = top + row * step;
         let standbys = tree.children(at).count() as u16;
         row += u16::from(standbys == 0);
         if branch.parent.is_some() {
-            return (at, Rect { x: x + left + gap, y, width: right, height });
+            return Rect { x: x + left + gap, y, width: right, height };
         }
         let span = standbys.saturating_sub(1) * step + height;
         let tall = span.min(TALLEST);
         // One that nobody follows has the room of its links.
         let width = if standbys == 0 { right.min(left + gap) } else { left };
-        (at, Rect { x, y: y + (span - tall) / 2, width, height: tall })
+        Rect { x, y: y + (span - tall) / 2, width, height: tall }
     };
     Some(tree.branches.iter().enumerate().map(place).collect())
 }
 
-pub(super) fn render(
-    buf: &mut Buffer,
-    area: Rect,
-    tree: &Tree,
-    boxes: &[(usize, Rect)],
-    model: Model,
-    view: &View,
-    header: &str,
-) {
-    nodes(buf, tree, boxes, model, view, header);
-    let rungs = model.ladder();
-    let node_of = |at: usize| &model.nodes[tree.branches[at].node];
-    let rung_of = |at: usize| rungs.iter().find(|rung| rung.name == node_of(at).name);
-    for (at, rect) in boxes {
-        let standbys: Vec<(Flow, Rect)> = tree
-            .children(*at)
-            .map(|child| (rung_of(child).map_or(Flow::Gone, |rung| flow(model, node_of(child), rung)), boxes[child].1))
-            .collect();
-        links(buf, area, *rect, &standbys, model, view);
+pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], view: &View, header: &str) {
+    for at in 0..boxes.len() {
+        draw_box(buf, tree, boxes, at, view, header);
     }
-}
-
-/// The boxes alone.
-pub(super) fn nodes(buf: &mut Buffer, tree: &Tree, boxes: &[(usize, Rect)], model: Model, view: &View, header: &str) {
-    let rungs = model.ladder();
-    let node_of = |at: usize| &model.nodes[tree.branches[at].node];
-    let rung_of = |at: usize| rungs.iter().find(|rung| rung.name == node_of(at).name);
-    let selected = view.selected_in(model);
-    for (at, rect) in boxes {
-        let (node, rung) = (node_of(*at), rung_of(*at));
-        let mut card = Card::of(model, node, rung, &view.theme);
-        if let Some(fork) = fork_of(model, node, header) {
-            card.note = [card.note, fork].into_iter().filter(|text| !text.is_empty()).collect::<Vec<_>>().join(", ");
-        }
-        let is_root = tree.branches[*at].parent.is_none();
-        let room = usize::from(rect.width).saturating_sub(4);
-        let remark = if is_root {
-            clients(model, node, room, view).or_else(|| parted(tree, *at, model, view))
-        } else {
-            link_remark(model, node, rung, room, view)
-        };
-        let shares_border = boxes.iter().any(|(_, other)| other.x == rect.x && other.y + 1 == rect.bottom());
-        // Nodes without a box have a line each at the end of this one.
-        let taken = tree.branches.len() - boxes.len();
-        draw_box(buf, *rect, &card, remark, (shares_border, taken), selected == Some(&node.name), view);
+    for at in 0..boxes.len() {
+        links(buf, area, tree, boxes, at, &view.theme);
     }
 }
 
 /// The clients, where they write or their route has a fault.
-fn clients(model: Model, node: &Node, room: usize, view: &View) -> Option<(String, Style)> {
-    let fault = clients_way(model, node, room);
-    let plan = &model.writer.plan;
-    let served = model.writer.writes_to(&node.name) && !plan.paused && plan.clients > 0;
-    if fault.is_empty() && !served {
-        return None;
-    }
-    let (arrow, style) = if model.shared.links.is_cut(&End::Client, &End::Node(node.name.clone())) {
-        ("╳", view.theme.bad)
-    } else if fault.is_empty() {
-        ("▲", view.theme.good)
-    } else {
-        ("▲", view.theme.warn)
-    };
-    let texts = [format!("{arrow} clients {fault}"), format!("{arrow} clients")];
-    let text = texts.into_iter().find(|text| prose::width(text.trim_end()) <= room)?;
-    Some((text.trim_end().to_owned(), style))
+fn clients(tree: &Tree, at: usize, room: usize, theme: &Theme) -> Option<(String, Style)> {
+    let remark = tree.clients_remark(at, room);
+    let (sign, style) = tree.clients_sign(at, '▲', remark.is_some(), theme)?;
+    let texts = remark.map(|remark| format!("{sign} clients {remark}")).into_iter().chain([format!("{sign} clients")]);
+    Some((prose::first_fitting(texts, room)?, style))
 }
 
-/// That a node without an upstream is cut off from another such node, as after a promotion on one side of a cut.
-fn parted(tree: &Tree, at: usize, model: Model, view: &View) -> Option<(String, Style)> {
-    let name = |at: usize| &model.nodes[tree.branches[at].node].name;
-    let mut others = (0..tree.branches.len()).filter(|other| *other != at && tree.branches[*other].parent.is_none());
-    others.find(|other| model.is_cut(name(at), name(*other))).map(|_| ("╳ cut off".to_owned(), view.theme.bad))
-}
-
-/// What the link's own line doesn't show.
-fn link_remark(model: Model, node: &Node, rung: Option<&Rung>, room: usize, view: &View) -> Option<(String, Style)> {
-    let flow = rung.map_or(Flow::Gone, |rung| flow(model, node, rung));
-    let told = said(model, node, flow, room);
-    if told != flow.word() {
-        let style = if flow == Flow::Cut { view.theme.bad } else { view.theme.warn };
-        return Some((whole_words(&told, room), style));
+/// What the lines don't show: of a standby its link; of a node without an upstream its clients, or that it is cut off from another such
+/// node, as after a promotion on one side of a cut.
+fn remark(tree: &Tree, at: usize, room: usize, theme: &Theme) -> Option<(String, Style)> {
+    if tree.branches[at].parent.is_none() {
+        let is_cut_off = || tree.roots().any(|other| other != at && tree.is_cut(at, other));
+        return clients(tree, at, room, theme).or_else(|| is_cut_off().then(|| ("╳ cut off".to_owned(), theme.bad)));
     }
-    let fault = clients_way(model, node, room);
-    (!fault.is_empty()).then(|| (prose::clip(&format!("clients {fault}"), room), view.theme.warn))
+    if let Some(remark) = tree.link_remark(at, room) {
+        return Some((whole_words(&remark, room), if tree.flow(at) == Flow::Cut { theme.bad } else { theme.warn }));
+    }
+    tree.clients_remark(at, room).map(|remark| (prose::clip(&format!("clients {remark}"), room), theme.warn))
 }
 
 /// As much as fits: half a figure would be another one.
 fn whole_words(text: &str, room: usize) -> String {
     let ends = text.match_indices(' ').map(|(at, _)| at).chain([text.len()]);
-    let fits = ends.rev().map(|end| text[..end].trim_end_matches(" +")).find(|part| prose::width(part) <= room);
+    let fits = prose::first_fitting(ends.rev().map(|end| text[..end].trim_end_matches(" +")), room);
     fits.map_or_else(|| prose::clip(text, room), str::to_owned)
 }
 
 /// The name and state are on the upper border, a remark on the lower one, unless that is the next box's upper one.
-fn draw_box(
-    buf: &mut Buffer,
-    rect: Rect,
-    card: &Card,
-    remark: Option<(String, Style)>,
-    (shares_border, taken): (bool, usize),
-    selected: bool,
-    view: &View,
-) {
-    let theme = &view.theme;
-    let (kind, style) = if selected { (BorderType::Thick, theme.focus) } else { (BorderType::Rounded, theme.border) };
-    let is_below = buf.cell((rect.x, rect.y)).is_some_and(|cell| cell.symbol() != " ");
-    let block = Block::bordered().border_type(kind).border_style(style);
-    let inner = block.inner(rect);
-    block.render(rect, buf);
-    if is_below && !selected {
-        put(buf, rect, rect.x, rect.y, "├", style);
-        put(buf, rect, rect.right() - 1, rect.y, "┤", style);
+pub(super) fn draw_box(buf: &mut Buffer, tree: &Tree, boxes: &[Rect], at: usize, view: &View, header: &str) {
+    let (theme, rect, selected) = (&view.theme, boxes[at], tree.is_selected(at, view));
+    let mut card = Card::of(tree, at, theme);
+    if let Some(fork) = fork_of(tree.model, tree.node(at), header) {
+        card.note = if card.note.is_empty() { fork } else { format!("{}, {fork}", card.note) };
     }
+    let is_below = buf.cell((rect.x, rect.y)).is_some_and(|cell| cell.symbol() != " ");
+    widgets::frame(selected, theme).render(rect, buf);
+    if is_below && !selected {
+        put(buf, rect, rect.x, rect.y, "├", theme.border);
+        put(buf, rect, rect.right() - 1, rect.y, "┤", theme.border);
+    }
+    let inner = widgets::inside(rect);
     let room = usize::from(inner.width);
-    let (head, says_state) = head(card, room);
+    let (head, says_state) = head(&card, room);
     put(buf, rect, inner.x, rect.y, &head, card.face.style);
+    let shares_border = boxes.iter().any(|other| other.x == rect.x && other.y + 1 == rect.bottom());
     let mut lines = Vec::new();
-    match remark {
+    match remark(tree, at, room.saturating_sub(2), theme) {
         Some((text, style)) if shares_border => {
             // In a box of one line, a short remark leaves the position its room.
-            let position = format!("{} ", card.lsn);
-            let fits = inner.height == 1 && prose::width(&position) + prose::width(&text) <= room;
-            let seen = if card.stale { theme.dim } else { Style::new() };
-            let position = fits.then(|| Span::styled(position, seen));
-            lines.push(position.into_iter().chain([Span::styled(text, style)]).collect());
+            let position = span!(card.value; "{} ", card.lsn);
+            let fits = inner.height == 1 && position.width() + prose::width(&text) <= room;
+            lines.push(fits.then_some(position).into_iter().chain([Span::styled(text, style)]).collect());
         }
         Some((text, style)) => put(buf, rect, inner.x, rect.bottom() - 1, &format!(" {text} "), style),
         None => {}
@@ -193,7 +127,9 @@ fn draw_box(
     if !says_state {
         lines.push(Line::styled(card.face.word, card.face.style));
     }
-    lines.extend(inside(card, room, usize::from(inner.height).saturating_sub(lines.len() + taken), view));
+    // Nodes without a box have a line each at the end of this one.
+    let taken = lines.len() + tree.branches.len() - boxes.len();
+    lines.extend(inside(&card, room, usize::from(inner.height).saturating_sub(taken), theme));
     widgets::lines(buf, inner, lines);
 }
 
@@ -202,25 +138,24 @@ fn head(card: &Card, room: usize) -> (String, bool) {
     let node_badge::Face { glyph, word, .. } = card.face;
     let name = card.name.split(" (").next().unwrap_or_default();
     let with_state = [&card.name, name].map(|name| format!("{glyph} {name} {word}"));
-    match with_state.into_iter().find(|text| prose::width(text) <= room) {
+    match prose::first_fitting(with_state, room) {
         Some(text) => (text, true),
         None => (prose::clip(&format!("{glyph} {name}"), room), matches!(word, "primary" | "standby" | "last known")),
     }
 }
 
 /// The position first, then what the node does, then its timeline, as far as there are lines.
-fn inside(card: &Card, room: usize, height: usize, view: &View) -> Vec<Line<'static>> {
-    let value = if card.stale { view.theme.dim } else { Style::new() };
-    let note_style = if card.stale || card.stalled { view.theme.warn } else { value };
+fn inside(card: &Card, room: usize, height: usize, theme: &Theme) -> Vec<Line<'static>> {
     let full = format!("{} {}{}", card.lsn, card.timeline, card.began_by);
     let short = format!("{} {}", card.lsn, card.timeline);
-    let together = [full, short].into_iter().find(|text| prose::width(text) <= room);
-    let timeline = if together.is_none() { Some(card.timeline.clone()) } else { None };
+    let together = prose::first_fitting([full, short], room);
+    let timeline = together.is_none().then(|| card.timeline.clone());
     let position = together.unwrap_or_else(|| prose::clip(&card.lsn, room));
     let Some(left) = height.checked_sub(1) else { return Vec::new() };
-    let note = note(&card.note, room, left).into_iter().map(|text| Line::styled(text, note_style));
-    let mut lines = vec![Line::styled(position, value)];
-    lines.extend(timeline.filter(|_| note.len() < left).map(|text| Line::styled(text, view.theme.dim)));
+    let note =
+        note(&card.note, room, left).into_iter().map(|text| Line::styled(text, card.warning.unwrap_or_default()));
+    let mut lines = vec![Line::styled(position, card.value)];
+    lines.extend(timeline.filter(|_| note.len() < left).map(|text| Line::styled(text, theme.dim)));
     lines.extend(note);
     lines.retain(|line| line.width() > 0);
     lines
@@ -228,59 +163,37 @@ fn inside(card: &Card, room: usize, height: usize, view: &View) -> Vec<Line<'sta
 
 /// The note in so many lines; where it doesn't fit, its first part, which matters most. Half a figure would be another one.
 fn note(note: &str, room: usize, lines: usize) -> Vec<String> {
-    let wrapped = |parts: &[&str]| -> Vec<String> {
-        parts.iter().flat_map(|part| prose::wrap(part, Style::new(), room)).map(|line| format!("{line}")).collect()
-    };
+    let wrapped = |parts: &[&str]| parts.iter().flat_map(|part| prose::wrap_plain(part, room)).collect::<Vec<_>>();
     let parts: Vec<&str> = note.split(", ").collect();
     let short = note.replace(" writes/s", "/s");
     // "can't follow: forked"
     let first = parts[0].split([':', '·']).next().unwrap_or_default().trim_end();
-    [wrapped(&parts), wrapped(&parts[..1]), wrapped(&[&short]), wrapped(&[first])]
-        .into_iter()
-        .find(|all| all.len() <= lines)
-        .unwrap_or_default()
+    let forms = [wrapped(&parts), wrapped(&parts[..1]), wrapped(&[&short]), wrapped(&[first])];
+    forms.into_iter().find(|all| all.len() <= lines).unwrap_or_default()
 }
 
 /// From the primary to each standby: a line that they share, then one of their own.
-fn links(buf: &mut Buffer, area: Rect, from: Rect, standbys: &[(Flow, Rect)], model: Model, view: &View) {
-    let middle = |rect: Rect| rect.y + rect.height / 2;
-    let (start, bus) = (middle(from), from.right() + 1);
-    let ends: Vec<u16> = standbys.iter().map(|(_, rect)| middle(*rect)).collect();
+fn links(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], parent: usize, theme: &Theme) {
+    let middle = |at: usize| boxes[at].y + boxes[at].height / 2;
+    let (start, bus) = (middle(parent), boxes[parent].right() + 1);
+    let ends: Vec<u16> = tree.children(parent).map(middle).collect();
     let Some((top, bottom)) = ends.iter().min().zip(ends.iter().max()) else { return };
     let (top, bottom) = (start.min(*top), start.max(*bottom));
-    put(buf, area, from.right(), start, "━", view.theme.dim);
+    put(buf, area, bus - 1, start, "━", theme.dim);
     for y in top..=bottom {
-        put(buf, area, bus, y, joint((y > top, y < bottom), y == start, ends.contains(&y)), view.theme.dim);
+        put(buf, area, bus, y, graph::joint((y > top, y < bottom), (y == start, ends.contains(&y))), theme.dim);
     }
-    for ((flow, rect), end) in standbys.iter().zip(ends) {
-        for x in bus + 1..rect.x {
-            put(buf, area, x, end, stem(*flow, x + 1 == rect.x), flow.style(&view.theme));
+    for (child, end) in tree.children(parent).zip(ends) {
+        let (flow, side) = (tree.flow(child), boxes[child].x);
+        for x in bus + 1..side {
+            put(buf, area, x, end, stem(flow, x + 1 == side), flow.style(theme));
         }
-        if *flow == Flow::Live(true) {
-            let across: Vec<u16> = if start <= end { (start..=end).collect() } else { (end..=start).rev().collect() };
-            let along = (bus + 1..rect.x - 1).map(|x| (x, end));
-            let path: Vec<(u16, u16)> = std::iter::once((from.right(), start))
-                .chain(across.into_iter().map(|y| (bus, y)))
-                .chain(along)
-                .collect();
-            graph::pulse(buf, area, &path, model.shared.now, view);
+        if flow == Flow::Live(true) {
+            let mut path = vec![(bus - 1, start)];
+            path.extend(graph::from_to(start, end).map(|y| (bus, y)));
+            path.extend((bus + 1..side - 1).map(|x| (x, end)));
+            graph::pulse(buf, area, &path, tree.model.shared.now, theme);
         }
-    }
-}
-
-fn joint((up, down): (bool, bool), left: bool, right: bool) -> &'static str {
-    match (up, down, left, right) {
-        (false, false, ..) => "━",
-        (true, true, false, false) => "┃",
-        (true, true, true, false) => "┫",
-        (true, true, false, true) => "┣",
-        (true, true, true, true) => "╋",
-        (true, false, true, true) => "┻",
-        (true, false, true, false) => "┛",
-        (true, false, false, _) => "┗",
-        (false, true, true, true) => "┳",
-        (false, true, true, false) => "┓",
-        (false, true, false, _) => "┏",
     }
 }
 

@@ -1,6 +1,7 @@
 //! What one client of the writer sent and what came back, newest at the bottom.
 
 use ratatui::buffer::Buffer;
+use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
@@ -38,9 +39,7 @@ impl Window for ClientWindow {
         }
         let last = count - self.up.min(count - 1);
         let lines = log.exchanges().take(last).flat_map(|exchange| entry(exchange, usize::from(inner.width), theme));
-        let lines: Vec<Line<'static>> = lines.collect();
-        let first = lines.len().saturating_sub(usize::from(inner.height));
-        widgets::lines(buf, inner, lines.into_iter().skip(first));
+        widgets::page(buf, inner, lines.collect(), usize::MAX);
     }
 
     fn key(&mut self, key: Key, _: Model, _: &mut View) -> Outcome {
@@ -69,10 +68,6 @@ fn entry(exchange: &Exchange, width: usize, theme: &Theme) -> Vec<Line<'static>>
         Some(Ack::Failed) => ("✖ ERROR: the server refused it", theme.bad),
         Some(Ack::Unknown) => ("? no answer: the connection ended", theme.warn),
     };
-    let spans = [
-        Span::styled(format!("{}  ", figures::moment(exchange.at)), theme.dim),
-        Span::styled(format!("{which:<20}  "), theme.dim),
-        Span::styled(said, style),
-    ];
+    let spans = [span!(theme.dim; "{}  {which:<20}  ", figures::moment(exchange.at)), Span::styled(said, style)];
     prose::wrap_spans(&spans, width, 31)
 }

@@ -1,14 +1,15 @@
 //! The command prompt: what is typed, its completions, and at once whether it can run.
 
 use ratatui::buffer::Buffer;
-use ratatui::layout::Rect;
-use ratatui::text::{Line, Span};
+use ratatui::macros::span;
+use ratatui::text::Span;
 
 use crate::keys::{Intent, Key, ejected, shared};
 use crate::model::Model;
 use crate::model::commands::admit::admit;
 use crate::model::commands::{BadCommand, Command};
 use crate::ui::prose;
+use crate::ui::theme::Theme;
 use crate::ui::view::{Outcome, View, Window};
 use crate::ui::widgets::{self, Cell, window};
 use crate::ui::windows::input_line::InputLine;
@@ -59,19 +60,17 @@ impl Window for CommandWindow {
         let inner = window(buf, (88, 18), "Command", foot, theme);
         self.input.draw(buf, inner, ": ", theme);
         let list = completions(model, &self.input.text);
-        let said = judge(&self.input.text, !list.is_empty(), model, view);
-        let said = prose::wrap_spans(&said.spans, usize::from(inner.width), 2);
-        let area = widgets::below(inner, 2 + said.len() as u16);
-        widgets::lines(buf, widgets::below(inner, 1), said);
-        let room = usize::from(area.height);
-        let first = self.picked.map_or(0, |p| (p + 1).saturating_sub(room));
+        let said = judge(&self.input.text, !list.is_empty(), model, theme);
+        let rest = widgets::lines(buf, widgets::below(inner, 1), prose::wrap_spans(&[said], inner.width.into(), 2));
+        let area = widgets::below(rest, 1);
+        let first = self.picked.map_or(0, |p| (p + 1).saturating_sub(area.height.into()));
         let widest = list.iter().map(|c| prose::width(&c.text)).max().unwrap_or(0).clamp(10, 34) as u16;
-        for ((i, c), y) in list.iter().enumerate().skip(first).zip(area.y..area.bottom()) {
+        for ((i, c), row) in list.iter().enumerate().skip(first).zip(area.rows()) {
             let cells = [
                 Cell::new(widest, &c.text, theme.strong),
                 Cell::new(area.width.saturating_sub(widest + 3), &c.help, theme.dim),
             ];
-            widgets::choice(buf, Rect { y, height: 1, ..area }, self.picked == Some(i), &cells, theme);
+            widgets::choice(buf, row, self.picked == Some(i), &cells, theme);
         }
     }
 
@@ -103,17 +102,14 @@ impl Window for CommandWindow {
     }
 }
 
-fn judge(text: &str, more: bool, model: Model, view: &View) -> Line<'static> {
-    let theme = &view.theme;
-    if text.trim().is_empty() {
-        return Line::styled(BadCommand::Empty.to_string(), theme.dim);
-    }
+fn judge(text: &str, more: bool, model: Model, theme: &Theme) -> Span<'static> {
     match text.parse::<Command>() {
-        Err(BadCommand::Verb { .. }) if more => Line::styled("Tab completes", theme.dim),
-        Err(why) => Line::styled(why.to_string(), theme.dim),
+        _ if text.trim().is_empty() => span!("{}", BadCommand::Empty),
+        Err(BadCommand::Verb { .. }) if more => Span::raw("Tab completes"),
+        Err(why) => span!("{why}"),
         Ok(command) => match admit(model, &command) {
-            Ok(()) => Line::from(vec![Span::styled("✔ ", theme.good), Span::styled("Enter runs it", theme.good)]),
-            Err(why) => Line::from(vec![Span::styled("▲ not now: ", theme.warn), Span::styled(why, theme.warn)]),
+            Ok(()) => Span::styled("✔ Enter runs it", theme.good),
+            Err(why) => span!(theme.warn; "▲ not now: {why}"),
         },
     }
 }

@@ -7,10 +7,9 @@ use crate::keys::Key;
 use crate::model::Model;
 use crate::model::commands::Command;
 use crate::model::commands::admit::admit;
-use crate::ui::prose;
 use crate::ui::view::{Outcome, View};
 use crate::ui::widgets::{self, Cell};
-use crate::ui::windows::cursor::round;
+use crate::ui::windows::cursor::{choose, round};
 
 /// A command, and what it does in a few words.
 pub(super) type Choice = (Command, &'static str);
@@ -28,15 +27,13 @@ impl CommandList {
     /// Moves the cursor; Enter runs the command there and closes the window.
     pub(super) fn key(&mut self, key: Key, all: &[Choice], partners: usize, model: Model, view: &mut View) -> Outcome {
         match key {
-            Key::Up => self.line = self.line.saturating_sub(1),
-            Key::Down => self.line = (self.line + 1).min(all.len().saturating_sub(1)),
             Key::Tab => self.with = round(self.with, 1, partners),
             Key::BackTab => self.with = round(self.with, -1, partners),
             Key::Enter => {
                 let chosen = all.get(self.line);
                 return Outcome::Close(chosen.and_then(|(command, _)| view.run(model, command.clone())));
             }
-            _ => {}
+            _ => choose(&mut self.line, key, all.len()),
         }
         Outcome::Stay(None)
     }
@@ -50,8 +47,7 @@ impl CommandList {
             let text = if measured { format!("◀ {command} ▶") } else { format!("  {command}") };
             let style = if why.is_some() { theme.dim } else { theme.key };
             let (note, style_of_note) = why.as_deref().map_or((*help, theme.dim), |why| (why, theme.warn));
-            let note = prose::clip(note, usize::from(area.width).saturating_sub(33));
-            let cells = [Cell::new(28, &text, style), Cell::new(area.width.saturating_sub(31), &note, style_of_note)];
+            let cells = [Cell::new(28, &text, style), Cell::new(area.width.saturating_sub(33), note, style_of_note)];
             widgets::choice(buf, widgets::below(area, i as u16), here, &cells, theme);
         }
     }

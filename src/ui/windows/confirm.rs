@@ -86,14 +86,13 @@ impl Window for ConfirmWindow {
         let foot = "↑↓ choose   Enter does it   Esc goes back";
         let lines = prose::wrap(&text, Style::new(), 60.min(usize::from(buf.area.width).saturating_sub(6)));
         let choices = self.choices(model);
-        let (used, tall) = (lines.len() as u16, choices.len() as u16);
-        let inner = window(buf, (66, used + tall + 5), &title, foot, theme);
-        widgets::lines(buf, widgets::below(inner, 1), lines);
+        let inner = window(buf, (66, (lines.len() + choices.len()) as u16 + 5), &title, foot, theme);
+        let rest = widgets::lines(buf, widgets::below(inner, 1), lines);
         let badges = choices.iter().enumerate().map(|(i, (letter, words))| {
             let (mark, style) = if i == self.choice { ("▸", theme.badge_warn) } else { (" ", theme.badge) };
             Line::from(badge(&format!("{mark}{letter}  {words}"), style))
         });
-        widgets::lines(buf, widgets::below(inner, used + 2), badges);
+        widgets::lines(buf, widgets::below(rest, 1), badges);
     }
 
     fn key(&mut self, key: Key, model: Model, _: &mut View) -> Outcome {

@@ -2,6 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
@@ -10,7 +11,7 @@ use crate::model::Model;
 use crate::model::lab::messages::Playback;
 use crate::model::lessons::script::{Script, Step, StepKind};
 use crate::ui::theme::Theme;
-use crate::ui::view::{Outcome, View, Window};
+use crate::ui::view::{Made, Outcome, View, Window};
 use crate::ui::widgets::{self, Cell, window};
 use crate::ui::{figures, prose};
 
@@ -36,15 +37,6 @@ impl State {
             None => Self::Coming,
         }
     }
-
-    fn face(self, theme: &Theme) -> (&'static str, Style) {
-        match self {
-            Self::Done => ("✔", theme.good),
-            Self::Failed => ("✖", theme.bad),
-            Self::Here => ("●", theme.key),
-            Self::Coming => (" ", theme.dim),
-        }
-    }
 }
 
 /// The window.
@@ -52,6 +44,13 @@ impl State {
 pub struct ContentsWindow {
     /// The step under the cursor; None follows the present one.
     pub picked: Option<usize>,
+}
+
+impl ContentsWindow {
+    pub(in crate::ui) fn open(model: Model, _: &View) -> Made<Box<dyn Window>> {
+        model.shared.script.as_ref().ok_or("no lesson plays")?;
+        Ok(Box::new(Self::default()))
+    }
 }
 
 impl Window for ContentsWindow {
@@ -65,7 +64,7 @@ impl Window for ContentsWindow {
         let foot = "↑↓ choose   Enter goes there   Esc closes";
         let size = (100, buf.area.height.saturating_sub(4));
         let inner = window(buf, size, &format!("Steps of \"{}\"", script.title), foot, theme);
-        widgets::lines(buf, inner, [summary(script, usize::from(inner.width), theme)]);
+        widgets::line(buf, inner, summary(script, usize::from(inner.width), theme));
         let body = widgets::below(inner, 2);
         let rows = rows(script);
         let cursor = self.picked.unwrap_or(script.stands_at()).min(script.steps.len().saturating_sub(1));
@@ -73,12 +72,14 @@ impl Window for ContentsWindow {
         let line = rows.iter().rposition(|row| matches!(row, Row::Step(at, _) if *at <= cursor)).unwrap_or(0);
         let height = usize::from(body.height);
         let first = line.saturating_sub(height / 2).min(rows.len().saturating_sub(height));
-        for (row, y) in rows.iter().skip(first).zip(body.y..body.bottom()) {
-            let area = Rect { y, height: 1, ..body };
+        for (row, area) in rows.iter().skip(first).zip(body.rows()) {
             match row {
                 Row::Chapter(number, name) => {
-                    let text = prose::clip(&format!("{number}  {name}"), usize::from(area.width));
-                    widgets::lines(buf, area, [Line::styled(text, theme.title)]);
+                    widgets::line(
+                        buf,
+                        area,
+                        prose::clipped(&format!("{number}  {name}"), theme.title, area.width.into()),
+                    );
                 }
                 Row::Step(at, step) => draw_step(buf, area, (*at, step), *at == cursor, script, theme),
             }
@@ -119,13 +120,13 @@ fn summary(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
     let done = script.results.len() - failed;
     let mut spans = vec![Span::raw(format!("{done} of {} done", script.steps.len()))];
     if failed > 0 {
-        spans.push(Span::styled(format!(", {failed} failed"), theme.bad));
+        spans.push(span!(theme.bad; ", {failed} failed"));
     }
     if let (right, answered @ 1..) = script.score() {
         spans.push(Span::raw(format!(", {right} of {} right", figures::plural(answered, "answer"))));
     }
     if script.auto.is_some() && width >= 60 {
-        spans.push(Span::styled(format!("   ▶ auto-play ×{}", script.pace()), theme.key));
+        spans.push(span!(theme.key; "   ▶ auto-play ×{}", script.pace()));
     }
     Line::from(spans)
 }
@@ -145,18 +146,16 @@ fn rows(script: &Script) -> Vec<Row<'_>> {
 
 fn draw_step(buf: &mut Buffer, area: Rect, (at, step): (usize, &Step), picked: bool, script: &Script, theme: &Theme) {
     let state = State::of(script, at);
-    let (glyph, style) = state.face(theme);
     let (word, text) = word_and_text(script, at, step, state);
-    let plain = match state {
-        State::Here => theme.strong,
-        State::Coming => theme.dim,
-        State::Failed => theme.bad,
-        State::Done => Style::new(),
+    let (glyph, style, plain) = match state {
+        State::Done => ("✔", theme.good, Style::new()),
+        State::Failed => ("✖", theme.bad, theme.bad),
+        State::Here => ("●", theme.key, theme.strong),
+        State::Coming => (" ", theme.dim, theme.dim),
     };
-    let number = (at + 1).to_string();
     let cells = [
         Cell::new(1, glyph, style),
-        Cell::right(4, &number, theme.dim),
+        Cell::right(4, (at + 1).to_string(), theme.dim),
         Cell::new(6, word, theme.dim),
         Cell::new(area.width.saturating_sub(16), &text, plain),
     ];
@@ -165,15 +164,13 @@ fn draw_step(buf: &mut Buffer, area: Rect, (at, step): (usize, &Step), picked: b
 
 /// What a step is, and as much of its text as may be known by now.
 fn word_and_text(script: &Script, at: usize, step: &Step, state: State) -> (&'static str, String) {
-    let coming = state == State::Coming;
+    let is_open = matches!(state, State::Coming | State::Here);
     let detail = script.results.get(at).map_or("", |r| r.detail.as_str());
     let text = match &step.kind {
-        StepKind::Reveal(of) if matches!(state, State::Coming | State::Here) => {
-            format!("to step {}", of + 1)
-        }
+        StepKind::Reveal(of) if is_open => format!("to step {}", of + 1),
         StepKind::Reveal(_) => detail.to_owned(),
-        StepKind::Goal { .. } if matches!(state, State::Coming | State::Here) => "you are to reach it".to_owned(),
-        StepKind::Sql(query) if coming => query.sql.to_string(),
+        StepKind::Goal { .. } if is_open => "you are to reach it".to_owned(),
+        StepKind::Sql(query) if state == State::Coming => query.sql.to_string(),
         StepKind::Pause(ms) => figures::setting(*ms),
         _ if state == State::Failed && !detail.starts_with(&step.name) => format!("{}: {detail}", step.name),
         _ if state == State::Failed => detail.to_owned(),
@@ -184,5 +181,5 @@ fn word_and_text(script: &Script, at: usize, step: &Step, state: State) -> (&'st
         "reveal" => "answer",
         other => other,
     };
-    (word, text.split_whitespace().collect::<Vec<_>>().join(" "))
+    (word, prose::in_one_line(&text))
 }

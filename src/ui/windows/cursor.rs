@@ -30,6 +30,20 @@ pub(super) fn scroll_up(up: &mut usize, key: Key) -> bool {
     true
 }
 
+/// The choice so many after this one, or before it; at the ends it stays.
+pub(in crate::ui) fn moved(now: usize, by: isize, len: usize) -> usize {
+    now.saturating_add_signed(by).min(len.saturating_sub(1))
+}
+
+/// Moves the cursor in a list of `len` lines, if the key is one that does.
+pub(super) fn choose(line: &mut usize, key: Key, len: usize) {
+    match key {
+        Key::Up => *line = line.saturating_sub(1),
+        Key::Down | Key::Tab => *line = moved(*line, 1, len),
+        _ => {}
+    }
+}
+
 /// The choice after this one, or the one before it if `by` is -1; after the last comes the first.
 pub(in crate::ui) fn round(now: usize, by: isize, len: usize) -> usize {
     (now as isize + by).rem_euclid(len.max(1) as isize) as usize

@@ -1,17 +1,19 @@
 //! The lines of a server's files that differ from PostgreSQL's defaults: what each means, and where the manual says more.
 
 use ratatui::buffer::Buffer;
-use ratatui::style::Style;
+use ratatui::macros::span;
 use ratatui::text::{Line, Span};
 
 use crate::keys::{Intent, Key};
 use crate::model::commands::NodeCommand;
+use crate::model::commands::admit::admit;
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::{Model, NodeName};
-use crate::ui::view::{Outcome, View, Window};
+use crate::ui::prose;
+use crate::ui::theme::Theme;
+use crate::ui::view::{Made, Outcome, View, Window};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::{next_node, scroll};
-use crate::ui::{figures, prose};
 
 /// The window.
 #[derive(Debug)]
@@ -23,11 +25,23 @@ pub struct FilesWindow {
 }
 
 impl FilesWindow {
+    /// The selected node is asked while the window opens.
+    pub(in crate::ui) fn open(model: Model, view: &mut View) -> Made<Option<Intent>> {
+        if view.past.is_some() {
+            return Err("only a server that runs can be asked for its files".to_owned());
+        }
+        let node = view.needs_node(model)?.name.clone();
+        let command = NodeCommand::Files(node.clone()).into();
+        admit(model, &command)?;
+        view.windows.push(Box::new(Self { node, scroll: 0 }));
+        Ok(Some(Intent::Command(command)))
+    }
+
     /// The lines as the files have them.
     fn text(&self, model: Model) -> String {
-        let rows =
-            model.node(&self.node).and_then(|node| node.files.as_ref()).map_or(&[][..], |(_, files)| &files.rows);
-        rows.iter().map(|row| row.get(2).cloned().flatten().unwrap_or_default() + "\n").collect()
+        let files = model.node(&self.node).and_then(|node| node.files.as_ref());
+        let rows = files.iter().flat_map(|(_, files)| &files.rows);
+        rows.map(|row| row.get(2).cloned().flatten().unwrap_or_default() + "\n").collect()
     }
 
     /// Goes to another node, which is asked for its files then.
@@ -43,18 +57,15 @@ impl Window for FilesWindow {
     }
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
-        let node = &self.node;
-        let theme = &view.theme;
+        let (node, theme) = (&self.node, &view.theme);
         let foot = "↑↓ scroll   ←→ other nodes   y copies   Esc closes";
         let title = format!("Files of {node}: what differs from the defaults");
         let inner = window(buf, (100, buf.area.height.saturating_sub(4)), &title, foot, theme);
         let Some((at, files)) = model.node(node).and_then(|node| node.files.as_ref()) else {
             return widgets::hollow(buf, inner, &format!("{node} was not asked yet, or doesn't answer."), theme);
         };
-        let asked = Line::styled(format!("as they were at {}", figures::clock(*at)), theme.dim);
-        widgets::lines(buf, inner, [asked]);
-        let inner = widgets::below(inner, 2);
-        widgets::page(buf, inner, lines(files, usize::from(inner.width), view), self.scroll);
+        widgets::line(buf, inner, Line::styled(format!("as they were at {}", at.clock()), theme.dim));
+        widgets::page(buf, widgets::below(inner, 2), lines(files, usize::from(inner.width), theme), self.scroll);
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
@@ -71,8 +82,7 @@ impl Window for FilesWindow {
     }
 }
 
-fn lines(files: &SqlResult, width: usize, view: &View) -> Vec<Line<'static>> {
-    let theme = &view.theme;
+fn lines(files: &SqlResult, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let (mut lines, mut file) = (Vec::new(), "");
     for row in &files.rows {
         let cell = |n: usize| row.get(n).and_then(Option::as_deref).unwrap_or_default();
@@ -80,17 +90,15 @@ fn lines(files: &SqlResult, width: usize, view: &View) -> Vec<Line<'static>> {
             file = cell(0);
             lines.extend([Line::default(), Line::styled(file.to_owned(), theme.title)]);
         }
-        let spans = [Span::styled(format!("{:>4}  ", cell(1)), theme.dim), Span::styled(cell(2), theme.strong)];
+        let spans = [span!(theme.dim; "{:>4}  ", cell(1)), Span::styled(cell(2), theme.strong)];
         lines.extend(prose::wrap_spans(&spans, width, 6));
-        let meaning = format!("      {} (manual: {})", cell(3), cell(4));
-        lines.extend(prose::wrap_spans(&[Span::styled(meaning, theme.dim)], width, 6));
+        lines.extend(prose::wrap_spans(&[span!(theme.dim; "      {} (manual: {})", cell(3), cell(4))], width, 6));
         if !cell(5).is_empty() {
-            let spans = [Span::raw("      "), Span::styled(format!("▲ {}", cell(5)), theme.warn)];
-            lines.extend(prose::wrap_spans(&spans, width, 8));
+            lines.extend(prose::wrap_spans(&[Span::raw("      "), span!(theme.warn; "▲ {}", cell(5))], width, 8));
         }
     }
     if lines.is_empty() {
-        return vec![Line::styled("Everything is as PostgreSQL has it by default.", Style::new())];
+        return vec!["Everything is as PostgreSQL has it by default.".into()];
     }
     lines.remove(0);
     lines

@@ -4,10 +4,12 @@ use ratatui::buffer::Buffer;
 
 use crate::keys::Key;
 use crate::model::commands::MemberCommand;
+use crate::model::nodes::sample::Role;
 use crate::model::{Model, Node, NodeName};
 use crate::ui::node_badge;
-use crate::ui::view::{Outcome, View, Window};
+use crate::ui::view::{Made, Outcome, View, Window};
 use crate::ui::widgets::{self, Cell, window};
+use crate::ui::windows::cursor::choose;
 
 /// The window.
 #[derive(Debug)]
@@ -19,6 +21,17 @@ pub struct FollowWindow {
 }
 
 impl FollowWindow {
+    pub(in crate::ui) fn open(model: Model, view: &View) -> Made<Box<dyn Window>> {
+        let node = view.needs_node(model)?;
+        if node.role() == Some(Role::Primary) {
+            return Err(format!("{} is a primary; select a standby", node.name));
+        }
+        if model.nodes.len() < 2 {
+            return Err("there is no other node".to_owned());
+        }
+        Ok(Box::new(Self { standby: node.name.clone(), choice: 0 }))
+    }
+
     /// The nodes that the standby could follow, those that answer first.
     fn upstreams<'a>(&self, model: Model<'a>) -> Vec<&'a Node> {
         let mut others: Vec<_> = model.group.nodes.iter().filter(|n| n.name != self.standby).collect();
@@ -38,33 +51,26 @@ impl Window for FollowWindow {
         let title = format!("{} follows", self.standby);
         let inner = window(buf, (44, nodes.len() as u16 + 4), &title, "↑↓ choose   Enter does it   Esc", theme);
         let upstream = model.node(&self.standby).and_then(|standby| standby.upstream.as_ref());
-        for (i, node) in nodes.into_iter().enumerate() {
+        for ((i, node), row) in nodes.into_iter().enumerate().zip(inner.rows().skip(1)) {
             let face = node_badge::of(model, node, theme);
-            let at = widgets::below(inner, i as u16 + 1);
-            let name = format!("{} {}", face.glyph, node.name);
             let cells = [
                 Cell::new(1, if i == self.choice { "▸" } else { " " }, theme.key),
-                Cell::new(16, &name, face.style),
+                Cell::new(16, format!("{} {}", face.glyph, node.name), face.style),
                 Cell::new(12, face.word, theme.dim),
                 Cell::new(4, if upstream == Some(&node.name) { "now" } else { "" }, theme.dim),
             ];
-            widgets::row(buf, at, at.y, &cells);
+            widgets::row(buf, row, &cells);
         }
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
         let nodes = self.upstreams(model);
-        match key {
-            Key::Up => self.choice = self.choice.saturating_sub(1),
-            Key::Down | Key::Tab => self.choice = (self.choice + 1).min(nodes.len().saturating_sub(1)),
-            Key::Enter => {
-                let follow = |node: &&Node| {
-                    MemberCommand::Follow { standby: self.standby.clone(), upstream: node.name.clone() }.into()
-                };
-                return Outcome::Close(nodes.get(self.choice).map(follow).and_then(|command| view.run(model, command)));
-            }
-            _ => {}
+        if key != Key::Enter {
+            choose(&mut self.choice, key, nodes.len());
+            return Outcome::Stay(None);
         }
-        Outcome::Stay(None)
+        let follow =
+            |node: &&Node| MemberCommand::Follow { standby: self.standby.clone(), upstream: node.name.clone() };
+        Outcome::Close(nodes.get(self.choice).and_then(|node| view.run(model, follow(node).into())))
     }
 }

@@ -1,18 +1,21 @@
 //! The keys by group, with the reason why one can't act now, or the glossary; a search covers both. In the past: the keys that work there.
 
 use ratatui::buffer::Buffer;
+use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use crate::keys::Key;
 use crate::model::Model;
 use crate::ui::bindings::row::Row;
+use crate::ui::glossary::{self, Term};
 use crate::ui::past::{PAST, as_ever};
+use crate::ui::theme::Theme;
 use crate::ui::view::{Outcome, View, Window};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::scroll;
 use crate::ui::windows::input_line::InputLine;
-use crate::ui::{glossary, markdown, prose};
+use crate::ui::{markdown, prose};
 
 /// Keys that do the same, and why they can't act now.
 struct Entry {
@@ -26,6 +29,13 @@ struct Entry {
 impl Entry {
     fn holds(&self, wanted: &str) -> bool {
         format!("{} {} {} {}", self.keys, self.label, self.help, self.group).to_lowercase().contains(wanted)
+    }
+
+    fn lines(&self, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+        let (key, style) = if self.why.is_some() { (theme.dim, theme.dim) } else { (theme.key, Style::new()) };
+        let mut spans = vec![span!(key; "  {:<11} ", self.keys), Span::styled(self.help, style)];
+        spans.extend(self.why.as_ref().map(|why| span!(theme.warn; "  (not now: {why})")));
+        prose::wrap_spans(&spans, width, 14)
     }
 }
 
@@ -52,7 +62,7 @@ impl HelpWindow {
         let Some(past) = &view.past else {
             // On the start screen there is no lab yet in which a key could act.
             let why_not = |row: &Row| if model.nodes.is_empty() { None } else { row.why_not(model, view) };
-            return self.rows.iter().map(|row| entry(row, row.all_keys(), why_not(row))).collect();
+            return self.rows.iter().map(|row| entry(row, row.listed(Key::to_string), why_not(row))).collect();
         };
         let moves = PAST.iter().map(|row| Entry {
             group: "Moving in time",
@@ -88,14 +98,13 @@ impl Window for HelpWindow {
         let (wanted, width) = (filter.text.to_lowercase(), usize::from(inner.width));
         let mut lines = Vec::new();
         if searching || !words {
-            lines.extend(key_lines(
-                self.entries(model, view).into_iter().filter(|entry| entry.holds(&wanted)),
-                width,
-                view,
-            ));
+            let entries = self.entries(model, view).into_iter().filter(|entry| entry.holds(&wanted));
+            add_groups(&mut lines, entries.map(|entry| (entry.group, entry.lines(width, theme))), theme);
         }
         if searching || words {
-            lines.extend(word_lines(&wanted, width, !lines.is_empty(), view));
+            let item = |term: &Term| markdown::render(&format!("- **{}**: {}", term.word, term.meaning), width, theme);
+            let terms = glossary::terms().filter(|term| term.holds(&wanted));
+            add_groups(&mut lines, terms.map(|term| (term.group, item(&term))), theme);
         }
         if lines.is_empty() {
             lines.push(Line::styled("No key and no word has that. Try the command prompt: Esc, then :", theme.dim));
@@ -127,39 +136,14 @@ fn names(keys: &[Key]) -> String {
     keys.iter().map(Key::to_string).collect::<Vec<_>>().join(" ")
 }
 
-fn key_lines(entries: impl Iterator<Item = Entry>, width: usize, view: &View) -> Vec<Line<'static>> {
-    let theme = &view.theme;
-    let (mut lines, mut group) = (Vec::new(), None);
-    for entry in entries {
-        if group != Some(entry.group) {
-            if group.is_some() {
-                lines.push(Line::default());
-            }
-            lines.push(Line::styled(entry.group, theme.title));
-            group = Some(entry.group);
+/// Adds the lines of items, under a heading wherever their group changes.
+fn add_groups<'a>(lines: &mut Vec<Line<'a>>, items: impl Iterator<Item = (&'a str, Vec<Line<'a>>)>, theme: &Theme) {
+    let mut last = None;
+    for (group, item) in items {
+        if last.replace(group) != Some(group) {
+            lines.extend((!lines.is_empty()).then(Line::default));
+            lines.push(Line::styled(group, theme.title));
         }
-        let off = entry.why.is_some();
-        let (key, style) = if off { (theme.dim, theme.dim) } else { (theme.key, Style::new()) };
-        let mut spans = vec![Span::styled(format!("  {:<11} ", entry.keys), key), Span::styled(entry.help, style)];
-        if let Some(why) = entry.why {
-            spans.push(Span::styled(format!("  (not now: {why})"), theme.warn));
-        }
-        lines.extend(prose::wrap_spans(&spans, width, 14));
+        lines.extend(item);
     }
-    lines
-}
-
-fn word_lines(wanted: &str, width: usize, below_keys: bool, view: &View) -> Vec<Line<'static>> {
-    let (mut lines, mut group) = (Vec::new(), None);
-    for term in glossary::terms().filter(|term| term.holds(wanted)) {
-        if group != Some(term.group) {
-            if group.is_some() || below_keys {
-                lines.push(Line::default());
-            }
-            lines.push(Line::styled(term.group, view.theme.title));
-            group = Some(term.group);
-        }
-        lines.extend(markdown::render(&format!("- **{}**: {}", term.word, term.meaning), width, &view.theme));
-    }
-    lines
 }

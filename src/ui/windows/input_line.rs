@@ -2,8 +2,9 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::style::{Modifier, Style};
-use ratatui::text::{Line, Span};
+use ratatui::macros::{line, span};
+use ratatui::style::Style;
+use ratatui::text::Span;
 
 use crate::keys::Key;
 use crate::ui::theme::Theme;
@@ -65,13 +66,7 @@ impl InputLine {
         let (before, after) = self.text.split_at(self.cursor);
         let room = usize::from(area.width).saturating_sub(prose::width(mark) + 2);
         let mut rest = after.chars();
-        let under = rest.next().map_or_else(|| " ".to_owned(), |c| c.to_string());
-        let line = Line::from(vec![
-            Span::styled(mark.to_owned(), theme.key),
-            Span::raw(prose::tail(before, room).to_owned()),
-            Span::styled(under, Style::new().add_modifier(Modifier::REVERSED)),
-            Span::raw(rest.as_str().to_owned()),
-        ]);
-        widgets::lines(buf, area, [line]);
+        let under = span!(Style::new().reversed(); "{}", rest.next().unwrap_or(' '));
+        widgets::line(buf, area, line![Span::styled(mark, theme.key), prose::tail(before, room), under, rest.as_str()]);
     }
 }

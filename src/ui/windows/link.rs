@@ -1,14 +1,14 @@
 //! One link of a node: its faults, its traffic, and what can be done to it.
 
 use ratatui::buffer::Buffer;
-use ratatui::style::Style;
 use ratatui::text::Line;
 
 use crate::keys::Key;
 use crate::model::commands::{Command, LinkCommand};
-use crate::model::network::links::{End, Harm, LinkFault, Passed, Slow, Which};
+use crate::model::network::links::{End, Harm, LinkFault, Passed, Slow, Traffic, Which};
 use crate::model::{Model, NodeName};
 use crate::ui::figures;
+use crate::ui::theme::Theme;
 use crate::ui::view::{Outcome, View, Window};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::command_list::{Choice, CommandList};
@@ -89,11 +89,9 @@ impl Window for LinkWindow {
         let foot = "↑↓ choose   ←→ how much   Tab other link   Enter does it   Esc";
         let size = (78, commands.len() as u16 + 9);
         let inner = window(buf, size, &format!("Link {other} – {me}"), foot, &view.theme);
-        let mut lines = vec![state(model, &other, &me, view)];
-        lines.extend(passed(model, &other, &me, view));
-        let used = lines.len() as u16;
-        widgets::lines(buf, inner, lines);
-        self.list.draw(buf, widgets::below(inner, used + 1), &commands, model, view);
+        widgets::line(buf, inner, state(model, &other, &me, &view.theme));
+        let rest = widgets::lines(buf, widgets::below(inner, 1), traffic(model, &other, &me, &view.theme));
+        self.list.draw(buf, widgets::below(rest, 1), &commands, model, view);
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
@@ -110,8 +108,8 @@ impl Window for LinkWindow {
     }
 }
 
-fn state(model: Model, a: &End, b: &End, view: &View) -> Line<'static> {
-    let here = |f: &&LinkFault| (&f.from, &f.to) == (a, b) || (&f.from, &f.to) == (b, a);
+fn state(model: Model, a: &End, b: &End, theme: &Theme) -> Line<'static> {
+    let here = |f: &&LinkFault| [(a, b), (b, a)].contains(&(&f.from, &f.to));
     let faults: Vec<String> =
         model.shared.links.faults().iter().filter(here).map(|f| format!("{} {f}", f.harm.sign())).collect();
     let away = model.shared.places.away(a, b).map_or(String::new(), |away| format!("{b} is {away}: there and back. "));
@@ -119,20 +117,14 @@ fn state(model: Model, a: &End, b: &End, view: &View) -> Line<'static> {
         let beside =
             model.shared.platform.relays_beside.is_some() && away.is_empty() && *a != End::Client && *b != End::Client;
         let carried = if beside { " A container beside the nodes carries it." } else { "" };
-        return Line::styled(format!("{away}Nothing is wrong with it.{carried}"), Style::new());
+        return Line::raw(format!("{away}Nothing is wrong with it.{carried}"));
     }
-    Line::styled(format!("{away}{}", faults.join("   ")), view.theme.bad)
+    Line::styled(format!("{away}{}", faults.join("   ")), theme.bad)
 }
 
-fn passed(model: Model, a: &End, b: &End, view: &View) -> Vec<Line<'static>> {
-    let theme = &view.theme;
-    let counted = model
-        .shared
-        .traffic
-        .iter()
-        .filter(|t| !t.programs)
-        .find(|t| (&t.from, &t.to) == (a, b) || (&t.from, &t.to) == (b, a));
-    let Some(t) = counted else {
+fn traffic(model: Model, a: &End, b: &End, theme: &Theme) -> Vec<Line<'static>> {
+    let here = |t: &&Traffic| !t.programs && [(a, b), (b, a)].contains(&(&t.from, &t.to));
+    let Some(t) = model.shared.traffic.iter().find(here) else {
         let why = match &model.shared.platform.direct_links {
             Some(why) if *a != End::Client => format!("The link is direct, so nothing is counted: {why}"),
             _ => "No relay carries it now, so nothing is counted.".to_owned(),

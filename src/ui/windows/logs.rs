@@ -1,12 +1,13 @@
 //! The log of one node, newest at the bottom, filtered.
 
 use ratatui::buffer::Buffer;
-use ratatui::layout::Rect;
+use ratatui::macros::span;
 use ratatui::style::Style;
-use ratatui::text::{Line, Span};
+use ratatui::text::Line;
 
 use crate::keys::Key;
 use crate::model::{Logged, Model, NodeName};
+use crate::ui::theme::Theme;
 use crate::ui::view::{Outcome, View, Window};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::{next_node, scroll_up};
@@ -26,6 +27,12 @@ pub struct LogsWindow {
     pub up: usize,
 }
 
+impl LogsWindow {
+    pub(in crate::ui) fn new(node: NodeName, typing: bool) -> Self {
+        Self { node, filter: InputLine::default(), typing, up: 0 }
+    }
+}
+
 impl Window for LogsWindow {
     fn name(&self) -> &'static str {
         "a server's log"
@@ -38,42 +45,25 @@ impl Window for LogsWindow {
         let size = (buf.area.width.saturating_sub(4), buf.area.height.saturating_sub(4));
         let inner = window(buf, size, &format!("Log of {name}"), foot, theme);
         let Some(node) = model.node(name) else { return };
-        let body = if self.typing || !filter.text.is_empty() {
-            let line = Rect { height: 1.min(inner.height), ..inner };
-            if self.typing {
-                filter.draw(buf, line, "/", theme);
-            } else {
-                widgets::lines(buf, line, [Line::styled(format!("/{}", filter.text), theme.key)]);
-            }
-            widgets::below(inner, 1)
-        } else {
-            inner
-        };
+        if self.typing {
+            filter.draw(buf, inner, "/", theme);
+        } else if !filter.text.is_empty() {
+            widgets::line(buf, inner, Line::styled(format!("/{}", filter.text), theme.key));
+        }
+        let body = widgets::below(inner, u16::from(self.typing || !filter.text.is_empty()));
         let wanted = filter.text.to_lowercase();
-        let holds = |l: &&Logged| {
-            wanted.is_empty()
-                || l.line.text.to_lowercase().contains(&wanted)
-                || l.line.severity.to_lowercase().contains(&wanted)
-        };
+        let has_it = |text: &str| wanted.is_empty() || text.to_lowercase().contains(&wanted);
+        let holds = |l: &&Logged| has_it(&l.line.text) || has_it(&l.line.severity);
         let total = node.logs.iter().filter(holds).count();
         if total == 0 {
             let text = if node.logs.is_empty() { "It has logged nothing yet." } else { "No line holds that." };
-            widgets::hollow(buf, body, text, theme);
-            return;
+            return widgets::hollow(buf, body, text, theme);
         }
         // From the newest back until the window is full: a long line takes several rows.
-        let up = self.up.min(total - 1);
-        let mut rows: Vec<Line<'static>> = Vec::new();
-        for logged in node.logs.iter().rev().filter(holds).skip(up) {
-            let mut wrapped = entry(logged, usize::from(body.width), view);
-            wrapped.append(&mut rows);
-            rows = wrapped;
-            if rows.len() >= usize::from(body.height) {
-                break;
-            }
-        }
-        let extra = rows.len().saturating_sub(usize::from(body.height));
-        widgets::lines(buf, body, rows.into_iter().skip(extra));
+        let newest = node.logs.iter().rev().filter(holds).skip(self.up.min(total - 1));
+        let rows = newest.flat_map(|logged| entry(logged, usize::from(body.width), theme).into_iter().rev());
+        let rows: Vec<Line> = rows.take(usize::from(body.height)).collect();
+        widgets::lines(buf, body, rows.into_iter().rev());
     }
 
     fn key(&mut self, key: Key, model: Model, _: &mut View) -> Outcome {
@@ -100,18 +90,13 @@ impl Window for LogsWindow {
     }
 }
 
-fn entry(logged: &Logged, width: usize, view: &View) -> Vec<Line<'static>> {
-    let theme = &view.theme;
+fn entry(logged: &Logged, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let style = match logged.line.severity.as_str() {
         "ERROR" | "FATAL" | "PANIC" => theme.bad,
         "WARNING" => theme.warn,
         "LOG" | "" => Style::new(),
         _ => theme.dim,
     };
-    let spans = [
-        Span::styled(format!("{} ", figures::moment(logged.at)), theme.dim),
-        Span::styled(format!("{:<8} ", logged.line.severity), style),
-        Span::styled(logged.line.text.as_str(), style),
-    ];
-    prose::wrap_spans(&spans, width, 17)
+    let time = span!(theme.dim; "{} ", figures::moment(logged.at));
+    prose::wrap_spans(&[time, span!(style; "{:<8} {}", logged.line.severity, logged.line.text)], width, 17)
 }

@@ -2,6 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
@@ -9,9 +10,11 @@ use crate::keys::Key;
 use crate::model::Model;
 use crate::model::commands::RuleCommand;
 use crate::model::replication::sync_rule::SyncRule;
-use crate::ui::prose;
+use crate::ui::theme::Theme;
 use crate::ui::view::{Outcome, View, Window};
 use crate::ui::widgets::{self, window};
+use crate::ui::windows::cursor::choose;
+use crate::ui::{prose, rule_text};
 
 const KINDS: [(&str, &str); 3] = [
     ("off", "asynchronous: wait for nobody"),
@@ -37,12 +40,8 @@ impl RuleWindow {
     pub fn new(model: Model) -> Self {
         let rule = model.serving_rule().unwrap_or_default();
         let mut names: Vec<(String, bool)> = rule.names().iter().map(|n| (n.clone(), true)).collect();
-        let server = model.serving();
-        for node in model.nodes.iter().filter(|n| Some(&n.name) != server) {
-            if !rule.lists(node.name.as_str()) {
-                names.push((node.name.to_string(), false));
-            }
-        }
+        let others = model.nodes.iter().filter(|n| Some(&n.name) != model.serving() && !rule.lists(n.name.as_str()));
+        names.extend(others.map(|node| (node.name.to_string(), false)));
         let kind = match rule {
             SyncRule::Off => 0,
             SyncRule::First(..) => 1,
@@ -62,28 +61,23 @@ impl RuleWindow {
         }
     }
 
-    fn row(&self, at: usize, view: &View, word: &str, value: &str, note: &str) -> Line<'static> {
-        let theme = &view.theme;
+    fn row(&self, at: usize, theme: &Theme, word: &str, value: &str, note: &str) -> Line<'static> {
         let here = self.line == at;
         let style = if here { theme.selected } else { Style::new() };
-        Line::from(vec![
+        line![
             Span::styled(if here { "▸ " } else { "  " }, theme.key),
-            Span::styled(format!("{word:<9} "), theme.dim),
-            Span::styled(format!("{value:<16}"), style),
-            Span::styled(format!("  {note}"), theme.dim),
-        ])
+            span!(theme.dim; "{word:<9} "),
+            span!(style; "{value:<16}"),
+            span!(theme.dim; "  {note}"),
+        ]
     }
 
     /// The SQL that sets the rule, and what it means.
-    fn meaning(&self, buf: &mut Buffer, area: Rect, model: Model, view: &View) {
-        let theme = &view.theme;
-        let rule = self.rule();
-        let width = usize::from(area.width);
+    fn meaning(&self, buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
+        let (rule, width) = (self.rule(), usize::from(area.width));
         let sql = format!("ALTER SYSTEM SET synchronous_standby_names = '{}'", rule.setting());
-        let mut lines = prose::wrap(&sql, theme.code, width);
-        lines.push(Line::default());
-        lines.extend(prose::wrap(&model.meaning_of(&rule), Style::new(), width));
-        widgets::lines(buf, area, lines);
+        let rest = widgets::lines(buf, area, prose::wrap(&sql, theme.code, width));
+        widgets::lines(buf, widgets::below(rest, 1), prose::wrap(&model.meaning_of(&rule), Style::new(), width));
     }
 }
 
@@ -95,14 +89,13 @@ impl Window for RuleWindow {
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let foot = "↑↓ line   ←→ change   Space lists   [ ] moves   Enter applies   Esc closes";
-        let whose =
-            model.serving().filter(|_| model.serves_beside_another()).map_or(String::new(), |n| format!(" of {n}"));
+        let whose = rule_text::server_to_name(model).map_or(String::new(), |server| format!(" of {server}"));
         let title = format!("Synchronous rule{whose}");
         let inner = window(buf, (84, self.names.len() as u16 + 12), &title, foot, theme);
         let (kind, meaning) = KINDS[usize::from(self.kind.min(2))];
-        let mut lines = vec![self.row(0, view, "kind", &format!("◀ {kind} ▶"), meaning)];
+        let mut lines = vec![self.row(0, theme, "kind", &format!("◀ {kind} ▶"), meaning)];
         let k = if self.kind == 0 { "–".to_owned() } else { format!("◀ {} ▶", self.k) };
-        lines.push(self.row(1, view, "how many", &k, "must confirm before a commit returns"));
+        lines.push(self.row(1, theme, "how many", &k, "must confirm before a commit returns"));
         lines.push(Line::default());
         // Only the server's own name gives no sync candidate: an unknown name gives one without a standby.
         let is_own = |name: &str| name != "*" && model.sync_candidates(&alone(name)).is_empty();
@@ -120,18 +113,15 @@ impl Window for RuleWindow {
                 Some(first) if first.standing.is_none() => "no standby has this name",
                 _ => order,
             };
-            lines.push(self.row(i + 2, view, "", &tick, note));
+            lines.push(self.row(i + 2, theme, "", &tick, note));
         }
-        let used = lines.len() as u16;
-        widgets::lines(buf, inner, lines);
-        self.meaning(buf, widgets::below(inner, used + 1), model, view);
+        let rest = widgets::lines(buf, inner, lines);
+        self.meaning(buf, widgets::below(rest, 1), model, theme);
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
         match (key, self.line) {
             (Key::Enter, _) => return Outcome::Close(view.run(model, RuleCommand::Sync(self.rule()).into())),
-            (Key::Up, line) => self.line = line.saturating_sub(1),
-            (Key::Down | Key::Tab, line) => self.line = (line + 1).min(self.names.len() + 1),
             (Key::Left, 0) => self.kind = (self.kind + 2) % 3,
             (Key::Right | Key::Char(' '), 0) => self.kind = (self.kind + 1) % 3,
             (Key::Left, 1) => self.k = self.k.saturating_sub(1).max(1),
@@ -149,7 +139,7 @@ impl Window for RuleWindow {
                     self.line = to;
                 }
             }
-            _ => {}
+            _ => choose(&mut self.line, key, self.names.len() + 2),
         }
         Outcome::Stay(None)
     }

@@ -40,7 +40,7 @@ impl Window for ShareWindow {
             view.room.as_ref().map_or("Not shared".to_owned(), |room| format!("{} · {}", room.url, room.in_short()));
         let inner = window(buf, (100, 26), &title, &foot, &view.theme);
         match &view.room {
-            Some(room) if self.lists => self.list(buf, inner, room),
+            Some(room) if self.lists => widgets::page(buf, inner, list(room, inner.width.into()), self.scroll),
             Some(room) => address(buf, inner, &room.url, view),
             None => {}
         }
@@ -57,14 +57,9 @@ impl Window for ShareWindow {
     }
 }
 
-impl ShareWindow {
-    fn list(&self, buf: &mut Buffer, area: Rect, room: &Room) {
-        let how = format!("Pairs join with: replab --join {}", room.url.trim_start_matches("http://"));
-        let texts = std::iter::once(how).chain(room.list());
-        let lines: Vec<_> = texts.flat_map(|text| prose::wrap(&text, Style::new(), area.width.into())).collect();
-        let first = self.scroll.min(lines.len().saturating_sub(area.height.into()));
-        widgets::lines(buf, area, lines.into_iter().skip(first));
-    }
+fn list(room: &Room, width: usize) -> Vec<Line<'static>> {
+    let how = format!("Pairs join with: replab --join {}", room.url.trim_start_matches("http://"));
+    std::iter::once(how).chain(room.list()).flat_map(|text| prose::wrap(&text, Style::new(), width)).collect()
 }
 
 /// The host has the whole width. Port and word stand below it, beside the code. No part is drawn that would be cut.
@@ -76,9 +71,8 @@ fn address(buf: &mut Buffer, area: Rect, url: &str, view: &View) {
     if view.glyphs != Glyphs::All || wide(host) > area.width || area.height < 3 * (LETTER.1 + 1) {
         widgets::lines(buf, below(area, 1), prose::wrap(short, view.theme.strong, area.width.into()));
     } else {
-        for (line, (text, style)) in
-            (0..).zip([(host, view.theme.strong), (port, view.theme.strong), (word, view.theme.key)])
-        {
+        let parts = [(host, view.theme.strong), (port, view.theme.strong), (word, view.theme.key)];
+        for (line, (text, style)) in (0..).zip(parts) {
             letters(buf, below(area, line * (LETTER.1 + 1)), text, style);
         }
     }
@@ -88,10 +82,6 @@ fn address(buf: &mut Buffer, area: Rect, url: &str, view: &View) {
     if view.glyphs == Glyphs::All && wide(word) + width <= area.width && LETTER.1 + height <= area.height {
         let place = Rect { x: area.right() - width, y: area.bottom() - height, width, height };
         buf.set_style(place, PAPER);
-        widgets::lines(
-            buf,
-            widgets::inset(below(place, 1), 2),
-            drawn.lines().map(|row| Line::styled(row.to_owned(), PAPER)),
-        );
+        widgets::lines(buf, widgets::inset(below(place, 1), 2), drawn.lines().map(|row| Line::styled(row, PAPER)));
     }
 }

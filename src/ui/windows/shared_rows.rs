@@ -7,7 +7,7 @@ use crate::model::Model;
 use crate::model::commands::{SharedRowsCommand, SubscriptionCommand};
 use crate::model::nodes::topology::GroupName;
 use crate::model::primaries::shared_rows::{ConflictKind, Settling};
-use crate::ui::view::{Outcome, View, Window};
+use crate::ui::view::{Made, Outcome, View, Window};
 use crate::ui::widgets::window;
 use crate::ui::windows::command_list::{Choice, CommandList};
 
@@ -40,6 +40,13 @@ pub struct SharedRowsWindow {
 }
 
 impl SharedRowsWindow {
+    pub(in crate::ui) fn open(model: Model, _: &View) -> Made<Box<dyn Window>> {
+        let why =
+            "no other group's writes come to this one; `replab up --masters 2` opens a lab with two that share rows";
+        model.inflows().next().ok_or(why)?;
+        Ok(Box::new(Self::default()))
+    }
+
     /// The commands for rows that the shown group shares with another one, and what each does.
     fn commands(&self, model: Model) -> Vec<Choice> {
         let others = sharers(model);
@@ -47,14 +54,12 @@ impl SharedRowsWindow {
         let sides = || [own.clone(), (*other).clone()];
         let resolve =
             |keep: &GroupName| SharedRowsCommand::Resolve { sides: sides(), keep: keep.clone(), table: None }.into();
+        let skip = SubscriptionCommand::Skip { from: (*other).clone(), to: own.clone() };
         let mut acts: Vec<Choice> = vec![
             (SharedRowsCommand::Diff { sides: sides(), table: None }.into(), "compare all rows that both share"),
             (resolve(own), "where rows differ, keep this group's"),
             (resolve(other), "where rows differ, keep the other's"),
-            (
-                SubscriptionCommand::Skip { from: (*other).clone(), to: own.clone() }.into(),
-                "pass over what can't be applied",
-            ),
+            (skip.into(), "pass over what can't be applied"),
         ];
         acts.extend(CLASHES.map(|(clash, what)| (SharedRowsCommand::Conflict(clash, sides()).into(), what)));
         acts.push((SharedRowsCommand::Contend(sides()).into(), "both change the same rows for two seconds"));

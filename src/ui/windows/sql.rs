@@ -2,7 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::style::Style;
+use ratatui::macros::span;
 use ratatui::text::{Line, Span};
 
 use crate::keys::Key;
@@ -10,8 +10,9 @@ use crate::model::commands::{Command, Sql};
 use crate::model::lessons::script::Script;
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::{Model, NodeName};
+use crate::ui::theme::Theme;
 use crate::ui::view::{Outcome, View, Window};
-use crate::ui::widgets::{self, Cell, window};
+use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::{next_node, scroll};
 use crate::ui::windows::input_line::InputLine;
 use crate::ui::{figures, prose};
@@ -60,17 +61,12 @@ impl Window for SqlWindow {
         let inner = window(buf, size, &format!("SQL on {}", self.node), foot, theme);
         self.input.draw(buf, inner, &format!("{}=# ", self.node), theme);
         let body = widgets::below(inner, 2);
-        match model.shared.own_sql.as_ref().or(model.shared.sql.as_ref()) {
-            Some((from, result)) => answer(buf, body, from, result, self.scroll, view),
-            None => {
-                widgets::hollow(
-                    buf,
-                    body,
-                    "For example: SELECT pg_is_in_recovery(), or TABLE pg_stat_replication",
-                    theme,
-                );
-            }
-        }
+        let Some((from, result)) = model.shared.own_sql.as_ref().or(model.shared.sql.as_ref()) else {
+            let example = "For example: SELECT pg_is_in_recovery(), or TABLE pg_stat_replication";
+            return widgets::hollow(buf, body, example, theme);
+        };
+        let rest = widgets::lines(buf, body, head(from, result, usize::from(body.width), theme));
+        table(buf, rest, result, self.scroll, theme);
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
@@ -97,56 +93,35 @@ impl Window for SqlWindow {
     }
 }
 
-fn answer(buf: &mut Buffer, area: Rect, from: &NodeName, result: &SqlResult, scroll: usize, view: &View) {
-    let theme = &view.theme;
-    let width = usize::from(area.width);
-    let mut head = vec![Line::styled(format!("{from} answered: {}", result.tag), theme.dim)];
-    for notice in &result.notices {
-        head.extend(prose::wrap(notice, theme.warn, width));
-    }
+/// Who answered, with its notices and its error.
+fn head(from: &NodeName, result: &SqlResult, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    let what = if result.error.is_some() { "refused:".to_owned() } else { format!("answered: {}", result.tag) };
+    let mut lines = vec![Line::styled(format!("{from} {what}"), theme.dim)];
+    lines.extend(result.notices.iter().flat_map(|notice| prose::wrap(notice, theme.warn, width)));
     if let Some((state, why)) = &result.error {
-        let spans = [Span::styled(format!("✖ ERROR {state} "), theme.bad), Span::styled(why.as_str(), theme.bad)];
-        head[0] = Line::styled(format!("{from} refused:"), theme.dim);
-        head.extend(prose::wrap_spans(&spans, width, 2));
+        lines.extend(prose::wrap_spans(&[span!(theme.bad; "✖ ERROR {state} {why}")], width, 2));
     }
-    let used = head.len() as u16;
-    widgets::lines(buf, area, head);
-    table(buf, widgets::below(area, used), result, scroll, view);
+    lines
 }
 
-fn table(buf: &mut Buffer, area: Rect, result: &SqlResult, scroll: usize, view: &View) {
-    let theme = &view.theme;
-    let text = |cell: &Option<String>| cell.clone().unwrap_or_else(|| "NULL".to_owned());
-    let widths: Vec<u16> = result
-        .columns
-        .iter()
-        .enumerate()
-        .map(|(i, name)| {
-            let cells = result
-                .rows
-                .iter()
-                .take(200)
-                .filter_map(|r| r.get(i))
-                .map(|c| prose::width(c.as_deref().unwrap_or("NULL")));
-            cells.chain([prose::width(name)]).max().unwrap_or(1).clamp(1, WIDEST) as u16
-        })
-        .collect();
-    if area.height == 0 || widths.is_empty() {
+fn table(buf: &mut Buffer, area: Rect, result: &SqlResult, scroll: usize, theme: &Theme) {
+    let width = |(i, name): (usize, &String)| {
+        let values = result.rows.iter().take(200).filter_map(|row| row.get(i));
+        let widths = values.map(|value| prose::width(value.as_deref().unwrap_or("NULL")));
+        widths.fold(prose::width(name), usize::max).clamp(1, WIDEST) as u16
+    };
+    let widths: Vec<u16> = result.columns.iter().enumerate().map(width).collect();
+    if widths.is_empty() {
         return;
     }
-    let head: Vec<Cell<'_>> =
-        result.columns.iter().zip(&widths).map(|(name, w)| Cell::new(*w, name, theme.title)).collect();
-    widgets::row(buf, area, area.y, &head);
-    let body = widgets::below(area, 1);
-    let first = scroll.min(result.rows.len().saturating_sub(1));
-    for (row, y) in result.rows.iter().skip(first).zip(body.y..body.bottom().saturating_sub(1)) {
-        let texts: Vec<(String, Style)> =
-            row.iter().map(|c| (text(c), if c.is_none() { theme.dim } else { Style::new() })).collect();
-        let cells: Vec<Cell<'_>> = texts.iter().zip(&widths).map(|((t, s), w)| Cell::new(*w, t, *s)).collect();
-        widgets::row(buf, body, y, &cells);
+    let heads = result.columns.iter().map(|name| Span::styled(name, theme.title));
+    widgets::row(buf, area, &widgets::cells(&widths, widths.len(), heads));
+    let body = widgets::top(widgets::below(area, 1), area.height.saturating_sub(2));
+    for (values, row) in result.rows.iter().skip(scroll.min(result.rows.len().saturating_sub(1))).zip(body.rows()) {
+        let texts = values.iter().map(|value| value.as_ref().map_or(Span::styled("NULL", theme.dim), Span::raw));
+        widgets::row(buf, row, &widgets::cells(&widths, widths.len(), texts));
     }
     let kept = figures::plural(result.rows.len(), "row");
     let foot = if result.more > 0 { format!("{kept} shown, {} more", figures::count(result.more)) } else { kept };
-    let last = Rect { y: area.bottom() - 1, height: 1, ..area };
-    widgets::lines(buf, last, [Line::styled(foot, theme.dim)]);
+    widgets::line(buf, widgets::last_row(area), Line::styled(foot, theme.dim));
 }

@@ -1,6 +1,7 @@
 //! The exact steps behind a journal entry.
 
 use ratatui::buffer::Buffer;
+use ratatui::macros::span;
 use ratatui::text::{Line, Span};
 
 use crate::keys::{Intent, Key};
@@ -50,8 +51,7 @@ impl Window for StepsWindow {
         let foot = "↑↓ scroll   ←→ other entries   y copies   Esc closes";
         let inner = window(buf, (100, buf.area.height.saturating_sub(6)), "What was done", foot, theme);
         let Some((n, entry)) = model.entry(self.entry) else {
-            widgets::hollow(buf, inner, "Nothing has happened yet.", theme);
-            return;
+            return widgets::hollow(buf, inner, "Nothing has happened yet.", theme);
         };
         let width = usize::from(inner.width);
         let head = format!("{}  {}", figures::moment(entry.at), entry.who.word());
@@ -64,23 +64,12 @@ impl Window for StepsWindow {
             let none = "No SQL, file or engine call stands behind this.";
             let later = "The steps are shown here when the command has ended.";
             lines.push(Line::styled(if goes_on { later } else { none }, theme.dim));
-        }
-        for step in steps {
-            let spans = [Span::styled("▸ ", theme.key), Span::raw(step.to_string())];
-            lines.extend(prose::wrap_spans(&spans, width, 2));
-        }
-        if !steps.is_empty() {
-            let remark = match steps {
-                _ if steps.iter().any(|step| matches!(step, ExactStep::Elsewhere(_))) => {
-                    "The lab's own relays did this. Between real servers, the commands in parentheses do the same."
-                }
-                _ if model.shared.has_shell_commands() => {
-                    "The lab did just this. It asks the engine without the program `docker`. y copies SQL and engine calls as commands for a shell, and the rest as comments."
-                }
-                _ => "The lab did just this.",
-            };
+        } else {
+            for step in steps {
+                lines.extend(prose::wrap_spans(&[Span::styled("▸ ", theme.key), span!("{step}")], width, 2));
+            }
             lines.push(Line::default());
-            lines.extend(prose::wrap(remark, theme.dim, width));
+            lines.extend(prose::wrap(remark(steps, model), theme.dim, width));
         }
         widgets::page(buf, inner, lines, self.scroll);
     }
@@ -96,5 +85,16 @@ impl Window for StepsWindow {
             _ => scroll(&mut self.scroll, key),
         }
         Outcome::Stay(None)
+    }
+}
+
+/// How the steps compare with what a person would do.
+fn remark(steps: &[ExactStep], model: Model) -> &'static str {
+    if steps.iter().any(|step| matches!(step, ExactStep::Elsewhere(_))) {
+        "The lab's own relays did this. Between real servers, the commands in parentheses do the same."
+    } else if model.shared.has_shell_commands() {
+        "The lab did just this. It asks the engine without the program `docker`. y copies SQL and engine calls as commands for a shell, and the rest as comments."
+    } else {
+        "The lab did just this."
     }
 }

@@ -2,7 +2,9 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::macros::span;
 use ratatui::style::Style;
+use ratatui::text::Span;
 
 use crate::keys::Key;
 use crate::model::Model;
@@ -11,17 +13,24 @@ use crate::model::primaries::row_changes;
 use crate::model::work::ledger::count;
 use crate::model::work::verdict::{Verdict, Verification};
 use crate::ui::theme::Theme;
-use crate::ui::view::{Outcome, View, Window};
-use crate::ui::widgets::{self, Cell, window};
+use crate::ui::view::{Made, Outcome, View, Window};
+use crate::ui::widgets::{self, window};
 use crate::ui::{figures, prose};
 
-/// Columns of a node's name and of a number; the same where there is little room.
-const WIDE: (u16, u16) = (18, 14);
-const NARROW: (u16, u16) = (12, 12);
+/// Columns of a node's name and of the numbers; the same where there is little room.
+const WIDE: [u16; 4] = [18, 14, 14, 14];
+const NARROW: [u16; 4] = [12; 4];
 
 /// The window.
 #[derive(Debug)]
 pub struct VerdictWindow;
+
+impl VerdictWindow {
+    pub(in crate::ui) fn open(model: Model, _: &View) -> Made<Box<dyn Window>> {
+        model.verification.as_ref().ok_or("no node was read yet: v reads them")?;
+        Ok(Box::new(Self))
+    }
+}
 
 impl Window for VerdictWindow {
     fn name(&self) -> &'static str {
@@ -49,12 +58,11 @@ impl Window for VerdictWindow {
         }
         let foot = "stranded: acknowledged, missing on the primary, and still on this node";
         let foot = prose::wrap(foot, theme.dim, width);
-        let title = format!("Verdict, read at {}", figures::clock(v.at));
-        let inner =
-            window(buf, (80, (said.len() + v.nodes.len() + foot.len() + 4) as u16), &title, "Esc closes", theme);
-        let below = widgets::below(inner, said.len() as u16 + 1);
-        widgets::lines(buf, inner, said);
-        table(buf, below, v, &view.theme);
+        let title = format!("Verdict, read at {}", v.at.clock());
+        let height = (said.len() + v.nodes.len() + foot.len() + 4) as u16;
+        let inner = window(buf, (80, height), &title, "Esc closes", theme);
+        let below = widgets::below(widgets::lines(buf, inner, said), 1);
+        table(buf, below, v, theme);
         widgets::lines(buf, widgets::below(below, v.nodes.len() as u16 + 1), foot);
     }
 
@@ -65,39 +73,19 @@ impl Window for VerdictWindow {
 }
 
 fn table(buf: &mut Buffer, area: Rect, v: &Verification, theme: &Theme) {
-    let (name, number) = if area.width < 62 { NARROW } else { WIDE };
-    let heads = ["node", "present", "missing", "stranded"];
-    let row = |cells: [&str; 4], styles: [Style; 4]| -> Vec<(String, Style)> {
-        cells.into_iter().map(str::to_owned).zip(styles).collect()
-    };
-    let mut rows = vec![row(heads, [theme.dim; 4])];
-    for (name, tally) in &v.nodes {
-        if let Some(why) = &tally.unreadable {
-            rows.push(row(
-                [name.as_str(), &format!("not read: {why}"), "", ""],
-                [theme.strong, theme.warn, theme.dim, theme.dim],
-            ));
-            continue;
-        }
-        let stranded = v.held.get(name).map_or(0, count);
-        let alarm = |n: u64| if n > 0 { theme.warn } else { Style::new() };
-        let [present, missing, held] = [tally.present, tally.missing, stranded].map(figures::count);
-        rows.push(row(
-            [name.as_str(), &present, &missing, &held],
-            [theme.strong, Style::new(), alarm(tally.missing), alarm(stranded)],
-        ));
-    }
-    for (y, row) in (area.y..area.bottom()).zip(rows) {
-        let wide = row[2].0.is_empty();
-        let cells: Vec<Cell<'_>> = row
-            .iter()
-            .enumerate()
-            .map(|(i, (text, style))| match i {
-                0 => Cell::new(name, text, *style),
-                1 if wide => Cell::new(area.width.saturating_sub(name + 1), text, *style),
-                _ => Cell::right(if wide { 0 } else { number }, text, *style),
-            })
-            .collect();
-        widgets::row(buf, area, y, &cells);
+    let widths = if area.width < 62 { NARROW } else { WIDE };
+    let heads = ["node", "present", "missing", "stranded"].map(|head| Span::styled(head, theme.dim));
+    widgets::row(buf, area, &widgets::cells(&widths, 1, heads));
+    for ((node, tally), row) in v.nodes.iter().zip(area.rows().skip(1)) {
+        let name = Span::styled(node.as_str(), theme.strong);
+        let alarm = |n: u64| Span::styled(figures::count(n), if n > 0 { theme.warn } else { Style::new() });
+        let cells = if let Some(why) = &tally.unreadable {
+            let widths = [widths[0], area.width.saturating_sub(widths[0] + 1)];
+            widgets::cells(&widths, 2, [name, span!(theme.warn; "not read: {why}")])
+        } else {
+            let (present, stranded) = (Span::raw(figures::count(tally.present)), v.held.get(node).map_or(0, count));
+            widgets::cells(&widths, 1, [name, present, alarm(tally.missing), alarm(stranded)])
+        };
+        widgets::row(buf, row, &cells);
     }
 }

@@ -1,7 +1,6 @@
 //! The settings of the writer: clients, rate, `synchronous_commit`, pause. Each change is a command of its own.
 
 use ratatui::buffer::Buffer;
-use ratatui::layout::Rect;
 
 use crate::keys::Key;
 use crate::model::Model;
@@ -10,6 +9,7 @@ use crate::model::commands::{Command, Rate, WorkloadCommand};
 use crate::ui::figures;
 use crate::ui::view::{Outcome, View, Window};
 use crate::ui::widgets::{self, Cell, window};
+use crate::ui::windows::cursor::choose;
 
 /// The window.
 #[derive(Debug, Default)]
@@ -35,20 +35,21 @@ impl WriterWindow {
                 let at = (plan.level as usize).checked_add_signed(if up { 1 } else { -1 })?;
                 WorkloadCommand::Commit(*CommitLevel::ALL.get(at)?)
             }
-            _ if plan.paused => WorkloadCommand::Resume,
-            _ => WorkloadCommand::Pause,
+            _ => return Some(pause(model)),
         };
         Some(command.into())
     }
 }
 
+/// The command that pauses the writer, or lets it go on.
+pub(in crate::ui) fn pause(model: Model) -> Command {
+    if model.writer.plan.paused { WorkloadCommand::Resume } else { WorkloadCommand::Pause }.into()
+}
+
 /// The next larger or smaller value of the row; None beyond its upper end, the lowest beyond its lower.
 fn neighbour(row: &[u32], now: u32, up: bool) -> Option<u32> {
-    if up {
-        row.iter().copied().find(|v| *v > now)
-    } else {
-        row.iter().rev().copied().find(|v| *v < now).or(Some(row[0]))
-    }
+    let mut values = row.iter().copied();
+    if up { values.find(|v| *v > now) } else { values.rfind(|v| *v < now).or(Some(row[0])) }
 }
 
 impl Window for WriterWindow {
@@ -70,11 +71,10 @@ impl Window for WriterWindow {
             ("state", if plan.paused { "paused" } else { "writing" }.to_owned(), "pause and resume"),
         ];
         let inner = window(buf, (76, 8), "Writer", "↑↓ choose   ←→ change   Esc closes", theme);
-        for (i, (word, value, help)) in rows.iter().enumerate() {
-            let at = widgets::below(inner, i as u16 + 1);
+        for ((i, (word, value, help)), row) in rows.into_iter().enumerate().zip(inner.rows().skip(1)) {
             let here = i == self.line;
             if here {
-                buf.set_style(Rect { height: at.height.min(1), ..at }, theme.selected);
+                buf.set_style(row, theme.selected);
             }
             let value = if here { format!("◀ {value} ▶") } else { format!("  {value}") };
             let cells = [
@@ -82,7 +82,7 @@ impl Window for WriterWindow {
                 Cell::new(16, &value, theme.key),
                 Cell::new(inner.width.saturating_sub(36), help, theme.dim),
             ];
-            widgets::row(buf, at, at.y, &cells);
+            widgets::row(buf, row, &cells);
         }
     }
 
@@ -92,11 +92,7 @@ impl Window for WriterWindow {
             Key::Left | Key::Char('-') => false,
             Key::Right | Key::Char('+' | ' ') => true,
             _ => {
-                self.line = match key {
-                    Key::Up => self.line.saturating_sub(1),
-                    Key::Down | Key::Tab => (self.line + 1).min(3),
-                    _ => self.line,
-                };
+                choose(&mut self.line, key, 4);
                 return Outcome::Stay(None);
             }
         };

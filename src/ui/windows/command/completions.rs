@@ -27,8 +27,6 @@ const SETTINGS: &[(&str, &str)] = &[
     ("log_replication_commands", "log what walsenders are asked"),
 ];
 
-/// A completion.
-#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Completion {
     /// The whole line with it.
     pub text: String,
@@ -36,47 +34,48 @@ pub(super) struct Completion {
     pub help: String,
 }
 
+fn offer(text: impl Into<String>, help: impl Into<String>) -> Completion {
+    Completion { text: text.into(), help: help.into() }
+}
+
 /// What could follow, the best first.
 pub(super) fn completions(model: Model, typed: &str) -> Vec<Completion> {
     let typed = typed.trim_start();
     let wanted = model.shared.script.as_ref().and_then(|script| script.wanted()).map(ToString::to_string);
     let wanted = wanted.filter(|command| command.starts_with(typed) && command != typed);
-    let wanted = wanted.map(|text| Completion { text, help: "what the lesson asks for".to_owned() });
-    wanted.into_iter().chain(usual(model, typed)).collect()
+    wanted.map(|text| offer(text, "what the lesson asks for")).into_iter().chain(usual(model, typed)).collect()
 }
 
 fn usual(model: Model, typed: &str) -> Vec<Completion> {
     let Some((verb, args)) = typed.split_once(' ') else { return verbs(typed) };
     if let Some((.., help)) = OTHERS.iter().find(|(word, ..)| *word == verb) {
-        return vec![Completion { text: typed.to_owned(), help: (*help).to_owned() }];
+        return vec![offer(typed, *help)];
     }
     let Some(spelling) = spellings().find(|s| s.verb == verb) else { return Vec::new() };
-    let (before, word) = args.rsplit_once(' ').map_or(("", args), |(b, w)| (b, w));
+    let (before, word) = args.rsplit_once(' ').unwrap_or(("", args));
     let head = if before.is_empty() { format!("{verb} ") } else { format!("{verb} {before} ") };
+    let completed = |(word, help)| offer(format!("{head}{word}"), help);
     let found = match verb {
         "sync" => rules(model, args),
-        _ => words(model, spelling, before.split_whitespace().count(), word)
-            .into_iter()
-            .map(|(w, help)| Completion { text: format!("{head}{w}"), help })
-            .collect(),
+        _ => words(model, spelling, before.split_whitespace().count(), word).into_iter().map(completed).collect(),
     };
     if found.is_empty() && typed.parse::<Command>().is_err() {
-        return vec![Completion { text: typed.to_owned(), help: format!("{verb} {}", spelling.usage) }];
+        return vec![offer(typed, format!("{verb} {}", spelling.usage))];
     }
     found
 }
 
 fn verbs(typed: &str) -> Vec<Completion> {
-    let offer = |s: &Spelling| Completion {
-        text: if s.usage.is_empty() { s.verb.to_owned() } else { format!("{} ", s.verb) },
-        help: if s.usage.is_empty() { s.help.to_owned() } else { format!("{}: {}", s.usage, s.help) },
+    let verb = |s: &Spelling| match s.usage {
+        "" => offer(s.verb, s.help),
+        usage => offer(format!("{} ", s.verb), format!("{usage}: {}", s.help)),
     };
-    let mut found: Vec<Completion> = spellings().filter(|s| s.verb.starts_with(typed)).map(offer).collect();
+    let mut found: Vec<Completion> = spellings().filter(|s| s.verb.starts_with(typed)).map(verb).collect();
     let others = OTHERS.iter().filter(|(word, ..)| word.starts_with(typed));
-    found.extend(others.map(|(word, help, _)| Completion { text: format!("{word} "), help: (*help).to_owned() }));
+    found.extend(others.map(|(word, help, _)| offer(format!("{word} "), *help)));
     if !typed.is_empty() {
         let inside = |s: &&Spelling| !s.verb.starts_with(typed) && (s.verb.contains(typed) || s.help.contains(typed));
-        found.extend(spellings().filter(inside).map(offer));
+        found.extend(spellings().filter(inside).map(verb));
     }
     found
 }
@@ -86,19 +85,16 @@ fn rules(model: Model, typed: &str) -> Vec<Completion> {
     let names: Vec<&str> = follows.map(|n| n.name.as_str()).collect();
     let list = names.join(", ");
     let mut rules = vec![("off".to_owned(), "asynchronous: wait for nobody")];
-    for k in 1..=names.len() {
-        rules.push((format!("first {k} ({list})"), "the first connected ones of the list"));
-    }
-    for k in 1..=names.len() {
-        rules.push((format!("any {k} ({list})"), "any of the list"));
+    for (kind, help) in [("first", "the first connected ones of the list"), ("any", "any of the list")] {
+        rules.extend((1..=names.len()).map(|k| (format!("{kind} {k} ({list})"), help)));
     }
     let fits = rules.into_iter().filter(|(rule, _)| rule.starts_with(&typed.to_lowercase()));
-    fits.map(|(rule, help)| Completion { text: format!("sync {rule}"), help: help.to_owned() }).collect()
+    fits.map(|(rule, help)| offer(format!("sync {rule}"), help)).collect()
 }
 
 /// Words that fit the `at`-th argument.
-fn words(model: Model, spelling: &Spelling, at: usize, typed: &str) -> Vec<(String, String)> {
-    let fixed: &[&str] = match (spelling.verb, at) {
+fn words<'a>(model: Model<'a>, spelling: &Spelling, at: usize, typed: &str) -> Vec<(&'a str, &'static str)> {
+    let fixed: &[&'static str] = match (spelling.verb, at) {
         ("commit", 0) => &CommitLevel::WORDS,
         ("rate", 0) => &["10", "100", "1000", "max"],
         ("clients", 0) => &["1", "4", "8", "16", "64"],
@@ -118,23 +114,20 @@ fn words(model: Model, spelling: &Spelling, at: usize, typed: &str) -> Vec<(Stri
         ("rejoin", 1) => &["rewind", "rebuild"],
         _ => &[],
     };
-    let mut found: Vec<(String, String)> = fixed.iter().map(|w| ((*w).to_owned(), String::new())).collect();
+    let mut found: Vec<(&str, &str)> = fixed.iter().map(|word| (*word, "")).collect();
     if spelling.verb == "set" && at == 0 {
-        found.extend(SETTINGS.iter().map(|(name, help)| ((*name).to_owned(), (*help).to_owned())));
+        found.extend(SETTINGS);
     }
     let (node, clients) = names_node_or_clients(spelling.usage, at);
     if node {
-        found.extend(model.nodes.iter().map(|n| (n.name.to_string(), role(model, n).to_owned())));
+        let role = |name| if Some(name) == model.primary.as_ref() { "primary" } else { "standby" };
+        found.extend(model.group.nodes.iter().map(|node| (node.name.as_str(), role(&node.name))));
     }
     if clients {
-        found.push(("client".to_owned(), "where the writer is".to_owned()));
+        found.push(("client", "where the writer is"));
     }
-    found.retain(|(word, _)| word.starts_with(typed) && word != typed);
+    found.retain(|(word, _)| word.starts_with(typed) && *word != typed);
     found
-}
-
-fn role(model: Model, node: &crate::model::Node) -> &'static str {
-    if Some(&node.name) == model.primary.as_ref() { "primary" } else { "standby" }
 }
 
 /// Whether the argument at this place may name a node, by the command's usage; and whether it may be the clients, as the end of a link.
