@@ -38,6 +38,7 @@ pub mod work;
 
 pub use basics::ids::{NodeName, OpId, Stamp, WriteId};
 pub use basics::lsn::Lsn;
+pub use basics::mutex::locked;
 pub use basics::text::safe_text;
 pub use commands::operations::Op;
 pub use commands::steps::ExactStep;

@@ -29,30 +29,20 @@ pub fn every(period: Duration) -> Interval {
     clock
 }
 
+/// Waits for the next tick; false once `stop` is cancelled.
+pub async fn tick(clock: &mut Interval, stop: &CancellationToken) -> bool {
+    stop.run_until_cancelled(clock.tick()).await.is_some()
+}
+
 /// Samples a node until `stop`; with `subscribes` also its subscriptions to other groups.
 pub fn watch(node: NodeName, control: Control, subscribes: bool, out: mpsc::Sender<Msg>, stop: CancellationToken) {
     tokio::spawn(async move {
         let (mut clock, mut turn) = (every(EVERY), 0_u32);
-        loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                _ = clock.tick() => {}
-            }
+        while tick(&mut clock, &stop).await {
             turn += 1;
-            let looks = async {
-                let look = look(&control).await;
-                let answers = matches!(look, Look::Sample(_));
-                let more = if subscribes && answers { look_at_subscriptions(&control).await } else { None };
-                let locks = if answers && turn % LOCKS_EVERY == 0 { look_at_locks(&control).await } else { None };
-                [Some(look), more, locks]
-            };
-            let looks = tokio::select! {
-                () = stop.cancelled() => return,
-                looks = looks => looks,
-            };
+            let looks = stop.run_until_cancelled(look(&control, subscribes, turn % LOCKS_EVERY == 0)).await;
             for look in looks.into_iter().flatten() {
-                let msg = Msg::Observed(Observation::Node(node.clone(), look));
-                if out.send(msg).await.is_err() {
+                if out.send(Msg::Observed(Observation::Node(node.clone(), look))).await.is_err() {
                     return;
                 }
             }
@@ -60,33 +50,27 @@ pub fn watch(node: NodeName, control: Control, subscribes: bool, out: mpsc::Send
     });
 }
 
-async fn look(control: &Control) -> Look {
-    match timeout(LIMIT, control.sample()).await {
-        Ok(Ok(sample)) => Look::Sample(Box::new(sample)),
-        Ok(Err(why)) => Look::Unreachable(why.to_string()),
-        Err(_) => Look::Unreachable(format!("no answer within {} ms", LIMIT.as_millis())),
+/// A sample, and what else is asked for. Where that fails it is left out: the sample has reported the server's state.
+async fn look(control: &Control, subscriptions: bool, with_locks: bool) -> Vec<Look> {
+    let mut looks = match timeout(LIMIT, control.sample()).await {
+        Ok(Ok(sample)) => vec![Look::Sample(Box::new(sample))],
+        Ok(Err(why)) => return vec![Look::Unreachable(why.to_string())],
+        Err(_) => return vec![Look::Unreachable(format!("no answer within {} ms", LIMIT.as_millis()))],
+    };
+    if subscriptions && let Ok(Ok(found)) = timeout(LIMIT, control.subscribed()).await {
+        looks.push(Look::Subscriptions(found));
     }
-}
-
-/// None where it fails: the sample before it has reported the server's state.
-async fn look_at_subscriptions(control: &Control) -> Option<Look> {
-    timeout(LIMIT, control.subscribed()).await.ok()?.ok().map(Look::Subscriptions)
-}
-
-async fn look_at_locks(control: &Control) -> Option<Look> {
-    timeout(LIMIT, control.locked()).await.ok()?.ok().map(Look::Locked)
+    if with_locks && let Ok(Ok(found)) = timeout(LIMIT, control.locked()).await {
+        looks.push(Look::Locked(found));
+    }
+    looks
 }
 
 /// Writes a group's heartbeat until `stop`. A failed beat needs no message: the samples show why.
 pub fn beat(control: Control, group: usize, stop: CancellationToken) {
     tokio::spawn(async move {
-        let mut clock = every(BEAT);
-        let mut count = 0;
-        loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                _ = clock.tick() => {}
-            }
+        let (mut clock, mut count) = (every(BEAT), 0);
+        while tick(&mut clock, &stop).await {
             count += 1;
             if let Err(why) = control.beat(group, count).await {
                 tracing::debug!(%why, "no heartbeat");

@@ -20,24 +20,26 @@ mod pace;
 mod pending_writes;
 mod readers;
 mod shared;
+mod thread;
 mod writer_thread;
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::{io, thread};
 
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::mpsc;
 
 use crate::model::WriteId;
 use crate::model::basics::terms::CommitLevel;
 use crate::model::primaries::row_changes::Mix;
-use crate::model::work::ledger::Ack;
+use crate::model::work::ledger::{Ack, IdRange};
 use crate::pg::Secret;
-use pace::Extra;
+use shared::SharedState;
+use thread::ClientThread;
 
 pub use acked_writes::AckedWrites;
 pub use messages::{forward, pass_on_reads, plan, read_plan};
-pub use pending_writes::{Latency, Range};
+pub use pending_writes::Latency;
 pub use readers::{ReadPlan, Readers};
 
 /// What the writers shall do.
@@ -53,7 +55,7 @@ pub struct WriterPlan {
     pub rate: Option<f64>,
     /// `synchronous_commit` of their sessions.
     pub level: CommitLevel,
-    /// Finish what is in flight, then write only what a [`WriterCommand`] asks for.
+    /// Finish what is in flight, then write only what [`Writers::burst`] asks for.
     pub paused: bool,
     /// Finish what is in flight, then write nothing at all, not even on command.
     pub held: bool,
@@ -69,15 +71,6 @@ impl Default for WriterPlan {
         let (paused, held, payload_bytes) = (false, false, 32);
         Self { target: None, name, clients: 0, rate: None, level, paused, held, payload_bytes, mix: None }
     }
-}
-
-/// Writes on command: also while paused, and with one client if the plan has none.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WriterCommand {
-    /// One write.
-    One,
-    /// This many, as fast as they are answered.
-    Burst(u64),
 }
 
 /// The state of a client's connection.
@@ -99,9 +92,9 @@ pub enum WriterEvent {
     /// What was tried and settled since the last event. A write is never settled before it was tried.
     PendingWrites {
         /// Writes about to go out.
-        tried: Vec<Range>,
+        tried: Vec<IdRange>,
         /// Writes with their outcome.
-        settled: Vec<(Range, Ack)>,
+        settled: Vec<(IdRange, Ack)>,
     },
     /// The first write on a new target was acknowledged. Sent at once, with the target's name.
     FirstAck(String),
@@ -119,42 +112,27 @@ pub enum WriterEvent {
 /// The running writers. Dropping it ends them; [`Writers::stop`] also waits for their last events.
 #[derive(Debug)]
 pub struct Writers {
-    plan: watch::Sender<WriterPlan>,
-    extra: Arc<Extra>,
-    shared: Arc<shared::SharedState>,
-    ended: oneshot::Receiver<()>,
+    thread: ClientThread<WriterPlan>,
+    shared: Arc<SharedState>,
 }
 
 impl Writers {
     /// Starts the thread. Clients log in as `replab_writer` with `password`; their numbers begin with `first_client`. Give `events` room for some
     /// ten messages: the clients stop when nobody takes them.
     pub fn spawn(password: Secret, first_client: u32, events: mpsc::Sender<WriterEvent>) -> io::Result<Self> {
-        let (plan, plan_rx) = watch::channel(WriterPlan::default());
-        let extra = Arc::new(Extra::default());
-        let (end, ended) = oneshot::channel();
-        let engine = writer_thread::Engine::new(password, first_client, plan_rx, Arc::clone(&extra), events);
-        let shared = engine.shared();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        thread::Builder::new().name("writers".to_owned()).spawn(move || {
-            runtime.block_on(engine.run());
-            // Nobody may be waiting for it any more.
-            let _ = end.send(());
-        })?;
-        Ok(Self { plan, extra, shared, ended })
+        let shared = Arc::new(SharedState::new(password, first_client));
+        let run = |plan| writer_thread::run(Arc::clone(&shared), plan, first_client, events);
+        Ok(Self { thread: ClientThread::spawn("writers", run)?, shared })
     }
 
     /// Changes the plan. Clients notice before their next write; another target ends their connections at once.
     pub fn set(&self, plan: WriterPlan) {
-        self.plan.send_if_modified(|now| {
-            let differs = *now != plan;
-            *now = plan;
-            differs
-        });
+        self.thread.set(plan);
     }
 
     /// The plan in force.
     pub fn plan(&self) -> WriterPlan {
-        self.plan.borrow().clone()
+        self.thread.plan.borrow().clone()
     }
 
     /// The acknowledged writes of its clients, for readers.
@@ -167,21 +145,16 @@ impl Writers {
         self.shared.pending.counts(at)
     }
 
-    /// Asks for writes on command. Without a target they wait for one.
-    pub fn command(&self, command: WriterCommand) {
-        self.extra.add(match command {
-            WriterCommand::One => 1,
-            WriterCommand::Burst(count) => count,
-        });
+    /// Asks for writes on command, as fast as they are answered: also while paused, and with one client if the plan has none. Without
+    /// a target they wait for one.
+    pub fn burst(&self, count: u64) {
+        self.shared.extra.add(count);
         // Wakes the writers' thread.
-        self.plan.send_modify(|_| {});
+        self.thread.plan.send_modify(|_| {});
     }
 
     /// Ends all clients and returns when the last events are sent, so something must be receiving them. Writes in flight become unknown.
     pub async fn stop(self) {
-        let Self { plan, ended, .. } = self;
-        drop(plan);
-        // An error means the same: the thread has ended.
-        let _ = ended.await;
+        self.thread.stop().await;
     }
 }

@@ -1,22 +1,6 @@
 //! `compare`: ways to do one thing, tried in turn on the lab's own servers, in a table that exists only meanwhile. Each result is shown at once.
 
-use std::net::Ipv4Addr;
-use std::time::Duration;
-
-use tokio::time::{Instant, sleep};
-
-use crate::drive::handover::promotion::Telling;
-use crate::drive::link::Link;
-use crate::drive::{Context, Done, Failure, Steps};
-use crate::model::NodeName;
-use crate::model::lab::messages::{Happened, Reached};
-use crate::model::work::comparison::{Bench, Case, Column, Comparison, Subject};
-use crate::pg::sql::compare;
-use crate::relay::Door;
-use crate::runtime::Power;
-use cleanup::{ask, ask_all, undo};
-
-pub(crate) mod cleanup;
+pub mod cleanup;
 mod load;
 mod reads;
 mod regions;
@@ -25,19 +9,44 @@ mod statements;
 mod trial;
 mod wal;
 
-/// Standbys that are still behind after this time are measured as they are.
-const LEVEL_LIMIT: Duration = Duration::from_secs(5);
-const ASK_EVERY: Duration = Duration::from_millis(10);
+use std::time::Duration;
 
-struct Table<'a, R: Power> {
-    telling: &'a Telling<'a, R>,
+use tokio::time::{Instant, sleep};
+
+use crate::drive::link::Link;
+use crate::drive::{Context, Done, Failure, Operation};
+use crate::model::lab::messages::{Happened, Reached};
+use crate::model::work::comparison::{Bench, Case, Column, Comparison, Subject};
+use crate::model::{NodeName, locked};
+use crate::pg::console::{Limits, Rights};
+use crate::pg::control::ServerError;
+use crate::pg::sql::compare;
+use crate::pg::sql::rows::Texts;
+use crate::runtime::{Nodes, Power};
+use load::{Client, Job};
+
+/// Standbys that are still behind after this time are measured as they are.
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
+const CATCH_UP_EVERY: Duration = Duration::from_millis(10);
+
+/// A comparison under way.
+struct Comparing<'a, R: Power> {
+    op: &'a Operation<R>,
+    lab: &'a Context<R>,
     bench: &'a Bench,
     found: Comparison,
 }
 
-impl<R: Power> Table<'_, R> {
-    fn lab(&self) -> &Context<R> {
-        self.telling.lab
+impl<R: Power> Comparing<'_, R> {
+    async fn measure(&mut self) -> Result<(), Failure> {
+        self.run(&self.bench.primary, compare::CREATE).await?;
+        match self.found.subject {
+            Subject::Reads => reads::measure(self).await,
+            Subject::Statements => statements::measure(self).await,
+            Subject::Wal => wal::measure(self).await,
+            Subject::Rules => rules::measure(self).await,
+            Subject::Regions => regions::measure(self).await,
+        }
     }
 
     /// Adds a result and shows it. What could not be measured has no figure.
@@ -45,71 +54,74 @@ impl<R: Power> Table<'_, R> {
         figures.retain(|(_, value)| value.is_finite());
         let name = name.parse().map_err(|error| Failure(format!("{name}: {error}")))?;
         self.found.cases.push(Case { name, told: told.to_owned(), figures });
-        self.tell().await;
+        self.op.reached(Reached::Compared(self.found.clone())).await;
         Ok(())
-    }
-
-    /// A separate relay to a node.
-    async fn way_to(&self, node: &NodeName) -> Result<Link, Failure> {
-        let link = Link::start(Door::at((Ipv4Addr::LOCALHOST, 0).into()))?;
-        link.dial(self.lab().runtime.peer_address(node).await?);
-        Ok(link)
-    }
-
-    async fn tell(&self) {
-        self.telling.reached(Reached::Compared(self.found.clone())).await;
     }
 
     fn note(&mut self, text: impl Into<String>) {
         self.found.notes.push(text.into());
     }
+
+    /// Runs SQL as [`ask`] does, and shows it among the steps.
+    async fn run(&self, node: &NodeName, text: &str) -> Result<(), Failure> {
+        self.op.steps.sql(node, text);
+        ask(self.lab, node, &[text]).await.map(drop)
+    }
+
+    /// A separate relay to a node.
+    async fn link_to(&self, node: &NodeName) -> Result<Link, Failure> {
+        let link = Link::local()?;
+        link.dial(self.lab.runtime.peer_address(node).await?);
+        Ok(link)
+    }
+
+    /// A client that connects as the lab's writers do; `level` is its `synchronous_commit`.
+    async fn client(&self, node: &NodeName, level: &str, job: Job, number: i32) -> Result<Client, Failure> {
+        Client::open(self.lab.client_address(node).await?, &self.lab.passwords.lesson, level, job, number).await
+    }
+
+    /// Waits until the standbys have replayed what the primary has written by now.
+    async fn until_caught_up(&self) -> Result<(), Failure> {
+        let end = Instant::now() + CATCH_UP_LIMIT;
+        let written = self.lab.control(&self.bench.primary)?.insert_position().await?;
+        for standby in &self.bench.standbys {
+            let control = self.lab.control(standby)?;
+            while control.sample().await?.replayed < Some(written) && Instant::now() < end {
+                sleep(CATCH_UP_EVERY).await;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Measures all cases of one subject.
-pub async fn measure<R: Power>(telling: &Telling<'_, R>, subject: Subject, bench: &Bench, steps: &mut Steps) -> Done {
-    let lab = telling.lab;
-    let found = Comparison { subject, cases: Vec::new(), notes: Vec::new() };
-    let mut table = Table { telling, bench, found };
+pub async fn measure(op: &Operation<impl Power>, subject: Subject, bench: &Bench) -> Done {
+    let (lab, found) = (&op.lab, Comparison { subject, cases: Vec::new(), notes: Vec::new() });
+    let mut comparing = Comparing { op, lab, bench, found };
     if subject == Subject::Rules && lab.runtime.beside().is_some() {
-        table.note("a container carries the links, and hears of a cut a moment later: a few more writes may be lost than the table says");
+        comparing.note("a container carries the links, and hears of a cut a moment later: a few more writes may be lost than the table says");
     }
-    table.tell().await;
-    *cleanup::trial(lab) = Some((subject, bench.clone()));
-    steps.sql(&bench.primary, compare::CREATE);
-    let done = match ask(&lab.control(&bench.primary)?, compare::CREATE).await {
-        Ok(_) => measure_subject(&mut table, steps).await,
-        Err(why) => Err(why),
-    };
-    steps.sql(&bench.primary, compare::DROP);
-    let undone = undo(lab).await;
-    if let (Err(Failure(why)), Err(_)) = (&done, &undone) {
+    op.reached(Reached::Compared(comparing.found.clone())).await;
+    *locked(&lab.comparison) = Some((subject, bench.clone()));
+    let done = comparing.measure().await;
+    op.steps.sql(&bench.primary, compare::DROP);
+    let undone = cleanup::undo(lab).await;
+    if let (Err(why), Err(_)) = (&done, &undone) {
         let left = if subject == Subject::Rules { ", and the rule that was tried stays until then" } else { "" };
-        return Err(Failure(format!("{why}; {0} is put in order when it starts again{left}", bench.primary)));
+        return Err(Failure(format!("{why}; {} is put in order when it starts again{left}", bench.primary)));
     }
-    done?;
-    undone?;
-    Ok(Happened::Compared(table.found))
+    done.and(undone)?;
+    Ok(Happened::Compared(comparing.found))
 }
 
-async fn measure_subject<R: Power>(table: &mut Table<'_, R>, steps: &mut Steps) -> Result<(), Failure> {
-    match table.found.subject {
-        Subject::Reads => reads::measure(table, steps).await,
-        Subject::Statements => statements::measure(table).await,
-        Subject::Wal => wal::measure(table, steps).await,
-        Subject::Rules => rules::measure(table, steps).await,
-        Subject::Regions => regions::measure(table, steps).await,
+/// Runs texts, each in its own transaction, in a separate session whose commits wait for no standby; the rows of the last result.
+async fn ask(lab: &Context<impl Nodes>, node: &NodeName, texts: &[&str]) -> Result<Texts, Failure> {
+    let mut console = lab.control(node)?.console(Rights::Owner, Limits::default().time).await?;
+    let mut rows = Texts::new();
+    for text in [compare::LOCAL].iter().chain(texts) {
+        let results = console.run(text, Limits::default()).await?.results();
+        let why = |error: Option<ServerError>| error.map_or("no answer in time".to_owned(), |error| error.message);
+        rows = results.map_err(|error| Failure(why(error)))?.pop().unwrap_or_default();
     }
-}
-
-/// Waits until the standbys have replayed what the primary has written by now.
-async fn level<R: Power>(lab: &Context<R>, bench: &Bench) -> Result<(), Failure> {
-    let end = Instant::now() + LEVEL_LIMIT;
-    let there = lab.control(&bench.primary)?.insert_position().await?;
-    for standby in &bench.standbys {
-        let control = lab.control(standby)?;
-        while control.sample().await?.replayed.is_none_or(|at| at < there) && Instant::now() < end {
-            sleep(ASK_EVERY).await;
-        }
-    }
-    Ok(())
+    Ok(rows)
 }

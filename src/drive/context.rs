@@ -1,32 +1,31 @@
 //! What all acts of a lab share.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard};
 
+use futures_util::future::join_all;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::drive::lab::consoles;
-use crate::drive::link::{self, endpoints};
-use crate::drive::steps::Steps;
-use crate::model::NodeName;
-use crate::model::lab::groups::clients_of;
+use crate::drive::lab::consoles::Consoles;
+use crate::drive::link::Network;
+use crate::drive::subscriptions::Subscriptions;
+use crate::drive::workload::Clients;
 use crate::model::lab::messages::Msg;
 use crate::model::nodes::sample::{Look, Observation};
-use crate::model::nodes::topology::{GroupName, Subscription};
 use crate::model::work::comparison::{Bench, Subject};
-use crate::pg::conf::{SYNC_SLOTS, Setting};
-use crate::pg::control::Control;
+use crate::model::{NodeName, locked};
+use crate::pg::conf::{BadSetting, PASSFILE, Setting};
+use crate::pg::console::Rights;
+use crate::pg::control::{Control, ControlError};
 use crate::pg::secret::{Passwords, Secret, TemplateKey};
 use crate::runtime::versions::major_of;
-use crate::runtime::{Nodes, RuntimeError};
-use crate::workload::{self, Readers, WriterCommand, Writers};
+use crate::runtime::{Nodes, Place, RuntimeError};
 
 /// What the lab keeps of each node.
 #[derive(Clone, Debug)]
-pub(crate) struct Handle {
+pub(super) struct Handle {
     pub(super) control: Control,
     /// Ends its sampler.
     pub(super) watched: CancellationToken,
@@ -45,38 +44,29 @@ pub struct Context<R: Nodes> {
     pub passwords: Passwords,
     /// The template's key.
     pub key: TemplateKey,
-    /// The writers and the readers of each group; none while the lab is reset.
-    pub(super) writers: Mutex<Vec<Staff>>,
     /// Sends messages to the model.
     pub out: mpsc::Sender<Msg>,
     /// Cancelled when the lab ends: all its tasks end then.
     pub end: CancellationToken,
-    pub(super) nodes: Mutex<BTreeMap<NodeName, Handle>>,
-    /// One relay per standby and upstream, and one per node whose link to the clients is slow or has a fault.
-    pub(super) relays: Mutex<link::Relays>,
-    /// Addresses of nodes for other programs than the lab's; none before a program asks.
-    pub(super) endpoints: Mutex<endpoints::Endpoints>,
-    /// Held while a node's address is asked for and passed to the relays, so that the latest answer wins.
-    pub(super) dialling: tokio::sync::Mutex<()>,
-    /// The faults of links, and the places of nodes.
-    pub(super) told: Mutex<link::Told>,
-    /// The routing of each group's clients. Locked while it changes.
-    pub(super) ways: tokio::sync::Mutex<Vec<super::workload::Way>>,
-    pub(super) consoles: Mutex<consoles::Consoles>,
-    /// Why standbys connect without relays, if so; known after bring-up.
-    pub(super) direct: Mutex<Option<String>>,
+    pub(super) cluster: Cluster,
+    pub(super) network: Network,
+    pub(super) clients: Clients,
+    pub(super) subscriptions: Subscriptions,
+    pub(super) consoles: Mutex<Consoles>,
+    /// The comparison that is under way, or not undone yet.
+    pub(super) comparison: Mutex<Option<(Subject, Bench)>>,
+}
+
+/// The nodes, and what holds for all of them.
+#[derive(Debug, Default)]
+pub(super) struct Cluster {
+    nodes: Mutex<BTreeMap<NodeName, Handle>>,
     pub(super) settings: Mutex<Vec<Setting>>,
-    pub(super) trial: Mutex<Option<(Subject, Bench)>>,
+    pub(super) has_groups: AtomicBool,
     /// Whether a bring-up is under way: it checks late standbys itself, so the firewall check leaves them alone.
-    pub(super) rising: AtomicBool,
-    pub(super) groups: AtomicUsize,
-    /// The subscriptions between groups, each with its publisher and its subscriber.
-    pub(super) subscriptions: Mutex<Vec<(Subscription, NodeName, NodeName)>>,
-    /// Subscribers that moved to a new primary without a slot for them, until that is reported.
-    pub(super) led_anew: Mutex<Vec<GroupName>>,
+    pub(super) is_starting: AtomicBool,
+    /// Slots of these names are the lab's own, on every node.
     pub(super) own_slots: Mutex<BTreeSet<String>>,
-    /// Standbys that may not copy slots yet, with their own setting from before (`failover::ripen`).
-    pub(super) held_copying: Mutex<BTreeMap<NodeName, Option<Setting>>>,
 }
 
 impl<R: Nodes> Context<R> {
@@ -87,83 +77,37 @@ impl<R: Nodes> Context<R> {
             id,
             passwords: Passwords::random()?,
             key,
-            writers: Mutex::default(),
             out,
             end: CancellationToken::new(),
-            nodes: Mutex::default(),
-            relays: Mutex::default(),
-            endpoints: Mutex::default(),
-            dialling: tokio::sync::Mutex::default(),
-            told: Mutex::default(),
-            ways: tokio::sync::Mutex::default(),
+            cluster: Cluster::default(),
+            network: Network::default(),
+            clients: Clients::default(),
+            subscriptions: Subscriptions::default(),
             consoles: Mutex::default(),
-            direct: Mutex::default(),
-            settings: Mutex::default(),
-            trial: Mutex::default(),
-            rising: AtomicBool::default(),
-            groups: AtomicUsize::default(),
-            subscriptions: Mutex::default(),
-            led_anew: Mutex::default(),
-            own_slots: Mutex::default(),
-            held_copying: Mutex::default(),
+            comparison: Mutex::default(),
         })
     }
 
     pub(super) fn nodes(&self) -> MutexGuard<'_, BTreeMap<NodeName, Handle>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.cluster.nodes)
     }
 
-    pub(super) fn relays(&self) -> MutexGuard<'_, link::Relays> {
-        self.relays.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn node_names(&self) -> Vec<NodeName> {
+        self.nodes().keys().cloned().collect()
     }
 
-    pub(super) fn consoles(&self) -> MutexGuard<'_, consoles::Consoles> {
-        self.consoles.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn upstream_of(&self, node: &NodeName) -> Option<NodeName> {
+        self.nodes().get(node)?.upstream.clone()
     }
 
-    pub(super) fn writers(&self) -> MutexGuard<'_, Vec<Staff>> {
-        self.writers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Starts the clients of so many groups. Their numbers begin at 1, and one million later in
-    /// each next group. No table of this cluster has rows of earlier clients with the same numbers.
-    pub fn start_writers(&self, groups: usize) -> std::io::Result<()> {
-        for group in 0..groups.max(1) {
-            let (events, passing) = workload::forward(self.out.clone(), group);
-            let writers = Writers::spawn(self.passwords.writer.clone(), *clients_of(group).start(), events)?;
-            let (figures, passing_reads) = workload::pass_on_reads(self.out.clone(), group);
-            let readers = Readers::spawn(self.passwords.writer.clone(), writers.acked(), figures)?;
-            self.writers().push(Staff { writers, readers, passing: [passing, passing_reads] });
-        }
-        Ok(())
-    }
-
-    /// Ends the clients; returns when their last results have been sent: later results come from new clients, even under the same numbers.
-    pub async fn stop_writers(&self) {
-        let all = std::mem::take(&mut *self.writers());
-        for Staff { writers, readers, passing } in all {
-            readers.stop().await;
-            writers.stop().await;
-            // These tasks end with the clients.
-            drop(futures_util::future::join_all(passing).await);
-        }
-    }
-
-    /// Whether any clients write by themselves now.
-    pub(super) fn is_written_to(&self) -> bool {
-        let writes = |plan: workload::WriterPlan| !(plan.paused || plan.held || plan.clients == 0);
-        self.writers().iter().any(|staff| writes(staff.writers.plan()))
-    }
-
-    /// Makes a group's clients write so many rows in addition to their plan.
-    pub fn burst(&self, group: usize, count: u32) {
-        if let Some(Staff { writers, .. }) = self.writers().get(group) {
-            writers.command(WriterCommand::Burst(u64::from(count)));
-        }
+    /// Notes whom a node follows now; gives the upstream that it has left, if any.
+    pub(super) fn set_upstream(&self, node: &NodeName, upstream: Option<&NodeName>) -> Option<NodeName> {
+        let old = std::mem::replace(&mut self.nodes().get_mut(node)?.upstream, upstream.cloned());
+        old.filter(|old| Some(old) != upstream)
     }
 
     pub(super) fn settings(&self) -> Vec<Setting> {
-        self.settings.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        locked(&self.cluster.settings).clone()
     }
 
     /// All passwords of this lab.
@@ -182,29 +126,18 @@ impl<R: Nodes> Context<R> {
         vec![self.key.secret.clone(), self.passwords.control.clone()]
     }
 
+    pub(super) fn rights(&self, is_lesson: bool) -> Rights<'_> {
+        if is_lesson { Rights::Lesson(&self.passwords.lesson) } else { Rights::Owner }
+    }
+
+    /// The path of a node's password file, as its server sees it.
+    pub(super) fn passfile(&self, node: &NodeName) -> String {
+        self.runtime.path(node, &Place::Private(PASSFILE.to_owned()))
+    }
+
     /// Whether standbys keep copies of the slots of other groups' subscriptions: from 17 on (facts, "Logical replication").
     pub(super) fn copies_slots(&self) -> bool {
-        self.groups.load(Ordering::Relaxed) > 1 && self.is_since(17)
-    }
-
-    /// Keeps a standby from copying slots until it has caught up (`failover::ripen`); then its own setting comes back. The
-    /// slot sync worker waits for replay, and replay may wait for that worker's snapshot: for 30 seconds, where catalogs have changed.
-    pub(super) fn hold_copying(&self, node: &NodeName, mut own: Vec<Setting>) -> Vec<Setting> {
-        if self.copies_slots() {
-            let before = own.iter().position(|s| s.name() == SYNC_SLOTS).map(|at| own.remove(at));
-            own.extend(Setting::new(SYNC_SLOTS, "off"));
-            self.held_copying.lock().unwrap_or_else(PoisonError::into_inner).insert(node.clone(), before);
-        }
-        own
-    }
-
-    /// A node's own settings without what [`Context::hold_copying`] changed.
-    pub(super) fn before_holding(&self, node: &NodeName, mut own: Vec<Setting>) -> Vec<Setting> {
-        if let Some(before) = self.held_copying.lock().unwrap_or_else(PoisonError::into_inner).get(node) {
-            own.retain(|s| s.name() != SYNC_SLOTS);
-            own.extend(before.clone());
-        }
-        own
+        self.cluster.has_groups.load(Ordering::Relaxed) && self.is_since(17)
     }
 
     /// Whether the lab's PostgreSQL has this major version or a later one.
@@ -214,15 +147,15 @@ impl<R: Nodes> Context<R> {
 
     /// The control connection of a node; an error where the node has never been started.
     pub fn control(&self, node: &NodeName) -> Result<Control, Failure> {
-        let handle = self.nodes().get(node).map(|h| h.control.clone());
-        handle.ok_or_else(|| Failure(format!("{node} has never been started")))
+        let control = self.nodes().get(node).map(|handle| handle.control.clone());
+        control.ok_or_else(|| Failure(format!("{node} has never been started")))
     }
 
-    /// Runs SQL on a node, and shows it among the steps.
-    pub(super) async fn execute(&self, node: &NodeName, text: &str, steps: &mut Steps) -> Result<(), Failure> {
+    /// The same after a new start of the node: its port may have changed.
+    pub(super) async fn control_anew(&self, node: &NodeName) -> Result<Control, Failure> {
         let control = self.control(node)?;
-        steps.sql(node, text);
-        Ok(control.execute(text).await?)
+        control.set_address(self.runtime.control_address(node).await?).await;
+        Ok(control)
     }
 
     /// Sends a message to the model. When nothing receives it any more, the lab ends.
@@ -232,8 +165,13 @@ impl<R: Nodes> Context<R> {
         }
     }
 
-    pub(super) async fn phase(&self, node: Option<&NodeName>, text: &str) {
-        self.tell(Msg::Phase(node.cloned(), text.to_owned())).await;
+    pub(super) async fn observed(&self, node: &NodeName, look: Look) {
+        self.tell(Msg::Observed(Observation::Node(node.clone(), look))).await;
+    }
+
+    /// Shows what is being done to a node; an empty text: nothing.
+    pub(super) async fn phase(&self, node: &NodeName, text: &str) {
+        self.tell(Msg::Phase(Some(node.clone()), text.to_owned())).await;
     }
 
     /// Samples a node at once, so that the effect of an act is on the screen before the next sample is due.
@@ -241,23 +179,14 @@ impl<R: Nodes> Context<R> {
         if let Ok(control) = self.control(node)
             && let Ok(sample) = control.sample().await
         {
-            self.tell(Msg::Observed(Observation::Node(node.clone(), Look::Sample(Box::new(sample))))).await;
+            self.observed(node, Look::Sample(Box::new(sample))).await;
         }
     }
 
     /// The same for all nodes at once.
     pub(super) async fn look_around(&self) {
-        let names: Vec<NodeName> = self.nodes().keys().cloned().collect();
-        futures_util::future::join_all(names.iter().map(|n| self.look(n))).await;
+        join_all(self.node_names().iter().map(|node| self.look(node))).await;
     }
-}
-
-/// The clients of a group, and the tasks that forward their messages.
-#[derive(Debug)]
-pub(super) struct Staff {
-    pub(super) writers: Writers,
-    pub(super) readers: Readers,
-    passing: [JoinHandle<()>; 2],
 }
 
 /// Why an act failed, in words for a person, with the next step where one is known.
@@ -272,8 +201,14 @@ impl From<RuntimeError> for Failure {
     }
 }
 
-impl From<crate::pg::control::ControlError> for Failure {
-    fn from(error: crate::pg::control::ControlError) -> Self {
+impl From<ControlError> for Failure {
+    fn from(error: ControlError) -> Self {
+        Self(error.to_string())
+    }
+}
+
+impl From<BadSetting> for Failure {
+    fn from(error: BadSetting) -> Self {
         Self(error.to_string())
     }
 }

@@ -1,205 +1,175 @@
 //! Moves the role of the primary: failover and switchover. The model has decided; the order of the steps here loses no writes and no time.
 
 pub mod poll_standbys;
+pub mod probes;
 pub mod promotion;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
-use tokio_util::sync::CancellationToken;
 
-use crate::drive::handover::promotion::{Telling, back_to};
-use crate::drive::member::rejoin;
-use crate::drive::member::standby::{self, until_followed};
+use crate::drive::member::{rejoin, standby};
+use crate::drive::polling::{ASK_EVERY, until};
 use crate::drive::subscriptions::failover;
-use crate::drive::{Context, Done, Failure, Steps, link, node};
+use crate::drive::{Context, Done, Failure, Operation, link, node};
+use crate::model::NodeName;
 use crate::model::lab::messages::{Happened, Reached, Taken};
 use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Lsn, NodeName};
-use crate::observe::probe;
-use crate::pg::conf;
+use crate::pg::conf::{self, Upstream};
 use crate::pg::control::Control;
 use crate::runtime::{Nodes, Power, Runtime};
 
-const ASK_EVERY: Duration = Duration::from_millis(1);
 /// A standby that doesn't follow the new primary within this is reported.
 const FOLLOW_LIMIT: Duration = Duration::from_secs(5);
 /// Once the old primary has stopped, its standby has everything in moments.
-const LEVEL_LIMIT: Duration = Duration::from_secs(10);
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(10);
+const CATCH_UP_EVERY: Duration = Duration::from_millis(2);
+/// A failed promotion has usually come to its end within this.
+const SETTLE_LIMIT: Duration = Duration::from_secs(2);
 
-/// Runs a probe for every node of the lab, also for nodes that are added later, until `stop`.
-pub async fn probe_all<R: Nodes>(lab: Arc<Context<R>>, every: Duration, stop: CancellationToken) {
-    let mut probes: BTreeMap<NodeName, CancellationToken> = BTreeMap::new();
-    loop {
-        let names: Vec<NodeName> = lab.nodes().keys().cloned().collect();
-        probes.retain(|name, token| {
-            names.contains(name) || {
-                token.cancel();
-                false
-            }
-        });
-        for name in names {
-            probes.entry(name.clone()).or_insert_with(|| {
-                let token = stop.child_token();
-                let (shared, node) = (Arc::clone(&lab), name.clone());
-                let address = move || {
-                    let (lab, node) = (Arc::clone(&shared), node.clone());
-                    async move { lab.client_address(&node).await.ok() }
-                };
-                let key = lab.passwords.control.clone();
-                tokio::spawn(probe::probe(name, every, key, address, lab.out.clone(), token.clone()));
-                token
-            });
-        }
-        tokio::select! {
-            () = sleep(every) => {}
-            () = stop.cancelled() => return,
-        }
-    }
-}
+/// A standby, and its link to the new primary.
+type Route<'a> = (&'a NodeName, Result<Upstream, Failure>);
+/// A standby, and the `primary_conninfo` that it got by SQL (None: in its files), or why it doesn't follow.
+type Repointed = (NodeName, Result<Option<String>, Failure>);
 
 /// Promotes the elected standby, and makes the others follow it.
-pub async fn take_over<R: Power>(
-    telling: &Telling<'_, R>,
+pub async fn take_over(
+    op: &Operation<impl Power>,
     node: &NodeName,
     rule: Option<&SyncRule>,
     followers: &[NodeName],
-    steps: &mut Steps,
 ) -> Done {
-    let lab = telling.lab;
-    // The links to the new primary are made during the promotion, so that nothing else is waited for.
-    let routes = join_all(followers.iter().map(|f| link::link(lab, f, node)));
-    let (routes, control) = tokio::join!(routes, telling.promote(node, rule, followers, steps));
+    let (routes, control) =
+        tokio::join!(routes(&op.lab, followers, node), promotion::promote(op, node, rule, followers));
     let control = control?;
-    let repointed = join_all(
-        followers.iter().zip(routes).map(|(f, route)| async { (f.clone(), repoint(lab, f, node, route).await) }),
-    );
-    let repointed = repointed.await;
-    let (followed, missed) = split_followers(repointed, steps);
-    telling.followed(&followed, &missed).await;
-    handed_over(lab, node, &control, followed, missed).await
+    let repointed = repoint_all(&op.lab, routes, node).await;
+    handed_over(op, node, &control, repointed).await
 }
 
-async fn handed_over<R: Nodes>(
-    lab: &Arc<Context<R>>,
+/// A planned change of primary: stops the old one, promotes the standby once it has replayed all, and makes the old one follow, without a rewind.
+pub async fn switch_over(
+    op: &Operation<impl Runtime>,
+    old: &NodeName,
     node: &NodeName,
-    control: &Control,
-    followed: Vec<NodeName>,
-    missed: Vec<(NodeName, String)>,
+    rule: Option<&SyncRule>,
+    followers: &[NodeName],
 ) -> Done {
-    let sample = control.sample().await?;
-    let fork = control.fork_point(sample.timeline).await.ok().flatten();
-    lab.look(node).await;
-    let names = sample.settings.synchronous_standby_names;
-    Ok(Happened::HandedOver(Taken { timeline: sample.timeline, fork, names, missed, followed }))
+    node::stop(op, old).await?;
+    op.reached(Reached::Stopped).await;
+    if let Err(failure) = until_caught_up(op, old, node).await {
+        return Err(restart_old_primary(op, old, failure).await);
+    }
+    op.reached(Reached::Chosen(node.clone())).await;
+    let all: Vec<NodeName> = followers.iter().chain([old]).cloned().collect();
+    let (routes, control) = tokio::join!(routes(&op.lab, followers, node), promotion::promote(op, node, rule, &all));
+    let control = match control {
+        Ok(control) => control,
+        Err(failure) => return Err(after_failed_promotion(op, old, node, failure).await),
+    };
+    let back = async {
+        let op = op.unlisted();
+        failover::move_subscribers(&op, old, node).await;
+        rejoin::follow_straight(&op, old, node).await
+    };
+    let (mut repointed, back) = tokio::join!(repoint_all(&op.lab, routes, node), back);
+    repointed.push((old.clone(), back.map(|()| None)));
+    op.steps.note(format!("{old}: standby.signal, primary_conninfo to {node}; started"));
+    failover::sync_slots(&op.lab, node);
+    handed_over(op, node, &control, repointed).await
 }
 
-/// A standby, and the `primary_conninfo` that it got by SQL (None: in its files), or why it doesn't follow.
-type Told = (NodeName, Result<Option<String>, Failure>);
+/// The links to the new primary are made during the promotion, so that nothing else is waited for.
+async fn routes<'a>(lab: &Context<impl Nodes>, followers: &'a [NodeName], primary: &NodeName) -> Vec<Route<'a>> {
+    let links = join_all(followers.iter().map(|follower| link::open(lab, follower, primary))).await;
+    followers.iter().zip(links).collect()
+}
 
-fn split_followers(repointed: Vec<Told>, steps: &mut Steps) -> (Vec<NodeName>, Vec<(NodeName, String)>) {
+/// Points all standbys to the new primary at once, and waits until they stream.
+async fn repoint_all<'a>(lab: &Context<impl Nodes>, routes: Vec<Route<'a>>, primary: &NodeName) -> Vec<Repointed> {
+    let repoint = |(standby, route): Route<'a>| async move {
+        let conninfo = async {
+            let conninfo = standby::point(lab, standby, &route?).await?;
+            if let Some(old) = lab.set_upstream(standby, Some(primary)) {
+                link::remove(lab, standby, &old);
+            }
+            standby::until_streaming(lab, standby, primary, FOLLOW_LIMIT).await?;
+            Ok(Some(conninfo))
+        };
+        (standby.clone(), conninfo.await)
+    };
+    join_all(routes.into_iter().map(repoint)).await
+}
+
+async fn handed_over(op: &Operation<impl Nodes>, node: &NodeName, control: &Control, all: Vec<Repointed>) -> Done {
     let (mut followed, mut missed) = (Vec::new(), Vec::new());
-    for (follower, done) in repointed {
+    for (follower, done) in all {
         match done {
             Ok(conninfo) => {
                 if conninfo.is_some() {
-                    steps.setting(&follower, standby::UPSTREAM, conninfo.as_deref());
+                    op.steps.setting(&follower, standby::CONNINFO, conninfo.as_deref());
                 }
                 followed.push(follower);
             }
             Err(Failure(why)) => missed.push((follower, why)),
         }
     }
-    (followed, missed)
-}
-
-/// Points a standby to its new upstream, and waits until it streams; gives its `primary_conninfo`.
-async fn repoint<R: Nodes>(
-    lab: &Arc<Context<R>>,
-    standby: &NodeName,
-    upstream: &NodeName,
-    route: Result<conf::Upstream, Failure>,
-) -> Result<Option<String>, Failure> {
-    let conninfo = standby::point(lab, standby, &route?).await?;
-    let old = lab.nodes().get_mut(standby).and_then(|h| h.upstream.replace(upstream.clone()));
-    if let Some(old) = old.filter(|o| o != upstream) {
-        link::drop_link(lab, standby, &old);
+    // If all standbys failed, there is no moment at which they follow.
+    if missed.is_empty() || !followed.is_empty() {
+        op.reached(Reached::Followed).await;
     }
-    until_followed(lab, standby, upstream, FOLLOW_LIMIT).await?;
-    Ok(Some(conninfo))
-}
-
-/// A planned change of primary: stops the old one, promotes the standby once it has replayed all, and makes the old one follow, without a rewind.
-pub async fn switch_over<R: Runtime>(
-    telling: &Telling<'_, R>,
-    old: &NodeName,
-    node: &NodeName,
-    (rule, followers): (Option<&SyncRule>, &[NodeName]),
-    steps: &mut Steps,
-) -> Done {
-    let lab = telling.lab;
-    node::stop(lab, old, steps).await?;
-    telling.reached(Reached::Stopped).await;
-    if let Err(failure) = until_caught_up(lab, old, node, steps).await {
-        return Err(back_to(lab, old, failure, steps).await);
-    }
-    telling.reached(Reached::Chosen(node.clone())).await;
-    let all: Vec<NodeName> = followers.iter().chain([old]).cloned().collect();
-    let routes = join_all(followers.iter().map(|f| link::link(lab, f, node)));
-    let (routes, control) = tokio::join!(routes, telling.promote(node, rule, &all, steps));
-    let control = match control {
-        Ok(control) => control,
-        Err(failure) => return Err(telling.half_way(old, node, failure, steps).await),
-    };
-    let repointed = join_all(
-        followers.iter().zip(routes).map(|(f, route)| async { (f.clone(), repoint(lab, f, node, route).await) }),
-    );
-    let back = async {
-        failover::lead_away(lab, old, node).await;
-        rejoin::follow_straight(lab, old, node).await
-    };
-    let (mut repointed, back) = tokio::join!(repointed, back);
-    repointed.push((old.clone(), back.map(|()| None)));
-    steps.note(format!("{old}: standby.signal, primary_conninfo to {node}; started"));
-    let (followed, missed) = split_followers(repointed, steps);
-    telling.followed(&followed, &missed).await;
-    failover::ripen(lab, node);
-    handed_over(lab, node, &control, followed, missed).await
+    let sample = control.sample().await?;
+    let fork = control.fork_point(sample.timeline).await.ok().flatten();
+    op.lab.look(node).await;
+    let names = sample.settings.synchronous_standby_names;
+    Ok(Happened::HandedOver(Taken { timeline: sample.timeline, fork, names, missed, followed }))
 }
 
 /// Waits until the standby has replayed the stopped primary's last record, which that one's control file names.
-async fn until_caught_up<R: Runtime>(
-    lab: &Arc<Context<R>>,
-    old: &NodeName,
-    node: &NodeName,
-    steps: &mut Steps,
-) -> Result<(), Failure> {
-    let end = shutdown_record(lab, old).await?;
-    steps.note(format!("{old}: pg_controldata: its last record, the shutdown checkpoint, is at {end}"));
-    let control = lab.control(node)?;
-    let limit = Instant::now() + LEVEL_LIMIT;
+async fn until_caught_up(op: &Operation<impl Runtime>, old: &NodeName, node: &NodeName) -> Result<(), Failure> {
+    let job = op.lab.runtime.run(old, &conf::control_data_job()).await?;
+    let end = match conf::read_control_data(&job.output) {
+        Some((true, at)) => at,
+        Some((false, _)) => return Err(Failure(format!("{old} was not shut down cleanly"))),
+        None => return Err(Failure(format!("{old}'s control file can't be read"))),
+    };
+    op.steps.note(format!("{old}: pg_controldata: its last record, the shutdown checkpoint, is at {end}"));
+    let control = op.lab.control(node)?;
+    let limit = Instant::now() + CATCH_UP_LIMIT;
     loop {
-        let sample = control.sample().await?;
-        if sample.replayed.is_some_and(|at| at > end) {
-            steps.note(format!("{node}: replayed up to {}, by its own word", sample.replayed.unwrap_or_default()));
+        let replayed = control.sample().await?.replayed.unwrap_or_default();
+        if replayed > end {
+            op.steps.note(format!("{node}: replayed up to {replayed}, by its own word"));
             return Ok(());
         }
         if Instant::now() >= limit {
-            let has = sample.replayed.unwrap_or_default();
-            return Err(Failure(format!("{node} has replayed up to {has} only; {old}'s last record is at {end}")));
+            return Err(Failure(format!("{node} has replayed up to {replayed} only; {old}'s last record is at {end}")));
         }
-        sleep(ASK_EVERY * 2).await;
+        sleep(CATCH_UP_EVERY).await;
     }
 }
 
-async fn shutdown_record<R: Runtime>(lab: &Arc<Context<R>>, old: &NodeName) -> Result<Lsn, Failure> {
-    let job = lab.runtime.run(old, &conf::control_data_job()).await?;
-    match conf::read_control_data(&job.output) {
-        Some((true, at)) => Ok(at),
-        Some((false, _)) => Err(Failure(format!("{old} was not shut down cleanly"))),
-        None => Err(Failure(format!("{old}'s control file can't be read"))),
+/// If `node` became a primary all the same, that is reported; else `old` is started again.
+async fn after_failed_promotion(op: &Operation<impl Power>, old: &NodeName, node: &NodeName, why: Failure) -> Failure {
+    if !has_left_recovery(&op.lab, node).await {
+        return restart_old_primary(op, old, why).await;
+    }
+    promotion::report_open(op, node).await;
+    Failure(format!(
+        "{why}; {node} is the primary all the same: `follow all {node}` and `rejoin {old}` bring the others back"
+    ))
+}
+
+/// Waits a little, because the promotion may still be under way.
+async fn has_left_recovery(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
+    let Ok(control) = lab.control(node) else { return false };
+    let is_primary = || async { Ok::<_, Failure>(control.is_in_recovery().await == Ok(false)) };
+    until(SETTLE_LIMIT, ASK_EVERY, is_primary).await.unwrap_or(false)
+}
+
+async fn restart_old_primary(op: &Operation<impl Power>, old: &NodeName, why: Failure) -> Failure {
+    match node::start(op, old).await {
+        Ok(()) => Failure(format!("{why}; {old} is started again and stays the primary")),
+        Err(also) => Failure(format!("{why}; {old} was stopped for it and doesn't come up again: {also}")),
     }
 }

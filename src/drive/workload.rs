@@ -1,23 +1,22 @@
-//! Connects the clients to the servers: directly, or through a relay while the clients' link to a node has a fault or that node is far away.
-//!
-//! Clients move before the fault is in force and after it is healed, if possible while no write
-//! is under way: the outcome of a write must come from the fault, not from the lab's rerouting.
+//! The clients of each group: starts and ends them, and sends them their plans with the servers' current addresses.
 
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use tokio::time::Instant;
+use futures_util::future::join_all;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
 
-use crate::drive::link::{self, Link, Pair, in_words};
-use crate::drive::{Context, Failure, Steps};
-use crate::model::NodeName;
+use crate::drive::{Context, Failure};
+use crate::model::lab::groups::clients_of;
 use crate::model::lab::messages::WriterPlan;
 use crate::model::network::links::End;
 use crate::model::work::readers::ReadOrders;
-use crate::relay::Door;
+use crate::model::{NodeName, locked};
 use crate::runtime::Nodes;
-use crate::workload;
+use crate::workload::{self, Readers, Writers};
 
 /// How long a move of clients waits for writes under way. A commit that waits for a standby takes longer.
 const SETTLE: Duration = Duration::from_millis(500);
@@ -25,170 +24,152 @@ const SETTLE: Duration = Duration::from_millis(500);
 const LOG_IN: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
+/// The clients of all groups.
+#[derive(Debug, Default)]
+pub struct Clients {
+    /// None while the lab is reset.
+    running: Mutex<Vec<Running>>,
+    /// By group. Locked while their routing changes.
+    pub orders: tokio::sync::Mutex<BTreeMap<usize, Orders>>,
+}
+
+/// The clients of a group, and the tasks that forward their messages.
+#[derive(Debug)]
+struct Running {
+    writers: Writers,
+    readers: Readers,
+    forwarding: [JoinHandle<()>; 2],
+}
+
 /// What a group's clients do, and the server that they write to.
 #[derive(Debug, Default)]
-pub struct Way {
+pub struct Orders {
     group: usize,
-    plan: WriterPlan,
-    at: Option<(NodeName, SocketAddr)>,
-    reads: ReadOrders,
+    writes: WriterPlan,
+    pub target: Option<(NodeName, SocketAddr)>,
+    pub reads: ReadOrders,
 }
 
-fn way_of(ways: &mut Vec<Way>, group: usize) -> &mut Way {
-    while ways.len() <= group {
-        let group = ways.len();
-        ways.push(Way { group, ..Way::default() });
+impl Orders {
+    fn of(all: &mut BTreeMap<usize, Self>, group: usize) -> &mut Self {
+        all.entry(group).or_insert_with(|| Self { group, ..Self::default() })
     }
-    &mut ways[group]
-}
 
-fn pair(node: &NodeName) -> Pair {
-    (End::Client, End::Node(node.clone()))
+    fn address(&self) -> Option<SocketAddr> {
+        self.target.as_ref().map(|(_, address)| *address)
+    }
 }
 
 impl<R: Nodes> Context<R> {
+    fn running(&self) -> MutexGuard<'_, Vec<Running>> {
+        locked(&self.clients.running)
+    }
+
+    /// Starts the clients of so many groups. Their numbers begin at 1, and one million later in
+    /// each next group. No table of this cluster has rows of earlier clients with the same numbers.
+    pub fn start_writers(&self, groups: usize) -> std::io::Result<()> {
+        for group in 0..groups.max(1) {
+            let (events, forwarding_writes) = workload::forward(self.out.clone(), group);
+            let writers = Writers::spawn(self.passwords.writer.clone(), *clients_of(group).start(), events)?;
+            let (figures, forwarding_reads) = workload::pass_on_reads(self.out.clone(), group);
+            let readers = Readers::spawn(self.passwords.writer.clone(), writers.acked(), figures)?;
+            self.running().push(Running { writers, readers, forwarding: [forwarding_writes, forwarding_reads] });
+        }
+        Ok(())
+    }
+
+    /// Ends the clients; returns when their last results have been sent: later results come from new clients, even under the same numbers.
+    pub(super) async fn stop_writers(&self) {
+        let all = std::mem::take(&mut *self.running());
+        for Running { writers, readers, forwarding } in all {
+            readers.stop().await;
+            writers.stop().await;
+            // These tasks end with the clients.
+            join_all(forwarding).await;
+        }
+    }
+
+    /// Whether any clients write by themselves now.
+    pub(super) fn is_written_to(&self) -> bool {
+        let writes = |plan: workload::WriterPlan| !(plan.paused || plan.held || plan.clients == 0);
+        self.running().iter().any(|group| writes(group.writers.plan()))
+    }
+
+    /// Makes a group's clients write so many rows in addition to their plan.
+    pub fn burst(&self, group: usize, count: u32) {
+        if let Some(group) = self.running().get(group) {
+            group.writers.burst(u64::from(count));
+        }
+    }
+
     /// Sends a group's writers their plan, with the current address of their server.
     pub async fn order(&self, group: usize, plan: &WriterPlan) {
-        let mut ways = self.ways.lock().await;
-        let way = way_of(&mut ways, group);
-        way.plan.clone_from(plan);
-        way.at = match &plan.target {
-            Some(node) => self.client_address(node).await.ok().map(|address| (node.clone(), address)),
-            None => None,
-        };
-        self.send_orders(way, plan.paused);
+        let mut all = self.clients.orders.lock().await;
+        let orders = Orders::of(&mut all, group);
+        orders.writes.clone_from(plan);
+        orders.target = plan.target.clone().zip(self.address_if_any(plan.target.as_ref()).await);
+        self.send_write_plan(orders, plan.paused);
     }
 
     /// Sends a group's readers their plan, with the servers' current addresses.
-    pub async fn order_reads(&self, group: usize, orders: &ReadOrders) {
-        let mut ways = self.ways.lock().await;
-        let way = way_of(&mut ways, group);
-        way.reads.clone_from(orders);
-        self.send_read_orders(way).await;
+    pub async fn order_reads(&self, group: usize, reads: &ReadOrders) {
+        let mut all = self.clients.orders.lock().await;
+        let orders = Orders::of(&mut all, group);
+        orders.reads.clone_from(reads);
+        self.send_read_plan(orders).await;
     }
 
-    async fn send_read_orders(&self, way: &Way) {
+    fn send_write_plan(&self, orders: &Orders, paused: bool) {
+        if let Some(group) = self.running().get(orders.group) {
+            group.writers.set(workload::WriterPlan { paused, ..workload::plan(&orders.writes, orders.address()) });
+        }
+    }
+
+    pub(super) async fn send_read_plan(&self, Orders { group, reads, .. }: &Orders) {
         let mut servers = Vec::new();
-        for node in &way.reads.nodes {
-            let address = match &way.reads.place {
+        for node in &reads.nodes {
+            let address = match &reads.place {
                 Some(place) => self.address_from(place, node).await,
                 None => self.client_address(node).await,
             };
-            if let Ok(address) = address {
-                servers.push((node.clone(), address));
-            }
+            servers.extend(address.map(|address| (node.clone(), address)));
         }
-        let written_at = match &way.reads.written_at {
-            Some(node) => self.client_address(node).await.ok(),
-            None => None,
-        };
-        if let Some(staff) = self.writers().get(way.group) {
-            staff.readers.set(workload::read_plan(&way.reads, servers, written_at));
+        let written_at = self.address_if_any(reads.written_at.as_ref()).await;
+        if let Some(group) = self.running().get(*group) {
+            group.readers.set(workload::read_plan(reads, servers, written_at));
         }
     }
 
     /// The address for clients of a node: its relay while there is one, else the server itself.
-    pub async fn client_address(&self, node: &NodeName) -> Result<SocketAddr, Failure> {
-        let relay = self.relays().get(&pair(node)).map(|link| link.address());
+    pub(super) async fn client_address(&self, node: &NodeName) -> Result<SocketAddr, Failure> {
+        let relay = self.links().get(&(End::Client, node.clone().into())).map(|link| link.relay.address());
         match relay {
             Some(address) => Ok(address),
             None => Ok(self.runtime.control_address(node).await?),
         }
     }
 
-    pub(super) async fn forget_ways(&self) {
-        self.ways.lock().await.clear();
+    async fn address_if_any(&self, node: Option<&NodeName>) -> Option<SocketAddr> {
+        self.client_address(node?).await.ok()
     }
 
-    fn send_orders(&self, way: &Way, paused: bool) {
-        let plan = WriterPlan { paused, ..way.plan.clone() };
-        if let Some(staff) = self.writers().get(way.group) {
-            staff.writers.set(workload::plan(&plan, way.at.as_ref().map(|(_, address)| *address)));
-        }
-    }
-
-    /// Makes the relays that clients need after a change of faults, and removes those that they don't need any more.
-    pub(super) async fn reroute_clients(&self, steps: &mut Steps) -> Result<(), Failure> {
-        self.harm_programs();
-        let mut ways = self.ways.lock().await;
-        let nodes: Vec<NodeName> = self.nodes().keys().cloned().collect();
-        for node in nodes {
-            let pair = pair(&node);
-            // The clients that write to this node and so must move, if any.
-            let way = ways.iter_mut().find(|way| way.at.as_ref().is_some_and(|(at, _)| *at == node));
-            let there = self.relays().get(&pair).cloned();
-            let needed = self.told().touches(&pair.0, &pair.1);
-            match (there, needed) {
-                (None, true) => self.relay_clients(way, &node, &pair, steps).await?,
-                (Some(_), false) => {
-                    if let Some(way) = way {
-                        let address = self.runtime.control_address(&node).await?;
-                        self.move_clients(way, &node, address).await;
-                        steps.note(format!("the clients connect to {node} directly again"));
-                    }
-                    self.relays().remove(&pair);
-                }
-                _ => {}
-            }
-        }
-        for way in ways.iter().filter(|way| way.reads.clients > 0) {
-            self.send_read_orders(way).await;
-        }
-        Ok(())
-    }
-
-    async fn relay_clients(
-        &self,
-        way: Option<&mut Way>,
-        node: &NodeName,
-        pair: &Pair,
-        steps: &mut Steps,
-    ) -> Result<(), Failure> {
-        let link = Arc::new(Link::start(Door::at((Ipv4Addr::LOCALHOST, 0).into()))?);
-        // A server that is down is dialled when it starts.
-        if let Ok(address) = self.runtime.peer_address(node).await {
-            link.dial(address);
-        }
-        if let Some(way) = way {
-            self.move_clients(way, node, link.address()).await;
-            steps.note(format!("the clients connect to {node} through a relay"));
-        }
-        let told = self.told().clone();
-        link.obey(pair, &told);
-        self.relays().insert(pair.clone(), link);
-        // The server may have started or ended meanwhile.
-        if link::dial(self, node).await.is_err() {
-            link::dial_again(self, node).await;
-        }
-        steps.note(format!("relay client to {node}: {}", in_words(pair, &told.links)));
-        Ok(())
-    }
-
-    async fn move_clients(&self, way: &mut Way, node: &NodeName, address: SocketAddr) {
-        self.send_orders(way, true);
-        let old = way.at.as_ref().map(|(_, at)| *at);
-        self.until_clients(SETTLE, (way.group, old), |_, in_flight| in_flight == 0).await;
-        way.at = Some((node.clone(), address));
-        self.send_orders(way, true);
-        let clients = way.plan.clients as usize;
-        self.until_clients(LOG_IN, (way.group, Some(address)), |connected, _| connected >= clients).await;
-        self.send_orders(way, way.plan.paused);
+    /// Moves a group's writers to another address of their server, between two writes if possible.
+    pub(super) async fn move_writers(&self, orders: &mut Orders, node: &NodeName, address: SocketAddr) {
+        self.send_write_plan(orders, true);
+        self.until_writers(orders, SETTLE, |_, in_flight| in_flight == 0).await;
+        orders.target = Some((node.clone(), address));
+        self.send_write_plan(orders, true);
+        let clients = orders.writes.clients as usize;
+        self.until_writers(orders, LOG_IN, |connected, _| connected >= clients).await;
+        self.send_write_plan(orders, orders.writes.paused);
     }
 
     /// Waits until `good`, with the number of connected clients and of writes under way, or until `limit` is over.
-    async fn until_clients(
-        &self,
-        limit: Duration,
-        (group, at): (usize, Option<SocketAddr>),
-        good: impl Fn(usize, usize) -> bool,
-    ) {
+    async fn until_writers(&self, orders: &Orders, limit: Duration, good: impl Fn(usize, usize) -> bool) {
         let end = Instant::now() + limit;
-        while Instant::now() < end {
-            let counts = self.writers().get(group).map(|staff| staff.writers.counts(at));
-            if counts.is_none_or(|(connected, in_flight)| good(connected, in_flight)) {
-                return;
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
+        let counts = || self.running().get(orders.group).map(|group| group.writers.counts(orders.address()));
+        while Instant::now() < end && counts().is_some_and(|(connected, in_flight)| !good(connected, in_flight)) {
+            sleep(LOOK_EVERY).await;
         }
     }
 }

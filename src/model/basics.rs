@@ -2,6 +2,7 @@
 
 pub mod ids;
 pub mod lsn;
+pub mod mutex;
 pub mod ranges;
 pub mod terms;
 pub mod text;

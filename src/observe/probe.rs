@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
 
 use crate::model::NodeName;
 use crate::model::failover::detector::Probe;
@@ -21,56 +20,31 @@ const AGAIN: Duration = Duration::from_millis(2);
 /// A port that closes so many connections in a row without a word has no server behind it.
 const WORDLESS: u32 = 3;
 
-/// Probes a node until `stop`. `address` is called before each connection.
-pub async fn probe<F: Future<Output = Option<SocketAddr>>>(
-    node: NodeName,
-    every: Duration,
-    key: Secret,
-    address: impl Fn() -> F,
-    out: mpsc::Sender<Msg>,
-    stop: CancellationToken,
-) {
-    let work = async {
-        let mut wordless = 0;
-        loop {
-            let Some(address) = address().await else {
-                sleep(every).await;
-                continue;
-            };
-            let line = match timeout(LOG_IN_LIMIT, ProbeLine::connect(address, &key)).await {
-                Ok(Ok(line)) => Ok(line),
-                Ok(Err(why)) => Err(why),
-                Err(_) => Err(NoLine::NotNow("no answer to the log-in".to_owned())),
-            };
-            wordless = if line.as_ref().is_err_and(|why| *why == NoLine::Closed) { wordless + 1 } else { 0 };
-            match line {
-                Ok(line) => {
-                    follow(line, &node, every, &out).await;
-                    sleep(AGAIN).await;
-                }
-                Err(NoLine::Closed) if wordless < WORDLESS => sleep(AGAIN).await,
-                Err(NoLine::Closed) => refused(&node, "closed without a word", every, &out).await,
-                Err(NoLine::Refused(why)) => refused(&node, &why, every, &out).await,
-                Err(NoLine::Full(why)) => {
-                    tell(&out, &node, Probe::Full(why)).await;
-                    sleep(every).await;
-                }
-                Err(NoLine::NotNow(why)) => {
-                    tracing::debug!(%node, why, "no probe");
-                    sleep(every).await;
-                }
-            }
+/// Probes a node for ever. `address` is called before each connection.
+pub async fn probe<F>(node: &NodeName, every: Duration, key: &Secret, address: impl Fn() -> F, out: &mpsc::Sender<Msg>)
+where
+    F: Future<Output = Option<SocketAddr>>,
+{
+    let mut wordless = 0;
+    loop {
+        let Some(address) = address().await else {
+            sleep(every).await;
+            continue;
+        };
+        let line = timeout(LOG_IN_LIMIT, ProbeLine::connect(address, key)).await;
+        let line = line.unwrap_or_else(|_| Err(NoLine::NotNow("no answer to the log-in".to_owned())));
+        wordless = if matches!(line, Err(NoLine::Closed)) { wordless + 1 } else { 0 };
+        let pause = if line.is_ok() || (1..WORDLESS).contains(&wordless) { AGAIN } else { every };
+        match line {
+            Ok(line) => follow(line, node, every, out).await,
+            Err(NoLine::Closed) if wordless < WORDLESS => {}
+            Err(NoLine::Closed) => tell(out, node, Probe::Refused("closed without a word".to_owned())).await,
+            Err(NoLine::Refused(why)) => tell(out, node, Probe::Refused(why)).await,
+            Err(NoLine::Full(why)) => tell(out, node, Probe::Full(why)).await,
+            Err(NoLine::NotNow(why)) => tracing::debug!(%node, why, "no probe"),
         }
-    };
-    tokio::select! {
-        () = work => {}
-        () = stop.cancelled() => {}
+        sleep(pause).await;
     }
-}
-
-async fn refused(node: &NodeName, why: &str, every: Duration, out: &mpsc::Sender<Msg>) {
-    tell(out, node, Probe::Refused(why.to_owned())).await;
-    sleep(every).await;
 }
 
 async fn follow(mut line: ProbeLine, node: &NodeName, every: Duration, out: &mpsc::Sender<Msg>) {

@@ -5,15 +5,13 @@ use std::time::{Duration, Instant};
 
 use tokio::time::timeout;
 
-use crate::drive;
-use crate::drive::context::Context;
+use crate::drive::{self, Context};
 use crate::model::lab::messages::Msg;
 use crate::model::nodes::sample::{Look, NodeState, Observation};
 use crate::runtime::{Nodes, RuntimeEvent};
 
 /// Between two looks a flat-out writer fills some ten megabytes.
 const ROOM_EVERY: Duration = Duration::from_millis(500);
-
 const ROOM_LIMIT: Duration = Duration::from_secs(5);
 
 /// Reports the free space on the data's disk. Looks take at most a hundredth of the time: an engine on another machine is slow to ask.
@@ -37,12 +35,7 @@ pub fn follow<R: Nodes>(lab: &Arc<Context<R>>) {
     let Some(mut events) = lab.runtime.events() else { return };
     let lab = Arc::clone(lab);
     tokio::spawn(async move {
-        loop {
-            let event = tokio::select! {
-                () = lab.end.cancelled() => return,
-                event = events.recv() => event,
-            };
-            let Some(event) = event else { return };
+        while let Some(event) = lab.end.run_until_cancelled(events.recv()).await.flatten() {
             if let RuntimeEvent::State(node, NodeState::Exited(_) | NodeState::Running) = &event {
                 let (lab, node) = (Arc::clone(&lab), node.clone());
                 tokio::spawn(async move { drive::dial_again(&lab, &node).await });

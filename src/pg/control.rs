@@ -14,7 +14,7 @@ mod shared_rows;
 mod subscriptions;
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Mutex as AsyncMutex;
@@ -23,12 +23,13 @@ pub use error::{ControlError, ServerError};
 use session::Session;
 
 use super::secret::Secret;
+use crate::model::locked;
 
 /// How long a call may take.
-pub const DEADLINE: Duration = Duration::from_secs(2);
+const DEADLINE: Duration = Duration::from_secs(2);
 const BUSY_DEADLINE: Duration = Duration::from_secs(20);
 /// How long connecting may take, log-in included.
-pub const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 /// The same for long work: a machine under load is slow to make a session, and the work is done once.
 const LONG_CONNECT_LIMIT: Duration = Duration::from_secs(10);
 /// More frequent attempts would take from the server what it needs to start: each costs it a process.
@@ -48,13 +49,13 @@ pub struct Control {
 #[derive(Debug)]
 struct Shared {
     /// Locked for moments only.
-    door: Mutex<Door>,
+    access: Mutex<Access>,
     /// Locked while connecting, so that two callers don't both connect.
     line: AsyncMutex<Line>,
 }
 
 #[derive(Debug)]
-struct Door {
+struct Access {
     address: SocketAddr,
     /// Passwords in the order to be tried: the one that worked last comes first.
     keys: Vec<Secret>,
@@ -72,8 +73,8 @@ impl Control {
     /// Connects to `address` when first needed. `keys` are passwords of role `replab`, tried in order. For a copy of the template they are the
     /// template's key and the lab's password (see [`secret`](super::secret)).
     pub fn new(address: SocketAddr, keys: Vec<Secret>) -> Self {
-        let door = Mutex::new(Door { address, keys });
-        Self { shared: Arc::new(Shared { door, line: AsyncMutex::default() }), deadline: DEADLINE }
+        let access = Mutex::new(Access { address, keys });
+        Self { shared: Arc::new(Shared { access, line: AsyncMutex::default() }), deadline: DEADLINE }
     }
 
     /// The same connection with a longer deadline: while a lab comes up, its servers have to share the machine.
@@ -84,17 +85,17 @@ impl Control {
 
     /// Sets a new address (a container's port changes when it restarts) and drops the connection.
     pub async fn set_address(&self, address: SocketAddr) {
-        self.door().address = address;
-        *self.shared.line.lock().await = Line::default();
+        self.access().address = address;
+        self.reset().await;
     }
 
     /// The server's address.
     pub fn address(&self) -> SocketAddr {
-        self.door().address
+        self.access().address
     }
 
     pub(super) fn keys(&self) -> Vec<Secret> {
-        self.door().keys.clone()
+        self.access().keys.clone()
     }
 
     /// Drops the connection and forgets the backoff: the next call connects at once.
@@ -143,10 +144,7 @@ impl Control {
 
     /// A new session, with the first password that works. The first is tried again at the end: a standby may have replayed the change of password.
     async fn connect(&self, limit: Duration) -> Result<Session, ControlError> {
-        let (address, keys) = {
-            let door = self.door();
-            (door.address, door.keys.clone())
-        };
+        let (address, keys) = (self.address(), self.keys());
         let mut refused = ControlError::Shape("no password to log in with".to_owned());
         let again = keys.first().filter(|_| keys.len() > 1).cloned();
         for key in keys.into_iter().chain(again) {
@@ -162,20 +160,17 @@ impl Control {
         Err(refused)
     }
 
-    /// Moves the password that worked to the front, so that the server's log doesn't fill with refused log-ins.
+    /// Puts a password that works first, so that the server's log doesn't fill with refused log-ins.
     fn prefer(&self, key: &Secret) {
-        let keys = &mut self.door().keys;
-        if let Some(at) = keys.iter().position(|k| k == key) {
-            keys[..=at].rotate_right(1);
-        }
+        let keys = &mut self.access().keys;
+        keys.retain(|other| other != key);
+        keys.insert(0, key.clone());
     }
 
     /// Runs `work` on the shared session within the deadline. After a missed deadline or a broken connection the session is discarded.
     async fn call<T>(&self, work: impl AsyncFnOnce(&Session) -> Result<T, ControlError>) -> Result<T, ControlError> {
         let session = self.session().await?;
-        let result = tokio::time::timeout(self.deadline, work(&session))
-            .await
-            .unwrap_or(Err(ControlError::Deadline(self.deadline)));
+        let result = within(self.deadline, work(&session)).await;
         if let Err(error) = &result
             && !error.leaves_connection()
         {
@@ -191,7 +186,7 @@ impl Control {
         work: impl AsyncFnOnce(&Session) -> Result<T, ControlError>,
     ) -> Result<T, ControlError> {
         let session = self.connect(LONG_CONNECT_LIMIT.min(limit)).await?;
-        tokio::time::timeout(limit, work(&session)).await.unwrap_or(Err(ControlError::Deadline(limit)))
+        within(limit, work(&session)).await
     }
 
     async fn discard(&self, session: &Arc<Session>) {
@@ -202,7 +197,11 @@ impl Control {
         }
     }
 
-    fn door(&self) -> MutexGuard<'_, Door> {
-        self.shared.door.lock().unwrap_or_else(PoisonError::into_inner)
+    fn access(&self) -> MutexGuard<'_, Access> {
+        locked(&self.shared.access)
     }
+}
+
+async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, ControlError>>) -> Result<T, ControlError> {
+    tokio::time::timeout(limit, work).await.unwrap_or(Err(ControlError::Deadline(limit)))
 }

@@ -2,10 +2,10 @@
 //! has arrived: every read that begins later should show it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
-use crate::model::WriteId;
+use crate::model::{WriteId, locked};
 
 /// How many acknowledgements are kept for each client. Above that, every second one of the older half goes, but never the first.
 const KEPT: usize = 1_024;
@@ -19,7 +19,7 @@ pub(super) struct Known {
 }
 
 /// How many acknowledged writes a read lacked, and when the first of them was acknowledged.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Lack {
     pub(super) writes: u64,
     pub(super) since: Option<Instant>,
@@ -51,7 +51,7 @@ pub struct AckedWrites {
 
 impl AckedWrites {
     fn clients(&self) -> MutexGuard<'_, BTreeMap<u32, Written>> {
-        self.clients.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.clients)
     }
 
     pub(super) fn acked(&self, id: WriteId) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use futures_util::future::OptionFuture;
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until, timeout};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
@@ -14,11 +15,10 @@ use crate::model::WriteId;
 use crate::model::basics::terms::CommitLevel;
 use crate::model::primaries::row_changes::Mix;
 use crate::model::work::ledger::Ack;
-use crate::pg::sql::{DATABASE, WRITER_ROLE};
-use crate::pg::{Classifier, Insert, Login, Wire, WireError};
+use crate::pg::{Classifier, Insert, Wire, WireError};
 use crate::workload::pace::Permit;
 use crate::workload::shared::{Orders, SharedState};
-use crate::workload::{ClientState, WriterPlan};
+use crate::workload::{ClientState, WriterPlan, thread};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
@@ -38,13 +38,17 @@ pub(super) struct Client {
     retired: Arc<AtomicBool>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+/// Why a session ends.
 enum End {
     Lost(String),
     /// The target has changed or is gone, or all writers end.
     Recalled,
-    /// The plan has fewer clients.
-    Retired,
+}
+
+impl From<WireError> for End {
+    fn from(error: WireError) -> Self {
+        Self::Lost(error.to_string())
+    }
 }
 
 struct Session {
@@ -75,7 +79,10 @@ impl Client {
         while !self.is_over() {
             let Orders { plan, until } = self.orders.borrow_and_update().clone();
             let Some(target) = plan.target else {
-                self.wait_for_orders().await;
+                tokio::select! {
+                    Ok(()) = self.orders.changed() => {}
+                    () = self.shared.end.cancelled() => {}
+                }
                 continue;
             };
             let end = match self.log_in(target, &plan, &until).await {
@@ -86,9 +93,9 @@ impl Client {
                     self.shared.acked.doubt(self.number);
                     end
                 }
-                Err(end) => end,
+                Err(end) => Err(end),
             };
-            if let End::Lost(why) = end {
+            if let Err(End::Lost(why)) = end {
                 self.shared.pending.state(self.number, ClientState::Refused(why));
                 tokio::select! {
                     () = sleep(backoff) => backoff = (backoff * 2).min(BACKOFF_MAX),
@@ -104,29 +111,13 @@ impl Client {
         self.retired.load(Ordering::Relaxed) || self.shared.end.is_cancelled()
     }
 
-    async fn wait_for_orders(&mut self) {
-        tokio::select! {
-            changed = self.orders.changed() => if changed.is_err() {
-                self.shared.end.cancelled().await;
-            },
-            () = self.shared.end.cancelled() => {}
-        }
-    }
-
     async fn log_in(&self, target: SocketAddr, plan: &WriterPlan, until: &CancellationToken) -> Result<Session, End> {
         let &WriterPlan { level, payload_bytes: payload, mix, .. } = plan;
         self.shared.pending.state(self.number, ClientState::Connecting);
         let application = format!("replab writer {}", self.number);
-        let login = Login {
-            address: target,
-            user: WRITER_ROLE,
-            password: &self.shared.password,
-            database: DATABASE,
-            application: &application,
-            settings: &[("synchronous_commit", level.word())],
-        };
+        let settings = [("synchronous_commit", level.word())];
         let work = async {
-            let mut wire = Wire::connect(&login).await?;
+            let mut wire = thread::log_in(target, &self.shared.password, &application, &settings).await?;
             wire.prepare_write(mix).await?;
             Ok::<_, WireError>((wire, Insert::new(self.number, &"x".repeat(payload))?))
         };
@@ -134,44 +125,37 @@ impl Client {
             done = timeout(LOG_IN_LIMIT, work) => done,
             () = until.cancelled() => return Err(End::Recalled),
         };
-        let (wire, insert) = done
-            .map_err(|_| End::Lost(format!("no answer to the log-in within {} s", LOG_IN_LIMIT.as_secs())))?
-            .map_err(|error| End::Lost(error.to_string()))?;
+        let (wire, insert) =
+            done.map_err(|_| End::Lost(format!("no answer to the log-in within {} s", LOG_IN_LIMIT.as_secs())))??;
         let recalled = Box::pin(until.clone().cancelled_owned());
         let first = (self.seq > 0).then_some(self.seq + 1);
         Ok(Session { wire, insert, level, payload, mix, first, recalled, until: until.clone() })
     }
 
-    async fn work(&mut self, session: &mut Session) -> End {
+    /// Writes until the session ends, or the client.
+    async fn work(&mut self, session: &mut Session) -> Result<(), End> {
         let mut plan = self.orders.borrow().plan.clone();
-        loop {
-            if self.is_over() {
-                return End::Retired;
-            }
+        while !self.is_over() {
             if self.orders.has_changed().unwrap_or(true) {
                 plan = self.orders.borrow_and_update().plan.clone();
-                if let Err(end) = self.adapt(session, &plan).await {
-                    return end;
-                }
+                self.adapt(session, &plan).await?;
             }
-            let done = match self.shared.pace.permit(&plan, &self.shared.extra, Instant::now) {
-                Permit::Now => self.write(session).await.map(|()| true),
-                Permit::At(slot) => match self.rest_until(session, slot).await {
-                    Ok(true) => self.write(session).await.map(|()| true),
-                    other => other,
-                },
-                Permit::Idle if session.first.is_some() => self.rest_until(session, Instant::now() + LOOK_AGAIN).await,
-                Permit::Idle => self.rest(session).await.map(|()| false),
+            let permit = self.shared.pace.permit(&plan, &self.shared.extra, Instant::now);
+            let is_time = match permit {
+                Permit::Now => true,
+                Permit::At(slot) => self.rest(session, Some(slot)).await?,
+                Permit::Idle => self.rest(session, session.first.map(|_| Instant::now() + LOOK_AGAIN)).await?,
             };
+            if !is_time {
+                continue;
+            }
+            if permit != Permit::Idle {
+                self.write(session).await?;
+            }
             // Not before the first write: a failover's downtime lasts until that is acknowledged.
-            let done = match done {
-                Ok(true) => self.look_back(session).await,
-                other => other.map(drop),
-            };
-            if let Err(end) = done {
-                return end;
-            }
+            self.look_back(session).await?;
         }
+        Ok(())
     }
 
     /// Asks once which writes of earlier sessions the server has. The others are lost: no read can show them.
@@ -182,7 +166,7 @@ impl Client {
             () = &mut session.recalled => return Err(End::Recalled),
             newest = session.wire.newest_before(self.number, first) => newest,
         };
-        if let Some(newest) = newest.map_err(|error| End::Lost(error.to_string()))? {
+        if let Some(newest) = newest? {
             self.shared.acked.found(self.number, newest, first);
             session.first = None;
         }
@@ -191,8 +175,7 @@ impl Client {
 
     async fn adapt(&self, session: &mut Session, plan: &WriterPlan) -> Result<(), End> {
         if session.payload != plan.payload_bytes {
-            let made = Insert::new(self.number, &"x".repeat(plan.payload_bytes));
-            session.insert = made.map_err(|error| End::Lost(error.to_string()))?;
+            session.insert = Insert::new(self.number, &"x".repeat(plan.payload_bytes)).map_err(WireError::from)?;
             session.payload = plan.payload_bytes;
         }
         if (session.level, session.mix) == (plan.level, plan.mix) {
@@ -206,7 +189,7 @@ impl Client {
         tokio::select! {
             biased;
             () = recalled => return Err(End::Recalled),
-            done = work => done.map_err(|error| End::Lost(error.to_string()))?,
+            done = work => done?,
         }
         (session.level, session.mix) = (plan.level, plan.mix);
         Ok(())
@@ -237,50 +220,37 @@ impl Client {
                 let end = (outcome.ack == Ack::Unknown).then(|| End::Lost("an answer that fits no write".to_owned()));
                 (outcome, end)
             }
-            Some(Err(error)) => (classifier.closed(), Some(End::Lost(error.to_string()))),
+            Some(Err(error)) => (classifier.closed(), Some(error.into())),
             None => (classifier.closed(), Some(End::Recalled)),
         };
         let said = outcome.said.map(|said| said.to_string());
         self.shared.pending.settled(id, outcome.ack, said.clone(), Instant::now());
         if matches!(outcome.ack, Ack::Acked | Ack::AckedWithWarning) {
             self.shared.acked.acked(id);
-        }
-        // An answer that was under way when the target changed came from the old target.
-        if matches!(outcome.ack, Ack::Acked | Ack::AckedWithWarning) && !session.until.is_cancelled() {
-            self.shared.pending.acked_there();
+            // An answer that was under way when the target changed came from the old target.
+            if !session.until.is_cancelled() {
+                self.shared.pending.acked_there();
+            }
         }
         match (end, outcome.ack) {
             (Some(End::Lost(why)), _) => Err(End::Lost(said.unwrap_or(why))),
             (Some(end), _) => Err(end),
-            (None, Ack::Failed) => self.rest_until(session, Instant::now() + AFTER_FAILURE).await.map(drop),
+            (None, Ack::Failed) => self.rest(session, Some(Instant::now() + AFTER_FAILURE)).await.map(drop),
             (None, _) => Ok(()),
         }
     }
 
-    /// Waits until `time`. False: new orders came first. An end of the connection or a change of target ends the session.
-    async fn rest_until(&mut self, session: &mut Session, time: Instant) -> Result<bool, End> {
-        tokio::select! {
-            biased;
-            () = &mut session.recalled => Err(End::Recalled),
-            _ = self.orders.changed() => {
-                self.orders.mark_changed();
-                Ok(false)
-            }
-            error = session.wire.ended() => Err(End::Lost(error.to_string())),
-            () = sleep_until(time.into()) => Ok(true),
-        }
-    }
-
-    /// Waits for new orders, with the session open.
-    async fn rest(&mut self, session: &mut Session) -> Result<(), End> {
+    /// Waits for new orders (false), or until `time` (true). An end of the connection or a change of target ends the session.
+    async fn rest(&mut self, session: &mut Session, time: Option<Instant>) -> Result<bool, End> {
         tokio::select! {
             biased;
             () = &mut session.recalled => Err(End::Recalled),
             changed = self.orders.changed() => {
                 self.orders.mark_changed();
-                changed.map_err(|_| End::Recalled)
+                changed.map(|()| false).map_err(|_| End::Recalled)
             }
-            error = session.wire.ended() => Err(End::Lost(error.to_string())),
+            error = session.wire.ended() => Err(error.into()),
+            Some(()) = OptionFuture::from(time.map(|time| sleep_until(time.into()))) => Ok(true),
         }
     }
 }
@@ -291,9 +261,8 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
+    use crate::model::work::ledger::IdRange;
     use crate::workload::WriterEvent;
-    use crate::workload::pace::Pace;
-    use crate::workload::pending_writes::{PendingWrites, Range};
 
     /// AuthenticationOk and ReadyForQuery; ParseComplete and ReadyForQuery.
     const WELCOME: [&[u8]; 2] = [b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I", b"1\0\0\0\x04Z\0\0\0\x05I"];
@@ -319,10 +288,7 @@ mod tests {
     }
 
     fn shared() -> Arc<SharedState> {
-        let now = Instant::now();
-        let (pending, pace, extra) = (PendingWrites::new(1, now), Pace::new(now), Arc::default());
-        let password = crate::pg::Secret::new("never asked for");
-        Arc::new(SharedState { password, pending, acked: Arc::default(), pace, extra, end: CancellationToken::new() })
+        Arc::new(SharedState::new(crate::pg::Secret::new("never asked for"), 1))
     }
 
     #[tokio::test]
@@ -330,7 +296,7 @@ mod tests {
         let shared = shared();
         let mut server = server_of_a_client(&shared).await;
         assert_ne!(server.read(&mut [0; 4096]).await.unwrap(), 0);
-        let tried = vec![Range { client: 1, first: 1, last: 1 }];
+        let tried = vec![IdRange { client: 1, first: 1, last: 1 }];
         let (told, _) = shared.pending.take(Instant::now());
         assert!(told.contains(&WriterEvent::PendingWrites { tried, settled: Vec::new() }), "{told:?}");
     }

@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 
-use crate::model::NodeName;
 use crate::model::commands::Rate;
 use crate::model::lab::messages::{self, InFlight, Msg, WriterPulse};
-use crate::model::work::ledger::{Ack, IdRange};
+use crate::model::work::ledger::Ack;
 use crate::model::work::readers::{ReadOrders, ReadPulse};
-use crate::workload::{ClientState, Latency, Range, ReadPlan, WriterEvent, WriterPlan};
+use crate::model::{NodeName, WriteId};
+use crate::observe::every;
+use crate::workload::{ClientState, Latency, ReadPlan, WriterEvent, WriterPlan};
 
 const PULSE: Duration = Duration::from_millis(250);
 /// See [`super::Writers::spawn`].
 const ROOM: usize = 64;
-const PAYLOAD_BYTES: usize = 32;
 
 /// The model's plan, with the target's current address.
 pub fn plan(plan: &messages::WriterPlan, target: Option<SocketAddr>) -> WriterPlan {
@@ -28,7 +28,7 @@ pub fn plan(plan: &messages::WriterPlan, target: Option<SocketAddr>) -> WriterPl
     };
     let (clients, level, paused, held) = (plan.clients, plan.level, plan.paused, plan.held);
     let name = plan.target.as_ref().map(ToString::to_string).unwrap_or_default();
-    WriterPlan { target, name, clients, rate, level, paused, held, payload_bytes: PAYLOAD_BYTES, mix: plan.mix }
+    WriterPlan { target, name, clients, rate, level, paused, held, mix: plan.mix, ..WriterPlan::default() }
 }
 
 /// The model's plan for readers, with the servers' current addresses.
@@ -65,16 +65,17 @@ pub fn forward(out: mpsc::Sender<Msg>, group: usize) -> (mpsc::Sender<WriterEven
 }
 
 async fn pass_on(mut taken: mpsc::Receiver<WriterEvent>, out: mpsc::Sender<Msg>, group: usize) {
-    let mut figures = Figures::new();
-    let mut clock = interval(PULSE);
-    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut figures, mut clock, mut since) = (Figures::default(), every(PULSE), Instant::now());
     loop {
         let messages = tokio::select! {
             event = taken.recv() => match event {
                 Some(event) => figures.take(event),
                 None => return,
             },
-            _ = clock.tick() => vec![Msg::Pulse(figures.pulse())],
+            _ = clock.tick() => {
+                let interval = std::mem::replace(&mut since, Instant::now()).elapsed();
+                vec![Msg::Pulse(figures.pulse(interval))]
+            }
         };
         for msg in messages {
             if out.send(of_group(group, msg)).await.is_err() {
@@ -84,8 +85,8 @@ async fn pass_on(mut taken: mpsc::Receiver<WriterEvent>, out: mpsc::Sender<Msg>,
     }
 }
 
+#[derive(Default)]
 struct Figures {
-    since: Instant,
     commits: u64,
     latency: Option<Latency>,
     waiting: Vec<InFlight>,
@@ -94,24 +95,19 @@ struct Figures {
 }
 
 impl Figures {
-    fn new() -> Self {
-        let (clients, waiting) = (BTreeMap::new(), Vec::new());
-        Self { since: Instant::now(), commits: 0, latency: None, waiting, clients, said: None }
-    }
-
     /// Takes in an event. Returns what must not wait for the pulse.
     fn take(&mut self, event: WriterEvent) -> Vec<Msg> {
         match event {
-            WriterEvent::PendingWrites { tried, settled } => return self.pending(&tried, &settled),
+            WriterEvent::PendingWrites { tried, settled } => {
+                let acked = settled.iter().filter(|(_, ack)| matches!(ack, Ack::Acked | Ack::AckedWithWarning));
+                self.commits += acked.map(|(range, _)| range.count()).sum::<u64>();
+                return vec![Msg::Tried(tried), Msg::Wrote(settled)];
+            }
             WriterEvent::FirstAck(name) => return name.parse().map(Msg::FirstAck).into_iter().collect(),
             WriterEvent::Latency(latency) => self.latency = (latency.count > 0).then_some(latency),
             WriterEvent::InFlight(writes) => {
-                let row = |(id, ms): &(crate::model::WriteId, u64)| InFlight {
-                    client: id.client,
-                    seq: id.seq,
-                    age_us: ms * 1_000,
-                };
-                self.waiting = writes.iter().map(row).collect();
+                let row = |(WriteId { client, seq }, ms)| InFlight { client, seq, age_us: ms * 1_000 };
+                self.waiting = writes.into_iter().map(row).collect();
             }
             WriterEvent::Clients(states) => {
                 self.clients.extend(states);
@@ -122,35 +118,20 @@ impl Figures {
         Vec::new()
     }
 
-    fn pending(&mut self, tried: &[Range], settled: &[(Range, Ack)]) -> Vec<Msg> {
-        let done = settled.iter().filter(|(_, ack)| matches!(ack, Ack::Acked | Ack::AckedWithWarning));
-        self.commits += done.map(|(r, _)| r.last - r.first + 1).sum::<u64>();
-        let tried = Msg::Tried(tried.iter().map(ids).collect());
-        let wrote = Msg::Wrote(settled.iter().map(|(r, ack)| (ids(r), *ack)).collect());
-        vec![tried, wrote]
-    }
-
-    fn pulse(&mut self) -> WriterPulse {
-        let interval = self.since.elapsed();
-        self.since = Instant::now();
-        let latency = self.latency;
+    fn pulse(&mut self, interval: Duration) -> WriterPulse {
         let refused = self.clients.values().find_map(|s| match s {
             ClientState::Refused(why) => Some(why.clone()),
             _ => None,
         });
         WriterPulse {
-            interval_us: u64::try_from(interval.as_micros()).unwrap_or(u64::MAX),
+            interval_us: interval.as_micros() as u64,
             commits: std::mem::take(&mut self.commits),
-            p50_us: latency.as_ref().map(|l| l.p50_us),
-            p99_us: latency.as_ref().map(|l| l.p99_us),
-            max_us: latency.as_ref().map(|l| l.max_us),
+            p50_us: self.latency.map(|latency| latency.p50_us),
+            p99_us: self.latency.map(|latency| latency.p99_us),
+            max_us: self.latency.map(|latency| latency.max_us),
             waiting: self.waiting.clone(),
             connected: self.clients.values().filter(|s| **s == ClientState::Connected).count() as u32,
             trouble: refused.or_else(|| self.said.take()),
         }
     }
-}
-
-fn ids(range: &Range) -> IdRange {
-    IdRange { client: range.client, first: range.first, last: range.last }
 }

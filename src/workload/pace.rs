@@ -1,10 +1,11 @@
 //! When a client may write.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::WriterPlan;
+use crate::model::locked;
 
 /// How much lateness of the schedule is made up. The rest is forgotten: no flood after a standstill.
 const BEHIND: Duration = Duration::from_millis(50);
@@ -48,7 +49,7 @@ impl Pace {
 
     /// Begins the schedule anew after a change of plan: slots were already given away.
     pub(super) fn restart(&self, now: Instant) {
-        *self.next.lock().unwrap_or_else(PoisonError::into_inner) = now;
+        *locked(&self.next) = now;
     }
 
     pub(super) fn permit(&self, plan: &WriterPlan, extra: &Extra, clock: impl FnOnce() -> Instant) -> Permit {
@@ -73,7 +74,7 @@ impl Pace {
 
     pub(super) fn slot(&self, rate: f64, now: Instant) -> Instant {
         let gap = Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::from_hours(1));
-        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = locked(&self.next);
         let earliest = now.checked_sub(BEHIND.max(gap)).unwrap_or(now);
         let slot = (*next).max(earliest);
         *next = slot + gap;

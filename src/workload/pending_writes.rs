@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::model::WriteId;
-use crate::model::work::ledger::Ack;
+use crate::model::work::ledger::{Ack, IdRange};
+use crate::model::{WriteId, locked};
 use crate::workload::{ClientState, WriterEvent};
 
 /// Clients stop at this many entries: the lab doesn't take them.
@@ -19,39 +18,13 @@ const LATENCY_EVERY: Duration = Duration::from_millis(500);
 const IN_FLIGHT_EVERY: Duration = Duration::from_millis(100);
 const IN_FLIGHT_AFTER: Duration = Duration::from_millis(50);
 
-/// Consecutive numbers of one client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Range {
-    /// The client.
-    pub client: u32,
-    /// The first number.
-    pub first: u64,
-    /// The last number.
-    pub last: u64,
-}
-
-impl Range {
-    fn one(id: WriteId) -> Self {
-        Self { client: id.client, first: id.seq, last: id.seq }
-    }
-
-    /// How many numbers.
-    pub fn count(&self) -> u64 {
-        self.last - self.first + 1
-    }
-}
-
 /// How long answers took, in microseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Latency {
-    /// The length of the interval.
-    pub interval_us: u64,
     /// Answers of every class but unknown.
     pub count: u64,
     /// Half took no longer.
     pub p50_us: u64,
-    /// 95 of 100 took no longer.
-    pub p95_us: u64,
     /// 99 of 100 took no longer.
     pub p99_us: u64,
     /// The longest.
@@ -74,16 +47,16 @@ struct Page {
     /// Counts the flushes: a slot's positions are only good for its own page.
     number: u64,
     dirty: bool,
-    tried: Vec<Range>,
-    settled: Vec<(Range, Ack)>,
+    tried: Vec<IdRange>,
+    settled: Vec<(IdRange, Ack)>,
     slots: Vec<Slot>,
     first_client: u32,
     in_flight: usize,
-    told_waiting: bool,
+    reported_waiting: bool,
     waiting_at: Instant,
     latency: Histogram<u64>,
     latency_from: Instant,
-    told_latency: bool,
+    reported_latency: bool,
     states: Vec<(u32, ClientState)>,
     connected: BTreeMap<u32, SocketAddr>,
     said: Vec<(WriteId, String)>,
@@ -96,7 +69,7 @@ struct Page {
 #[derive(Clone, Copy, Debug, Default)]
 struct Slot {
     page: u64,
-    tried: usize,
+    tried: Option<usize>,
     settled: Option<usize>,
     flying: Option<(u64, Instant)>,
 }
@@ -113,11 +86,11 @@ impl PendingWrites {
             slots: Vec::new(),
             first_client,
             in_flight: 0,
-            told_waiting: false,
+            reported_waiting: false,
             waiting_at: now,
             latency,
             latency_from: now,
-            told_latency: false,
+            reported_latency: false,
             states: Vec::new(),
             connected: BTreeMap::new(),
             said: Vec::new(),
@@ -128,7 +101,7 @@ impl PendingWrites {
     }
 
     fn page(&self) -> MutexGuard<'_, Page> {
-        self.page.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.page)
     }
 
     /// Records a write that is about to go out. False: the page is full and nothing was recorded; wait for `room`.
@@ -163,8 +136,7 @@ impl PendingWrites {
 
     /// The target has changed: its first acknowledged write is awaited.
     pub(super) fn begin_at(&self, target: &str) {
-        let mut page = self.page();
-        page.awaited = (!target.is_empty()).then(|| target.to_owned());
+        self.page().awaited = (!target.is_empty()).then(|| target.to_owned());
     }
 
     pub(super) fn state(&self, client: u32, state: ClientState) {
@@ -197,8 +169,12 @@ impl PendingWrites {
         let mut page = self.page();
         let events = page.take(now);
         self.room.notify_waiters();
-        (events, page.in_flight > 0 || page.told_waiting || page.told_latency || !page.latency.is_empty())
+        (events, page.in_flight > 0 || page.reported_waiting || page.reported_latency || !page.latency.is_empty())
     }
+}
+
+fn range_of(id: WriteId) -> IdRange {
+    IdRange { client: id.client, first: id.seq, last: id.seq }
 }
 
 impl Page {
@@ -210,7 +186,7 @@ impl Page {
         let number = self.number;
         let slot = &mut self.slots[at];
         if slot.page != number {
-            *slot = Slot { page: number, tried: usize::MAX, settled: None, flying: slot.flying };
+            *slot = Slot { page: number, tried: None, settled: None, flying: slot.flying };
         }
         slot
     }
@@ -219,14 +195,11 @@ impl Page {
         let fresh = self.tried.len();
         let slot = self.slot(id.client);
         slot.flying = Some((id.seq, now));
-        let known = slot.tried;
-        if known == usize::MAX {
-            slot.tried = fresh;
-        }
+        let at = *slot.tried.get_or_insert(fresh);
         self.in_flight += 1;
-        match self.tried.get_mut(known) {
+        match self.tried.get_mut(at) {
             Some(range) => range.last = id.seq,
-            None => self.tried.push(Range::one(id)),
+            None => self.tried.push(range_of(id)),
         }
     }
 
@@ -237,14 +210,13 @@ impl Page {
         let known = slot.settled;
         self.in_flight -= usize::from(began.is_some());
         if let Some((_, began)) = began.filter(|_| ack != Ack::Unknown) {
-            let micros = u64::try_from(now.saturating_duration_since(began).as_micros()).unwrap_or(u64::MAX);
-            self.latency.saturating_record(micros);
+            self.latency.saturating_record(now.saturating_duration_since(began).as_micros() as u64);
         }
         match known.and_then(|at| self.settled.get_mut(at)) {
             Some((range, class)) if *class == ack && range.last + 1 == id.seq => range.last = id.seq,
             _ => {
                 self.slot(id.client).settled = Some(fresh);
-                self.settled.push((Range::one(id), ack));
+                self.settled.push((range_of(id), ack));
             }
         }
     }
@@ -278,33 +250,29 @@ impl Page {
             .filter_map(|(slot, client)| {
                 let (seq, began) = slot.flying?;
                 let age = now.saturating_duration_since(began);
-                let id = WriteId { client, seq };
-                (age >= IN_FLIGHT_AFTER).then(|| (id, u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
+                (age >= IN_FLIGHT_AFTER).then_some((WriteId { client, seq }, age.as_millis() as u64))
             })
             .collect();
         waiting.sort_by_key(|(id, age)| (std::cmp::Reverse(*age), *id));
-        let news = self.told_waiting || !waiting.is_empty();
-        self.told_waiting = !waiting.is_empty();
+        let news = self.reported_waiting || !waiting.is_empty();
+        self.reported_waiting = !waiting.is_empty();
         self.waiting_at = now + IN_FLIGHT_EVERY;
         news.then_some(WriterEvent::InFlight(waiting))
     }
 
     fn latency(&mut self, now: Instant) -> Option<WriterEvent> {
-        let interval = now.saturating_duration_since(self.latency_from);
-        if interval < LATENCY_EVERY {
+        if now.saturating_duration_since(self.latency_from) < LATENCY_EVERY {
             return None;
         }
         let seen = &self.latency;
         let latency = Latency {
-            interval_us: u64::try_from(interval.as_micros()).unwrap_or(u64::MAX),
             count: seen.len(),
             p50_us: seen.value_at_quantile(0.50),
-            p95_us: seen.value_at_quantile(0.95),
             p99_us: seen.value_at_quantile(0.99),
             max_us: seen.max(),
         };
-        let news = latency.count > 0 || self.told_latency;
-        self.told_latency = latency.count > 0;
+        let news = latency.count > 0 || self.reported_latency;
+        self.reported_latency = latency.count > 0;
         self.latency.reset();
         self.latency_from = now;
         news.then_some(WriterEvent::Latency(latency))
@@ -329,7 +297,7 @@ mod tests {
             assert!(pending.tried(id(3, seq), now));
             pending.settled(id(3, seq), Ack::Acked, None, now);
         }
-        let range = Range { client: 3, first: 1, last: 1_000 };
+        let range = IdRange { client: 3, first: 1, last: 1_000 };
         let (events, _) = pending.take(now);
         assert_eq!(events, [WriterEvent::PendingWrites { tried: vec![range], settled: vec![(range, Ack::Acked)] }]);
         assert_eq!(range.count(), 1_000);

@@ -1,22 +1,24 @@
 //! Clients that read: each asks a server for the newest row of one writing client, and counts the acknowledged writes that it lacks.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
-use std::{io, thread};
 
 use hdrhistogram::Histogram;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval, sleep, sleep_until, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 
-use crate::model::NodeName;
 use crate::model::work::readers::{ReadPulse, Tally};
-use crate::pg::sql::{DATABASE, WRITER_ROLE};
-use crate::pg::{Login, Secret, Wire, WireError};
+use crate::model::{NodeName, locked};
+use crate::observe::every;
+use crate::pg::{Secret, Wire, WireError};
 use crate::workload::acked_writes::AckedWrites;
 use crate::workload::pace::Pace;
+use crate::workload::thread::{ClientThread, log_in};
 
 const PULSE: Duration = Duration::from_millis(250);
 const AFTER_FAILURE: Duration = Duration::from_millis(100);
@@ -44,43 +46,31 @@ pub struct ReadPlan {
     pub written_at: Option<SocketAddr>,
 }
 
+impl ReadPlan {
+    fn reads_from(&self, at: SocketAddr) -> bool {
+        self.servers.iter().any(|(_, there)| *there == at)
+    }
+}
+
 /// The running readers. Dropping it ends them.
 #[derive(Debug)]
-pub struct Readers {
-    plan: watch::Sender<ReadPlan>,
-    ended: oneshot::Receiver<()>,
-}
+pub struct Readers(ClientThread<ReadPlan>);
 
 impl Readers {
     /// Starts the thread. Clients log in as `replab_writer` with `password`, and compare what they read with `acked`.
     pub fn spawn(password: Secret, acked: Arc<AckedWrites>, figures: mpsc::Sender<ReadPulse>) -> io::Result<Self> {
-        let (plan, plan_rx) = watch::channel(ReadPlan::default());
-        let (end, ended) = oneshot::channel();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let shared = Arc::new(SharedState { password, acked, pace: Pace::new(Instant::now()), page: Mutex::default() });
-        thread::Builder::new().name("readers".to_owned()).spawn(move || {
-            runtime.block_on(run_clients(shared, plan_rx, figures));
-            // Nobody may be waiting for it any more.
-            let _ = end.send(());
-        })?;
-        Ok(Self { plan, ended })
+        ClientThread::spawn("readers", |plan| run_clients(shared, plan, figures)).map(Self)
     }
 
     /// Changes the plan. A client whose server is no longer in it gives up its read.
     pub fn set(&self, plan: ReadPlan) {
-        self.plan.send_if_modified(|now| {
-            let differs = *now != plan;
-            *now = plan;
-            differs
-        });
+        self.0.set(plan);
     }
 
     /// Ends all clients and returns when they are gone.
     pub async fn stop(self) {
-        let Self { plan, ended } = self;
-        drop(plan);
-        // An error means the same: the thread has ended.
-        let _ = ended.await;
+        self.0.stop().await;
     }
 }
 
@@ -101,7 +91,7 @@ struct Page {
 
 impl SharedState {
     fn page(&self) -> MutexGuard<'_, Page> {
-        self.page.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.page)
     }
 
     fn book(&self, node: &NodeName, read: &Tally, took: Duration) {
@@ -114,7 +104,7 @@ impl SharedState {
         let latency = page.latency.get_or_insert_with(|| {
             Histogram::new_with_bounds(1, 60_000_000, 2).expect("constant bounds, seen by every test")
         });
-        latency.saturating_record(micros(took));
+        latency.saturating_record(took.as_micros() as u64);
     }
 
     fn pulse(&self, asked: u64, interval: Duration) -> ReadPulse {
@@ -122,7 +112,7 @@ impl SharedState {
         let latency = page.latency.filter(|latency| !latency.is_empty());
         ReadPulse {
             asked,
-            interval_us: micros(interval),
+            interval_us: interval.as_micros() as u64,
             nodes: page.nodes.into_iter().collect(),
             p50_us: latency.as_ref().map(|latency| latency.value_at_quantile(0.5)),
             p99_us: latency.as_ref().map(|latency| latency.value_at_quantile(0.99)),
@@ -131,15 +121,10 @@ impl SharedState {
     }
 }
 
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
-}
-
 async fn run_clients(shared: Arc<SharedState>, mut plan: watch::Receiver<ReadPlan>, figures: mpsc::Sender<ReadPulse>) {
     let mut clients = JoinSet::new();
     let mut wanted = (0, 0);
-    let mut clock = interval(PULSE);
-    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut clock = every(PULSE);
     let mut since = Instant::now();
     loop {
         tokio::select! {
@@ -171,7 +156,7 @@ struct Client {
     number: u32,
     shared: Arc<SharedState>,
     plan: watch::Receiver<ReadPlan>,
-    wires: BTreeMap<SocketAddr, Wire>,
+    wires: Wires,
     last: Option<NodeName>,
     /// Its reads so far, and how often it has been at each server.
     turn: usize,
@@ -180,6 +165,29 @@ struct Client {
     seen: BTreeMap<u32, u64>,
     /// Its own last write: the number, the WAL position after it, and the server where it was made.
     own: Option<(u64, String, SocketAddr)>,
+}
+
+/// A client's connections, by server.
+struct Wires {
+    password: Secret,
+    application: String,
+    open: BTreeMap<SocketAddr, Wire>,
+}
+
+impl Wires {
+    /// The connection to a server; it is made if missing.
+    async fn to(&mut self, at: SocketAddr) -> Result<&mut Wire, WireError> {
+        let place = match self.open.entry(at) {
+            Entry::Occupied(open) => return Ok(open.into_mut()),
+            Entry::Vacant(place) => place,
+        };
+        let work = async {
+            let mut wire = log_in(at, &self.password, &self.application, &[]).await?;
+            wire.prepare_read().await.map(|()| wire)
+        };
+        let late = |_| WireError::Lost(format!("no answer to the log-in within {} s", LOG_IN_LIMIT.as_secs()));
+        Ok(place.insert(timeout(LOG_IN_LIMIT, work).await.map_err(late)??))
+    }
 }
 
 /// The writing client whose newest row is asked for, and what was acknowledged to it.
@@ -192,11 +200,12 @@ struct Question {
 
 impl Client {
     fn new(number: u32, shared: &Arc<SharedState>, plan: &watch::Receiver<ReadPlan>) -> Self {
+        let application = format!("replab reader {}", number + 1);
         Self {
             number,
             shared: Arc::clone(shared),
             plan: plan.clone(),
-            wires: BTreeMap::new(),
+            wires: Wires { password: shared.password.clone(), application, open: BTreeMap::new() },
             last: None,
             // Spreads the clients over the servers.
             turn: number as usize,
@@ -209,8 +218,7 @@ impl Client {
     async fn run(mut self) {
         loop {
             let plan = self.plan.borrow_and_update().clone();
-            self.wires
-                .retain(|at, _| plan.written_at == Some(*at) || plan.servers.iter().any(|(_, there)| there == at));
+            self.wires.open.retain(|at, _| plan.written_at == Some(*at) || plan.reads_from(*at));
             let Some((node, at)) = self.choose_server(&plan) else {
                 if self.plan.changed().await.is_err() {
                     return;
@@ -231,7 +239,7 @@ impl Client {
                 continue;
             }
             // Its connections are in an unknown state.
-            self.wires.retain(|there, _| *there != at && Some(*there) != plan.written_at);
+            self.wires.open.retain(|there, _| *there != at && Some(*there) != plan.written_at);
             if let Some(Err(error)) = done {
                 self.shared.page().trouble = Some(format!("{node}: {error}"));
                 sleep(AFTER_FAILURE).await;
@@ -250,22 +258,20 @@ impl Client {
 
     /// In every other round a client asks for its own writes: those of the writing client with the same number.
     fn ask(&self) -> Option<Question> {
-        let is_own = self.round.is_multiple_of(2);
-        let number = if is_own { self.number as usize } else { self.round / 2 };
+        let number = if self.round.is_multiple_of(2) { self.number as usize } else { self.round / 2 };
         let (writer, known) = self.shared.acked.newest(number)?;
-        let own = self.shared.acked.newest(self.number as usize).is_some_and(|(client, _)| client == writer);
-        Some(Question { writer, newest: known.seq, is_own: own })
+        let is_own = self.shared.acked.newest(self.number as usize).is_some_and(|(client, _)| client == writer);
+        Some(Question { writer, newest: known.seq, is_own })
     }
 
     async fn read(&mut self, plan: &ReadPlan, node: &NodeName, at: SocketAddr) -> Result<(), WireError> {
-        self.connect(at).await?;
+        self.wires.to(at).await?;
         let question = self.ask();
         let asked = Instant::now();
         if let Some(written_at) = plan.written_at {
             self.until_own(written_at, at).await?;
         }
-        let wire = self.wires.get_mut(&at).ok_or_else(|| WireError::Lost("no connection".to_owned()))?;
-        let shown = wire.newest(question.map_or(0, |q| q.writer)).await?;
+        let shown = self.wires.to(at).await?.newest(question.map_or(0, |q| q.writer)).await?;
         let tally = match question {
             Some(question) => self.judge(question, shown.unwrap_or(0), asked),
             None => Tally::of_read(0, 0),
@@ -283,33 +289,9 @@ impl Client {
         let Some(lack) = acked.lack(question.writer, shown, question.newest) else {
             return Tally { back, ..Tally::unjudged() };
         };
-        let age = lack.since.map_or(0, |since| micros(began.saturating_duration_since(since)));
+        let age = lack.since.map_or(0, |since| began.saturating_duration_since(since).as_micros() as u64);
         let tally = Tally::of_read(lack.writes, age);
         Tally { own: if question.is_own { tally.stale } else { 0 }, back, ..tally }
-    }
-
-    async fn connect(&mut self, at: SocketAddr) -> Result<(), WireError> {
-        if self.wires.contains_key(&at) {
-            return Ok(());
-        }
-        let application = format!("replab reader {}", self.number + 1);
-        let login = Login {
-            address: at,
-            user: WRITER_ROLE,
-            password: &self.shared.password,
-            database: DATABASE,
-            application: &application,
-            settings: &[],
-        };
-        let work = async {
-            let mut wire = Wire::connect(&login).await?;
-            wire.prepare_read().await?;
-            Ok::<_, WireError>(wire)
-        };
-        let late = |_| WireError::Lost(format!("no answer to the log-in within {} s", LOG_IN_LIMIT.as_secs()));
-        let wire = timeout(LOG_IN_LIMIT, work).await.map_err(late)??;
-        self.wires.insert(at, wire);
-        Ok(())
     }
 
     /// Waits until the server has replayed this client's own last write: the primary tells the WAL position after it.
@@ -318,16 +300,13 @@ impl Client {
         if written_at == at {
             return Ok(());
         }
-        if self.own.as_ref().is_none_or(|(seq, _, there)| (*seq, *there) != (known.seq, written_at)) {
-            self.connect(written_at).await?;
-            let wire = self.wires.get_mut(&written_at).ok_or_else(|| WireError::Lost("no connection".to_owned()))?;
-            let lsn = wire.position().await?;
-            self.own = Some((known.seq, lsn, written_at));
-        }
-        let lsn = self.own.as_ref().map(|(_, lsn, _)| lsn.clone()).unwrap_or_default();
-        let wire = self.wires.get_mut(&at).ok_or_else(|| WireError::Lost("no connection".to_owned()))?;
+        let lsn = match &mut self.own {
+            Some((seq, lsn, there)) if (*seq, *there) == (known.seq, written_at) => lsn,
+            own => &own.insert((known.seq, self.wires.to(written_at).await?.position().await?, written_at)).1,
+        };
+        let wire = self.wires.to(at).await?;
         let mut pause = LOOK_EVERY.0;
-        while !wire.has_replayed(&lsn).await? {
+        while !wire.has_replayed(lsn).await? {
             sleep(pause).await;
             pause = (pause * 2).min(LOOK_EVERY.1);
         }
@@ -339,7 +318,7 @@ impl Client {
 async fn leaves(plan: &mut watch::Receiver<ReadPlan>, at: SocketAddr, written_at: Option<SocketAddr>) {
     while plan.changed().await.is_ok() {
         let now = plan.borrow_and_update();
-        if now.written_at != written_at || !now.servers.iter().any(|(_, there)| *there == at) {
+        if now.written_at != written_at || !now.reads_from(at) {
             return;
         }
     }

@@ -1,6 +1,7 @@
 //! What the writers' clients share, and the orders that they follow.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use tokio_util::sync::CancellationToken;
 
@@ -23,6 +24,14 @@ pub(super) struct SharedState {
     pub(super) pending: PendingWrites,
     pub(super) acked: Arc<AckedWrites>,
     pub(super) pace: Pace,
-    pub(super) extra: Arc<Extra>,
+    pub(super) extra: Extra,
     pub(super) end: CancellationToken,
+}
+
+impl SharedState {
+    pub(super) fn new(password: Secret, first_client: u32) -> Self {
+        let now = Instant::now();
+        let (pending, pace) = (PendingWrites::new(first_client, now), Pace::new(now));
+        Self { password, pending, acked: Arc::default(), pace, extra: Extra::default(), end: CancellationToken::new() }
+    }
 }

@@ -10,7 +10,7 @@ use replab::model::basics::terms::CommitLevel;
 use replab::model::work::ledger::{self, Ack};
 use replab::model::work::node_rows::NodeReading;
 use replab::pg::{Classifier, Insert, Limits, Outcome, Rights, Said, Wire, WireError, sql};
-use replab::workload::{ClientState, WriterCommand, WriterEvent, WriterPlan, Writers};
+use replab::workload::{ClientState, WriterEvent, WriterPlan, Writers};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -239,8 +239,8 @@ async fn books_agree_with_what_psql_counts() {
     desk.writers.set(WriterPlan { paused: true, ..plan(&p, 3) });
     desk.until("quiet", |seen| seen.tried.len() == seen.settled.len()).await;
     let before = desk.seen.tried.len();
-    desk.writers.command(WriterCommand::One);
-    desk.writers.command(WriterCommand::Burst(10));
+    desk.writers.burst(1);
+    desk.writers.burst(10);
     desk.until("11 more", |seen| seen.settled.len() >= before + 11).await;
     desk.writers.set(WriterPlan { paused: true, ..plan(&p, 12) });
     desk.until("clients of new numbers", |seen| seen.states.get(&17) == Some(&ClientState::Connected)).await;

@@ -1,43 +1,33 @@
-//! What a comparison changes for a while, and how that is undone, even after the comparison itself has failed.
+//! Undoes what a comparison changes for a while, even after the comparison itself has failed.
 
-use std::sync::{MutexGuard, PoisonError};
-
-use crate::drive::link::sever;
-use crate::drive::{Context, Failure};
-use crate::model::NodeName;
+use crate::drive::compare::ask;
+use crate::drive::{Context, Failure, link};
 use crate::model::work::comparison::{Bench, Subject};
-use crate::pg::console::{Limits, Rights};
-use crate::pg::control::{Control, ServerError};
+use crate::model::{NodeName, locked};
 use crate::pg::sql::compare;
-use crate::pg::sql::rows::Texts;
 use crate::runtime::Power;
 
 /// Undoes, on a primary that has started, what a comparison left there when the server died.
-pub async fn undo_on<R: Power>(lab: &Context<R>, node: &NodeName) {
-    let is_its = trial(lab).as_ref().is_some_and(|(_, bench)| bench.primary == *node);
-    if is_its && let Err(Failure(why)) = undo(lab).await {
+pub async fn undo_on(lab: &Context<impl Power>, node: &NodeName) {
+    let is_its = locked(&lab.comparison).as_ref().is_some_and(|(_, bench)| bench.primary == *node);
+    if is_its && let Err(why) = undo(lab).await {
         tracing::warn!(%why, "what a comparison changed is not undone");
     }
 }
 
 /// Undoes what a comparison has changed: links, processor shares, the rule, the table. While the primary is down this waits until it starts.
-pub async fn undo<R: Power>(lab: &Context<R>) -> Result<(), Failure> {
-    let Some((subject, bench)) = trial(lab).take() else { return Ok(()) };
+pub async fn undo(lab: &Context<impl Power>) -> Result<(), Failure> {
+    let Some((subject, bench)) = locked(&lab.comparison).take() else { return Ok(()) };
     let done = undo_all(lab, subject, &bench).await;
     if done.is_err() && !lab.runtime.is_up(&bench.primary).await.unwrap_or(true) {
-        *trial(lab) = Some((subject, bench));
+        *locked(&lab.comparison) = Some((subject, bench));
     }
     done
 }
 
-/// The comparison under way, or not undone yet.
-pub fn trial<R: Power>(lab: &Context<R>) -> MutexGuard<'_, Option<(Subject, Bench)>> {
-    lab.trial.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-async fn undo_all<R: Power>(lab: &Context<R>, subject: Subject, bench: &Bench) -> Result<(), Failure> {
+async fn undo_all(lab: &Context<impl Power>, subject: Subject, bench: &Bench) -> Result<(), Failure> {
     for standby in &bench.standbys {
-        sever(lab, standby, &bench.primary, false);
+        link::sever(lab, standby, &bench.primary, false);
     }
     if subject == Subject::Reads {
         for node in std::iter::once(&bench.primary).chain(&bench.standbys) {
@@ -45,27 +35,9 @@ async fn undo_all<R: Power>(lab: &Context<R>, subject: Subject, bench: &Bench) -
             drop(lab.runtime.share(node, None).await);
         }
     }
-    let control = lab.control(&bench.primary)?;
     if subject == Subject::Rules {
-        control.set_rule(&bench.rule).await?;
+        lab.control(&bench.primary)?.set_rule(&bench.rule).await?;
         lab.look(&bench.primary).await;
     }
-    ask(&control, compare::DROP).await.map(drop)
-}
-
-/// Runs SQL in a separate session whose commits wait for no standby; the rows of the last result.
-pub async fn ask(control: &Control, text: &str) -> Result<Texts, Failure> {
-    ask_all(control, &[text]).await
-}
-
-/// The same for several texts, each in its own transaction.
-pub async fn ask_all(control: &Control, texts: &[&str]) -> Result<Texts, Failure> {
-    let mut console = control.console(Rights::Owner, Limits::default().time).await?;
-    let mut rows = Texts::new();
-    for text in [compare::LOCAL].iter().chain(texts) {
-        let results = console.run(text, Limits::default()).await?.results();
-        let why = |error: Option<ServerError>| error.map_or("no answer in time".to_owned(), |error| error.message);
-        rows = results.map_err(|error| Failure(why(error)))?.pop().unwrap_or_default();
-    }
-    Ok(rows)
+    ask(lab, &bench.primary, &[compare::DROP]).await.map(drop)
 }

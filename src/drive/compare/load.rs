@@ -1,13 +1,14 @@
 //! Clients that repeat one statement, each as soon as it has its answer.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicI32, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
+use tokio::time::sleep;
 
 use crate::drive::Failure;
+use crate::model::locked;
 use crate::pg::driver::{Driver, Statement};
 use crate::pg::secret::Secret;
 use crate::pg::sql::compare;
@@ -24,18 +25,16 @@ pub const WRITE: Job = Job { text: compare::INSERT, numbers: |client, run| [clie
 /// Reads that row.
 pub const SEEN: Job = Job { text: compare::SEEN, numbers: |client, run| [client, run] };
 
-/// A client, and its results so far.
+/// A client, and how long each of its answered runs took.
 pub struct Client {
     pub number: i32,
     driver: Driver,
     statement: Statement,
     job: Job,
-    answered: AtomicI32,
     took: Mutex<Vec<Duration>>,
 }
 
 /// The throughput and the latency of some clients.
-#[derive(Clone, Copy, Debug)]
 pub struct Figures {
     pub per_second: f64,
     /// In milliseconds, and so is `p99`.
@@ -54,52 +53,43 @@ impl Client {
     ) -> Result<Self, Failure> {
         let driver = Driver::connect(address, password, level).await?;
         let statement = driver.prepare(job.text).await?;
-        Ok(Self { number, driver, statement, job, answered: AtomicI32::new(0), took: Mutex::default() })
+        Ok(Self { number, driver, statement, job, took: Mutex::default() })
     }
 
     /// Runs the statement once; the number of rows that it returned or changed.
     pub async fn once(&self) -> Result<u64, Failure> {
-        let run = self.answered() + 1;
+        let numbers = (self.job.numbers)(self.number, self.answered() + 1);
         let began = Instant::now();
-        let rows = self.driver.execute(&self.statement, (self.job.numbers)(self.number, run)).await?;
-        self.took.lock().unwrap_or_else(PoisonError::into_inner).push(began.elapsed());
-        self.answered.store(run, Ordering::Relaxed);
+        let rows = self.driver.execute(&self.statement, numbers).await?;
+        locked(&self.took).push(began.elapsed());
         Ok(rows)
     }
 
     /// The last run that was answered; 0 before the first.
     pub fn answered(&self) -> i32 {
-        self.answered.load(Ordering::Relaxed)
+        locked(&self.took).len() as i32
+    }
+
+    async fn repeat(&self) -> Result<(), Failure> {
+        loop {
+            self.once().await?;
+        }
     }
 }
 
 /// Runs all clients at once for `length`. Statements that are under way at the end stay without an answer.
 pub async fn flat_out(clients: &[Client], length: Duration) -> Result<Figures, Failure> {
-    flat_out_until(clients, length, || ()).await.map(|(figures, ())| figures)
+    flat_out_until(clients, length, || ()).await
 }
 
-/// The same; calls `end` at the end, while the clients still run.
-pub async fn flat_out_until<T>(
-    clients: &[Client],
-    length: Duration,
-    end: impl FnOnce() -> T,
-) -> Result<(Figures, T), Failure> {
-    let work = |client| async move {
-        loop {
-            Client::once(client).await?;
-        }
-    };
-    let ended = tokio::select! {
-        ended = try_join_all(clients.iter().map(work)) => return Err(ended.map(|_: Vec<()>| ()).expect_err("they go on")),
-        () = tokio::time::sleep(length) => end(),
-    };
-    let mut took: Vec<Duration> = Vec::new();
-    for client in clients {
-        took.append(&mut client.took.lock().unwrap_or_else(PoisonError::into_inner));
+/// The same; calls `end` at the end, before any further answer is taken.
+pub async fn flat_out_until(clients: &[Client], length: Duration, end: impl FnOnce()) -> Result<Figures, Failure> {
+    tokio::select! {
+        Err(why) = try_join_all(clients.iter().map(Client::repeat)) => return Err(why),
+        () = sleep(length) => end(),
     }
+    let mut took: Vec<Duration> = clients.iter().flat_map(|client| locked(&client.took).clone()).collect();
     took.sort_unstable();
-    let at = |share: usize| took.get((took.len() * share / 100).min(took.len().saturating_sub(1)));
-    let ms = |time: Option<&Duration>| time.map_or(f64::NAN, |time| time.as_secs_f64() * 1e3);
-    let per_second = took.len() as f64 / length.as_secs_f64();
-    Ok((Figures { per_second, median: ms(at(50)), p99: ms(at(99)) }, ended))
+    let ms = |percent: usize| took.get(took.len() * percent / 100).map_or(f64::NAN, |time| time.as_secs_f64() * 1e3);
+    Ok(Figures { per_second: took.len() as f64 / length.as_secs_f64(), median: ms(50), p99: ms(99) })
 }

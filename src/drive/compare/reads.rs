@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use crate::drive::Failure;
+use crate::drive::compare::Comparing;
 use crate::drive::compare::load::{Client, Job, WRITE, flat_out};
-use crate::drive::compare::{Table, ask, level};
-use crate::drive::{Failure, Steps};
 use crate::model::NodeName;
 use crate::model::work::comparison::Column;
 use crate::pg::sql::compare;
@@ -20,19 +20,33 @@ const CASES: [(&str, &str); 3] =
 
 const READ: Job = Job { text: compare::READ, numbers: |_, run| [run % 7, 0] };
 
-pub async fn measure<R: Power>(table: &mut Table<'_, R>, steps: &mut Steps) -> Result<(), Failure> {
-    let (lab, bench) = (table.lab(), table.bench);
-    steps.sql(&bench.primary, compare::FILL);
-    ask(&lab.control(&bench.primary)?, compare::FILL).await?;
-    level(lab, bench).await?;
+pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<(), Failure> {
+    let (lab, bench) = (comparing.lab, comparing.bench);
+    comparing.run(&bench.primary, compare::FILL).await?;
+    comparing.until_caught_up().await?;
     let servers: Vec<NodeName> =
         std::iter::once(&bench.primary).chain(&bench.standbys).take(CASES.len()).cloned().collect();
     let mut shared = true;
     for server in &servers {
         shared &= lab.runtime.share(server, Some(SHARE)).await?;
     }
-    table.note(notes(shared));
-    measure_servers(table, &servers).await
+    comparing.note(notes(shared));
+    for (count, (name, label)) in CASES.into_iter().enumerate().take(servers.len()) {
+        let readers = clients(comparing, &servers[..=count], READERS, READ).await?;
+        let read = flat_out(&readers, LENGTH).await?;
+        let writers = clients(comparing, &servers[..1], WRITERS, WRITE).await?;
+        let written = flat_out(&writers, LENGTH / 2).await?;
+        let alone = comparing.found.cases.first().and_then(|case| case.get(Column::Rate)).unwrap_or(read.per_second);
+        let figures = vec![
+            (Column::Rate, read.per_second),
+            (Column::Times, read.per_second / alone),
+            (Column::Writes, written.per_second),
+            (Column::Median, read.median),
+            (Column::Slowest, read.p99),
+        ];
+        comparing.add(name, label, figures).await?;
+    }
+    Ok(())
 }
 
 fn notes(shared: bool) -> String {
@@ -46,35 +60,15 @@ fn notes(shared: bool) -> String {
     )
 }
 
-async fn measure_servers<R: Power>(table: &mut Table<'_, R>, servers: &[NodeName]) -> Result<(), Failure> {
-    for (count, (name, told)) in CASES.into_iter().enumerate().take(servers.len()) {
-        let readers = clients(table, &servers[..=count], READERS, READ).await?;
-        let read = flat_out(&readers, LENGTH).await?;
-        let writers = clients(table, &servers[..1], WRITERS, WRITE).await?;
-        let written = flat_out(&writers, LENGTH / 2).await?;
-        let alone = table.found.cases.first().and_then(|case| case.get(Column::Rate)).unwrap_or(read.per_second);
-        let figures = vec![
-            (Column::Rate, read.per_second),
-            (Column::Times, read.per_second / alone),
-            (Column::Writes, written.per_second),
-            (Column::Median, read.median),
-            (Column::Slowest, read.p99),
-        ];
-        table.add(name, told, figures).await?;
-    }
-    Ok(())
-}
-
-async fn clients<R: Power>(
-    table: &Table<'_, R>,
+async fn clients(
+    comparing: &Comparing<'_, impl Power>,
     servers: &[NodeName],
     count: i32,
     job: Job,
 ) -> Result<Vec<Client>, Failure> {
     let mut clients = Vec::new();
-    for (number, server) in (0..count).zip(servers.iter().cycle()) {
-        let address = table.lab().client_address(server).await?;
-        clients.push(Client::open(address, &table.lab().passwords.lesson, "local", job, number + 1).await?);
+    for (number, server) in (1..=count).zip(servers.iter().cycle()) {
+        clients.push(comparing.client(server, "local", job, number).await?);
     }
     Ok(clients)
 }

@@ -6,8 +6,8 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use crate::drive::compare::load::{Client, Job, SEEN, WRITE, flat_out};
-use crate::drive::compare::{ASK_EVERY, Table, ask};
-use crate::drive::{Failure, Steps};
+use crate::drive::compare::{Comparing, ask};
+use crate::drive::{Context, Failure};
 use crate::model::NodeName;
 use crate::model::network::places::Places;
 use crate::model::nodes::topology::PlaceName;
@@ -19,6 +19,7 @@ use crate::runtime::Power;
 const LENGTH: Duration = Duration::from_millis(900);
 /// A write that has not arrived within this won't arrive.
 const LIMIT: Duration = Duration::from_secs(5);
+const ARRIVAL_EVERY: Duration = Duration::from_millis(2);
 
 struct Server {
     name: NodeName,
@@ -27,33 +28,29 @@ struct Server {
     is_primary: bool,
 }
 
-pub async fn measure<R: Power>(table: &mut Table<'_, R>, steps: &mut Steps) -> Result<(), Failure> {
-    let places = table.lab().told().places().clone();
-    let servers = servers(table, &places).await;
-    for server in other_primaries(table, &servers) {
-        steps.sql(&server.name, compare::CREATE);
-        ask(&server.control, compare::CREATE).await?;
+pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<(), Failure> {
+    let places = comparing.lab.conditions().places.clone();
+    let servers = servers(comparing.lab, &places).await;
+    // The primaries of other groups have no table yet.
+    let others: Vec<&Server> =
+        servers.iter().filter(|one| one.is_primary && one.name != comparing.bench.primary).collect();
+    for server in &others {
+        comparing.run(&server.name, compare::CREATE).await?;
     }
-    table.note("Clients write to the nearest primary and read from the nearest server. Abroad: from the nearest server of another region.");
-    table.note("Behind: how late the region sees a write of another region. At risk: writes younger than this have not reached any other region.");
-    let mut done = measure_regions(table, &places, &servers).await;
-    for server in other_primaries(table, &servers) {
-        done = done.and(ask(&server.control, compare::DROP).await.map(drop));
+    comparing.note("Clients write to the nearest primary and read from the nearest server. Abroad: from the nearest server of another region.");
+    comparing.note("Behind: how late the region sees a write of another region. At risk: writes younger than this have not reached any other region.");
+    let mut done = measure_regions(comparing, &places, &servers).await;
+    for server in &others {
+        done = done.and(ask(comparing.lab, &server.name, &[compare::DROP]).await.map(drop));
     }
     done
 }
 
-/// The primaries of other groups, which have no table yet.
-fn other_primaries<'a, R: Power>(table: &Table<'_, R>, servers: &'a [Server]) -> impl Iterator<Item = &'a Server> {
-    let first = table.bench.primary.clone();
-    servers.iter().filter(move |server| server.is_primary && server.name != first)
-}
-
-async fn servers<R: Power>(table: &Table<'_, R>, places: &Places) -> Vec<Server> {
+async fn servers(lab: &Context<impl Power>, places: &Places) -> Vec<Server> {
     let mut found = Vec::new();
     for place in places.all() {
         for name in places.nodes_at(place) {
-            let Ok(control) = table.lab().control(name) else { continue };
+            let Ok(control) = lab.control(name) else { continue };
             let Ok(recovers) = control.is_in_recovery().await else { continue };
             found.push(Server { name: name.clone(), place: place.clone(), control, is_primary: !recovers });
         }
@@ -61,8 +58,8 @@ async fn servers<R: Power>(table: &Table<'_, R>, places: &Places) -> Vec<Server>
     found
 }
 
-async fn measure_regions<R: Power>(
-    table: &mut Table<'_, R>,
+async fn measure_regions(
+    comparing: &mut Comparing<'_, impl Power>,
     places: &Places,
     servers: &[Server],
 ) -> Result<(), Failure> {
@@ -80,7 +77,8 @@ async fn measure_regions<R: Power>(
             (Column::Abroad, nearest(&|server| server.place != *place), SEEN),
         ] {
             let Some(server) = server else { continue };
-            figures.push((column, latency(table, server, places.apart_us(place, &server.place), job, number).await?));
+            figures
+                .push((column, latency(comparing, server, places.apart_us(place, &server.place), job, number).await?));
         }
         let (here, abroad): (Vec<&Server>, Vec<&Server>) = servers.iter().partition(|server| server.place == *place);
         let source = abroad.iter().find(|server| server.is_primary);
@@ -92,23 +90,22 @@ async fn measure_regions<R: Power>(
             None => Some(0.0),
         };
         figures.extend(risk.map(|ms| (Column::AtRisk, ms)));
-        table.add(place.as_str(), place.as_str(), figures).await?;
+        comparing.add(place.as_str(), place.as_str(), figures).await?;
     }
     Ok(())
 }
 
 /// The median latency of one client at this distance, in milliseconds.
-async fn latency<R: Power>(
-    table: &Table<'_, R>,
+async fn latency(
+    comparing: &Comparing<'_, impl Power>,
     server: &Server,
     round_trip_us: u64,
     job: Job,
     number: i32,
 ) -> Result<f64, Failure> {
-    let lab = table.lab();
-    let link = table.way_to(&server.name).await?;
-    let client = Client::open(link.address(), &lab.passwords.lesson, "on", job, number).await?;
-    link.apart(round_trip_us);
+    let link = comparing.link_to(&server.name).await?;
+    let client = Client::open(link.relay.address(), &comparing.lab.passwords.lesson, "on", job, number).await?;
+    link.set_round_trip(round_trip_us);
     Ok(flat_out(&[client], LENGTH).await?.median)
 }
 
@@ -121,7 +118,7 @@ async fn arrival_ms(source: &Server, to: &[&Server]) -> Result<Option<f64>, Fail
         if looks.into_iter().any(|has| has.is_ok_and(|has| has)) {
             return Ok(Some(began.elapsed().as_secs_f64() * 1e3));
         }
-        sleep(ASK_EVERY / 5).await;
+        sleep(ARRIVAL_EVERY).await;
     }
     Ok(None)
 }

@@ -1,117 +1,102 @@
 //! What each synchronous rule costs, and what it protects from; and the same for other primaries that receive the writes, where there are some.
 
-use crate::drive::compare::trial::{Replica, Trial};
-use crate::drive::compare::{Table, ask, ask_all};
-use crate::drive::link::sever;
-use crate::drive::{Context, Failure, Steps, rule};
+use crate::drive::compare::trial::{self, Replica};
+use crate::drive::compare::{Comparing, ask};
+use crate::drive::{Context, Failure, link, rule};
 use crate::model::NodeName;
+use crate::model::primaries::subscriptions::PlacedSubscription;
 use crate::model::replication::sync_rule::SyncRule;
-use crate::pg::control::Control;
+use crate::model::work::comparison::Bench;
 use crate::pg::sql::{compare, tables};
 use crate::runtime::Power;
 
 /// A rule to try; `least`: how many standbys it needs; `level`: the commits' `synchronous_commit`.
 struct Choice {
     name: &'static str,
-    told: &'static str,
+    label: &'static str,
     rule: Option<&'static str>,
     least: usize,
     level: &'static str,
-}
-
-const fn choice(
-    name: &'static str,
-    told: &'static str,
-    rule: Option<&'static str>,
-    least: usize,
-    level: &'static str,
-) -> Choice {
-    Choice { name, told, rule, least, level }
 }
 
 const CHOICES: [Choice; 7] = [
-    choice("async", "no rule", None, 0, "on"),
-    choice("remote_write", "FIRST 1, remote_write", Some("FIRST 1"), 1, "remote_write"),
-    choice("first_1", "FIRST 1, on", Some("FIRST 1"), 1, "on"),
-    choice("remote_apply", "FIRST 1, remote_apply", Some("FIRST 1"), 1, "remote_apply"),
-    choice("any_1", "ANY 1, on", Some("ANY 1"), 2, "on"),
-    choice("first_2", "FIRST 2, on", Some("FIRST 2"), 2, "on"),
-    choice("any_2", "ANY 2, on", Some("ANY 2"), 3, "on"),
+    Choice { name: "async", label: "no rule", rule: None, least: 1, level: "on" },
+    Choice { name: "remote_write", label: "FIRST 1, remote_write", rule: FIRST_1, least: 1, level: "remote_write" },
+    Choice { name: "first_1", label: "FIRST 1, on", rule: FIRST_1, least: 1, level: "on" },
+    Choice { name: "remote_apply", label: "FIRST 1, remote_apply", rule: FIRST_1, least: 1, level: "remote_apply" },
+    Choice { name: "any_1", label: "ANY 1, on", rule: Some("ANY 1"), least: 2, level: "on" },
+    Choice { name: "first_2", label: "FIRST 2, on", rule: Some("FIRST 2"), least: 2, level: "on" },
+    Choice { name: "any_2", label: "ANY 2, on", rule: Some("ANY 2"), least: 3, level: "on" },
 ];
+const FIRST_1: Option<&str> = Some("FIRST 1");
 
-pub async fn measure<R: Power>(table: &mut Table<'_, R>, steps: &mut Steps) -> Result<(), Failure> {
-    let bench = table.bench;
-    ask(&table.lab().control(&bench.primary)?, compare::INDEX).await?;
-    let peers = peers(table).await;
-    table.note(
+pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<(), Failure> {
+    let Comparing { lab, bench, .. } = *comparing;
+    ask(lab, &bench.primary, &[compare::INDEX]).await?;
+    let peers = peers(lab, &bench.primary).await;
+    comparing.note(
         "4 clients write. Then all standbys are cut off at once. Lost: acknowledged writes that no standby has. Without a rule a 0 is luck: no commit waited.",
     );
     if let Some(first) = bench.standbys.first() {
-        table.note(format!("Unseen: of 100 writes, those that {first} does not show right after the commit. 1 away: commits a second while {first} is gone, and the primary knows it."));
+        comparing.note(format!("Unseen: of 100 writes, those that {first} does not show right after the commit. 1 away: commits a second while {first} is gone, and the primary knows it."));
     }
     if let Some(peer) = peers.first() {
-        table.note(format!("Other primaries: no rule, and {} in place of a standby.", peer.node));
+        comparing.note(format!("Other primaries: no rule, and {} in place of a standby.", peer.node));
     }
-    measure_rules(table, steps).await?;
-    if peers.is_empty() { Ok(()) } else { measure_peers(table, &peers).await }
+    measure_rules(comparing).await?;
+    if peers.is_empty() { Ok(()) } else { measure_peers(comparing, &peers).await }
 }
 
-async fn measure_rules<R: Power>(table: &mut Table<'_, R>, steps: &mut Steps) -> Result<(), Failure> {
-    let bench = table.bench;
-    let names: Vec<&str> = bench.standbys.iter().map(NodeName::as_str).collect();
-    let replicas: Vec<Replica> = bench.standbys.iter().map(Replica::standby).collect();
-    for (n, choice) in CHOICES.iter().enumerate().filter(|(_, choice)| choice.least <= names.len() && !names.is_empty())
-    {
+async fn measure_rules(comparing: &mut Comparing<'_, impl Power>) -> Result<(), Failure> {
+    let Bench { primary, standbys, .. } = comparing.bench;
+    let names: Vec<&str> = standbys.iter().map(NodeName::as_str).collect();
+    let replicas: Vec<_> =
+        standbys.iter().map(|node| Replica { node: node.clone(), sender: node.to_string() }).collect();
+    for (n, choice) in CHOICES.iter().enumerate().filter(|(_, choice)| choice.least <= names.len()) {
         let rule = choice.rule.map_or(String::new(), |rule| format!("{rule} ({})", names.join(", ")));
         let rule = SyncRule::from_setting(&rule).ok_or_else(|| Failure(format!("no rule: {rule}")))?;
-        rule::apply_rule(table.telling.lab, &bench.primary, &rule, true, steps).await?;
-        let figures = Trial::new(table, &replicas, n, choice.level).run().await?;
-        table.add(choice.name, choice.told, figures).await?;
+        rule::apply(comparing.op, primary, &rule, true).await?;
+        let figures = trial::run(comparing, &replicas, n, choice.level).await?;
+        comparing.add(choice.name, choice.label, figures).await?;
     }
     Ok(())
 }
 
 /// The primaries of other groups that subscribe to this one, with their subscriptions. Those that don't answer are left out.
-async fn peers<R: Power>(table: &Table<'_, R>) -> Vec<Replica> {
+async fn peers(lab: &Context<impl Power>, primary: &NodeName) -> Vec<Replica> {
     let mut found = Vec::new();
-    for (node, sender) in table.lab().ways_from(&table.bench.primary) {
-        if let Ok(control) = table.lab().control(&node)
+    for PlacedSubscription { plan, subscriber, .. } in lab.subscriptions.published_by(primary) {
+        if let Ok(control) = lab.control(&subscriber)
             && control.is_in_recovery().await.is_ok()
         {
-            found.push(Replica { node, sender });
+            found.push(Replica { node: subscriber, sender: plan.name() });
         }
     }
     found
 }
 
 /// Measures without a rule, while the other primaries have the table, too.
-async fn measure_peers<R: Power>(table: &mut Table<'_, R>, peers: &[Replica]) -> Result<(), Failure> {
-    let (lab, bench) = (table.telling.lab, table.bench);
-    let control = lab.control(&bench.primary)?;
-    control.set_rule("").await?;
-    let done = match share_table(lab, &control, peers).await {
-        Ok(()) => Trial::new(table, peers, CHOICES.len(), "on").run().await,
-        Err(why) => Err(why),
+async fn measure_peers(comparing: &mut Comparing<'_, impl Power>, peers: &[Replica]) -> Result<(), Failure> {
+    let (lab, primary) = (comparing.lab, &comparing.bench.primary);
+    lab.control(primary)?.set_rule("").await?;
+    let done = async {
+        for peer in peers {
+            ask(lab, &peer.node, &[compare::CREATE, compare::INDEX]).await?;
+        }
+        ask(lab, primary, &[compare::SHARE]).await?;
+        for peer in peers {
+            ask(lab, &peer.node, &[&tables::refresh(&peer.sender)]).await?;
+        }
+        trial::run(comparing, peers, CHOICES.len(), "on").await
     };
+    let done = done.await;
     // Every server is cleaned up, even if another one fails.
-    let mut undone = ask(&control, compare::UNSHARE).await.map(drop);
+    let mut undone = ask(lab, primary, &[compare::UNSHARE]).await;
     for peer in peers {
-        sever(lab, &peer.node, &bench.primary, false);
-        let texts = [&tables::refresh(&peer.sender)[..], compare::DROP];
-        undone = undone.and(ask_all(&lab.control(&peer.node)?, &texts).await.map(drop));
+        link::sever(lab, &peer.node, primary, false);
+        undone = undone.and(ask(lab, &peer.node, &[&tables::refresh(&peer.sender), compare::DROP]).await);
     }
     let figures = done?;
     undone?;
-    table.add("other_primaries", "other primaries", figures).await
-}
-
-async fn share_table<R: Power>(lab: &Context<R>, control: &Control, peers: &[Replica]) -> Result<(), Failure> {
-    for peer in peers {
-        ask_all(&lab.control(&peer.node)?, &[compare::CREATE, compare::INDEX]).await?;
-    }
-    ask(control, compare::SHARE).await?;
-    for peer in peers {
-        ask(&lab.control(&peer.node)?, &tables::refresh(&peer.sender)).await?;
-    }
-    Ok(())
+    comparing.add("other_primaries", "other primaries", figures).await
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::try_join_all;
 
 use crate::drive::Failure;
-use crate::drive::compare::Table;
+use crate::drive::compare::Comparing;
 use crate::model::work::comparison::Column;
 use crate::pg::driver::{Driver, WAYS, Way};
 use crate::relay::Reading;
@@ -22,30 +22,32 @@ struct Taken {
     bytes: u64,
 }
 
-pub async fn measure<R: Power>(table: &mut Table<'_, R>) -> Result<(), Failure> {
-    table.note("Each way has a connection of its own. Commits wait for no standby. Expected: round trips × 80 ms, plus the time on the server's own machine.");
+pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<(), Failure> {
+    comparing.note("Each way has a connection of its own. Commits wait for no standby. Expected: round trips × 80 ms, plus the time on the server's own machine.");
     let [near, mid, far] = LINKS.map(|(ms, _)| ms * 1_000);
-    let mut all = vec![one_by_one(table, near).await?];
-    show_ways(table, &all).await?;
+    let mut all = vec![one_by_one(comparing, near).await?];
+    show_ways(comparing, &all).await?;
     // Over the longer links they mostly wait, so they can run at once without disturbing each other.
-    let (mid, far) =
-        tokio::try_join!(one_by_one(table, mid), try_join_all(WAYS.map(|(way, ..)| measure_way(table, way, far))))?;
+    let (mid, far) = tokio::try_join!(
+        one_by_one(comparing, mid),
+        try_join_all(WAYS.map(|(way, ..)| measure_way(comparing, way, far)))
+    )?;
     all.extend([mid, far]);
-    show_ways(table, &all).await
+    show_ways(comparing, &all).await
 }
 
-async fn one_by_one<R: Power>(table: &Table<'_, R>, round_trip_us: u64) -> Result<Vec<Taken>, Failure> {
+async fn one_by_one(comparing: &Comparing<'_, impl Power>, round_trip_us: u64) -> Result<Vec<Taken>, Failure> {
     let mut taken = Vec::new();
     for (way, ..) in WAYS {
-        taken.push(measure_way(table, way, round_trip_us).await?);
+        taken.push(measure_way(comparing, way, round_trip_us).await?);
     }
     Ok(taken)
 }
 
-async fn show_ways<R: Power>(table: &mut Table<'_, R>, all: &[Vec<Taken>]) -> Result<(), Failure> {
-    table.found.cases.clear();
-    for (n, (_, name, told)) in WAYS.into_iter().enumerate() {
-        table.add(name, told, figures(all, n)).await?;
+async fn show_ways(comparing: &mut Comparing<'_, impl Power>, all: &[Vec<Taken>]) -> Result<(), Failure> {
+    comparing.found.cases.clear();
+    for (n, (_, name, label)) in WAYS.into_iter().enumerate() {
+        comparing.add(name, label, figures(all, n)).await?;
     }
     Ok(())
 }
@@ -66,14 +68,13 @@ fn figures(all: &[Vec<Taken>], way: usize) -> Vec<(Column, f64)> {
     figures
 }
 
-async fn measure_way<R: Power>(table: &Table<'_, R>, way: Way, round_trip_us: u64) -> Result<Taken, Failure> {
-    let lab = table.lab();
-    let link = table.way_to(&table.bench.primary).await?;
-    let driver = Driver::connect(link.address(), &lab.passwords.lesson, "local").await?;
-    link.apart(round_trip_us);
-    let (before, began) = (link.whole_reading().await, Instant::now());
+async fn measure_way(comparing: &Comparing<'_, impl Power>, way: Way, round_trip_us: u64) -> Result<Taken, Failure> {
+    let link = comparing.link_to(&comparing.bench.primary).await?;
+    let driver = Driver::connect(link.relay.address(), &comparing.lab.passwords.lesson, "local").await?;
+    link.set_round_trip(round_trip_us);
+    let (before, began) = (link.relay.whole_reading().await, Instant::now());
     let _prepared = driver.go(way).await?;
-    let (time, after) = (began.elapsed(), link.whole_reading().await);
+    let (time, after) = (began.elapsed(), link.relay.whole_reading().await);
     let messages = |reading: &Reading| Some(reading.up.messages? + reading.down.messages?);
     Ok(Taken {
         time,

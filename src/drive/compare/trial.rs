@@ -2,20 +2,18 @@
 //! power, and the acknowledged writes that no replica has are counted. After that one replica stays away while clients write.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::drive::Failure;
-use crate::drive::compare::load::{Client, Figures, Job, SEEN, WRITE, flat_out, flat_out_until};
-use crate::drive::compare::{Table, ask};
-use crate::drive::link::sever;
+use crate::drive::compare::load::{Client, SEEN, WRITE, flat_out, flat_out_until};
+use crate::drive::compare::{Comparing, ask};
+use crate::drive::polling::until;
+use crate::drive::{Context, Failure, link};
 use crate::model::NodeName;
 use crate::model::nodes::sample::Role;
 use crate::model::work::comparison::Column;
-use crate::pg::control::Control;
-use crate::pg::sql::{self, compare};
+use crate::pg::sql::compare;
 use crate::runtime::Power;
 
 const WRITERS: i32 = 4;
@@ -33,90 +31,72 @@ const NUMBERS: i32 = 20;
 type Last = BTreeMap<i32, i32>;
 
 /// A server that receives the writes.
-#[derive(Clone, Debug)]
 pub struct Replica {
     pub node: NodeName,
     /// The `application_name` of its connection, as `pg_stat_replication` on the primary shows it.
     pub sender: String,
 }
 
-impl Replica {
-    pub fn standby(node: &NodeName) -> Self {
-        Self { node: node.clone(), sender: node.to_string() }
-    }
-}
-
-/// One trial.
-pub struct Trial<'a, R: Power> {
-    table: &'a Table<'a, R>,
+struct Trial<'a, R: Power> {
+    comparing: &'a Comparing<'a, R>,
+    primary: &'a NodeName,
     replicas: &'a [Replica],
-    first: i32,
+    first_client: i32,
     level: &'a str,
 }
 
-impl<'a, R: Power> Trial<'a, R> {
-    /// `number`: the trial's own, so that its clients have other numbers than those of other trials.
-    pub fn new(table: &'a Table<'a, R>, replicas: &'a [Replica], number: usize, level: &'a str) -> Self {
-        Self { table, replicas, first: number as i32 * NUMBERS + 1, level }
-    }
+/// `number`: the trial's own, so that its clients have other numbers than those of other trials.
+pub async fn run(
+    comparing: &Comparing<'_, impl Power>,
+    replicas: &[Replica],
+    number: usize,
+    level: &str,
+) -> Result<Vec<(Column, f64)>, Failure> {
+    let first_client = number as i32 * NUMBERS + 1;
+    let trial = Trial { comparing, primary: &comparing.bench.primary, replicas, first_client, level };
+    let writers = trial.writers(first_client).await?;
+    let (mut looks, mut missing) = (0, 0);
+    let commits = tokio::select! {
+        done = flat_out_until(&writers, LENGTH, || trial.cut(replicas, true)) => done?,
+        Err(why) = trial.look_for_writes(&mut looks, &mut missing) => return Err(why),
+    };
+    // No answer was taken since the cut: a write counted as answered was answered before it.
+    let answered = writers.into_iter().map(|writer| (writer.number, writer.answered())).collect();
+    let unseen = if looks > 0 { f64::from(missing) * 100.0 / f64::from(looks) } else { f64::NAN };
+    Ok(vec![
+        (Column::Median, commits.median),
+        (Column::Lost, trial.lost(&answered).await?),
+        (Column::WithoutOne, trial.without_one().await?),
+        (Column::Unseen, unseen),
+        (Column::Rate, commits.per_second),
+        (Column::Slowest, commits.p99),
+    ])
+}
 
-    pub async fn run(&self) -> Result<Vec<(Column, f64)>, Failure> {
-        let writers = self.writers(self.first).await?;
-        let seen = [AtomicI32::new(0), AtomicI32::new(0)];
-        // Nothing is awaited between these two steps: a write counted as answered was answered before the cut.
-        let cut_all = || -> Last {
-            let answered = writers.iter().map(|writer| (writer.number, writer.answered())).collect();
-            self.cut(self.replicas, true);
-            answered
-        };
-        let (commits, answered) = tokio::select! {
-            done = flat_out_until(&writers, LENGTH, cut_all) => done?,
-            Err(why) = self.look_for_writes(&seen) => return Err(why),
-        };
-        drop(writers);
-        let [looks, missing] = seen.map(|count| f64::from(count.into_inner()));
-        let unseen = if looks > 0.0 { missing * 100.0 / looks } else { f64::NAN };
-        let lost = self.lost(&answered).await?;
-        let without_one = self.without_one().await?;
-        let Figures { per_second, median, p99 } = commits;
-        Ok(vec![
-            (Column::Median, median),
-            (Column::Lost, lost),
-            (Column::WithoutOne, without_one),
-            (Column::Unseen, unseen),
-            (Column::Rate, per_second),
-            (Column::Slowest, p99),
-        ])
-    }
-
+impl<R: Power> Trial<'_, R> {
     fn cut(&self, replicas: &[Replica], severed: bool) {
         for replica in replicas {
-            sever(self.table.lab(), &replica.node, &self.table.bench.primary, severed);
+            link::sever(self.comparing.lab, &replica.node, self.primary, severed);
         }
     }
 
     async fn writers(&self, first: i32) -> Result<Vec<Client>, Failure> {
         let mut writers = Vec::new();
         for number in first..first + WRITERS {
-            writers.push(self.open(&self.table.bench.primary, WRITE, number).await?);
+            writers.push(self.comparing.client(self.primary, self.level, WRITE, number).await?);
         }
         Ok(writers)
     }
 
-    async fn open(&self, node: &NodeName, job: Job, number: i32) -> Result<Client, Failure> {
-        let lab = self.table.lab();
-        Client::open(lab.client_address(node).await?, &lab.passwords.lesson, self.level, job, number).await
-    }
-
     /// Looks for each write of a client on the first replica as soon as it is acknowledged; counts the looks, and the writes that were missing.
-    async fn look_for_writes(&self, [looks, missing]: &[AtomicI32; 2]) -> Result<(), Failure> {
-        let number = self.first + WRITERS;
-        let writer = self.open(&self.table.bench.primary, WRITE, number).await?;
-        let reader = self.open(&self.replicas[0].node, SEEN, number).await?;
+    async fn look_for_writes(&self, looks: &mut i32, missing: &mut i32) -> Result<(), Failure> {
+        let number = self.first_client + WRITERS;
+        let writer = self.comparing.client(self.primary, self.level, WRITE, number).await?;
+        let reader = self.comparing.client(&self.replicas[0].node, self.level, SEEN, number).await?;
         loop {
             writer.once().await?;
-            missing.fetch_add(i32::from(reader.once().await? == 0), Ordering::Relaxed);
-            looks.fetch_add(1, Ordering::Relaxed);
+            *missing += i32::from(reader.once().await? == 0);
+            *looks += 1;
         }
     }
 
@@ -124,7 +104,7 @@ impl<'a, R: Power> Trial<'a, R> {
     async fn lost(&self, answered: &Last) -> Result<f64, Failure> {
         let mut least = f64::INFINITY;
         for replica in self.replicas {
-            let there = all_that_came(&self.table.lab().control(&replica.node)?).await?;
+            let there = all_that_came(self.comparing.lab, &replica.node).await?;
             let missing = answered.iter().map(|(client, last)| (last - there.get(client).unwrap_or(&0)).max(0));
             least = least.min(f64::from(missing.sum::<i32>()));
         }
@@ -136,47 +116,40 @@ impl<'a, R: Power> Trial<'a, R> {
         let (away, others) = self.replicas.split_at(1);
         self.cut(others, false);
         self.until_streaming(others).await?;
-        let writers = self.writers(self.first + WRITERS + 1).await?;
+        let writers = self.writers(self.first_client + WRITERS + 1).await?;
         let commits = flat_out(&writers, AWAY).await?;
         self.cut(away, false);
         drop(writers);
         self.until_streaming(self.replicas).await?;
-        crate::drive::compare::level(self.table.lab(), self.table.bench).await?;
+        self.comparing.until_caught_up().await?;
         Ok(commits.per_second)
     }
 
     async fn until_streaming(&self, replicas: &[Replica]) -> Result<(), Failure> {
-        let control = self.table.lab().control(&self.table.bench.primary)?;
-        let end = Instant::now() + BACK_LIMIT;
-        loop {
-            let streaming = control.texts(sql::STREAMING).await?;
-            if replicas.iter().all(|replica| streaming.contains(&replica.sender)) || Instant::now() >= end {
-                return Ok(());
-            }
-            sleep(ASK_EVERY).await;
-        }
+        let control = self.comparing.lab.control(self.primary)?;
+        let senders: Vec<String> = replicas.iter().map(|replica| replica.sender.clone()).collect();
+        until(BACK_LIMIT, ASK_EVERY, || control.streams_to(&senders)).await?;
+        Ok(())
     }
 }
 
 /// What a server has when nothing more comes. A standby knows what it still has to replay; a subscriber doesn't, so its rows must stop changing.
-async fn all_that_came(control: &Control) -> Result<Last, Failure> {
+async fn all_that_came(lab: &Context<impl Power>, node: &NodeName) -> Result<Last, Failure> {
+    let number = |cell: Option<&Option<String>>| cell?.as_ref()?.parse().ok();
     let end = Instant::now() + BACK_LIMIT;
     let mut before = None;
     loop {
-        let sample = control.sample().await?;
-        let now = last(control).await?;
-        let level = sample.role == Role::Standby && sample.replayed >= Some(sample.wal);
-        let still = sample.role == Role::Primary && before.as_ref() == Some(&now);
-        if level || still || Instant::now() >= end {
+        let sample = lab.control(node)?.sample().await?;
+        let rows = ask(lab, node, &[compare::LAST]).await?;
+        let now: Last = rows.iter().filter_map(|row| number(row.first()).zip(number(row.get(1)))).collect();
+        let (is_complete, pause) = match sample.role {
+            Role::Standby => (sample.replayed >= Some(sample.wal), ASK_EVERY),
+            Role::Primary => (before.as_ref() == Some(&now), STILL),
+        };
+        if is_complete || Instant::now() >= end {
             return Ok(now);
         }
         before = Some(now);
-        sleep(if sample.role == Role::Primary { STILL } else { ASK_EVERY }).await;
+        sleep(pause).await;
     }
-}
-
-async fn last(control: &Control) -> Result<Last, Failure> {
-    let number = |cell: &Option<String>| cell.as_ref().and_then(|text| text.parse::<i32>().ok());
-    let rows = ask(control, compare::LAST).await?;
-    Ok(rows.iter().filter_map(|row| Some((number(row.first()?)?, number(row.get(1)?)?))).collect())
 }

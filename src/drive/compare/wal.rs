@@ -1,8 +1,8 @@
 //! What replication sends for the same 1,000 rows: right after a checkpoint, once more, and as rows to a subscriber.
 
-use crate::drive::compare::{Table, ask, ask_all, level};
+use crate::drive::Failure;
+use crate::drive::compare::{Comparing, ask};
 use crate::drive::link::passed;
-use crate::drive::{Failure, Steps};
 use crate::model::work::comparison::Column;
 use crate::pg::sql::compare;
 use crate::runtime::Power;
@@ -12,34 +12,32 @@ const ROWS: f64 = 1_000.0;
 const SLOT: &str = "replab_compared";
 const CASES: [(&str, &str); 2] = [("after_checkpoint", "after a checkpoint"), ("again", "the same again")];
 
-pub async fn measure<R: Power>(table: &mut Table<'_, R>, steps: &mut Steps) -> Result<(), Failure> {
-    let (lab, bench) = (table.telling.lab, table.bench);
+pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<(), Failure> {
+    let (lab, bench) = (comparing.lab, comparing.bench);
     let control = lab.control(&bench.primary)?;
-    steps.sql(&bench.primary, compare::SPREAD);
-    ask(&control, compare::SPREAD).await?;
+    comparing.run(&bench.primary, compare::SPREAD).await?;
     control.checkpoint().await?;
-    level(lab, bench).await?;
+    comparing.until_caught_up().await?;
     let sent = || bench.standbys.first().and_then(|standby| passed(lab, standby, &bench.primary));
-    for (name, told) in CASES {
+    for (name, label) in CASES {
         let (before, from) = (sent(), control.insert_position().await?);
-        steps.sql(&bench.primary, compare::CHANGE);
-        ask(&control, compare::CHANGE).await?;
+        comparing.run(&bench.primary, compare::CHANGE).await?;
         let to = control.insert_position().await?;
-        level(lab, bench).await?;
+        comparing.until_caught_up().await?;
         let mut figures = vec![(Column::PerRow, to.0.saturating_sub(from.0) as f64 / ROWS)];
         let went = sent().zip(before).map(|(after, before)| after.saturating_sub(before));
         figures.extend(went.map(|bytes| (Column::Sent, bytes as f64)));
-        table.add(name, told, figures).await?;
+        comparing.add(name, label, figures).await?;
     }
     let texts = [compare::PUBLISH, &compare::logical_slot(SLOT), compare::CHANGE, &compare::logical_bytes(SLOT)];
     for text in texts {
-        steps.sql(&bench.primary, text);
+        comparing.op.steps.sql(&bench.primary, text);
     }
-    let rows = ask_all(&control, &texts).await?;
+    let rows = ask(lab, &bench.primary, &texts).await?;
     let bytes = rows.first().and_then(|row| row.first()?.as_ref()?.parse::<f64>().ok());
     let figures = bytes.map(|bytes| vec![(Column::PerRow, bytes / ROWS), (Column::Sent, bytes)]);
-    table.add("logical", "to a subscriber", figures.unwrap_or_default()).await?;
-    table.note("1,000 rows are changed, each on a page of its own. The first change of a page after a checkpoint sends the whole page (full_page_writes).");
-    table.note("A standby receives all WAL. A subscriber receives only the changed rows.");
+    comparing.add("logical", "to a subscriber", figures.unwrap_or_default()).await?;
+    comparing.note("1,000 rows are changed, each on a page of its own. The first change of a page after a checkpoint sends the whole page (full_page_writes).");
+    comparing.note("A standby receives all WAL. A subscriber receives only the changed rows.");
     Ok(())
 }

@@ -1,12 +1,11 @@
 //! Asks the standbys how much WAL they have, for an election.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::drive::{Context, Done, Failure, Steps};
+use crate::drive::{Context, Done, Failure, Operation};
 use crate::model::NodeName;
 use crate::model::failover::election::Answer;
 use crate::model::lab::messages::Happened;
@@ -20,41 +19,32 @@ const ASK_EVERY: Duration = Duration::from_millis(1);
 
 /// Fences the old primary, if asked to, and asks the standbys for their positions, once they have
 /// all that it sent. With `counts` it matters only which standbys answer, so they are asked at once.
-pub async fn poll_standbys<R: Power>(
-    lab: &Arc<Context<R>>,
-    standbys: &[NodeName],
-    fence: Option<&NodeName>,
-    counts: bool,
-    steps: &mut Steps,
-) -> Done {
+pub async fn poll(op: &Operation<impl Power>, standbys: &[NodeName], fence: Option<&NodeName>, counts: bool) -> Done {
+    let lab = &op.lab;
     if let Some(old) = fence {
-        steps.node(old, "kill", "kill -9 of the postmaster and all its children (fenced)");
-        lab.runtime
-            .kill(old)
-            .await
-            .map_err(|why| Failure(format!("{old} could not be fenced, so nobody is promoted: {why}")))?;
+        op.steps.node(old, "kill", "kill -9 of the postmaster and all its children (fenced)");
+        let killed = lab.runtime.kill(old).await;
+        killed.map_err(|why| Failure(format!("{old} could not be fenced, so nobody is promoted: {why}")))?;
     }
     // A position is final only when no more WAL can come, so after the fence.
     let to_ask = if counts { standbys.to_vec() } else { wait_for_streams(lab, standbys).await };
-    let answers: Vec<Answer> =
-        join_all(to_ask.iter().map(|node| ask_position(lab, node))).await.into_iter().flatten().collect();
-    for answer in &answers {
-        let Answer { node, timeline, wal } = answer;
-        steps.note(format!("{node}: received or replayed up to {wal} on timeline {timeline}, by its own word"));
+    let answers = join_all(to_ask.iter().map(|node| ask_position(lab, node))).await;
+    let answers: Vec<Answer> = answers.into_iter().flatten().collect();
+    for Answer { node, timeline, wal } in &answers {
+        op.steps.note(format!("{node}: received or replayed up to {wal} on timeline {timeline}, by its own word"));
     }
     Ok(Happened::StandbysPolled(answers))
 }
 
 /// Waits until the standbys have all that the old primary sent; gives those that answer.
-async fn wait_for_streams<R: Nodes>(lab: &Context<R>, standbys: &[NodeName]) -> Vec<NodeName> {
+async fn wait_for_streams(lab: &Context<impl Nodes>, standbys: &[NodeName]) -> Vec<NodeName> {
     let ended = join_all(standbys.iter().map(|node| stream_end(lab, node))).await;
     standbys.iter().zip(ended).filter(|(_, answers)| *answers).map(|(node, _)| node.clone()).collect()
 }
 
 /// Waits until a standby's stream ends or stands still; false where it doesn't answer. A stream from another standby goes on: no wait.
-async fn stream_end<R: Nodes>(lab: &Context<R>, node: &NodeName) -> bool {
-    let upstream = lab.nodes().get(node).and_then(|h| h.upstream.clone());
-    if upstream.is_some_and(|u| lab.nodes().get(&u).is_some_and(|h| h.upstream.is_some())) {
+async fn stream_end(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
+    if lab.upstream_of(node).is_some_and(|upstream| lab.upstream_of(&upstream).is_some()) {
         return true;
     }
     let Ok(control) = lab.control(node) else { return false };
@@ -73,7 +63,7 @@ async fn stream_end<R: Nodes>(lab: &Context<R>, node: &NodeName) -> bool {
     }
 }
 
-async fn ask_position<R: Nodes>(lab: &Context<R>, node: &NodeName) -> Option<Answer> {
+async fn ask_position(lab: &Context<impl Nodes>, node: &NodeName) -> Option<Answer> {
     let control = lab.control(node).ok()?;
     let sample = timeout(ANSWER_LIMIT, control.sample()).await.ok()?.ok()?;
     Some(Answer { node: node.clone(), timeline: sample.timeline, wal: sample.wal })

@@ -8,12 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::drive::{Context, Done, Failure, Steps};
-use crate::model::NodeName;
+use crate::drive::{Context, Done, Failure, Operation};
+use crate::model::commands::Sql;
 use crate::model::lab::messages::{Happened, Msg};
 use crate::model::nodes::sql_result::{SqlResult, Standing};
+use crate::model::{NodeName, locked};
 use crate::pg::console::{Answer, Console, Limits, Rights, Said};
 use crate::runtime::Nodes;
 
@@ -23,59 +25,44 @@ const KEPT: Duration = Duration::from_mins(10);
 /// The kept sessions.
 #[derive(Debug, Default)]
 pub struct Consoles {
-    open: BTreeMap<NodeName, Line>,
+    open: BTreeMap<NodeName, mpsc::Sender<Request>>,
     end: CancellationToken,
 }
 
-type Line = mpsc::Sender<Asked>;
+/// A statement, and where its answer goes.
+type Request = (String, oneshot::Sender<Result<Answer, Failure>>);
 
-#[derive(Debug)]
-struct Asked {
-    text: String,
-    tell: oneshot::Sender<Result<Answer, Failure>>,
-}
-
-/// A statement, and where it runs.
-#[derive(Clone, Copy, Debug)]
-pub struct Ask<'a> {
-    pub node: &'a NodeName,
-    pub session: Option<&'a NodeName>,
-    /// Whether the session isn't there yet, and is opened now.
-    pub opens: bool,
-    pub text: &'a str,
-    pub lesson: bool,
-}
-
-pub async fn sql<R: Nodes>(lab: &Arc<Context<R>>, ask: Ask<'_>, steps: &mut Steps) -> Done {
-    steps.sql(ask.node, ask.text);
-    let rights = if ask.lesson { Rights::Lesson(&lab.passwords.lesson) } else { Rights::Owner };
-    let result = match ask.session {
-        None => result_of(lab.control(ask.node)?.run_text(rights, ask.text, Limits::default()).await?),
-        Some(session) => in_session(lab, ask, session, rights).await?,
+/// `opens`: the session isn't there yet, and is opened now. `lesson`: with a lesson's rights.
+pub async fn run(op: &Operation<impl Nodes>, sql: &Sql, opens: bool, lesson: bool) -> Done {
+    let (lab, Sql { node, session, text }) = (&op.lab, sql);
+    op.steps.sql(node, text);
+    let result = match session {
+        None => result_of(lab.control(node)?.run_text(lab.rights(lesson), text, Limits::default()).await?),
+        Some(session) => in_session(lab, sql, session, opens.then(|| lab.rights(lesson))).await?,
     };
-    lab.look(ask.node).await;
+    lab.look(node).await;
     Ok(Happened::Sql(result))
 }
 
+/// `opening`: the rights of a session that is opened now.
 async fn in_session<R: Nodes>(
     lab: &Arc<Context<R>>,
-    ask: Ask<'_>,
+    sql: &Sql,
     session: &NodeName,
-    rights: Rights<'_>,
+    opening: Option<Rights<'_>>,
 ) -> Result<SqlResult, Failure> {
-    let (there, end) = {
-        let consoles = lab.consoles();
-        (consoles.open.get(session).filter(|_| !ask.opens).cloned(), consoles.end.clone())
+    let (kept, end) = {
+        let consoles = locked(&lab.consoles);
+        (consoles.open.get(session).cloned(), consoles.end.clone())
     };
-    let (tell, answer) = oneshot::channel();
-    let asked = Asked { text: ask.text.to_owned(), tell };
     let work = async {
-        let line = match there {
-            Some(line) => line,
-            None if ask.opens => open(lab, ask, session, rights).await?,
-            None => return Ok(None),
+        let line = match (opening, kept) {
+            (Some(rights), _) => open(lab, &sql.node, session, rights).await?,
+            (None, Some(line)) => line,
+            (None, None) => return Ok(None),
         };
-        drop(line.send(asked).await);
+        let (reply, answer) = oneshot::channel();
+        drop(line.send((sql.text.clone(), reply)).await);
         answer.await.ok().transpose()
     };
     let answer = tokio::select! {
@@ -95,23 +82,19 @@ async fn in_session<R: Nodes>(
 /// Opens a session. Its own task also hears what the server says while nothing runs.
 async fn open<R: Nodes>(
     lab: &Arc<Context<R>>,
-    ask: Ask<'_>,
+    node: &NodeName,
     session: &NodeName,
     rights: Rights<'_>,
-) -> Result<Line, Failure> {
-    let control = lab.control(ask.node)?;
-    let opened = tokio::time::timeout(Limits::default().time, control.console(rights, KEPT)).await;
-    let console = opened.map_err(|_| Failure(format!("{} lets nobody in", ask.node)))??;
-    let (line, asked) = mpsc::channel(1);
-    let end = {
-        let mut consoles = lab.consoles();
-        consoles.open.insert(session.clone(), line.clone());
-        consoles.end.clone()
-    };
-    let (lab, session) = (Arc::clone(lab), session.clone());
+) -> Result<mpsc::Sender<Request>, Failure> {
+    let opened = timeout(Limits::default().time, lab.control(node)?.console(rights, KEPT)).await;
+    let console = opened.map_err(|_| Failure(format!("{node} lets nobody in")))??;
+    let (line, requests) = mpsc::channel(1);
+    let mut consoles = locked(&lab.consoles);
+    consoles.open.insert(session.clone(), line.clone());
+    let (lab, session, end) = (Arc::clone(lab), session.clone(), consoles.end.clone());
     tokio::spawn(async move {
         tokio::select! {
-            why = run_statements(console, asked) => if let Some(why) = why { lab.tell(Msg::SessionEnded(session, why)).await },
+            why = run_statements(console, requests) => if let Some(why) = why { lab.tell(Msg::SessionEnded(session, why)).await },
             () = end.cancelled() => {}
         }
     });
@@ -119,17 +102,17 @@ async fn open<R: Nodes>(
 }
 
 /// Runs a session's statements until it ends. If the server ended it while nothing ran: the server's last message, perhaps empty.
-async fn run_statements(mut console: Console, mut asked: mpsc::Receiver<Asked>) -> Option<String> {
+async fn run_statements(mut console: Console, mut requests: mpsc::Receiver<Request>) -> Option<String> {
     let limits = Limits { time: KEPT, ..Limits::default() };
     loop {
-        let Asked { text, tell } = tokio::select! {
-            asked = asked.recv() => asked?,
+        let (text, reply) = tokio::select! {
+            request = requests.recv() => request?,
             said = console.ended() => return Some(said.unwrap_or_default()),
         };
         let answer = console.run(&text, limits).await;
         let over = answer.as_ref().map_or(true, |a| a.unfinished);
         // The caller may have gone.
-        drop(tell.send(answer.map_err(Failure::from)));
+        drop(reply.send(answer.map_err(Failure::from)));
         if over {
             return None;
         }
@@ -138,8 +121,7 @@ async fn run_statements(mut console: Console, mut asked: mpsc::Receiver<Asked>) 
 
 /// Closes all sessions; the callers of running statements learn that. A commit that waits on its server goes on waiting there.
 pub fn close_all<R: Nodes>(lab: &Context<R>) {
-    let old = std::mem::take(&mut *lab.consoles());
-    old.end.cancel();
+    std::mem::take(&mut *locked(&lab.consoles)).end.cancel();
 }
 
 pub fn result_of(answer: Answer) -> SqlResult {

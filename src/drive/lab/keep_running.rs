@@ -6,27 +6,35 @@ use std::{fs, io};
 
 use crate::drive::compare::cleanup;
 use crate::drive::member::standby;
-use crate::drive::{Context, Failure, Handle, subscriptions};
+use crate::drive::{Context, Failure};
 use crate::model::NodeName;
-use crate::pg::conf::Upstream;
-use crate::pg::sql;
-use crate::runtime::Runtime;
+use crate::model::primaries::subscriptions::PlacedSubscription;
+use crate::pg::conf::{self, Upstream};
+use crate::pg::sql::{self, CONTROL_ROLE, DATABASE};
+use crate::runtime::{Nodes, Runtime};
 
 /// Ends everything of the lab but its servers. Gives the lines that say how to connect and how to remove them. The password file goes to `folder`.
 pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, folder: &Path) -> Result<Vec<String>, Failure> {
     lab.stop_writers().await;
-    let nodes: Vec<(NodeName, Handle)> = lab.nodes().iter().map(|(n, h)| (n.clone(), h.clone())).collect();
+    let nodes = lab.nodes().clone();
     let mut lines = Vec::new();
     for (name, handle) in &nodes {
         if let Some(upstream) = &handle.upstream
-            && let Err(Failure(why)) = repoint(lab, name, upstream).await
+            && let Err(why) = repoint(lab, name, upstream).await
         {
             lines.push(format!("{name} could not be repointed to {upstream} and will not stream: {why}"));
         }
     }
-    lines.extend(subscriptions::straighten(lab).await);
+    for subscription in lab.subscriptions.all() {
+        if let Err(why) = repoint_subscription(lab, &subscription).await {
+            let PlacedSubscription { publisher, subscriber, .. } = subscription;
+            lines.push(format!(
+                "{subscriber} could not be told where {publisher} is, and gets nothing more of it: {why}"
+            ));
+        }
+    }
     lab.end.cancel();
-    if let Err(Failure(why)) = cleanup::undo(lab).await {
+    if let Err(why) = cleanup::undo(lab).await {
         lines.push(format!("what `compare` had changed could not be undone: {why}"));
     }
     let passfile = write_passfile(lab, folder)?;
@@ -34,12 +42,12 @@ pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, folder: &Path) -> R
     for (name, handle) in &nodes {
         let role = handle.upstream.as_ref().map_or("follows nobody".to_owned(), |up| format!("follows {up}"));
         if let Some(command) = lab.runtime.console(name) {
-            lines.push(format!("  {command} {}   # {name}, {role}", sql::DATABASE));
+            lines.push(format!("  {command} {DATABASE}   # {name}, {role}"));
         } else if let Ok(address) = lab.runtime.control_address(name).await {
-            let (host, port, user) = (address.ip(), address.port(), sql::CONTROL_ROLE);
-            let file = passfile.display();
-            let database = sql::DATABASE;
-            lines.push(format!("  PGPASSFILE={file} psql -h {host} -p {port} -U {user} {database}   # {name}, {role}"));
+            let (host, port, file) = (address.ip(), address.port(), passfile.display());
+            lines.push(format!(
+                "  PGPASSFILE={file} psql -h {host} -p {port} -U {CONTROL_ROLE} {DATABASE}   # {name}, {role}"
+            ));
         }
     }
     lines.push(format!("remove it with: replab clean {}", lab.id));
@@ -47,18 +55,25 @@ pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, folder: &Path) -> R
     Ok(lines)
 }
 
-async fn repoint<R: Runtime>(lab: &Arc<Context<R>>, name: &NodeName, upstream: &NodeName) -> Result<(), Failure> {
+async fn repoint(lab: &Context<impl Nodes>, name: &NodeName, upstream: &NodeName) -> Result<(), Failure> {
     let (host, port) = lab.runtime.direct_address(upstream).await?;
     standby::point(lab, name, &Upstream::with_slot(host, port, name)).await.map(drop)
 }
 
+async fn repoint_subscription(lab: &Context<impl Nodes>, subscription: &PlacedSubscription) -> Result<(), Failure> {
+    let PlacedSubscription { plan, publisher, subscriber } = subscription;
+    let (host, port) = lab.runtime.direct_address(publisher).await?;
+    let conninfo = conf::subscription_conninfo(&Upstream { host, port, slot: None }, &lab.passfile(subscriber));
+    Ok(lab.control(subscriber)?.execute(&sql::move_subscription(&plan.name(), &conninfo)).await?)
+}
+
 /// Writes the control role's password to a file that only its owner can read (manual 34.16).
-fn write_passfile<R: Runtime>(lab: &Context<R>, folder: &Path) -> io::Result<PathBuf> {
+fn write_passfile(lab: &Context<impl Nodes>, folder: &Path) -> io::Result<PathBuf> {
     use std::io::Write;
     use std::os::unix::fs::OpenOptionsExt;
     fs::create_dir_all(folder)?;
     let path = folder.join(format!("{}.pgpass", lab.id));
     let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-    writeln!(file, "127.0.0.1:*:*:{}:{}", sql::CONTROL_ROLE, lab.passwords.control.reveal())?;
+    writeln!(file, "127.0.0.1:*:*:{CONTROL_ROLE}:{}", lab.passwords.control.reveal())?;
     Ok(path)
 }

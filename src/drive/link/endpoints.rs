@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
-use crate::drive::link::{Link, Told, traffic};
+use crate::drive::link::{Conditions, Link, clients_to, current_address};
 use crate::drive::{Context, Failure};
-use crate::model::NodeName;
-use crate::model::network::links::{End, Traffic};
+use crate::model::network::links::Traffic;
 use crate::model::nodes::topology::PlaceName;
-use crate::pg::conf::program_passfile;
+use crate::model::{NodeName, locked};
+use crate::pg::conf;
 use crate::relay::{Dialled, Door};
 use crate::runtime::Nodes;
 
@@ -32,23 +32,6 @@ impl Endpoint {
     fn is_for_programs(&self) -> bool {
         !matches!(self, Self::From(..))
     }
-
-    /// Starts its relay, at `at` if possible. On a machine with only one loopback address any port of that one must do.
-    fn open(&self, at: Option<SocketAddr>) -> Result<Link, Failure> {
-        let relay = |at: SocketAddr| {
-            let door = Door::at(at);
-            // Refuse connections while the server is down: a program that knows several servers then goes on to the next one.
-            Link::start(if self.is_for_programs() { door.shutting() } else { door })
-        };
-        at.and_then(|at| relay(at).ok()).map_or_else(|| relay((Ipv4Addr::LOCALHOST, 0).into()), Ok)
-    }
-}
-
-/// A free loopback address with the port of the primary's endpoint: some drivers take a list of hosts, but not of ports.
-fn free_address(endpoints: &Endpoints) -> Option<SocketAddr> {
-    let port = endpoints.get(&Endpoint::Primary)?.link.address().port();
-    let is_free = |at: &SocketAddr| endpoints.values().all(|lead| lead.link.address() != *at);
-    (2..=254).map(|last| SocketAddr::from((Ipv4Addr::new(127, 0, 0, last), port))).find(is_free)
 }
 
 /// The nodes that have these roles now.
@@ -60,27 +43,53 @@ pub struct Parts {
     pub standby: Option<NodeName>,
 }
 
+/// An endpoint's relay, and the node that it leads to now.
 #[derive(Debug)]
-pub(crate) struct Lead {
+pub(super) struct Route {
     link: Link,
     to: Option<NodeName>,
 }
 
-pub(crate) type Endpoints = BTreeMap<Endpoint, Lead>;
+impl Route {
+    fn apply(&self, endpoint: &Endpoint, conditions: &Conditions) {
+        let Some(node) = &self.to else { return };
+        if let Endpoint::From(place, _) = endpoint {
+            self.link.apply(&clients_to(node), &conditions.with_clients_at(place, node));
+        } else {
+            self.link.apply(&clients_to(node), conditions);
+        }
+    }
+}
+
+pub(super) type Endpoints = BTreeMap<Endpoint, Route>;
+
+/// Starts a relay for programs, at `at` if possible. On a machine with only one loopback address any port of that one must do.
+fn start_relay(at: Option<SocketAddr>) -> Result<Link, Failure> {
+    // Refuse connections while the server is down: a program that knows several servers then goes on to the next one.
+    let relay = |at: SocketAddr| Link::start(Door::at(at).shutting());
+    at.and_then(|at| relay(at).ok()).map_or_else(|| relay((Ipv4Addr::LOCALHOST, 0).into()), Ok)
+}
+
+/// A free loopback address with the port of the primary's endpoint: some drivers take a list of hosts, but not of ports.
+fn free_address(endpoints: &Endpoints) -> Option<SocketAddr> {
+    let port = endpoints.get(&Endpoint::Primary)?.link.relay.address().port();
+    let is_free = |at: &SocketAddr| endpoints.values().all(|route| route.link.relay.address() != *at);
+    (2..=254).map(|last| SocketAddr::from((Ipv4Addr::new(127, 0, 0, last), port))).find(is_free)
+}
 
 impl<R: Nodes> Context<R> {
     /// The text of a password file for other programs than the lab's.
     pub fn program_passfile(&self) -> String {
-        program_passfile(&self.passwords.lesson)
+        conf::program_passfile(&self.passwords.lesson)
     }
 
     fn endpoints(&self) -> MutexGuard<'_, Endpoints> {
-        self.endpoints.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.network.endpoints)
     }
 
     /// All addresses for programs; missing relays are made.
     pub async fn addresses(&self, parts: &Parts) -> Result<Vec<(Endpoint, SocketAddr)>, Failure> {
-        let nodes: Vec<NodeName> = self.nodes().keys().cloned().collect();
+        let nodes = self.node_names();
         self.endpoints().retain(|endpoint, _| match endpoint {
             Endpoint::Primary | Endpoint::Standby => true,
             Endpoint::Node(name) | Endpoint::From(_, name) => nodes.contains(name),
@@ -89,103 +98,77 @@ impl<R: Nodes> Context<R> {
         for endpoint in wanted {
             let free = free_address(&self.endpoints());
             if let Entry::Vacant(place) = self.endpoints().entry(endpoint) {
-                let link = place.key().open(free)?;
-                place.insert(Lead { link, to: None });
+                place.insert(Route { link: start_relay(free)?, to: None });
             }
         }
         self.lead(parts).await;
         let all = self.endpoints();
         let for_programs = all.iter().filter(|(endpoint, _)| endpoint.is_for_programs());
-        Ok(for_programs.map(|(endpoint, lead)| (endpoint.clone(), lead.link.address())).collect())
+        Ok(for_programs.map(|(endpoint, route)| (endpoint.clone(), route.link.relay.address())).collect())
     }
 
     /// The address of a node for readers at a place.
     pub(crate) async fn address_from(&self, place: &PlaceName, node: &NodeName) -> Result<SocketAddr, Failure> {
         let endpoint = Endpoint::From(place.clone(), node.clone());
-        if let Some(lead) = self.endpoints().get(&endpoint) {
-            return Ok(lead.link.address());
+        if let Some(route) = self.endpoints().get(&endpoint) {
+            return Ok(route.link.relay.address());
         }
-        let link = endpoint.open(None)?;
-        link.dial(self.runtime.peer_address(node).await?);
-        let lead = Lead { link, to: Some(node.clone()) };
-        let address = lead.link.address();
-        lead.obey(&endpoint, &self.told().clone());
-        self.endpoints().insert(endpoint, lead);
+        let route = Route { link: Link::local()?, to: Some(node.clone()) };
+        route.link.dial(self.runtime.peer_address(node).await?);
+        route.apply(&endpoint, &self.conditions());
+        let address = route.link.relay.address();
+        self.endpoints().insert(endpoint, route);
         Ok(address)
     }
 
-    pub(crate) fn traffic_of_programs(&self) -> Vec<Traffic> {
-        let all = self.endpoints();
-        let used = all.iter().filter(|(endpoint, lead)| endpoint.is_for_programs() && lead.link.reading().opened > 0);
-        let traffic = |(_, lead): (&Endpoint, &Lead)| {
-            let pair = (End::Client, End::Node(lead.to.clone()?));
-            Some(Traffic { programs: true, ..traffic(&pair, &lead.link) })
+    pub(super) fn traffic_of_programs(&self) -> Vec<Traffic> {
+        let is_used = |(endpoint, route): &(&Endpoint, &Route)| {
+            endpoint.is_for_programs() && route.link.relay.reading().opened > 0
         };
-        used.filter_map(traffic).collect()
+        let traffic =
+            |route: &Route| Some(Traffic { programs: true, ..route.link.traffic(clients_to(route.to.as_ref()?)) });
+        self.endpoints().iter().filter(is_used).filter_map(|(_, route)| traffic(route)).collect()
     }
 
     /// Points each address to the node that has its role now, with the faults of the link to that node.
     pub async fn lead(&self, parts: &Parts) {
-        let _in_turn = self.dialling.lock().await;
-        let nodes: Vec<NodeName> = self.nodes().keys().cloned().collect();
-        let mut there = BTreeMap::new();
-        for node in nodes {
-            let address = match self.runtime.peer_address(&node).await {
-                Ok(address) => address,
-                // The engine doesn't answer, so nothing is known of this node. It may still run: its addresses stay as they are.
-                Err(_) if self.runtime.is_up(&node).await.is_err() => continue,
-                // A node that is down is dialled when it starts.
-                Err(_) => Dialled::Nowhere,
-            };
-            there.insert(node, address);
+        let _in_turn = self.network.dialling.lock().await;
+        let mut addresses = BTreeMap::new();
+        for node in self.node_names() {
+            addresses.extend(current_address(self, &node).await.map(|address| (node, address)));
         }
         let mut all = self.endpoints();
-        let told = self.told().clone();
-        for (endpoint, lead) in all.iter_mut() {
+        let conditions = self.conditions().clone();
+        for (endpoint, route) in all.iter_mut() {
             let to = match endpoint {
                 Endpoint::Primary => parts.primary.clone(),
                 Endpoint::Standby => parts.standby.clone(),
                 Endpoint::Node(name) | Endpoint::From(_, name) => Some(name.clone()),
             };
-            let before = std::mem::replace(&mut lead.to, to);
-            if before.is_some() && before != lead.to {
+            let before = std::mem::replace(&mut route.to, to);
+            if before.is_some() && before != route.to {
                 // Connections to the old node would get the new one's faults.
-                lead.link.hang_up();
+                route.link.relay.hang_up();
             }
-            match lead.to.as_ref().map(|node| there.get(node).cloned()) {
-                Some(Some(address)) => lead.link.dial(address),
-                Some(None) => {}
-                None => lead.link.dial(Dialled::Nowhere),
+            if let Some(address) = route.to.as_ref().map_or(Some(&Dialled::Nowhere), |node| addresses.get(node)) {
+                route.link.dial(address.clone());
             }
-            lead.obey(endpoint, &told);
+            route.apply(endpoint, &conditions);
         }
     }
 
     /// Applies the current faults to all addresses.
-    pub(crate) fn harm_programs(&self) {
+    pub(super) fn apply_to_endpoints(&self) {
         let all = self.endpoints();
-        let told = self.told().clone();
-        all.iter().for_each(|(endpoint, lead)| lead.obey(endpoint, &told));
+        let conditions = self.conditions().clone();
+        all.iter().for_each(|(endpoint, route)| route.apply(endpoint, &conditions));
     }
 
-    /// Calls `act` with each relay that leads to this node.
-    pub(crate) fn for_programs(&self, node: &NodeName, act: impl Fn(&Link)) {
-        self.endpoints().values().filter(|lead| lead.to.as_ref() == Some(node)).for_each(|lead| act(&lead.link));
+    pub(super) fn for_endpoints_to(&self, node: &NodeName, act: impl Fn(&Link)) {
+        self.endpoints().values().filter(|route| route.to.as_ref() == Some(node)).for_each(|route| act(&route.link));
     }
 
-    /// Whether some address leads to this node.
-    pub(crate) fn has_programs_for(&self, node: &NodeName) -> bool {
-        self.endpoints().values().any(|lead| lead.to.as_ref() == Some(node))
-    }
-}
-
-impl Lead {
-    fn obey(&self, endpoint: &Endpoint, told: &Told) {
-        let Some(node) = &self.to else { return };
-        let pair = (End::Client, End::Node(node.clone()));
-        match endpoint {
-            Endpoint::From(place, _) => drop(self.link.obey(&pair, &told.with_clients_at(place, node))),
-            Endpoint::Primary | Endpoint::Standby | Endpoint::Node(_) => drop(self.link.obey(&pair, told)),
-        }
+    pub(super) fn has_endpoints_to(&self, node: &NodeName) -> bool {
+        self.endpoints().values().any(|route| route.to.as_ref() == Some(node))
     }
 }

@@ -11,11 +11,10 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use crate::drive::Context;
-use crate::drive::link::{self, Pair};
+use crate::drive::link::{Pair, firewall_hint};
 use crate::model::NodeName;
-use crate::model::lab::messages::Msg;
-use crate::model::nodes::sample::{Look, Observation};
-use crate::observe::every;
+use crate::model::nodes::sample::Look;
+use crate::observe::{every, tick};
 use crate::pg::sql;
 use crate::relay::Reading;
 use crate::runtime::Nodes;
@@ -25,11 +24,12 @@ const EVERY: Duration = Duration::from_millis(500);
 const DOUBT: Duration = Duration::from_secs(3);
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
-struct Way {
+/// What was last seen of a link.
+struct Seen {
     reading: Reading,
     /// Since then nothing has connected, and nothing has passed.
     since: Instant,
-    told: bool,
+    is_reported: bool,
 }
 
 /// Reports firewalls until the lab ends.
@@ -40,58 +40,48 @@ pub fn watch<R: Nodes>(lab: &Arc<Context<R>>) {
     }
     let lab = Arc::clone(lab);
     tokio::spawn(async move {
-        let mut clock = every(EVERY);
-        let mut ways = BTreeMap::new();
-        loop {
-            tokio::select! {
-                () = lab.end.cancelled() => return,
-                _ = clock.tick() => look(&lab, &mut ways).await,
-            }
+        let (mut clock, mut seen) = (every(EVERY), BTreeMap::new());
+        while tick(&mut clock, &lab.end).await {
+            look(&lab, &mut seen).await;
         }
     });
 }
 
-async fn look<R: Nodes>(lab: &Context<R>, ways: &mut BTreeMap<Pair, Way>) {
-    if lab.rising.load(Ordering::Relaxed) {
-        ways.clear();
+async fn look(lab: &Context<impl Nodes>, all: &mut BTreeMap<Pair, Seen>) {
+    if lab.cluster.is_starting.load(Ordering::Relaxed) {
+        all.clear();
         return;
     }
-    let links: Vec<(Pair, u16, Reading)> = {
-        let relays = lab.relays();
-        relays.iter().map(|(pair, link)| (pair.clone(), link.address().port(), link.reading())).collect()
-    };
-    ways.retain(|pair, _| links.iter().any(|(one, ..)| one == pair));
-    let (faults, now) = (lab.faults(), Instant::now());
-    for (pair, port, reading) in links {
-        let (Some(standby), Some(upstream)) = (pair.0.node().cloned(), pair.1.node().cloned()) else { continue };
-        let way = ways.entry(pair.clone()).or_insert(Way { reading, since: now, told: false });
-        let harmed = faults.lane(&pair.0, &pair.1).harms().chain(faults.lane(&pair.1, &pair.0).harms()).next();
-        if reading != way.reading || harmed.is_some() {
-            let came = way.told && reading.opened != way.reading.opened;
-            *way = Way { reading, since: now, told: way.told && !came };
+    let links: BTreeMap<Pair, (u16, Reading)> = lab
+        .links()
+        .iter()
+        .map(|(pair, link)| (pair.clone(), (link.relay.address().port(), link.relay.reading())))
+        .collect();
+    all.retain(|pair, _| links.contains_key(pair));
+    let (faults, now) = (lab.conditions().faults.clone(), Instant::now());
+    for (pair, (port, reading)) in links {
+        let (Some(standby), Some(upstream)) = (pair.0.node(), pair.1.node()) else { continue };
+        let seen = all.entry(pair.clone()).or_insert(Seen { reading, since: now, is_reported: false });
+        if reading != seen.reading || faults.touches(&pair.0, &pair.1) {
+            let came = seen.is_reported && reading.opened != seen.reading.opened;
+            *seen = Seen { reading, since: now, is_reported: seen.is_reported && !came };
             if came {
-                tell(lab, standby, None).await;
+                lab.observed(standby, Look::KeptAway(None)).await;
             }
-        } else if reading.open == 0 && !way.told && now.duration_since(way.since) >= DOUBT {
-            way.since = now;
+        } else if reading.open == 0 && !seen.is_reported && now.duration_since(seen.since) >= DOUBT {
+            seen.since = now;
             // A connection that came while the standby was asked, or while replab itself stood still, disproves a
             // firewall. So does an open one without traffic: it has reached this host, and its upstream may be frozen.
-            let connects = connects(lab, &standby, port).await;
-            let still = lab.relays().get(&pair).is_some_and(|link| link.reading() == reading);
-            way.told = connects && still;
-            if let Some(command) = lab.runtime.allow().filter(|_| way.told) {
-                let why = link::dropped(&standby, &upstream, command);
-                tell(lab, standby, Some(why)).await;
+            let connects = connects(lab, standby, port).await;
+            seen.is_reported = connects && lab.links().get(&pair).is_some_and(|link| link.relay.reading() == reading);
+            if let Some(command) = lab.runtime.allow().filter(|_| seen.is_reported) {
+                lab.observed(standby, Look::KeptAway(Some(firewall_hint(standby, upstream, command)))).await;
             }
         }
     }
 }
 
-async fn connects<R: Nodes>(lab: &Context<R>, standby: &NodeName, port: u16) -> bool {
+async fn connects(lab: &Context<impl Nodes>, standby: &NodeName, port: u16) -> bool {
     let Ok(control) = lab.control(standby) else { return false };
-    timeout(ANSWER_LIMIT, control.has_row(&sql::connecting_to(port))).await.is_ok_and(|asked| asked.unwrap_or(false))
-}
-
-async fn tell<R: Nodes>(lab: &Context<R>, standby: NodeName, why: Option<String>) {
-    lab.tell(Msg::Observed(Observation::Node(standby, Look::KeptAway(why)))).await;
+    matches!(timeout(ANSWER_LIMIT, control.has_row(&sql::connecting_to(port))).await, Ok(Ok(true)))
 }

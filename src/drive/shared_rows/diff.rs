@@ -4,19 +4,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::try_join;
 use tokio::time::{Instant, sleep};
 
-use crate::drive::shared_rows;
-use crate::drive::shared_rows::tables::{self, Rows, Side};
-use crate::drive::{Context, Failure, Steps};
+use crate::drive::shared_rows::SHOWN;
+use crate::drive::shared_rows::markers::{self, DRAIN_LIMIT, Readings};
+use crate::drive::shared_rows::tables::{self, Session, ask_both};
+use crate::drive::{Context, Done, Failure, Operation};
+use crate::model::lab::messages::Happened;
 use crate::model::primaries::shared_rows::{DiffResult, OtherRowDifference, Pair};
 use crate::pg::sql::fingerprints::{self, Fingerprint, Slice};
+use crate::pg::sql::rows::Texts;
 use crate::runtime::Nodes;
 
 /// The search ends after so many rows that differ; the result then says "at least".
-const MOST: usize = 10_000;
-const SHOWN: usize = 20;
+const MOST: u64 = 10_000;
 /// How long a part is read again while its rows keep changing.
 const AGAIN: Duration = Duration::from_secs(5);
 /// How long all parts that differ are read, together.
@@ -31,91 +32,121 @@ const SLICE: u64 = 10_000;
 type Part = BTreeMap<i64, BTreeMap<i64, i64>>;
 /// The number of rows and the sum of their hashes, for each part.
 type Sums = BTreeMap<usize, (u64, String)>;
-/// The hash of a key, and the rows that each side has under it.
-type Odd = (i64, [Option<BTreeMap<i64, i64>>; 2]);
 
-pub(crate) struct Compared<'a> {
-    pub(crate) sides: [Side<'a>; 2],
-    pub(crate) print: Fingerprint,
-    pub(crate) bounds: Vec<String>,
+/// A comparison, with all that `resolve` needs to repair the table.
+pub struct Compared<'a> {
+    pub sides: [Session<'a>; 2],
+    pub print: Fingerprint,
+    pub bounds: Vec<String>,
     /// The hashes of the keys that differ, by part.
-    pub(crate) odd: Vec<(usize, Vec<i64>)>,
-    pub(crate) found: DiffResult,
+    pub odd: Vec<(usize, Vec<i64>)>,
+    pub found: DiffResult,
 }
 
 /// Compares a table once all writes under way have arrived.
-pub async fn table<R: Nodes>(
-    lab: &Context<R>,
-    pair: &Pair,
-    table: &str,
-    steps: &mut Steps,
-) -> Result<DiffResult, Failure> {
-    let Compared { sides: [mut a, mut b], print, bounds, odd, found, .. } = compared(lab, pair, table, steps).await?;
-    let strange = texts(&mut a, &mut b, (&print, &bounds), &odd).await?;
-    Ok(DiffResult { strange, ..found })
+pub async fn table(op: &Operation<impl Nodes>, pair: &Pair, table: &str) -> Done {
+    let mut compared = compare(op, pair, table).await?;
+    let strange = compared.first_differences().await?;
+    Ok(Happened::Diffed(DiffResult { strange, ..compared.found }))
 }
 
-/// The same, with all that `resolve` needs to repair the table.
-pub(crate) async fn compared<'a, R: Nodes>(
-    lab: &Context<R>,
-    pair: &'a Pair,
-    table: &str,
-    steps: &mut Steps,
-) -> Result<Compared<'a>, Failure> {
-    let ([mut a, mut b], shared) = tables::open(lab, &pair.nodes, table).await?;
-    let key = a.ask(&fingerprints::key_of(&shared.name)).await?;
+pub async fn compare<'a>(op: &Operation<impl Nodes>, pair: &'a Pair, table: &str) -> Result<Compared<'a>, Failure> {
+    let lab = &op.lab;
+    let (mut sides, shared) = tables::open(lab, &pair.nodes, table).await?;
+    let key = sides[0].ask(&fingerprints::key_of(&shared.name)).await?;
     let print = Fingerprint::new(&shared.name, &shared.columns, &key);
-    let bounds: Vec<String> =
-        a.ask(&print.bounds()).await?.into_iter().filter_map(|row| row.into_iter().next()?).collect();
-    for side in [&a, &b] {
-        steps.sql(side.name, print.parts(&bounds, &(0..bounds.len() + 1)));
+    let bounds = sides[0].ask(&print.bounds()).await?;
+    let bounds: Vec<String> = bounds.into_iter().filter_map(|row| row.into_iter().next()?).collect();
+    for node in &pair.nodes {
+        op.steps.sql(node, print.parts(&bounds, &(0..bounds.len() + 1)));
     }
-    if let Some(drained) = drain(&a, &b).await {
-        let found = DiffResult { drained, ..DiffResult::default() };
-        return Ok(Compared { sides: [a, b], print, bounds, odd: Vec::new(), found });
+    let found = DiffResult { drained: drain(lab, &sides).await, ..DiffResult::default() };
+    let mut compared = Compared { sides, print, bounds, odd: Vec::new(), found };
+    if compared.found.drained == [true; 2] {
+        compared.compare_parts(lab).await?;
     }
-    let (mut here, mut there) = (Sums::new(), Sums::new());
-    let at_once = if lab.is_written_to() { STRETCH } else { usize::MAX };
-    let mut took = Duration::ZERO;
-    for parts in print.stretches(&bounds, at_once) {
-        sleep(took * REST).await;
-        let (began, text) = (Instant::now(), print.parts(&bounds, &parts));
-        let (mine, theirs) = try_join(a.ask(&text), b.ask(&text)).await?;
-        here.extend(sums(&mine));
-        there.extend(sums(&theirs));
-        took = if at_once == STRETCH { began.elapsed() } else { Duration::ZERO };
-    }
-    let numbers: BTreeSet<usize> = here.keys().chain(there.keys()).copied().collect();
-    let suspects: Vec<usize> = numbers.into_iter().filter(|n| here.get(n) != there.get(n)).collect();
-    let alike = here.iter().filter(|(n, _)| !suspects.contains(n)).map(|(_, (count, _))| *count).sum();
-    let mut found = DiffResult { drained: [true; 2], alike, ..DiffResult::default() };
-    let (began, mut odd) = (Instant::now(), Vec::new());
-    let rows = |of: &Sums, part| of.get(&part).map_or(0, |(count, _)| *count);
-    let slices = suspects.into_iter().flat_map(|part| {
-        let count = rows(&here, part).max(rows(&there, part)) / SLICE + 1;
-        (0..count).map(move |number| (part, Slice { number, count }))
-    });
-    for (part, slice) in slices {
-        if found.differing >= MOST as u64 || began.elapsed() > IN_ALL {
-            found.more = true;
-            break;
+    Ok(compared)
+}
+
+impl Compared<'_> {
+    async fn compare_parts(&mut self, lab: &Context<impl Nodes>) -> Result<(), Failure> {
+        let (mut here, mut there) = (Sums::new(), Sums::new());
+        let at_once = if lab.is_written_to() { STRETCH } else { usize::MAX };
+        let mut took = Duration::ZERO;
+        for parts in self.print.stretches(&self.bounds, at_once) {
+            sleep(took * REST).await;
+            let began = Instant::now();
+            let [mine, theirs] = ask_both(&mut self.sides, &self.print.parts(&self.bounds, &parts)).await?;
+            here.extend(sums(&mine));
+            there.extend(sums(&theirs));
+            took = if at_once == STRETCH { began.elapsed() } else { Duration::ZERO };
         }
-        let (same, differ, moving) = compare_rows(&mut a, &mut b, &print.rows(&bounds, part, slice)).await?;
-        (found.alike, found.differing, found.moving) =
-            (found.alike + same, found.differing + differ.len() as u64, found.moving + moving);
-        odd.push((part, differ.into_iter().map(|(key, _)| key).collect()));
+        let parts: BTreeSet<usize> = here.keys().chain(there.keys()).copied().collect();
+        let (equal, suspects): (Vec<usize>, Vec<usize>) = parts.iter().partition(|n| here.get(n) == there.get(n));
+        let rows = |of: &Sums, part| of.get(&part).map_or(0, |(count, _)| *count);
+        self.found.alike = equal.into_iter().map(|part| rows(&here, part)).sum();
+        let began = Instant::now();
+        for part in suspects {
+            let count = rows(&here, part).max(rows(&there, part)) / SLICE + 1;
+            for number in 0..count {
+                if self.found.differing >= MOST || began.elapsed() > IN_ALL {
+                    self.found.more = true;
+                    return Ok(());
+                }
+                self.compare_rows(lab, part, Slice { number, count }).await?;
+            }
+        }
+        Ok(())
     }
-    Ok(Compared { sides: [a, b], print, bounds, odd, found })
+
+    /// Reads a slice of a part until each of its rows is known to be equal or not.
+    async fn compare_rows(&mut self, lab: &Context<impl Nodes>, part: usize, slice: Slice) -> Result<(), Failure> {
+        let text = self.print.rows(&self.bounds, part, slice);
+        let mut readings = Readings::within(AGAIN);
+        loop {
+            let [mut here, mut there] = ask_both(&mut self.sides, &text).await?.map(hashes);
+            let keys: BTreeSet<i64> = here.keys().chain(there.keys()).copied().collect();
+            let mut rows: Vec<_> = keys.into_iter().map(|key| (key, here.remove(&key), there.remove(&key))).collect();
+            let alike = rows.extract_if(.., |(_, mine, theirs)| mine == theirs).count() as u64;
+            let moving = readings.keep_differing(&mut rows, Clone::clone);
+            if readings.are_over(moving) || drain(lab, &self.sides).await != [true; 2] {
+                self.found.alike += alike;
+                self.found.differing += rows.len() as u64;
+                self.found.moving += moving;
+                if !rows.is_empty() {
+                    self.odd.push((part, rows.into_iter().map(|(key, ..)| key).collect()));
+                }
+                return Ok(());
+            }
+        }
+    }
+
+    /// The texts of the first rows that differ.
+    async fn first_differences(&mut self) -> Result<Vec<OtherRowDifference>, Failure> {
+        let mut all = Vec::new();
+        for (part, keys) in &self.odd {
+            let keys = &keys[..keys.len().min(SHOWN - all.len())];
+            let both = ask_both(&mut self.sides, &self.print.texts(&self.bounds, *part, keys)).await?;
+            for key in keys {
+                let sides = both.each_ref().map(|rows| key_and_row(rows, *key));
+                let key = sides.iter().flatten().map(|(key, _)| key.clone()).next().unwrap_or_default();
+                all.push(OtherRowDifference { key, sides: sides.map(|side| side.map(|(_, row)| row)) });
+            }
+            if all.len() >= SHOWN {
+                break;
+            }
+        }
+        Ok(all)
+    }
 }
 
-/// None once the writes of each side have reached the other; else which of the two directions worked.
-async fn drain(a: &Side<'_>, b: &Side<'_>) -> Option<[bool; 2]> {
-    let there = shared_rows::arrive((a.name, &a.control), &b.control, shared_rows::DRAIN_LIMIT).await.is_ok();
-    let back = shared_rows::arrive((b.name, &b.control), &a.control, shared_rows::DRAIN_LIMIT).await.is_ok();
-    (!(there && back)).then_some([there, back])
+/// For each side, whether its writes have reached the other.
+async fn drain(lab: &Context<impl Nodes>, [a, b]: &[Session<'_>; 2]) -> [bool; 2] {
+    let there = markers::drain(lab, a.name, b.name, DRAIN_LIMIT).await.is_ok();
+    [there, markers::drain(lab, b.name, a.name, DRAIN_LIMIT).await.is_ok()]
 }
 
-fn sums(rows: &Rows) -> Sums {
+fn sums(rows: &Texts) -> Sums {
     let part = |row: &Vec<Option<String>>| {
         let [Some(part), Some(count), Some(sum)] = row.as_slice() else { return None };
         Some((part.parse().ok()?, (count.parse().ok()?, sum.clone())))
@@ -123,7 +154,7 @@ fn sums(rows: &Rows) -> Sums {
     rows.iter().filter_map(part).collect()
 }
 
-fn part(rows: &Rows) -> Part {
+fn hashes(rows: Texts) -> Part {
     let mut all = Part::new();
     for row in rows {
         let numbers: Vec<i64> = row.iter().flatten().filter_map(|number| number.parse().ok()).collect();
@@ -134,51 +165,10 @@ fn part(rows: &Rows) -> Part {
     all
 }
 
-/// Reads a part until each of its rows is known to be equal or not. A row differs only if both sides still have what they had before the
-/// last marker went both ways. Gives the number of equal rows, the rows that differ, and the number of rows that change too often to tell.
-async fn compare_rows(a: &mut Side<'_>, b: &mut Side<'_>, text: &str) -> Result<(u64, Vec<Odd>, u64), Failure> {
-    let (began, mut seen) = (Instant::now(), BTreeSet::new());
-    loop {
-        let (here, there) = try_join(a.ask(text), b.ask(text)).await?;
-        let (mut here, mut there) = (part(&here), part(&there));
-        let keys: BTreeSet<i64> = here.keys().chain(there.keys()).copied().collect();
-        let all = keys.len();
-        let sides = keys.into_iter().map(|key| (key, [here.remove(&key), there.remove(&key)]));
-        let odd: Vec<Odd> = sides.filter(|(_, [mine, theirs])| mine != theirs).collect();
-        let alike = (all - odd.len()) as u64;
-        let (known, moving): (Vec<Odd>, Vec<Odd>) = odd.into_iter().partition(|row| seen.contains(row));
-        if moving.is_empty() || began.elapsed() > AGAIN || drain(a, b).await.is_some() {
-            return Ok((alike, known, moving.len() as u64));
-        }
-        seen = known.into_iter().chain(moving).collect();
-    }
-}
-
-async fn texts(
-    a: &mut Side<'_>,
-    b: &mut Side<'_>,
-    (print, bounds): (&Fingerprint, &[String]),
-    odd: &[(usize, Vec<i64>)],
-) -> Result<Vec<OtherRowDifference>, Failure> {
-    let mut all: Vec<OtherRowDifference> = Vec::new();
-    for (part, keys) in odd.iter().filter(|(_, keys)| !keys.is_empty()) {
-        let keys: Vec<i64> = keys.iter().copied().take(SHOWN - all.len()).collect();
-        let text = print.texts(bounds, *part, &keys);
-        let (here, there) = try_join(a.ask(&text), b.ask(&text)).await?;
-        for key in keys {
-            let of = |rows: &Rows| {
-                let row = rows.iter().find(|row| row[0].as_deref() == Some(&key.to_string()))?;
-                let times = row[3].as_deref().filter(|times| *times != "1");
-                let times = times.map_or(String::new(), |times| format!(", {times} times"));
-                Some((row[1].clone()?, row[2].clone()? + &times))
-            };
-            let (mine, theirs) = (of(&here), of(&there));
-            let name = mine.iter().chain(&theirs).map(|(name, _)| name.clone()).next().unwrap_or_default();
-            all.push(OtherRowDifference { key: name, sides: [mine, theirs].map(|side| side.map(|(_, row)| row)) });
-        }
-        if all.len() >= SHOWN {
-            break;
-        }
-    }
-    Ok(all)
+/// The texts of the key with this hash and of its row.
+fn key_and_row(rows: &Texts, hash: i64) -> Option<(String, String)> {
+    let row = rows.iter().find(|row| row[0] == Some(hash.to_string()))?;
+    let times = row[3].as_deref().filter(|times| *times != "1");
+    let times = times.map_or(String::new(), |times| format!(", {times} times"));
+    Some((row[1].clone()?, row[2].clone()? + &times))
 }

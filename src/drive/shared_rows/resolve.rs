@@ -2,21 +2,20 @@
 
 use crate::drive::shared_rows::diff::{self, Compared};
 use crate::drive::shared_rows::tables;
-use crate::drive::{Context, Done, Failure, Steps};
-use crate::model::lab::messages::Happened;
+use crate::drive::{Done, Failure, Operation};
 use crate::model::primaries::shared_rows::Pair;
 use crate::pg::sql::fingerprints::SESSION;
 use crate::pg::sql::shared_rows;
 use crate::runtime::Nodes;
 
 /// `keep`: the server whose rows stay, 0 or 1.
-pub async fn table<R: Nodes>(lab: &Context<R>, pair: &Pair, keep: usize, table: &str, steps: &mut Steps) -> Done {
-    let (_, shared) = tables::open(lab, &pair.nodes, table).await?;
+pub async fn table(op: &Operation<impl Nodes>, pair: &Pair, keep: usize, table: &str) -> Done {
+    let (_, shared) = tables::open(&op.lab, &pair.nodes, table).await?;
     if !shared.columns.has_key {
         let why = "it has no primary key, so nobody can tell which rows belong together";
         return Err(Failure(format!("{} can't be mended row by row: {why}", shared.name)));
     }
-    let Compared { mut sides, print, bounds, odd, found } = diff::compared(lab, pair, table, steps).await?;
+    let Compared { mut sides, print, bounds, odd, found } = diff::compare(op, pair, table).await?;
     if found.drained != [true; 2] {
         let [a, b] = &pair.nodes;
         return Err(Failure(format!(
@@ -26,7 +25,7 @@ pub async fn table<R: Nodes>(lab: &Context<R>, pair: &Pair, keep: usize, table: 
     }
     // Another row may have the same value in a unique column there: so all rows are deleted before any is inserted.
     let (mut gone, mut come) = (Vec::new(), Vec::new());
-    for (part, keys) in odd.iter().filter(|(_, keys)| !keys.is_empty()) {
+    for (part, keys) in &odd {
         let rows = shared.rows(print.with_keys(&bounds, *part, keys));
         let kept = sides[keep].take(&rows).await?;
         gone.push(rows.delete());
@@ -39,9 +38,9 @@ pub async fn table<R: Nodes>(lab: &Context<R>, pair: &Pair, keep: usize, table: 
         let text = if shared.is_lessons { shared_rows::as_lesson(&text) } else { text };
         // Keys are found by their text, so the session needs the same settings as during the comparison.
         let text = format!("{SESSION}; {text}");
-        let other = &sides[1 - keep];
-        steps.sql(other.name, shared_rows::alone(&text));
-        other.control.mend(&text).await?;
+        let other = &pair.nodes[1 - keep];
+        op.steps.sql(other, shared_rows::alone(&text));
+        op.lab.control(other)?.mend(&text).await?;
     }
-    Ok(Happened::Diffed(diff::table(lab, pair, table, steps).await?))
+    diff::table(op, pair, table).await
 }

@@ -33,6 +33,13 @@ pub struct IdRange {
     pub last: u64,
 }
 
+impl IdRange {
+    /// How many writes.
+    pub fn count(&self) -> u64 {
+        self.last - self.first + 1
+    }
+}
+
 /// Sets of write ids, per client.
 pub type Ids = BTreeMap<u32, Ranges>;
 

@@ -3,15 +3,13 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use tokio_postgres::SimpleQueryMessage;
-
 use crate::model::nodes::standby_settings::AT_LEAST;
 use crate::model::work::ledger::Ids;
 use crate::model::work::node_rows::NodeReading;
 use crate::model::{Lsn, safe_text};
 use crate::pg::conf::Setting;
 use crate::pg::control::sample::identify;
-use crate::pg::control::session::Session;
+use crate::pg::control::session::Identity;
 use crate::pg::control::{Control, ControlError};
 use crate::pg::quote::is_setting_name;
 use crate::pg::secret::Passwords;
@@ -25,14 +23,14 @@ impl Control {
     pub async fn execute(&self, statements: &str) -> Result<(), ControlError> {
         self.call(async |session| {
             session.forget();
-            batch(session, statements).await
+            session.batch(statements).await
         })
         .await
     }
 
     /// The first column of each row of a query, safe for a terminal. NULLs are left out.
     pub async fn texts(&self, query: &str) -> Result<Vec<String>, ControlError> {
-        self.call(async |session| texts(session, query).await).await
+        self.call(async |session| session.texts(query).await).await
     }
 
     /// The only value of a query.
@@ -56,9 +54,7 @@ impl Control {
         slots: &[&str],
     ) -> Result<(), ControlError> {
         self.execute(&format!("{statements}\n{};\n{}", sql::mark(lab), sql::create_slots(slots))).await?;
-        let keys = &mut self.door().keys;
-        keys.retain(|key| *key != passwords.control);
-        keys.insert(0, passwords.control.clone());
+        self.prefer(&passwords.control);
         Ok(())
     }
 
@@ -66,8 +62,9 @@ impl Control {
     pub async fn beat(&self, group: usize, beat: i64) -> Result<(), ControlError> {
         let id = i32::try_from(group).unwrap_or(0) + 1;
         self.call(async |session| {
-            let statement = &session.tables().await?.beat;
-            Ok(session.client.execute(statement, &[&beat, &id]).await.map(drop)?)
+            let tables = session.prepared().await?.tables.as_ref();
+            let tables = tables.ok_or_else(|| ControlError::Shape("this server has no lab tables".to_owned()))?;
+            Ok(session.client.execute(&tables.beat, &[&beat, &id]).await.map(drop)?)
         })
         .await
     }
@@ -80,7 +77,7 @@ impl Control {
         }
         let alter = sql::alter_system(name, value);
         self.call(async |session| {
-            let (altered, reloaded) = tokio::join!(batch(session, &alter), batch(session, sql::RELOAD));
+            let (altered, reloaded) = tokio::join!(session.batch(&alter), session.batch(sql::RELOAD));
             session.forget();
             altered.and(reloaded)
         })
@@ -109,6 +106,12 @@ impl Control {
         Ok(self.texts(sql::STREAM).await?.first().map(|at| at.parse().unwrap_or_default()))
     }
 
+    /// Whether WAL senders of all these names stream.
+    pub async fn streams_to(&self, names: &[String]) -> Result<bool, ControlError> {
+        let streaming = self.texts(sql::STREAMING).await?;
+        Ok(names.iter().all(|name| streaming.contains(name)))
+    }
+
     /// Where `timeline` forked off its parent; None for timeline 1, which has none.
     pub async fn fork_point(&self, timeline: u32) -> Result<Option<Lsn>, ControlError> {
         Ok(self.forks(timeline).await?.pop().map(|(_, at)| at))
@@ -130,35 +133,20 @@ impl Control {
 
     /// A checkpoint, on a connection of its own.
     pub async fn checkpoint(&self) -> Result<(), ControlError> {
-        self.apart(LONG, async |session| batch(session, sql::CHECKPOINT).await).await
+        self.apart(LONG, async |session| session.batch(sql::CHECKPOINT).await).await
     }
 
     /// All writes that are visible here, and whose server this is. Both are read on one connection, so they come from the same server.
     pub async fn read_rows(&self) -> Result<NodeReading, ControlError> {
         self.apart(LONG, async |session| {
-            let identity = identify(session).await?;
+            let Identity { system_identifier, marker, .. } = identify(session).await?;
             let mut present = Ids::new();
             for row in session.client.query(sql::LEDGER, &[]).await? {
-                let (client, first, last) =
-                    (row.try_get::<_, i32>(0)?, row.try_get::<_, i64>(1)?, row.try_get::<_, i64>(2)?);
+                let (client, first, last): (i32, i64, i64) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
                 present.entry(client.cast_unsigned()).or_default().insert(first.cast_unsigned(), last.cast_unsigned());
             }
-            let (system_identifier, marker) = (identity.system_identifier, identity.marker);
             Ok(NodeReading::Rows { present, system_identifier, marker })
         })
         .await
     }
-}
-
-pub(super) async fn batch(session: &Session, statements: &str) -> Result<(), ControlError> {
-    Ok(session.client.batch_execute(statements).await?)
-}
-
-pub(super) async fn texts(session: &Session, query: &str) -> Result<Vec<String>, ControlError> {
-    let answers = session.client.simple_query(query).await?;
-    let rows = answers.iter().filter_map(|answer| match answer {
-        SimpleQueryMessage::Row(row) => row.get(0).map(safe_text),
-        _ => None,
-    });
-    Ok(rows.collect())
 }

@@ -55,13 +55,12 @@ pub enum ControlError {
 impl From<tokio_postgres::Error> for ControlError {
     fn from(error: tokio_postgres::Error) -> Self {
         if let Some(db) = error.as_db_error() {
-            let text = |t: &str| safe_text(t);
             return Self::Server(Box::new(ServerError {
-                severity: text(db.severity()),
-                code: text(db.code().code()),
-                message: text(db.message()),
-                detail: db.detail().map(text),
-                routine: db.routine().map(text).unwrap_or_default(),
+                severity: safe_text(db.severity()),
+                code: safe_text(db.code().code()),
+                message: safe_text(db.message()),
+                detail: db.detail().map(safe_text),
+                routine: db.routine().map(safe_text).unwrap_or_default(),
             }));
         }
         let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);

@@ -30,6 +30,11 @@ impl Fields {
         Ok(self.text()?.unwrap_or_default().as_str().into())
     }
 
+    /// The next field as a boolean; None is NULL.
+    pub(super) fn flag(&mut self) -> Result<Option<bool>, ControlError> {
+        Ok(self.text()?.map(|text| text == "t"))
+    }
+
     /// The next field, parsed; None is NULL.
     pub(super) fn read<T: FromStr>(&mut self) -> Result<Option<T>, ControlError> {
         self.text()?.map(|text| text.parse().map_err(|_| bad(&text))).transpose()

@@ -1,12 +1,10 @@
 //! Looks at a server: one round trip, one row, turned into the model's [`Sample`].
 
 use std::cmp::Reverse;
-use std::sync::PoisonError;
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use tokio_postgres::Row;
-use tokio_postgres::types::{FromSqlOwned, PgLsn};
+use tokio_postgres::types::{FromSql, PgLsn};
 
 use crate::model::basics::units::{self, Units};
 use crate::model::nodes::sample::{Locked, NodeSettings, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit};
@@ -29,19 +27,19 @@ impl Control {
             done => done,
         };
         let mut sample = self.call(look).await?;
-        sample.took_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
+        sample.took_us = began.elapsed().as_micros() as u64;
         Ok(sample)
     }
 
     /// Sessions that have waited for a lock for two seconds, if any. None on a standby.
     pub async fn locked(&self) -> Result<Option<Locked>, ControlError> {
-        let rows = self.call(async |session| Ok(session.client.query(sql::LOCKED, &[]).await?)).await?;
-        Ok(rows.first().map(read_locked).transpose()?)
+        let rows = self.call(async |session| session.rows(sql::LOCKED, read_locked).await).await?;
+        Ok(rows.into_iter().next())
     }
 }
 
 fn read_locked(row: &Row) -> Result<Locked, tokio_postgres::Error> {
-    let text = |column| row.try_get::<_, String>(column).map(|text| safe_text(&text));
+    let text = |column| row.try_get(column).map(safe_text);
     Ok(Locked {
         waiting: row.try_get::<_, i64>(0)?.cast_unsigned(),
         table: text(1)?,
@@ -53,49 +51,49 @@ fn read_locked(row: &Row) -> Result<Locked, tokio_postgres::Error> {
 }
 
 async fn look(session: &Session) -> Result<Sample, ControlError> {
-    let known = session.known.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    let turn = session.samples.fetch_add(1, Ordering::Relaxed);
-    let statement = &session.prepared().await?.sample;
-    let sample = async { Ok::<_, ControlError>(session.client.query_one(statement, &[]).await?) };
-    match known {
-        Some(identity) if !session.guesses.load(Ordering::Relaxed) || !turn.is_multiple_of(IDENTITY_EVERY) => {
-            let (row, guessed) = (sample.await?, session.guesses.load(Ordering::Relaxed));
-            let sample = finish(session, &row, &identity).await?;
-            if guessed || !session.guesses.load(Ordering::Relaxed) {
-                return Ok(sample);
-            }
-            // Its stream has just ended: the timeline that was read at connect may be outdated.
-            finish(session, &row, &identify_anew(session).await?).await
-        }
-        _ => {
-            let (row, identity) = tokio::join!(sample, identify_anew(session));
-            finish(session, &row?, &identity?).await
-        }
+    let (identity, guessed, turn) = {
+        let mut known = session.known();
+        let turn = known.samples;
+        known.samples = turn.wrapping_add(1);
+        (known.identity.clone(), known.guessed, turn)
+    };
+    let row = session.client.query_one(&session.prepared().await?.sample, &[]);
+    let Some(identity) = identity.filter(|_| !guessed || !turn.is_multiple_of(IDENTITY_EVERY)) else {
+        let (row, identity) = tokio::join!(row, identify_anew(session));
+        return finish(session, &row?, &identity?).await;
+    };
+    let row = row.await?;
+    let guessed = session.known().guessed;
+    let sample = finish(session, &row, &identity).await?;
+    if guessed || !session.known().guessed {
+        return Ok(sample);
     }
+    // Its stream has just ended: the timeline that was read at connect may be outdated.
+    finish(session, &row, &identify_anew(session).await?).await
 }
 
 async fn identify_anew(session: &Session) -> Result<Identity, ControlError> {
     let identity = identify(session).await?;
-    *session.known.lock().unwrap_or_else(PoisonError::into_inner) = Some(identity.clone());
+    session.known().identity = Some(identity.clone());
     Ok(identity)
 }
 
 /// Puts the row and what was known together. After each reload of the server's files this takes one more round trip.
 async fn finish(session: &Session, row: &Row, identity: &Identity) -> Result<Sample, ControlError> {
     let loaded: i64 = get(row, 15)?;
-    let known = session.level.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let known = session.known().level.clone();
     let level = match known {
         Some((when, level)) if when == loaded => level,
         _ => {
             let found = session.client.query_one(&session.prepared().await?.default_level, &[]).await?;
-            let level = safe_text(&get::<String>(&found, 0)?);
-            *session.level.lock().unwrap_or_else(PoisonError::into_inner) = Some((loaded, level.clone()));
+            let level = shown(&found, 0)?;
+            session.known().level = Some((loaded, level.clone()));
             level
         }
     };
     let names = names_of(session, row).await?;
     let (sample, guessed) = read_sample(row, identity, level, &names)?;
-    session.guesses.store(guessed, Ordering::Relaxed);
+    session.known().guessed = guessed;
     Ok(sample)
 }
 
@@ -103,19 +101,16 @@ async fn finish(session: &Session, row: &Row, identity: &Identity) -> Result<Sam
 /// are read only when a new sender appears. One that is gone by then has no name.
 async fn names_of(session: &Session, row: &Row) -> Result<Names, ControlError> {
     let pids = rows(row, 7, |text| Fields::of(text)?.must::<i32>())?;
-    let mut names = session.names.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let mut names = session.known().names.clone();
     names.retain(|pid, _| pids.contains(pid));
     if !pids.iter().all(|pid| names.contains_key(pid)) {
         let statement = &session.prepared().await?.sender_names;
         let found = session.client.query(statement, &[]).await?;
-        names = found
-            .iter()
-            .map(|row| Ok((get(row, 0)?, safe_text(&get::<String>(row, 1)?))))
-            .collect::<Result<_, ControlError>>()?;
+        names = found.iter().map(|row| Ok((get(row, 0)?, shown(row, 1)?))).collect::<Result<_, ControlError>>()?;
         // Another sender may just be starting: it has no name yet, and must not be remembered without one.
         names.retain(|pid, _| pids.contains(pid));
     }
-    session.names.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&names);
+    session.known().names.clone_from(&names);
     Ok(names)
 }
 
@@ -135,13 +130,18 @@ pub(super) async fn identify(session: &Session) -> Result<Identity, ControlError
         start_epoch_us: get(&row, 1)?,
         timeline: get::<Option<i32>>(&row, 2)?.map_or(0, i32::cast_unsigned).max(received),
         limits: get::<Vec<i64>>(&row, 4)?.try_into().ok().map(|limits: [i64; 5]| limits.map(i64::cast_unsigned)),
-        marker: marker.map(|row| get::<String>(&row, 0)).transpose()?.map(|t| safe_text(&t)),
+        marker: marker.map(|row| shown(&row, 0)).transpose()?,
     })
 }
 
-fn get<T: FromSqlOwned>(row: &Row, column: usize) -> Result<T, ControlError> {
+fn get<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, ControlError> {
     row.try_get(column)
         .map_err(|error| ControlError::Shape(format!("column {column} of a look: {}", safe_text(&error.to_string()))))
+}
+
+/// A text, safe for a terminal.
+fn shown(row: &Row, column: usize) -> Result<String, ControlError> {
+    get(row, column).map(safe_text)
 }
 
 fn lsn(row: &Row, column: usize) -> Result<Option<Lsn>, ControlError> {
@@ -185,12 +185,12 @@ fn read_sample(
         slots,
         waiting,
         settings: NodeSettings {
-            synchronous_standby_names: safe_text(&get::<String>(row, 11)?),
+            synchronous_standby_names: shown(row, 11)?,
             synchronous_commit,
-            wal_sender_timeout_ms: milliseconds(&get::<String>(row, 12)?)?,
-            wal_receiver_timeout_ms: milliseconds(&get::<String>(row, 13)?)?,
-            wal_receiver_status_interval_ms: milliseconds(&get::<String>(row, 14)?)?,
-            max_slot_wal_keep_bytes: bytes(&get::<String>(row, 16)?)?,
+            wal_sender_timeout_ms: milliseconds(get(row, 12)?)?,
+            wal_receiver_timeout_ms: milliseconds(get(row, 13)?)?,
+            wal_receiver_status_interval_ms: milliseconds(get(row, 14)?)?,
+            max_slot_wal_keep_bytes: bytes(get(row, 16)?)?,
         },
         limits: identity.limits,
         took_us: 0,
@@ -254,15 +254,15 @@ fn slot(text: &str) -> Result<SlotRow, ControlError> {
     let mut row = Fields::of(text)?;
     Ok(SlotRow {
         name: row.shown()?,
-        active: row.text()?.as_deref() == Some("t"),
+        active: row.flag()? == Some(true),
         restart: row.read()?,
         wal_status: row.text()?.map(|status| status.as_str().into()),
         kept_bytes: row.read()?,
         safe_bytes: row.read()?,
         invalidated: row.text()?.map(|why| safe_text(&why)),
         pid: row.read()?,
-        logical: row.text()?.as_deref() == Some("t"),
-        copy: row.text()?.map(|ready| ready == "t"),
+        logical: row.flag()? == Some(true),
+        copy: row.flag()?,
     })
 }
 

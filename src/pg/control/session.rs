@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::OnceCell;
-use tokio_postgres::{Client, Statement};
+use tokio_postgres::{Client, Error, Row, SimpleQueryMessage, Statement, ToStatement};
 
 use super::ControlError;
+use crate::model::{locked, safe_text};
 use crate::pg::connect::Connection;
 use crate::pg::secret::Secret;
 use crate::pg::sql;
@@ -21,13 +21,19 @@ pub(super) struct Session {
     prepared: OnceCell<Prepared>,
     /// For subscriptions and heartbeats: only where groups subscribe to each other.
     subscribed: OnceCell<(Statement, Statement)>,
-    pub(super) known: Mutex<Option<Identity>>,
+    known: Mutex<Known>,
+}
+
+/// What samples remember, so that the next one needs one round trip only.
+#[derive(Debug, Default)]
+pub(super) struct Known {
+    pub(super) identity: Option<Identity>,
     /// When the server had last read its files, and its default of `synchronous_commit` then.
-    pub(super) level: Mutex<Option<(i64, String)>>,
-    pub(super) names: Mutex<Names>,
+    pub(super) level: Option<(i64, String)>,
+    pub(super) names: Names,
     /// Whether the last sample's timeline was only that of the [`Identity`].
-    pub(super) guesses: AtomicBool,
-    pub(super) samples: AtomicU32,
+    pub(super) guessed: bool,
+    pub(super) samples: u32,
 }
 
 /// Names of WAL senders, by process id.
@@ -57,16 +63,33 @@ impl Session {
         let client = Connection::open(address, (sql::CONTROL_ROLE, key), database, sql::CONTROL_NAME).await;
         let client = client.map_err(|why| ControlError::no_connection(address, why))?;
         client.batch_execute(sql::SESSION).await?;
-        Ok(Self {
-            client,
-            prepared: OnceCell::new(),
-            subscribed: OnceCell::new(),
-            known: Mutex::default(),
-            level: Mutex::default(),
-            names: Mutex::default(),
-            guesses: AtomicBool::default(),
-            samples: AtomicU32::default(),
-        })
+        Ok(Self { client, prepared: OnceCell::new(), subscribed: OnceCell::new(), known: Mutex::default() })
+    }
+
+    pub(super) async fn batch(&self, statements: &str) -> Result<(), ControlError> {
+        Ok(self.client.batch_execute(statements).await?)
+    }
+
+    pub(super) async fn texts(&self, query: &str) -> Result<Vec<String>, ControlError> {
+        let answers = self.client.simple_query(query).await?;
+        let rows = answers.iter().filter_map(|answer| match answer {
+            SimpleQueryMessage::Row(row) => row.get(0).map(safe_text),
+            _ => None,
+        });
+        Ok(rows.collect())
+    }
+
+    /// The rows of a query, each as `read` turns it.
+    pub(super) async fn rows<T>(
+        &self,
+        query: &(impl ToStatement + ?Sized),
+        read: fn(&Row) -> Result<T, Error>,
+    ) -> Result<Vec<T>, ControlError> {
+        Ok(self.client.query(query, &[]).await?.iter().map(read).collect::<Result<_, _>>()?)
+    }
+
+    pub(super) fn known(&self) -> MutexGuard<'_, Known> {
+        locked(&self.known)
     }
 
     pub(super) async fn prepared(&self) -> Result<&Prepared, ControlError> {
@@ -89,14 +112,8 @@ impl Session {
 
     /// Makes the next sample read everything again: something was changed.
     pub(super) fn forget(&self) {
-        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        self.names.lock().unwrap_or_else(PoisonError::into_inner).clear();
-        self.samples.store(0, Ordering::Relaxed);
-    }
-
-    pub(super) async fn tables(&self) -> Result<&TableStatements, ControlError> {
-        let tables = self.prepared().await?.tables.as_ref();
-        tables.ok_or_else(|| ControlError::Shape("this server has no lab tables".to_owned()))
+        let known = &mut *self.known();
+        (known.identity, known.names, known.samples) = (None, Names::new(), 0);
     }
 }
 
@@ -111,27 +128,21 @@ pub(super) struct Prepared {
 }
 
 impl Prepared {
-    async fn new(client: &Client) -> Result<Self, tokio_postgres::Error> {
-        let (has_tables, sample, identity, default_level, sender_names) = tokio::join!(
+    async fn new(client: &Client) -> Result<Self, Error> {
+        let (has_tables, sample, identity, default_level, sender_names) = tokio::try_join!(
             client.query_one(sql::HAS_TABLES, &[]),
             client.prepare(sql::SAMPLE),
             client.prepare(sql::IDENTITY),
             client.prepare(sql::DEFAULT_LEVEL),
             client.prepare(sql::SENDER_NAMES),
-        );
-        let tables = if has_tables?.try_get(0)? {
+        )?;
+        let tables = if has_tables.try_get(0)? {
             let (marker, beat) = tokio::try_join!(client.prepare(sql::MARKER), client.prepare(sql::BEAT))?;
             Some(TableStatements { marker, beat })
         } else {
             None
         };
-        Ok(Self {
-            sample: sample?,
-            identity: identity?,
-            default_level: default_level?,
-            sender_names: sender_names?,
-            tables,
-        })
+        Ok(Self { sample, identity, default_level, sender_names, tables })
     }
 }
 

@@ -8,7 +8,6 @@ use tokio_postgres::{Error, Row};
 use crate::model::primaries::row_changes::Written;
 use crate::model::primaries::shared_rows::Item;
 use crate::model::{NodeName, safe_text};
-use crate::pg::control::acts::{batch, texts};
 use crate::pg::control::{Control, ControlError};
 use crate::pg::sql::shared_rows;
 
@@ -19,11 +18,7 @@ const PACE: Duration = Duration::from_millis(10);
 impl Control {
     /// All rows.
     pub async fn items(&self) -> Result<Vec<Item>, ControlError> {
-        self.call(async |session| {
-            let rows = session.client.query(shared_rows::ALL, &[]).await?;
-            Ok(rows.iter().map(item).collect::<Result<_, _>>()?)
-        })
-        .await
+        self.call(async |session| session.rows(shared_rows::ALL, item).await).await
     }
 
     /// Changes these rows in turn for `length`, on a connection of its own. Returns how many changes were made and how many were refused.
@@ -36,7 +31,7 @@ impl Control {
         self.apart(length + LIMIT, async |session| {
             let (end, mut made, mut refused) = (Instant::now() + length, 0, 0);
             for id in ids.iter().cycle().take_while(|_| Instant::now() < end) {
-                match batch(session, &shared_rows::update(*id, writer)).await {
+                match session.batch(&shared_rows::update(*id, writer)).await {
                     Err(error) if error.code() == Some(shared_rows::REFUSED) => refused += 1,
                     changed => changed.map(|()| made += 1)?,
                 }
@@ -49,7 +44,7 @@ impl Control {
 
     /// The changes of these rows from which no row here descends, by their versions' names.
     pub async fn lost_changes(&self, ids: &[i32]) -> Result<Vec<String>, ControlError> {
-        self.apart(LIMIT, async |session| texts(session, &shared_rows::lost(ids)).await).await
+        self.apart(LIMIT, async |session| session.texts(&shared_rows::lost(ids)).await).await
     }
 
     /// How often these rows were changed, by their own counters and by the journal.
@@ -61,15 +56,7 @@ impl Control {
 
     /// How many changes of each server have arrived here, and how many of them are lost.
     pub async fn written(&self) -> Result<Vec<Written>, ControlError> {
-        self.apart(LIMIT, async |session| {
-            let rows = session.client.query(shared_rows::WRITTEN, &[]).await?;
-            let one = |row: &Row| {
-                let number = |column| Ok::<_, Error>(row.try_get::<_, i64>(column)?.unsigned_abs());
-                Ok(Written { writer: safe_text(row.try_get(0)?), changes: number(1)?, lost: number(2)? })
-            };
-            Ok(rows.iter().map(one).collect::<Result<_, Error>>()?)
-        })
-        .await
+        self.apart(LIMIT, async |session| session.rows(shared_rows::WRITTEN, written).await).await
     }
 
     /// Writes a marker after all that was written here, and returns it.
@@ -86,7 +73,7 @@ impl Control {
     pub async fn mend(&self, text: &str) -> Result<(), ControlError> {
         self.apart(LIMIT, async |session| {
             for text in shared_rows::TAKE_ORIGIN.into_iter().chain([text]) {
-                batch(session, text).await?;
+                session.batch(text).await?;
             }
             Ok(())
         })
@@ -94,8 +81,13 @@ impl Control {
     }
 }
 
+fn written(row: &Row) -> Result<Written, Error> {
+    let number = |column| row.try_get(column).map(i64::unsigned_abs);
+    Ok(Written { writer: safe_text(row.try_get(0)?), changes: number(1)?, lost: number(2)? })
+}
+
 fn item(row: &Row) -> Result<Item, Error> {
-    let text = |column| Ok::<_, Error>(safe_text(row.try_get(column)?));
+    let text = |column| row.try_get(column).map(safe_text);
     let maybe = |column| Ok::<_, Error>(row.try_get::<_, Option<&str>>(column)?.map(safe_text));
     Ok(Item {
         id: row.try_get(0)?,

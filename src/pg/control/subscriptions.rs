@@ -51,11 +51,11 @@ fn row(row: &Row) -> Result<SubscriptionRow, Error> {
         Some((name.strip_prefix("confl_")?.to_owned(), number))
     });
     Ok(SubscriptionRow {
-        name: safe_text(&row.try_get::<_, String>(0)?),
+        name: safe_text(row.try_get(0)?),
         enabled: row.try_get(1)?,
         running: row.try_get(2)?,
         errors: count("apply_error_count"),
         conflicts: conflicts.collect(),
-        origin: safe_text(&row.try_get::<_, String>(4)?),
+        origin: safe_text(row.try_get(4)?),
     })
 }

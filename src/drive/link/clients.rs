@@ -1,0 +1,61 @@
+//! Connects the clients to the servers: directly, or through a relay while the clients' link to a node has a fault or that node is far away.
+//!
+//! Clients move before the fault is in force and after it is healed, if possible while no write
+//! is under way: the outcome of a write must come from the fault, not from the lab's rerouting.
+
+use std::sync::Arc;
+
+use crate::drive::link::{self, Link, clients_to, in_words};
+use crate::drive::workload::Orders;
+use crate::drive::{Failure, Operation};
+use crate::model::NodeName;
+use crate::runtime::Nodes;
+
+/// Makes the relays that clients need after a change of faults, and removes those that they don't need any more.
+pub async fn reroute(op: &Operation<impl Nodes>) -> Result<(), Failure> {
+    let lab = &op.lab;
+    lab.apply_to_endpoints();
+    let mut all = lab.clients.orders.lock().await;
+    for node in lab.node_names() {
+        let pair = clients_to(&node);
+        let writers = all.values_mut().find(|orders| orders.target.as_ref().is_some_and(|(at, _)| *at == node));
+        let has_relay = lab.links().contains_key(&pair);
+        let needs_relay = lab.conditions().touch(&pair);
+        if needs_relay && !has_relay {
+            add_relay(op, writers, &node).await?;
+        } else if has_relay && !needs_relay {
+            if let Some(writers) = writers {
+                lab.move_writers(writers, &node, lab.runtime.control_address(&node).await?).await;
+                op.steps.note(format!("the clients connect to {node} directly again"));
+            }
+            lab.links().remove(&pair);
+        }
+    }
+    for orders in all.values().filter(|orders| orders.reads.clients > 0) {
+        lab.send_read_plan(orders).await;
+    }
+    Ok(())
+}
+
+/// `writers`: the clients that write to this node and so must move, if any.
+async fn add_relay(op: &Operation<impl Nodes>, writers: Option<&mut Orders>, node: &NodeName) -> Result<(), Failure> {
+    let (lab, pair) = (&op.lab, clients_to(node));
+    let link = Link::local()?;
+    // A server that is down is dialled when it starts.
+    if let Ok(address) = lab.runtime.peer_address(node).await {
+        link.dial(address);
+    }
+    if let Some(writers) = writers {
+        lab.move_writers(writers, node, link.relay.address()).await;
+        op.steps.note(format!("the clients connect to {node} through a relay"));
+    }
+    let conditions = lab.conditions().clone();
+    link.apply(&pair, &conditions);
+    lab.links().insert(pair.clone(), Arc::new(link));
+    // The server may have started or ended meanwhile.
+    if link::dial(lab, node).await.is_err() {
+        link::dial_again(lab, node).await;
+    }
+    op.steps.note(format!("relay client to {node}: {}", in_words(&pair, &conditions.faults)));
+    Ok(())
+}

@@ -1,0 +1,98 @@
+//! One act under way, and the exact steps that it has taken.
+
+use std::fmt::Display;
+use std::sync::{Arc, Mutex};
+
+use crate::drive::{Context, Failure};
+use crate::model::lab::messages::{Msg, Reached};
+use crate::model::{ExactStep, NodeName, OpId, locked};
+use crate::pg::sql;
+use crate::runtime::{Job, NodeFile, Nodes, Place};
+
+/// One act under way.
+pub struct Operation<R: Nodes> {
+    pub lab: Arc<Context<R>>,
+    pub id: OpId,
+    pub steps: Steps,
+}
+
+impl<R: Nodes> Operation<R> {
+    pub fn new(lab: &Arc<Context<R>>, id: OpId) -> Self {
+        let steps = Steps { containers: lab.runtime.containers(), all: Mutex::default() };
+        Self { lab: Arc::clone(lab), id, steps }
+    }
+
+    /// The same operation, for a part whose steps are not shown.
+    pub fn unlisted(&self) -> Self {
+        Self::new(&self.lab, self.id)
+    }
+
+    /// Reports how far it has come.
+    pub async fn reached(&self, reached: Reached) {
+        self.lab.tell(Msg::Reached(self.id, reached)).await;
+    }
+
+    /// Runs SQL on a node, and shows it among the steps.
+    pub async fn execute(&self, node: &NodeName, text: &str) -> Result<(), Failure> {
+        let control = self.lab.control(node)?;
+        self.steps.sql(node, text);
+        Ok(control.execute(text).await?)
+    }
+}
+
+/// The steps so far.
+pub struct Steps {
+    /// What the names of the nodes' containers begin with, if nodes are containers.
+    containers: Option<String>,
+    all: Mutex<Vec<ExactStep>>,
+}
+
+impl Steps {
+    pub fn push(&self, step: ExactStep) {
+        locked(&self.all).push(step);
+    }
+
+    /// SQL exactly as it is sent, without prose: a person may paste it.
+    pub fn sql(&self, node: &NodeName, text: impl Display) {
+        self.push(ExactStep::Sql { node: node.clone(), text: text.to_string() });
+    }
+
+    /// A setting that is set or (None) reset, and the reload.
+    pub fn setting(&self, node: &NodeName, name: &str, value: Option<&str>) {
+        self.sql(node, sql::alter_system(name, value));
+        self.sql(node, sql::RELOAD);
+    }
+
+    /// Files in a node's data directory. Private files are left out, because they hold passwords.
+    pub fn files(&self, node: &NodeName, files: &[NodeFile]) {
+        for file in files {
+            let Place::Data(path) = &file.place else { continue };
+            let lines = file.text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+            let lines = lines.map(str::to_owned).collect();
+            self.push(ExactStep::File { node: node.clone(), path: path.clone(), lines });
+        }
+    }
+
+    /// A PostgreSQL program that runs for a node.
+    pub fn program(&self, node: &NodeName, job: &Job) {
+        let argv = std::iter::once(&job.program).chain(&job.args).map(ToString::to_string).collect();
+        self.push(ExactStep::Program { node: node.clone(), argv });
+    }
+
+    /// Something done to the lab's own parts, or a remark about the steps, in prose.
+    pub fn note(&self, text: impl Display) {
+        self.push(ExactStep::Note(text.to_string()));
+    }
+
+    /// A verb of the engine ("kill", "pause") on a node, and what the lab does instead where nodes are processes.
+    pub fn node(&self, node: &NodeName, docker: &str, process: &str) {
+        self.push(match &self.containers {
+            Some(names) => ExactStep::Engine(format!("docker {docker} {names}{node}")),
+            None => ExactStep::Note(format!("{node}: {process}")),
+        });
+    }
+
+    pub fn take(&self) -> Vec<ExactStep> {
+        std::mem::take(&mut locked(&self.all))
+    }
+}

@@ -1,0 +1,47 @@
+//! Waits for what PostgreSQL doesn't report, by asking again and again.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::drive::Failure;
+use crate::model::nodes::sample::Sample;
+use crate::pg::control::Control;
+
+/// How often a server is asked, where nothing speaks for another pace.
+pub const ASK_EVERY: Duration = Duration::from_millis(5);
+pub const SAMPLE_EVERY: Duration = Duration::from_millis(4);
+/// A sample shows a reload within this.
+pub const RELOAD_LIMIT: Duration = Duration::from_secs(2);
+
+/// Asks until the answer is yes; false where it is still no after `limit`.
+pub async fn until<E, F>(limit: Duration, every: Duration, ask: impl Fn() -> F) -> Result<bool, E>
+where
+    F: Future<Output = Result<bool, E>>,
+{
+    let end = Instant::now() + limit;
+    while !ask().await? {
+        if Instant::now() >= end {
+            return Ok(false);
+        }
+        sleep(every).await;
+    }
+    Ok(true)
+}
+
+/// The first sample that is `good`. Samples may fail until `limit` is over.
+pub async fn sample_until(
+    control: &Control,
+    limit: Duration,
+    good: impl Fn(&Sample) -> bool,
+) -> Result<Sample, Failure> {
+    let end = Instant::now() + limit;
+    loop {
+        match control.sample().await {
+            Ok(sample) if good(&sample) => return Ok(sample),
+            _ if Instant::now() < end => sleep(SAMPLE_EVERY).await,
+            Ok(_) => return Err(Failure(format!("not so after {} s; see the node's log", limit.as_secs()))),
+            Err(error) => return Err(error.into()),
+        }
+    }
+}

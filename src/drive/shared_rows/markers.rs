@@ -1,0 +1,51 @@
+//! Tells when the writes of one server have reached another, and which rows still differ then.
+//!
+//! A marker that is replicated in the same way shows that everything has arrived. WAL positions
+//! don't show it, because they also move with what isn't published; nor does a moment of silence.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::drive::polling::{ASK_EVERY, until};
+use crate::drive::{Context, Failure};
+use crate::model::NodeName;
+use crate::runtime::Nodes;
+
+/// Writes that have not arrived within this are reported as missing.
+pub const DRAIN_LIMIT: Duration = Duration::from_secs(3);
+
+/// Waits until everything that one server has written by now has reached another.
+pub async fn drain(lab: &Context<impl Nodes>, from: &NodeName, to: &NodeName, limit: Duration) -> Result<(), Failure> {
+    let (source, target, began) = (lab.control(from)?, lab.control(to)?, Instant::now());
+    let mark = source.mark(from).await?;
+    if !until(limit.saturating_sub(began.elapsed()), ASK_EVERY, || target.has(from, &mark)).await? {
+        return Err(Failure(format!("writes of {from} did not arrive within {} s", limit.as_secs())));
+    }
+    Ok(())
+}
+
+/// Readings of two copies, with markers sent both ways between them. A row differs only if both
+/// sides still have the versions `V` of the reading before: else a change may still be on its way.
+pub struct Readings<V> {
+    end: Instant,
+    before: BTreeSet<V>,
+}
+
+impl<V: Ord> Readings<V> {
+    pub fn within(limit: Duration) -> Self {
+        Self { end: Instant::now() + limit, before: BTreeSet::new() }
+    }
+
+    /// Of the rows that are unequal in this reading, keeps those that differ. Gives the number of the others: they are still changing.
+    pub fn keep_differing<T>(&mut self, unequal: &mut Vec<T>, versions: impl Fn(&T) -> V) -> u64 {
+        let before = std::mem::replace(&mut self.before, unequal.iter().map(&versions).collect());
+        unequal.extract_if(.., |row| !before.contains(&versions(row))).count() as u64
+    }
+
+    /// Whether another reading is of no use: no row is changing, or the time is up.
+    pub fn are_over(&self, changing: u64) -> bool {
+        changing == 0 || Instant::now() > self.end
+    }
+}

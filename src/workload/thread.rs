@@ -1,0 +1,54 @@
+//! What writers and readers have in common: a thread with a runtime of its own that follows a plan, and their log-in.
+
+use std::net::SocketAddr;
+use std::{io, thread};
+
+use tokio::sync::{oneshot, watch};
+
+use crate::pg::sql::{DATABASE, WRITER_ROLE};
+use crate::pg::{Login, Secret, Wire, WireError};
+
+/// A thread of clients. It ends when the plan's sender is dropped.
+#[derive(Debug)]
+pub(super) struct ClientThread<P> {
+    pub(super) plan: watch::Sender<P>,
+    ended: oneshot::Receiver<()>,
+}
+
+impl<P: Default + PartialEq> ClientThread<P> {
+    pub(super) fn spawn<F>(name: &str, run: impl FnOnce(watch::Receiver<P>) -> F) -> io::Result<Self>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (plan, plans) = watch::channel(P::default());
+        let (end, ended) = oneshot::channel();
+        let (runtime, work) = (tokio::runtime::Builder::new_current_thread().enable_all().build()?, run(plans));
+        thread::Builder::new().name(name.to_owned()).spawn(move || {
+            runtime.block_on(work);
+            // Nobody may be waiting for it any more.
+            let _ = end.send(());
+        })?;
+        Ok(Self { plan, ended })
+    }
+
+    /// Wakes the thread only if the plan differs.
+    pub(super) fn set(&self, plan: P) {
+        self.plan.send_if_modified(|now| std::mem::replace(now, plan) != *now);
+    }
+
+    pub(super) async fn stop(self) {
+        drop(self.plan);
+        // An error means the same: the thread has ended.
+        let _ = self.ended.await;
+    }
+}
+
+/// Logs in as `replab_writer`.
+pub(super) async fn log_in(
+    address: SocketAddr,
+    password: &Secret,
+    application: &str,
+    settings: &[(&str, &str)],
+) -> Result<Wire, WireError> {
+    Wire::connect(&Login { address, user: WRITER_ROLE, password, database: DATABASE, application, settings }).await
+}
