@@ -3,12 +3,13 @@
 use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use clap::Parser;
 use color_eyre::eyre::{Result, eyre};
 use tokio_util::task::TaskTracker;
 
-use crate::cli::{CleanWords, Cli, Common, EarlyExit, ImageVerb, UsageError, Verb, exit};
+use crate::cli::{CleanArgs, Cli, Common, EarlyExit, ImageVerb, UsageError, Verb, exit};
 use crate::keys::{self, QuitHow};
 use crate::model::lab::journal::Tone;
 use crate::model::nodes::topology::Topology;
@@ -18,13 +19,13 @@ use crate::report::Report;
 use crate::runtime::{Runtime, versions};
 use crate::scenario::{self, LoadError};
 use crate::ui::start_menu::Opens;
-use plain::Manner;
+use lab_spec::{LabSpec, Purpose};
+use plain::RunMode;
 use recorder::Recorder;
 use session::Session;
-use setup::{Ground, Tenant, clean, doctor};
+use setup::{RuntimeInfo, Tenant, clean, doctor};
 use share::Classroom;
 use signals::Ended;
-use wanted::{Purpose, Wanted};
 
 mod catalog;
 pub mod chaos;
@@ -38,6 +39,7 @@ mod examiner;
 mod export;
 mod files;
 mod inputs;
+mod lab_spec;
 mod man_page;
 pub mod page;
 mod panics;
@@ -56,12 +58,13 @@ pub mod session;
 mod setup;
 mod share;
 pub mod signals;
-pub mod socket;
+mod socket;
 mod socket_client;
 mod suspend;
 mod terminal;
 mod tty;
-mod wanted;
+
+pub use socket::Reply;
 
 /// Runs the program and returns its exit code.
 pub fn main() -> ExitCode {
@@ -112,19 +115,19 @@ async fn run(cli: Cli) -> Result<u8> {
     let verb = match cli.verb {
         Some(verb) => verb,
         None if on_terminal() => return start_screen(common, &Classroom::default()).await,
-        None => return open(common, Wanted::lesson(common, "01")?, &Manner::of(common, true)).await,
+        None => return open(common, LabSpec::lesson(common, "01")?, &RunMode::of(common, true)).await,
     };
     match verb {
         Verb::Up { standbys, masters, followers, topology, headless, reports, keep } => {
-            let wanted = Wanted::sandbox(match masters {
+            let spec = LabSpec::sandbox(match masters {
                 Some(masters) => Topology::with_primaries(masters.into(), followers.into()),
                 None => topology_of(topology.as_deref(), standbys)?,
             });
-            open(common, wanted, &Manner { reports, keep, ..Manner::of(common, headless) }).await
+            open(common, spec, &RunMode { reports, keep, ..RunMode::of(common, headless) }).await
         }
         Verb::Play { lesson, way, headless, reports, keep } => {
-            let wanted = Wanted::lesson_by(common, &lesson, way)?;
-            open(common, wanted, &Manner { reports, keep, ..Manner::of(common, headless) }).await
+            let spec = LabSpec::lesson_by(common, &lesson, way)?;
+            open(common, spec, &RunMode { reports, keep, ..RunMode::of(common, headless) }).await
         }
         Verb::Class { lessons, length, headless } => class::run(common, &lessons, length, headless).await,
         Verb::Course { folder, lessons, from } => course::run(common, &folder, &lessons, from.as_deref()).await,
@@ -132,20 +135,20 @@ async fn run(cli: Cli) -> Result<u8> {
             socket_client::act(common, lab.as_deref(), format!("{} {}", keys::SHARE, address.unwrap_or_default())).await
         }
         Verb::Replay { recording, headless, reports } => {
-            replay::run(common, recording, &Manner { reports, ..Manner::of(common, headless) }).await
+            replay::run(common, recording, &RunMode { reports, ..RunMode::of(common, headless) }).await
         }
-        Verb::Export(words) => export::run(common, &words),
+        Verb::Export(args) => export::run(common, &args),
         Verb::Price { standbys, topology } => price::run(common, topology_of(topology.as_deref(), standbys)?).await,
         Verb::Eject { folder, standbys, topology, sync } => {
             eject::run(common, &folder, topology_of(topology.as_deref(), standbys)?, &sync)
         }
-        Verb::Exam(words) => exam::run(common, words).await,
-        Verb::Chaos(words) => chaos::run(common, words).await,
+        Verb::Exam(args) => exam::run(common, args).await,
+        Verb::Chaos(args) => chaos::run(common, args).await,
         Verb::Do { words, lab } => socket_client::act(common, lab.as_deref(), words.join(" ")).await,
         Verb::Env { lab } => client_programs::env(common, lab.as_deref()).await,
         Verb::Run { fresh: true, standbys, topology, words, .. } => {
-            let wanted = Wanted::for_program(topology_of(topology.as_deref(), standbys)?, Purpose::Program(words));
-            open(common, wanted, &Manner::silent()).await
+            let spec = LabSpec::for_program(topology_of(topology.as_deref(), standbys)?, Purpose::Program(words));
+            open(common, spec, &RunMode::silent()).await
         }
         Verb::Run { lab, words, .. } => client_programs::run(common, lab.as_deref(), &words).await,
         Verb::Psql { node, lab } => client_programs::psql(lab.as_deref(), node.as_deref()).await,
@@ -155,7 +158,7 @@ async fn run(cli: Cli) -> Result<u8> {
         Verb::List { recordings: true, .. } => catalog::list_recordings(common),
         Verb::List { progress, .. } => catalog::list_lessons(common, progress),
         Verb::Doctor => doctor::run(common).await,
-        Verb::Clean(words) => clean::run(common, &words).await,
+        Verb::Clean(args) => clean::run(common, &args).await,
         Verb::Image { verb: ImageVerb::Build } => doctor::build_image(common).await,
         Verb::Image { verb: ImageVerb::List } => doctor::list_images(common).await,
         Verb::Completions { shell } => man_page::print_completions(shell),
@@ -169,6 +172,11 @@ fn topology_of(file: Option<&Path>, standbys: u32) -> Result<Topology, LoadError
     file.map_or_else(|| Ok(Topology::primary_with(standbys)), scenario::load_topology)
 }
 
+/// The lock is held for short reads and changes only, so after a panic elsewhere the value is still valid.
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 fn on_terminal() -> bool {
     let dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
     std::io::stdout().is_terminal() && std::io::stdin().is_terminal() && !dumb && tty::has_size()
@@ -176,12 +184,12 @@ fn on_terminal() -> bool {
 
 /// Opens what is chosen on the start screen until the user leaves it. Errors are shown there.
 async fn start_screen(common: &Common, classroom: &Classroom) -> Result<u8> {
-    let manner = Manner { classroom: classroom.clone(), ..Manner::of(common, false) };
+    let mode = RunMode { classroom: classroom.clone(), ..RunMode::of(common, false) };
     let mut news = Vec::new();
     loop {
         let menu = catalog::menu(common, std::mem::take(&mut news)).await?;
         let Some(chosen) = terminal::choose(common, menu, &mut signals::ended()).await? else { return Ok(exit::OK) };
-        match open_chosen(common, chosen, &manner, &mut news).await {
+        match open_chosen(common, chosen, &mode, &mut news).await {
             Ok((_, After::Start)) => {}
             Ok((code, _)) => return Ok(code),
             Err(why) if why.is::<EarlyExit>() => return Err(why),
@@ -194,19 +202,19 @@ async fn start_screen(common: &Common, classroom: &Classroom) -> Result<u8> {
 async fn open_chosen(
     common: &Common,
     chosen: Opens,
-    manner: &Manner,
+    mode: &RunMode,
     news: &mut Vec<(Tone, String)>,
 ) -> Result<Outcome> {
     match chosen {
-        Opens::Sandbox => open_each(common, Wanted::sandbox(Topology::primary_with(2)), manner).await,
-        Opens::Lesson(name) => open_each(common, Wanted::lesson(common, &name)?, manner).await,
+        Opens::Sandbox => open_each(common, LabSpec::sandbox(Topology::primary_with(2)), mode).await,
+        Opens::Lesson(name) => open_each(common, LabSpec::lesson(common, &name)?, mode).await,
         Opens::Recording(path) => {
-            let code = replay::run(common, Some(path), manner).await?;
+            let code = replay::run(common, Some(path), mode).await?;
             Ok((code, if code == exit::OK { After::Start } else { After::Nothing }))
         }
         Opens::Leftovers => {
             let quiet = Common { quiet: true, ..common.clone() };
-            news.push(match clean::run(&quiet, &CleanWords::default()).await {
+            news.push(match clean::run(&quiet, &CleanArgs::default()).await {
                 Ok(exit::OK) => (Tone::Good, "The leftovers of earlier labs are removed.".to_owned()),
                 _ => (Tone::Warn, "Some leftovers could not be removed. `replab clean` says why.".to_owned()),
             });
@@ -224,47 +232,44 @@ enum After {
 /// A lab's exit code, and what the user wants to open next.
 type Outcome = (u8, After);
 
-async fn open(common: &Common, wanted: Wanted, manner: &Manner) -> Result<u8> {
-    match open_each(common, wanted, manner).await? {
-        (_, After::Start) => start_screen(common, &manner.classroom).await,
+async fn open(common: &Common, spec: LabSpec, mode: &RunMode) -> Result<u8> {
+    match open_each(common, spec, mode).await? {
+        (_, After::Start) => start_screen(common, &mode.classroom).await,
         (code, _) => Ok(code),
     }
 }
 
 /// Opens a lab, and then each next lesson that the user asks for.
-async fn open_each(common: &Common, mut wanted: Wanted, manner: &Manner) -> Result<Outcome> {
+async fn open_each(common: &Common, mut spec: LabSpec, mode: &RunMode) -> Result<Outcome> {
     loop {
-        let (code, after) = open_one(common, wanted, manner).await?;
-        let next = match after {
+        let (code, after) = open_one(common, spec, mode).await?;
+        let (next, command) = match &after {
             After::Nothing => return Ok((code, after)),
-            After::Lesson(next) => Some(next),
-            After::Start => None,
+            After::Lesson(next) => (Some(next), format!("replab play {}", next.split('-').next().unwrap_or(next))),
+            After::Start => (None, "replab".to_owned()),
         };
-        if common.record.is_some() || !manner.reports.is_empty() {
-            let number =
-                |next: String| next.split('-').next().map_or(String::new(), |number| format!(" play {number}"));
-            let begin = format!("replab{}", next.map_or(String::new(), number));
-            print::complain(&format!("another lab would write over the files of this one: {begin}"))?;
+        if common.record.is_some() || !mode.reports.is_empty() {
+            print::complain(&format!("another lab would write over the files of this one: {command}"))?;
             return Ok((code, After::Nothing));
         }
         let Some(next) = next else { return Ok((code, After::Start)) };
-        wanted = Wanted::lesson(common, &next)?;
+        spec = LabSpec::lesson(common, next)?;
     }
 }
 
 /// Finds a runtime, opens the lab there, and shows it until it ends.
-async fn open_one(common: &Common, mut wanted: Wanted, manner: &Manner) -> Result<Outcome> {
-    wanted.topology.settings.extend(common.settings.iter().cloned());
-    setup::can_run(&wanted.topology)?;
-    if let Some(address) = manner.classroom.begin(common).await.map_err(UsageError)? {
+async fn open_one(common: &Common, mut spec: LabSpec, mode: &RunMode) -> Result<Outcome> {
+    spec.topology.settings.extend(common.settings.iter().cloned());
+    setup::can_run(&spec.topology)?;
+    if let Some(address) = mode.classroom.begin(common).await.map_err(UsageError)? {
         print::complain(&address)?;
     }
     let (mut ended, proofs) = (signals::ended(), TaskTracker::new());
     let shown = async {
-        let found = setup::find(common, wanted.needs, &proofs);
-        let (place, ground) = signals::with_proofs(found, &mut ended, &proofs).await?;
+        let found = setup::find(common, spec.needs, &proofs);
+        let (runtime, info) = signals::with_proofs(found, &mut ended, &proofs).await?;
         // Boxed: the futures of a lab are nested too deeply for the compiler.
-        Box::pin(place.host(Launch { common, manner, wanted, ground, ended })).await
+        Box::pin(runtime.host(Launch { common, mode, spec, info, ended })).await
     };
     shown.await.or_else(|why| why.downcast().map(|EarlyExit(code)| (code, After::Nothing)))
 }
@@ -272,9 +277,9 @@ async fn open_one(common: &Common, mut wanted: Wanted, manner: &Manner) -> Resul
 /// A lab that is about to open.
 struct Launch<'a> {
     common: &'a Common,
-    manner: &'a Manner,
-    wanted: Wanted,
-    ground: Ground,
+    mode: &'a RunMode,
+    spec: LabSpec,
+    info: RuntimeInfo,
     ended: Ended,
 }
 
@@ -282,10 +287,10 @@ impl Tenant for Launch<'_> {
     type Output = Result<Outcome>;
 
     async fn run_on<R: Runtime>(self, runtime: R) -> Result<Outcome> {
-        let Self { common, manner, wanted, ground, mut ended } = self;
+        let Self { common, mode, spec, info, mut ended } = self;
         let major = versions::major_of(&runtime.postgres()).unwrap_or(POSTGRES);
-        let opening = wanted.opening(common, &ground, major, !manner.headless);
-        let seed = if let Purpose::Chaos(orders) = &wanted.purpose { Some(orders.chaos.seed) } else { None };
+        let opening = spec.opening(common, &info, major, !mode.headless);
+        let seed = if let Purpose::Chaos(orders) = &spec.purpose { Some(orders.chaos.seed) } else { None };
         let recorder = match Recorder::of(common, &opening, seed) {
             Ok(recorder) => recorder,
             Err(why) => {
@@ -294,30 +299,30 @@ impl Tenant for Launch<'_> {
                 return Err(why);
             }
         };
-        let mut session = Session::open(runtime, ground.key, opening, recorder)?;
-        session.classroom = manner.classroom.clone();
+        let mut session = Session::open(runtime, info.key, opening, recorder)?;
+        session.classroom = mode.classroom.clone();
         // Chaos judges the results of its own commands: no other program may act on its lab.
         if seed.is_none()
             && let Err(why) = places::sockets().and_then(|folder| session.listen(&folder))
-            && !manner.quiet
+            && !mode.quiet
         {
             print::complain(&format!("replab do and replab notes can't reach this lab: {why}"))?;
         }
         let shown = async {
-            match (wanted.purpose, wanted.topology.primary()) {
+            match (spec.purpose, spec.topology.primary()) {
                 (Purpose::Chaos(orders), _) => {
-                    return Ok((chaos::play(session, &orders, manner, &mut ended).await?, After::Nothing));
+                    return Ok((chaos::play(session, &orders, mode, &mut ended).await?, After::Nothing));
                 }
                 (Purpose::Exam(exam), _) => ended = exam.begin(session.cluster(), ended),
                 (Purpose::Program(words), Some(primary)) => {
-                    ended = client_programs::end_of(words, ground.lab, primary.clone(), ended);
+                    ended = client_programs::end_of(words, info.lab, primary.clone(), ended);
                 }
                 _ => {}
             }
-            if manner.headless {
-                return Ok((plain::play(session, manner, &mut ended).await?, After::Nothing));
+            if mode.headless {
+                return Ok((plain::play(session, mode, &mut ended).await?, After::Nothing));
             }
-            on_screen(common, session, manner, &mut ended).await
+            on_screen(common, session, mode, &mut ended).await
         };
         print::without_waiting(shown, signals::ended()).await
     }
@@ -326,18 +331,18 @@ impl Tenant for Launch<'_> {
 async fn on_screen<R: Runtime>(
     common: &Common,
     mut session: Session<R>,
-    manner: &Manner,
+    mode: &RunMode,
     ended: &mut Ended,
 ) -> Result<Outcome> {
-    let quit = terminal::show(common, manner, &mut session, ended).await;
-    let judged = plain::judge_for_reports(&mut session, manner).await;
+    let quit = terminal::show(common, mode, &mut session, ended).await;
+    let judged = plain::judge_for_reports(&mut session, mode).await;
     let report = Report::of_lab(&session.model);
     // A user who chose to destroy the lab overrides --keep.
     let keep = match &quit {
         Ok(how) => *how == QuitHow::Keep,
-        Err(why) => manner.keep && why.is::<EarlyExit>(),
+        Err(why) => mode.keep && why.is::<EarlyExit>(),
     };
-    leave(session, keep, &report, manner).await?;
+    leave(session, keep, &report, mode).await?;
     Ok(match judged.and(quit)? {
         QuitHow::Next(lesson) => (exit::OK, After::Lesson(lesson)),
         QuitHow::Start => (exit::OK, After::Start),
@@ -347,7 +352,7 @@ async fn on_screen<R: Runtime>(
 
 /// Ends the lab and writes its reports; `keep` leaves the servers of a live lab. Call this before any error is returned: nothing of the lab may
 /// stay behind. An incomplete recording is an error too, but the lab has ended all the same.
-async fn leave<R: Runtime>(mut session: Session<R>, keep: bool, report: &Report, manner: &Manner) -> Result<()> {
+async fn leave<R: Runtime>(mut session: Session<R>, keep: bool, report: &Report, mode: &RunMode) -> Result<()> {
     let (lab, recording) = (session.model.clone(), session.recorder.as_ref().map(|recorder| recorder.path.clone()));
     let cut_short = session.recorder.take().and_then(Recorder::finish);
     let closing = async {
@@ -358,7 +363,7 @@ async fn leave<R: Runtime>(mut session: Session<R>, keep: bool, report: &Report,
         Ok(print::print(&lines.iter().map(|line| format!("{line}\n")).collect::<String>())?)
     };
     let closed = closing.await;
-    reports::write(&manner.reports, report, &lab, || files::read(recording.as_ref()?).ok())?;
+    reports::write(&mode.reports, report, &lab, || files::read(recording.as_ref()?).ok())?;
     closed?;
     cut_short.map_or(Ok(()), |why| Err(eyre!(why)))
 }

@@ -13,7 +13,7 @@ use crate::ui::Shade;
 mod exam;
 mod values;
 
-pub use exam::{ExamLimits, ExamWords};
+pub use exam::{ExamArgs, ExamLimits};
 use values::{columns_and_rows, kinds, length, moment, report_file, setting, size, writable};
 
 /// Exit codes, as documented in docs/commands.md.
@@ -275,11 +275,11 @@ pub enum Verb {
         reports: Vec<PathBuf>,
     },
     /// A recording as a film, as pictures or as a scenario; needs neither Docker nor PostgreSQL.
-    Export(ExportWords),
+    Export(ExportArgs),
     /// Let random faults loose on a cluster, and check after each round that every promise was kept.
-    Chaos(ChaosWords),
+    Chaos(ChaosArgs),
     /// Does a program survive a failover? It meets eight accidents on a cluster of its own, and is judged from the wire.
-    Exam(ExamWords),
+    Exam(ExamArgs),
     /// Measure what each synchronous rule costs on a cluster, and what it protects from; prints one table.
     Price {
         /// How many standbys (1 to 5).
@@ -370,7 +370,7 @@ pub enum Verb {
     /// Check what this machine offers.
     Doctor,
     /// Remove what earlier labs left behind, and labs that were kept.
-    Clean(CleanWords),
+    Clean(CleanArgs),
     /// PostgreSQL images.
     Image {
         /// Build or list.
@@ -391,7 +391,7 @@ pub enum Verb {
 
 /// What chaos is asked for.
 #[derive(Args, Clone, Debug)]
-pub struct ChaosWords {
+pub struct ChaosArgs {
     /// The same seed gives the same rounds of faults; a random one when left out.
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
@@ -425,7 +425,7 @@ pub struct ChaosWords {
 /// What of a recording is wanted, and in which form.
 #[derive(Args, Clone, Debug)]
 #[command(group = clap::ArgGroup::new("form").required(true).multiple(true).args(["cast", "svg", "page", "scenario"]))]
-pub struct ExportWords {
+pub struct ExportArgs {
     /// The file, or the number or name of a lesson whose recording is shipped; the lab that was recorded last, when left out.
     pub recording: Option<String>,
     /// As a film for asciinema (asciicast); beside the recording when no file is named, - for standard output.
@@ -456,7 +456,7 @@ pub struct ExportWords {
 
 /// What `clean` removes.
 #[derive(Args, Clone, Debug, Default)]
-pub struct CleanWords {
+pub struct CleanArgs {
     /// Only these labs, e.g. ec36be53.
     #[arg(value_name = "LAB", conflicts_with = "all")]
     pub labs: Vec<String>,

@@ -8,15 +8,15 @@ use std::time::{Duration, Instant};
 
 use color_eyre::eyre::{Result, bail};
 
-use crate::app::plain::Manner;
+use crate::app::plain::RunMode;
 use crate::app::print::{self, complain};
 use crate::app::session::{Session, TICK};
 use crate::app::setup::Needs;
 use crate::app::signals::{self, Ended};
-use crate::app::{Purpose, Wanted, leave, open};
+use crate::app::{LabSpec, Purpose, leave, open};
 use crate::chaos::scenario::{COMMAND_WITHIN_MS, Diary};
 use crate::chaos::{Cast, Chaos, judge, mend, primaries, with_settings};
-use crate::cli::{ChaosWords, Common, UsageError, exit};
+use crate::cli::{ChaosArgs, Common, UsageError, exit};
 use crate::model::basics::text::plural;
 use crate::model::commands::admit::admit;
 use crate::model::commands::{Command, HandoverCommand, Origin, Rate, RuleCommand, WorkloadCommand};
@@ -36,7 +36,7 @@ const UNDER_WAY: &str = "under way";
 /// What the command line asks for, with a seed and a file for the scenario of a failed run.
 pub(super) struct Orders {
     pub chaos: Chaos,
-    words: ChaosWords,
+    args: ChaosArgs,
     file: PathBuf,
 }
 
@@ -51,16 +51,16 @@ pub fn writer() -> WriterPlan {
 }
 
 /// `replab chaos`.
-pub(super) async fn run(common: &Common, words: ChaosWords) -> Result<u8> {
+pub(super) async fn run(common: &Common, args: ChaosArgs) -> Result<u8> {
     if common.read_only {
         bail!(UsageError("chaos acts on its lab, and --read-only refuses every act: leave --read-only out".to_owned()));
     }
-    let seed = words.seed.unwrap_or_else(|| fastrand::u32(..).into());
-    let file = words.write.clone().unwrap_or_else(|| format!("chaos-{seed}.toml").into());
-    let manner = Manner { reports: words.reports.clone(), ..Manner::of(common, true) };
-    if let Some(masters) = words.masters {
-        let text = primaries::draft(seed, (masters.into(), 0), words.length.as_millis() as u64).text();
-        let code = open(common, Wanted::generated("chaos", &text)?, &manner).await?;
+    let seed = args.seed.unwrap_or_else(|| fastrand::u32(..).into());
+    let file = args.write.clone().unwrap_or_else(|| format!("chaos-{seed}.toml").into());
+    let mode = RunMode { reports: args.reports.clone(), ..RunMode::of(common, true) };
+    if let Some(masters) = args.masters {
+        let text = primaries::draft(seed, (masters.into(), 0), args.length.as_millis() as u64).text();
+        let code = open(common, LabSpec::generated("chaos", &text)?, &mode).await?;
         if code == exit::FAILED
             && let Some(name) = save_scenario(&file, &text)
         {
@@ -68,12 +68,12 @@ pub(super) async fn run(common: &Common, words: ChaosWords) -> Result<u8> {
         }
         return Ok(code);
     }
-    let chaos = Chaos::new(seed, words.faults.clone());
+    let chaos = Chaos::new(seed, args.faults.clone());
     let links = chaos.kinds.iter().any(|kind| kind.faults_links());
     let needs = Needs { links, freezer: chaos.kinds.iter().any(|kind| kind.freezes()), ..Needs::default() };
-    let sandbox = Wanted::sandbox(topology(words.standbys));
-    let purpose = Purpose::Chaos(Orders { chaos, words, file });
-    open(common, Wanted { purpose, writer: writer(), needs, ..sandbox }, &manner).await
+    let sandbox = LabSpec::sandbox(topology(args.standbys));
+    let purpose = Purpose::Chaos(Orders { chaos, args, file });
+    open(common, LabSpec { purpose, writer: writer(), needs, ..sandbox }, &mode).await
 }
 
 /// Writes the scenario of a failed run. Returns the file's name, or prints why it can't be written.
@@ -87,17 +87,17 @@ fn save_scenario(file: &Path, text: &str) -> Option<String> {
 pub(super) async fn play<R: Runtime>(
     session: Session<R>,
     orders: &Orders,
-    manner: &Manner,
+    mode: &RunMode,
     ended: &mut Ended,
 ) -> Result<u8> {
-    let mut run = Run::new(session, orders, manner);
+    let mut run = Run::new(session, orders, mode);
     let played = signals::unless_ended(run.run_rounds(), ended).await;
-    let Run { session, diary, mut story, first_entry, .. } = run;
-    story.replay = story.failure.as_ref().and_then(|why| save_scenario(&orders.file, &diary.text(why)));
-    let failed = story.failure.is_some();
-    let report = Report { chaos: Some(story), ..Report::of_lab(&session.model) };
-    let printed = print_summary(&session.model.shared, &report, manner, first_entry);
-    leave(session, false, &report, manner).await?;
+    let Run { session, diary, mut report, first_entry, .. } = run;
+    report.replay = report.failure.as_ref().and_then(|why| save_scenario(&orders.file, &diary.text(why)));
+    let failed = report.failure.is_some();
+    let report = Report { chaos: Some(report), ..Report::of_lab(&session.model) };
+    let printed = print_summary(&session.model.shared, &report, mode, first_entry);
+    leave(session, false, &report, mode).await?;
     played.and(printed)?;
     Ok(match report.error {
         Some(_) => exit::ENGINE,
@@ -106,24 +106,24 @@ pub(super) async fn play<R: Runtime>(
     })
 }
 
-fn print_summary(lab: &Shared, report: &Report, manner: &Manner, first_entry: usize) -> Result<()> {
-    let Some(story) = &report.chaos else { return Ok(()) };
-    if manner.json {
+fn print_summary(lab: &Shared, report: &Report, mode: &RunMode, first_entry: usize) -> Result<()> {
+    let Some(chaos) = &report.chaos else { return Ok(()) };
+    if mode.json {
         print::print(&report.json())?;
-    } else if !manner.quiet {
-        if story.failure.is_some() {
+    } else if !mode.quiet {
+        if chaos.failure.is_some() {
             print::print(&format!("\nwhat happened in that round:\n{}", journal(lab, first_entry)))?;
         }
         let (writes, lost) = (report.writes.in_words(), report.writes.lost);
-        print::print(&format!("\n{}\n{writes}; {lost} acknowledged ones not on the primary\n", story.summary()))?;
+        print::print(&format!("\n{}\n{writes}; {lost} acknowledged ones not on the primary\n", chaos.summary()))?;
     }
     if let Some(why) = report.broke_off() {
         complain(&why)?;
     }
-    if let Some(why) = &story.failure {
+    if let Some(why) = &chaos.failure {
         complain(&format!("chaos failed: {why}"))?;
     }
-    if let Some(file) = &story.replay {
+    if let Some(file) = &chaos.replay {
         complain(&format!("the commands are in {file}; `replab play {file} --headless` plays them again"))?;
     }
     Ok(())
@@ -141,7 +141,7 @@ struct Run<'a, R: Runtime> {
     orders: &'a Orders,
     silent: bool,
     diary: Diary,
-    story: ChaosReport,
+    report: ChaosReport,
     /// When the last command ended.
     idle_since: Instant,
     /// Repairs of this round that still run: their index in the round's `mends`, and their operations.
@@ -151,19 +151,19 @@ struct Run<'a, R: Runtime> {
 }
 
 impl<'a, R: Runtime> Run<'a, R> {
-    fn new(session: Session<R>, orders: &'a Orders, manner: &Manner) -> Self {
-        let Orders { chaos, words, .. } = orders;
-        let story = ChaosReport {
+    fn new(session: Session<R>, orders: &'a Orders, mode: &RunMode) -> Self {
+        let Orders { chaos, args, .. } = orders;
+        let report = ChaosReport {
             seed: chaos.seed,
             kinds: chaos.kinds.iter().map(|kind| kind.name.to_owned()).collect(),
-            standbys: words.standbys as usize,
-            for_ms: words.length.as_millis() as u64,
-            within_ms: words.within.as_millis() as u64,
+            standbys: args.standbys as usize,
+            for_ms: args.length.as_millis() as u64,
+            within_ms: args.within.as_millis() as u64,
             ..ChaosReport::default()
         };
         let diary = Diary::new(chaos.seed, session.model.shared.topology.settings.clone(), writer());
-        let silent = manner.is_silent();
-        Self { session, orders, silent, diary, story, idle_since: Instant::now(), mending: Vec::new(), first_entry: 0 }
+        let silent = mode.is_silent();
+        Self { session, orders, silent, diary, report, idle_since: Instant::now(), mending: Vec::new(), first_entry: 0 }
     }
 
     /// Its lab has one group.
@@ -172,7 +172,7 @@ impl<'a, R: Runtime> Run<'a, R> {
     }
 
     fn round_report(&mut self) -> &mut RoundReport {
-        self.story.rounds.last_mut().expect("a round has begun")
+        self.report.rounds.last_mut().expect("a round has begun")
     }
 
     fn say(&self, text: &str) -> Result<()> {
@@ -193,23 +193,23 @@ impl<'a, R: Runtime> Run<'a, R> {
         if self.model().broken_off().is_some() {
             return Ok(());
         }
-        let standbys = plural(self.story.standbys as u64, "standby");
-        self.say(&format!("chaos of seed {}: a primary, {standbys}", self.story.seed))?;
+        let standbys = plural(self.report.standbys as u64, "standby");
+        self.say(&format!("chaos of seed {}: a primary, {standbys}", self.report.seed))?;
         let began = Instant::now();
         for number in 1.. {
             let held = self.round(number).await;
-            if let Some(round) = self.story.rounds.last_mut() {
+            if let Some(round) = self.report.rounds.last_mut() {
                 let books = &self.session.model.groups[0].ledger;
                 (round.acked, round.promised) = (books.counts().acked, ledger::count(&books.promised));
                 let line = round.line();
-                if self.orders.words.journal {
+                if self.orders.args.journal {
                     self.say(&journal(&self.session.model.shared, self.first_entry))?;
                 }
                 self.say(&line)?;
             }
-            self.story.failure = held.err().map(|why| format!("round {number}: {why}"));
-            let is_time_up = began.elapsed() >= self.orders.words.length;
-            if self.story.failure.is_some() || is_time_up || self.model().broken_off().is_some() {
+            self.report.failure = held.err().map(|why| format!("round {number}: {why}"));
+            let is_time_up = began.elapsed() >= self.orders.args.length;
+            if self.report.failure.is_some() || is_time_up || self.model().broken_off().is_some() {
                 break;
             }
         }
@@ -220,7 +220,7 @@ impl<'a, R: Runtime> Run<'a, R> {
         let cast = Cast::of(self.model()).ok_or("there is no primary")?;
         let round = self.orders.chaos.round(number, &cast);
         self.first_entry = self.model().shared.journal.written();
-        self.story.rounds.push(RoundReport {
+        self.report.rounds.push(RoundReport {
             number,
             at_ms: now_ms(&self.session),
             primary: cast.primary.to_string(),
@@ -260,8 +260,8 @@ impl<'a, R: Runtime> Run<'a, R> {
         Ok(self.give(command, |_, _| false).await?.0)
     }
 
-    /// Like `command`, but returns the operations too and doesn't wait for those that `aside` accepts.
-    async fn give(&mut self, command: &Command, aside: fn(Model, &Op) -> bool) -> Held<(ActReport, Vec<OpId>)> {
+    /// Like `command`, but returns the operations too, and doesn't wait for those in the background.
+    async fn give(&mut self, command: &Command, is_background: fn(Model, &Op) -> bool) -> Held<(ActReport, Vec<OpId>)> {
         let mut done = ActReport { at_ms: now_ms(&self.session), command: command.to_string(), ..ActReport::default() };
         if let Err(why) = admit(self.model(), command) {
             return Ok((ActReport { outcome: "refused".to_owned(), why: Some(why), ..done }, Vec::new()));
@@ -276,7 +276,7 @@ impl<'a, R: Runtime> Run<'a, R> {
         self.session.ask(command.clone(), Origin::Script);
         let ids: Vec<OpId> = (first..self.model().shared.next_op).map(OpId).collect();
         if !self
-            .until(COMMAND_WITHIN, |m| ids.iter().all(|id| m.shared.ops.get(id).is_none_or(|op| aside(m, op))))
+            .until(COMMAND_WITHIN, |m| ids.iter().all(|id| m.shared.ops.get(id).is_none_or(|op| is_background(m, op))))
             .await
         {
             return Err(format!("`{command}` has not ended after {} s", COMMAND_WITHIN.as_secs()));
@@ -308,7 +308,7 @@ impl<'a, R: Runtime> Run<'a, R> {
             if next.is_some() || !self.model().shared.ops.is_empty() {
                 (since, acked) = (self.session.now(), self.model().ledger.counts().acked);
             }
-            if let Some(round) = self.story.rounds.last_mut() {
+            if let Some(round) = self.report.rounds.last_mut() {
                 self.mending.retain(|(at, ids)| !update_report(&mut round.mends[*at], ids, &self.session));
             }
             let mut whole = mend::whole(self.model(), since);
@@ -316,9 +316,9 @@ impl<'a, R: Runtime> Run<'a, R> {
                 whole = Err("no write is acknowledged".to_owned());
             }
             let rebuilt = self.model().rejoins.iter().skip(rejoins).any(|(_, _, how)| how.road == Road::Rebuilt);
-            let (took, limit) = (began.elapsed(), self.orders.words.within * if rebuilt { 2 } else { 1 });
+            let (took, limit) = (began.elapsed(), self.orders.args.within * if rebuilt { 2 } else { 1 });
             if whole.is_ok() || took > limit {
-                self.diary.must_be_whole(self.story.standbys, limit.as_millis() as u64);
+                self.diary.must_be_whole(self.report.standbys, limit.as_millis() as u64);
                 return judge_repair(self.round_report(), whole, rebuilt, took, limit);
             }
             self.pass(TICK).await;
@@ -326,7 +326,7 @@ impl<'a, R: Runtime> Run<'a, R> {
     }
 
     async fn mend_by(&mut self, command: &Command) -> Held {
-        let (done, ids) = self.give(command, mend::aside).await?;
+        let (done, ids) = self.give(command, mend::is_background).await?;
         if done.outcome == UNDER_WAY {
             let at = self.round_report().mends.len();
             self.mending.push((at, ids));
@@ -341,7 +341,7 @@ impl<'a, R: Runtime> Run<'a, R> {
         loop {
             self.command(&Command::VERIFY).await?;
             let read = self.model().verification.as_ref().is_some_and(|v| v.unread.is_empty());
-            if read || began.elapsed() >= self.orders.words.within {
+            if read || began.elapsed() >= self.orders.args.within {
                 return Ok(());
             }
         }
@@ -350,7 +350,7 @@ impl<'a, R: Runtime> Run<'a, R> {
     /// Pauses the writer, waits until every standby has replayed everything, reads all nodes and checks the invariants.
     async fn judge(&mut self) -> Held {
         self.command(&WorkloadCommand::Pause.into()).await?;
-        let (since, within) = (self.session.now(), self.orders.words.within);
+        let (since, within) = (self.session.now(), self.orders.args.within);
         self.until(within, |m| m.writer.has_told(since) && mend::level(m, since).is_ok()).await;
         self.diary.must_be_level(within.as_millis() as u64);
         mend::level(self.model(), since)
@@ -358,7 +358,7 @@ impl<'a, R: Runtime> Run<'a, R> {
         let since = self.session.now();
         self.read_all().await?;
         self.diary.must_be_sound();
-        if let (Some(round), Some(v)) = (self.story.rounds.last_mut(), &self.session.model.groups[0].verification) {
+        if let (Some(round), Some(v)) = (self.report.rounds.last_mut(), &self.session.model.groups[0].verification) {
             (round.lost, round.verdict) = (v.lost, Some(v.verdict.word().to_owned()));
         }
         let findings = judge::findings(self.model(), since);

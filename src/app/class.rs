@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use color_eyre::eyre::{Result, bail};
 
-use crate::app::plain::Manner;
-use crate::app::{After, Wanted, open_one, start_screen};
+use crate::app::plain::RunMode;
+use crate::app::{After, LabSpec, open_one, start_screen};
 use crate::cli::{Common, UsageError, exit};
 use crate::scenario::{self, LoadError};
 use crate::ui::class::Schedule;
@@ -22,18 +22,18 @@ pub async fn run(common: &Common, lessons: &[String], length: Option<Duration>, 
     // A lesson that can't be read is refused now, and not in the middle of the class.
     let minutes = |name: &String| Ok((name.clone(), scenario::load(name)?.minutes.unwrap_or(DEFAULT_MINUTES).into()));
     let lessons = lessons.iter().map(minutes).collect::<Result<Vec<(String, u64)>, LoadError>>()?;
-    let manner = Manner::of(common, headless);
+    let mode = RunMode::of(common, headless);
     let began = Instant::now();
     let mut worst = exit::OK;
     let schedules = Schedule::of(&lessons, length.map(|time| time.as_secs() / 60));
     for (schedule, (name, _)) in schedules.into_iter().zip(&lessons) {
         let before_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
-        let manner = Manner { class: Some(Schedule { before_us, ..schedule }), ..manner.clone() };
-        let (code, after) = open_one(common, Wanted::lesson(common, name)?, &manner).await?;
+        let mode = RunMode { class: Some(Schedule { before_us, ..schedule }), ..mode.clone() };
+        let (code, after) = open_one(common, LabSpec::lesson(common, name)?, &mode).await?;
         worst = worst.max(code);
         match after {
-            After::Start => return start_screen(common, &manner.classroom).await,
-            After::Nothing if !manner.headless || code > exit::FAILED => return Ok(code),
+            After::Start => return start_screen(common, &mode.classroom).await,
+            After::Nothing if !mode.headless || code > exit::FAILED => return Ok(code),
             After::Nothing | After::Lesson(_) => {}
         }
     }

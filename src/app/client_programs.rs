@@ -26,7 +26,7 @@ const TIMEOUT: &str = "2";
 /// The lab's journal may tell only a moment later why a program failed: wait until nothing new comes for this long,
 const QUIET: Duration = Duration::from_millis(1_500);
 /// but no longer than this.
-const STORY: Duration = Duration::from_secs(6);
+const JOURNAL_LIMIT: Duration = Duration::from_secs(6);
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Variables that the user may have set, and that would lead to another server.
 const NOT_OURS: [&str; 5] = ["PGPASSWORD", "PGHOSTADDR", "PGSERVICE", "PGSSLMODE", "PGOPTIONS"];
@@ -147,7 +147,7 @@ pub fn end_of(words: Vec<String>, lab: String, primary: NodeName, mut signals: E
         // A lab that didn't start ends by itself, and says why.
         tokio::select! {
             code = signals => code,
-            () = sleep(STORY) => {
+            () = sleep(JOURNAL_LIMIT) => {
                 drop(complain(&why.to_string()));
                 exit::ENGINE
             }
@@ -175,7 +175,7 @@ async fn journal_since(lab: Option<&str>, before: &[String], waits: bool) -> Str
         if now.len() != all.len() || now.last() != all.last() {
             (all, changed) = (now, Instant::now());
         }
-        if !waits || changed.elapsed() >= QUIET || began.elapsed() >= STORY {
+        if !waits || changed.elapsed() >= QUIET || began.elapsed() >= JOURNAL_LIMIT {
             break;
         }
         sleep(LOOK_EVERY).await;

@@ -7,9 +7,9 @@ use color_eyre::eyre::{Result, WrapErr};
 
 use crate::app::export::write_file;
 use crate::app::page::{self, html};
-use crate::app::plain::Manner;
-use crate::app::replay::{self, Shown};
-use crate::app::{Wanted, open_one, print, recorder};
+use crate::app::plain::RunMode;
+use crate::app::replay::{self, Recording};
+use crate::app::{LabSpec, open_one, print, recorder};
 use crate::cli::{Common, exit};
 use crate::model::basics::text::first_up;
 use crate::model::lessons::script::Script;
@@ -28,8 +28,8 @@ pub async fn run(common: &Common, folder: &Path, lessons: &[String], from: Optio
         let code = if from.is_some() { exit::OK } else { record(common, name, &recording).await? };
         match replay::from_file(&recording, true) {
             _ if code >= exit::HUNG_UP => return Ok(code),
-            Ok(shown) if code == exit::OK && shown.end.shared.lesson().is_some_and(went_well) => {
-                write_lesson(common, folder, &lesson.script, &shown)?;
+            Ok(recorded) if code == exit::OK && recorded.end.shared.lesson().is_some_and(went_well) => {
+                write_lesson(common, folder, &lesson.script, &recorded)?;
                 written.push(lesson);
             }
             _ => {
@@ -49,16 +49,16 @@ pub async fn run(common: &Common, folder: &Path, lessons: &[String], from: Optio
 
 /// Plays a lesson, unless the file has a good run of today's steps.
 async fn record(common: &Common, name: &str, file: &Path) -> Result<u8> {
-    let wanted = Wanted::lesson(common, name)?;
+    let spec = LabSpec::lesson(common, name)?;
     let is_good = |played: &Script| {
-        let mut editions = wanted.script.iter().chain(wanted.by_version.values());
+        let mut editions = spec.script.iter().chain(spec.by_version.values());
         went_well(played) && editions.any(|today| today.steps == played.steps)
     };
-    if replay::from_file(file, true).is_ok_and(|shown| shown.end.shared.lesson().is_some_and(is_good)) {
+    if replay::from_file(file, true).is_ok_and(|recorded| recorded.end.shared.lesson().is_some_and(is_good)) {
         return Ok(exit::OK);
     }
     let common = Common { record: Some(file.to_owned()), quiet: true, ..common.clone() };
-    match open_one(&common, wanted, &Manner::silent()).await {
+    match open_one(&common, spec, &RunMode::silent()).await {
         Ok((code, _)) => Ok(code),
         // This lesson may need more than the others do.
         Err(why) => Ok(print::complain(&format!("{why:#}")).map(|()| exit::ENGINE)?),
@@ -73,17 +73,17 @@ fn recording_of(script: &Script) -> String {
     format!("{}.{}", script.stem(), recorder::ENDING)
 }
 
-fn write_lesson(common: &Common, folder: &Path, script: &Script, shown: &Shown) -> Result<()> {
+fn write_lesson(common: &Common, folder: &Path, script: &Script, recorded: &Recording) -> Result<()> {
     // Written anew: a lab's own recording is for its user alone, and this one is for all who may read the page.
     let recording = folder.join(recording_of(script));
     let fresh = recording.with_extension("new");
-    let copied = fs::write(&fresh, &shown.film).and_then(|()| fs::rename(&fresh, &recording));
+    let copied = fs::write(&fresh, &recorded.film).and_then(|()| fs::rename(&fresh, &recording));
     copied.wrap_err_with(|| format!("can't write {}", recording.display()))?;
     let mut body = Markup::default();
     body.open("nav", &[]).leaf("a", &[("href", &"index.html")], "All lessons");
     body.open("span", &[]).prose(&how_to_play(script)).close();
     body.leaf("a", &[("href", &format!("./{}", recording_of(script)))], "Recording").close();
-    body.append(page::player(&shown.reel, &shown.film, page::SIZE, page::SHADES)?.0);
+    body.append(page::player(&recorded.reel, &recorded.film, page::SIZE, page::SHADES)?.0);
     write_file(
         common,
         &folder.join(format!("{}.html", script.stem())),

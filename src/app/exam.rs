@@ -8,11 +8,11 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::app::examiner::{self, Cluster, Orders, Stop};
-use crate::app::plain::Manner;
+use crate::app::plain::RunMode;
 use crate::app::print::{complain, print};
 use crate::app::signals::Ended;
-use crate::app::{Purpose, Wanted, on_terminal, open_one, reports, topology_of};
-use crate::cli::{Common, ExamWords, UsageError, exit};
+use crate::app::{LabSpec, Purpose, on_terminal, open_one, reports, topology_of};
+use crate::cli::{Common, ExamArgs, UsageError, exit};
 use crate::exam::{ExamReport, TrialReport, plan};
 use crate::model::nodes::topology::Topology;
 use crate::model::work::exam::{Grade, Trial};
@@ -23,7 +23,7 @@ use crate::scenario::regular_file;
 /// The columns of the table's sentences.
 const WIDTH: usize = 76;
 /// Bytes of `--schema`: it must fit into a request of the lab's socket.
-const SCHEMA: usize = 48_000;
+const SCHEMA_MAX: usize = 48_000;
 
 /// An exam that waits for its lab.
 pub struct Exam {
@@ -59,26 +59,26 @@ impl Exam {
 }
 
 /// Runs an exam, and returns the exit code: 1 if a trial failed, 2 if the program can't be examined.
-pub async fn run(common: &Common, words: ExamWords) -> Result<u8> {
+pub async fn run(common: &Common, args: ExamArgs) -> Result<u8> {
     if common.read_only {
         bail!(UsageError("an exam acts on its lab: leave --read-only out".to_owned()));
     }
-    let topology = match words.masters {
+    let topology = match args.masters {
         Some(masters) => Topology::with_primaries(masters.into(), 0),
-        None => topology_of(words.topology.as_deref(), 2)?,
+        None => topology_of(args.topology.as_deref(), 2)?,
     };
-    let (plan, schema) = (plan(words.seed, &words.only), words.schema.as_deref().map(schema).transpose()?);
-    let (planned, recover_ms) = (plan.len(), words.limits.recover.as_millis() as u64);
-    let program = words.words[0].clone();
+    let (plan, schema) = (plan(args.seed, &args.only), args.schema.as_deref().map(read_schema).transpose()?);
+    let (planned, recover_ms) = (plan.len(), args.limits.recover.as_millis() as u64);
+    let program = args.words[0].clone();
     let (report, result) =
-        watch::channel(ExamReport { replab_exam: 1, program, seed: words.seed, recover_ms, ..ExamReport::default() });
-    let (headless, prints) = (!(words.watch && on_terminal()), !common.json && !common.quiet);
+        watch::channel(ExamReport { replab_exam: 1, program, seed: args.seed, recover_ms, ..ExamReport::default() });
+    let (headless, prints) = (!(args.watch && on_terminal()), !common.json && !common.quiet);
     let cuts = plan.iter().any(|(trial, _)| *trial == Trial::Cut);
-    let orders = Orders { words: words.words, plan, schema, functions: words.functions, limits: words.limits };
-    let mut wanted = Wanted::for_program(topology, Purpose::Exam(Exam { orders, report, prints: prints && headless }));
-    wanted.needs.links |= cuts;
-    let quiet = !(words.watch && prints);
-    let (code, _) = open_one(common, wanted, &Manner { quiet, headless, ..Manner::default() }).await?;
+    let orders = Orders { args: args.clone(), plan, schema };
+    let mut spec = LabSpec::for_program(topology, Purpose::Exam(Exam { orders, report, prints: prints && headless }));
+    spec.needs.links |= cuts;
+    let quiet = !(args.watch && prints);
+    let (code, _) = open_one(common, spec, &RunMode { quiet, headless, ..RunMode::default() }).await?;
 
     let mut report = result.borrow().clone();
     if report.trials.len() < planned {
@@ -86,7 +86,7 @@ pub async fn run(common: &Common, words: ExamWords) -> Result<u8> {
     } else if report.count(Grade::Skipped) == planned {
         report.error = Some("no trial could be made".to_owned());
     }
-    reports::write_each(&words.reports, |form| text(&report, form))?;
+    reports::write_each(&args.reports, |form| text(&report, form))?;
     print_end(common, &report, headless)?;
     Ok(match code {
         exit::OK if report.error.is_some() => exit::USAGE,
@@ -95,11 +95,11 @@ pub async fn run(common: &Common, words: ExamWords) -> Result<u8> {
     })
 }
 
-fn schema(path: &Path) -> Result<String, UsageError> {
+fn read_schema(path: &Path) -> Result<String, UsageError> {
     let mut text = String::new();
     let why = match regular_file::open(path).and_then(|mut file| file.read_to_string(&mut text)) {
-        Ok(0..=SCHEMA) => return Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n")),
-        Ok(_) => format!("it has more than {SCHEMA} bytes. Let the program make its tables"),
+        Ok(0..=SCHEMA_MAX) => return Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n")),
+        Ok(_) => format!("it has more than {SCHEMA_MAX} bytes. Let the program make its tables"),
         Err(why) => why.to_string(),
     };
     Err(UsageError(format!("can't read {}: {why}", path.display())))

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::cli::{ExamLimits, exit};
+use crate::cli::{ExamArgs, ExamLimits, exit};
 use crate::exam::TrialReport;
 use crate::exam::judge::Evidence;
 use crate::model::basics::text::{micros, plural};
@@ -13,7 +13,7 @@ use crate::model::work::exam::{Grade, Trial};
 use crate::model::{Lab, NodeName};
 use crate::pg::sql;
 use addresses::Addresses;
-use cluster::sql_on;
+use cluster::{nodes, sql_on};
 use program::Program;
 use trials::Cast;
 
@@ -42,18 +42,12 @@ impl From<String> for Stop {
 }
 
 /// What `replab exam` asks for.
-#[derive(Clone, Debug)]
 pub struct Orders {
-    /// The program and its arguments.
-    pub words: Vec<String>,
+    pub args: ExamArgs,
     /// The trials, each with the pause before it in milliseconds.
     pub plan: Vec<(Trial, u64)>,
     /// SQL that makes the program's tables.
     pub schema: Option<String>,
-    /// Functions of the program that write.
-    pub functions: Vec<String>,
-    /// The times.
-    pub limits: ExamLimits,
 }
 
 /// Runs the trials, and hands on each result. After a failure program and cluster begin anew, so that it causes no second one.
@@ -74,9 +68,9 @@ pub async fn examine(cluster: &Cluster, orders: &Orders, mut graded: impl FnMut(
             if number > 0 {
                 cluster.order(Command::RESET).await?;
             }
-            let addresses = Addresses::open(cluster, &orders.functions).await?;
+            let addresses = Addresses::open(cluster, &orders.args.functions).await?;
             prepare(cluster, orders.schema.as_deref()).await?;
-            let mut examiner = Examiner::start(cluster, addresses, &orders.words, orders.limits)?;
+            let mut examiner = Examiner::start(cluster, addresses, &orders.args.words, orders.args.limits)?;
             let report = examiner.try_out(*trial, pause).await?;
             (examiner, report)
         };
@@ -90,7 +84,7 @@ pub async fn examine(cluster: &Cluster, orders: &Orders, mut graded: impl FnMut(
 
 /// Gives the program the rights that it has on a cluster of its own, and its tables.
 async fn prepare(cluster: &Cluster, schema: Option<&str>) -> Result<(), Stop> {
-    let primaries: Vec<NodeName> = cluster.lab().iter().filter_map(|group| group.primary.clone()).collect();
+    let primaries: Vec<NodeName> = cluster.lab().groups.iter().filter_map(|group| group.primary.clone()).collect();
     if let Some(schema) = schema {
         let made = match &primaries[..] {
             [only] => cluster.ask(sql_on(only, schema)).await,
@@ -145,10 +139,10 @@ impl<'a> Examiner<'a> {
         wire.evidence().begin(wire.now(), &cast.old, read.as_ref());
         self.strike(trial, &cast).await?;
         wire.evidence().ready(wire.now(), &cast.new);
+        let limit_ms = self.limits.recover.as_millis() as u64;
         loop {
             let ended = self.program.ended().await;
-            let verdict =
-                wire.evidence().verdict(trial, wire.now(), self.limits.recover.as_millis() as u64, ended.as_deref());
+            let verdict = wire.evidence().verdict(trial, wire.now(), limit_ms, ended.as_deref());
             match verdict {
                 // It may have done all its work: that says nothing of the trial.
                 Some(report) if report.figures.recovered_ms.is_some() && self.program.has_succeeded() => {
@@ -211,6 +205,6 @@ fn too_short(how: &str) -> Stop {
 
 /// A standby that the program has read from since then.
 fn standby_read(lab: &Lab, seen: &Evidence, since: u64) -> Option<NodeName> {
-    let standbys = lab.iter().flat_map(|group| &group.group.nodes).filter(|node| !node.is_primary_now());
+    let standbys = nodes(lab).filter(|node| !node.is_primary_now());
     standbys.map(|node| &node.name).find(|name| seen.reads.get(*name).is_some_and(|(at, _)| *at >= since)).cloned()
 }

@@ -9,16 +9,15 @@ use ratatui::layout::Rect;
 use serde_json::json;
 
 use crate::app::page::{self, page};
-use crate::app::past::position;
+use crate::app::past::{picture, view_for};
 use crate::app::print::{complain, print};
-use crate::app::replay::{self, Shown};
-use crate::cli::{Common, ExportWords, UsageError, exit};
-use crate::model::{Lab, Stamp};
+use crate::app::replay::{self, Recording};
+use crate::cli::{Common, ExportArgs, UsageError, exit};
+use crate::model::Stamp;
 use crate::recording::{self, Player, as_scenario};
 use crate::scenario::draft::Entry;
-use crate::ui::past::PACE;
-use crate::ui::view::{Medium, Past};
-use crate::ui::{self, ColourMode, Shade, View};
+use crate::ui::view::Medium;
+use crate::ui::{self, Shade};
 
 const FRAME_MS: u64 = 100;
 /// Seconds that each picture of an animated SVG is shown.
@@ -29,53 +28,57 @@ const STANDARD_OUTPUT: &str = "-";
 /// The columns and rows of a picture.
 const SIZE: (u16, u16) = (100, 30);
 
-/// `replab export`.
-pub fn run(common: &Common, words: &ExportWords) -> Result<u8> {
-    if words.out.is_some() && words.svg.len() > 1 && !words.moving {
-        let count = words.svg.len();
+pub fn run(common: &Common, args: &ExportArgs) -> Result<u8> {
+    if args.out.is_some() && args.svg.len() > 1 && !args.moving {
+        let count = args.svg.len();
         let why = format!(
             "-o names one file, and there are {count} --svg: leave it out, export them one by one, or take --moving"
         );
         bail!(UsageError(why));
     }
-    let shown = replay::find(words.recording.as_deref())?;
-    if let Some(why) = &shown.reel.damage {
-        complain(&format!("{}: {why}; what comes before is exported", shown.name))?;
+    let recorded = replay::find(args.recording.as_deref())?;
+    if let Some(why) = &recorded.reel.damage {
+        complain(&format!("{}: {why}; what comes before is exported", recorded.name))?;
     }
-    // A picture must look the same wherever it is made: the colours of this terminal don't matter.
+    // A picture must look the same wherever it is made.
     let shade = common.theme.shade(Shade::Dark);
-    let size = words.size.unwrap_or(SIZE);
-    let write = |out: Option<&Path>, ending: &str, text: &str| write_file(common, &target(&shown, out, ending)?, text);
-    if let Some(out) = &words.cast {
-        write(out.as_deref(), ".cast", &cast(&shown, size, shade, words.cast_version)?)?;
+    let size = args.size.unwrap_or(SIZE);
+    let write =
+        |out: Option<&Path>, ending: &str, text: &str| write_file(common, &target(&recorded, out, ending)?, text);
+    if let Some(out) = &args.cast {
+        write(out.as_deref(), ".cast", &cast(&recorded, size, shade, args.cast_version)?)?;
     }
-    let theme = View::new(ColourMode::Full, shade).theme;
-    let moments = words.svg.iter().map(|at| moment(&shown, *at, size, shade));
-    if let (true, Some(out)) = (words.moving, &words.out) {
+    let theme = view_for(Medium::Film, size, shade).theme;
+    let moments = args.svg.iter().map(|at| moment(&recorded, *at, size, shade));
+    if let (true, Some(out)) = (args.moving, &args.out) {
         write_file(common, out, &ui::moving(&moments.collect::<Result<Vec<_>>>()?, &theme, SHOWN_S))?;
     } else {
-        for (at, picture) in words.svg.iter().zip(moments) {
-            write(words.out.as_deref(), &format!("-{}.svg", seconds(*at)), &ui::svg(&picture?, &theme))?;
+        for (at, picture) in args.svg.iter().zip(moments) {
+            write(args.out.as_deref(), &format!("-{}.svg", seconds(*at)), &ui::svg(&picture?, &theme))?;
         }
     }
-    if let Some(out) = &words.page {
-        let size = words.size.unwrap_or(page::SIZE);
+    if let Some(out) = &args.page {
+        let size = args.size.unwrap_or(page::SIZE);
         let shades = [shade, common.theme.shade(Shade::Light)];
-        write_file(common, &target(&shown, out.as_deref(), ".html")?, &page(&shown.reel, &shown.film, size, shades)?)?;
+        write_file(
+            common,
+            &target(&recorded, out.as_deref(), ".html")?,
+            &page(&recorded.reel, &recorded.film, size, shades)?,
+        )?;
     }
-    if let Some(out) = &words.scenario {
-        write(out.as_deref(), ".toml", &scenario(&shown)?)?;
+    if let Some(out) = &args.scenario {
+        write(out.as_deref(), ".toml", &scenario(&recorded)?)?;
     }
-    Ok(if shown.reel.damage.is_some() { exit::FAILED } else { exit::OK })
+    Ok(if recorded.reel.damage.is_some() { exit::FAILED } else { exit::OK })
 }
 
 /// The file to write: the named one, else one next to the recording (here, if that has no path). Only a named file is overwritten.
-fn target(shown: &Shown, named: Option<&Path>, ending: &str) -> Result<PathBuf> {
+fn target(recorded: &Recording, named: Option<&Path>, ending: &str) -> Result<PathBuf> {
     if let Some(path) = named {
         return Ok(path.to_owned());
     }
-    let folder = shown.path.as_ref().and_then(|path| path.parent()).unwrap_or_else(|| Path::new(""));
-    let stem = Path::new(&shown.name).file_stem().map_or("recording".into(), |stem| stem.to_string_lossy());
+    let folder = recorded.path.as_ref().and_then(|path| path.parent()).unwrap_or_else(|| Path::new(""));
+    let stem = Path::new(&recorded.name).file_stem().map_or("recording".into(), |stem| stem.to_string_lossy());
     let path = folder.join(format!("{stem}{ending}"));
     if path.exists() {
         bail!(UsageError(format!("{} is there already: name the file to write it over", path.display())));
@@ -99,47 +102,39 @@ fn seconds(at: Stamp) -> String {
     format!("{}s", at.0 as f64 / 1e6)
 }
 
-/// The screen at that moment, with the clock of a replay: nobody must take it for a running lab.
-fn picture(model: &Lab, past: Past, size: (u16, u16), shade: Shade) -> Buffer {
-    let mut view = View { size, medium: Medium::Film, past: Some(past), ..View::new(ColourMode::Full, shade) };
-    view.turn_over(model);
-    ui::picture(model, &view)
-}
-
-fn moment(shown: &Shown, at: Stamp, size: (u16, u16), shade: Shade) -> Result<Buffer> {
-    let end = shown.reel.end();
+fn moment(recorded: &Recording, at: Stamp, size: (u16, u16), shade: Shade) -> Result<Buffer> {
+    let end = recorded.reel.end();
     if at > end {
         bail!(UsageError(format!("the recording ends at {}; {} is later", seconds(end), seconds(at))));
     }
     let mut player = Player::default();
-    player.seek(&shown.reel, &shown.film, at).map_err(|why| eyre!("{why}"))?;
-    Ok(picture(&player.model, position(&shown.reel, at, false, PACE, false), size, shade))
+    player.seek(&recorded.reel, &recorded.film, at).map_err(|why| eyre!("{why}"))?;
+    Ok(picture(&recorded.reel, &player.model, false, view_for(Medium::Film, size, shade)))
 }
 
 /// A film in asciicast: a header line, then lines of `[seconds, kind, data]`. The seconds are counted from the line before; in version 2 from
 /// the beginning.
-fn cast(shown: &Shown, (width, height): (u16, u16), shade: Shade, version: u8) -> Result<String> {
+fn cast(recorded: &Recording, (width, height): (u16, u16), shade: Shade, version: u8) -> Result<String> {
     crossterm::style::force_color_output(true);
-    let began = shown.reel.header.began.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second);
-    let (title, term) = (page::title(&shown.reel), "xterm-256color");
+    let began = recorded.reel.header.began.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second);
+    let (title, term) = (page::title(&recorded.reel), "xterm-256color");
     let head = if version == 2 {
         json!({"version": 2, "width": width, "height": height, "timestamp": began, "title": title, "env": {"TERM": term}})
     } else {
         json!({"version": 3, "term": {"cols": width, "rows": height, "type": term}, "timestamp": began, "title": title})
     };
     let mut cast = Cast { text: format!("{head}\n"), version, last_ms: 0 };
-    let (mut player, end) = (Player::default(), shown.reel.end());
+    let (mut player, end) = (Player::default(), recorded.reel.end());
     let mut before = Buffer::empty(Rect::new(0, 0, width, height));
     cast.event(0, "o", "\x1b[?25l\x1b[0m\x1b[2J\x1b[H");
-    let mut marks = shown.reel.marks.iter().peekable();
+    let mut marks = recorded.reel.marks.iter().peekable();
     for ms in (0..=end.0 / 1_000).step_by(FRAME_MS as usize) {
         let at = Stamp(ms * 1_000);
-        player.seek(&shown.reel, &shown.film, at).map_err(|why| eyre!("{why}"))?;
+        player.seek(&recorded.reel, &recorded.film, at).map_err(|why| eyre!("{why}"))?;
         while let Some(mark) = marks.next_if(|mark| mark.at <= at) {
             cast.event(ms, "m", &mark.text);
         }
-        let past = position(&shown.reel, at, true, PACE, false);
-        let now = picture(&player.model, past, (width, height), shade);
+        let now = picture(&recorded.reel, &player.model, true, view_for(Medium::Film, (width, height), shade));
         let changed = before.diff(&now);
         if !changed.is_empty() {
             let mut drawn = Vec::new();
@@ -173,10 +168,11 @@ impl Cast {
 }
 
 /// The user's own commands as a scenario that passes `check`.
-fn scenario(shown: &Shown) -> Result<String> {
-    let refused = |why: String| UsageError(format!("{}: {why}", shown.name));
-    let header = &shown.reel.header;
-    let found = as_scenario::scenario(header, recording::messages(&shown.film[..shown.reel.whole])).map_err(refused)?;
+fn scenario(recorded: &Recording) -> Result<String> {
+    let refused = |why: String| UsageError(format!("{}: {why}", recorded.name));
+    let header = &recorded.reel.header;
+    let found =
+        as_scenario::scenario(header, recording::messages(&recorded.film[..recorded.reel.whole])).map_err(refused)?;
     let pauses = found.draft.entries.iter().map(|entry| if let Entry::Pause(ms) = entry { *ms } else { 0 });
     let rest = pauses.sum::<u64>() / 1_000;
     let (text, left_out) = found.draft.checked().map_err(refused)?;

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
 
@@ -17,6 +17,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use crate::app::locked;
+
 /// The reading thread is ready long before this, unless the terminal is gone.
 const READY_LIMIT: Duration = Duration::from_secs(1);
 /// Two printable keys closer together than this were not typed.
@@ -26,7 +28,6 @@ const PIECES: Duration = Duration::from_millis(100);
 /// A key that follows an Escape this soon belongs to it.
 const QUICK: Duration = Duration::from_millis(50);
 
-/// One input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Typed {
     /// An event as crossterm reports it.
@@ -36,7 +37,7 @@ pub enum Typed {
 }
 
 /// Input that nobody has taken yet. One queue for the program, as there is one terminal: what comes between two screens is for the next.
-static CAME: Came = Came { typed: Mutex::new(VecDeque::new()), news: Notify::const_new() };
+static UNREAD: InputQueue = InputQueue { typed: Mutex::new(VecDeque::new()), news: Notify::const_new() };
 
 /// The terminal's events, read at once: so the time between two keys is known even if the screen asks late.
 pub struct Inputs {
@@ -47,14 +48,14 @@ impl Inputs {
     /// Begins to read; from here on changes of the terminal's size are noticed. Must be called inside a tokio runtime.
     pub fn begin() -> Self {
         // Forget that an earlier terminal was gone: there may be another one now.
-        CAME.typed.lock().unwrap_or_else(PoisonError::into_inner).retain(io::Result::is_ok);
+        locked(&UNREAD.typed).retain(io::Result::is_ok);
         let (stop, here) = (CancellationToken::new(), Handle::current());
         let over = stop.clone();
         let (ready, is_ready) = std::sync::mpsc::channel();
         thread::spawn(move || {
             let events = EventStream::new();
             let _ = ready.send(());
-            here.block_on(read(events, &CAME, &over));
+            here.block_on(read(events, &UNREAD, &over));
         });
         let _ = is_ready.recv_timeout(READY_LIMIT);
         Self { _reads: stop.drop_guard() }
@@ -62,43 +63,38 @@ impl Inputs {
 
     /// The next event; None when the terminal can't be read. Cancel safe: nothing is lost.
     pub async fn next(&mut self) -> Option<Typed> {
-        CAME.next().await
+        UNREAD.next().await
     }
 }
 
-struct Came {
+struct InputQueue {
     typed: Mutex<VecDeque<io::Result<Typed>>>,
     news: Notify,
 }
 
-impl Came {
+impl InputQueue {
     fn put(&self, typed: impl IntoIterator<Item = io::Result<Typed>>) {
-        self.typed.lock().unwrap_or_else(PoisonError::into_inner).extend(typed);
+        locked(&self.typed).extend(typed);
         self.news.notify_one();
     }
 
     /// None once the terminal is gone, on every call.
     async fn next(&self) -> Option<Typed> {
         loop {
-            let first = {
-                let mut typed = self.typed.lock().unwrap_or_else(PoisonError::into_inner);
-                // Leave the error in the queue for the next call.
-                if matches!(typed.front(), Some(Err(_))) {
-                    return None;
-                }
-                typed.pop_front()
-            };
-            match first {
-                Some(typed) => return typed.ok(),
-                None => self.news.notified().await,
+            if let mut typed = locked(&self.typed)
+                && !typed.is_empty()
+            {
+                // An error stays in the queue for the next call.
+                return typed.pop_front_if(|first| first.is_ok())?.ok();
             }
+            self.news.notified().await;
         }
     }
 }
 
 /// Reads until `over` is cancelled or the terminal is gone. A burst that has begun is read to its end.
-async fn read(mut events: impl Stream<Item = io::Result<Event>> + Unpin, came: &Came, over: &CancellationToken) {
-    let mut hands = Hands::default();
+async fn read(mut events: impl Stream<Item = io::Result<Event>> + Unpin, queue: &InputQueue, over: &CancellationToken) {
+    let mut timing = KeyTiming::default();
     while let Some(event) = over.run_until_cancelled(events.next()).await {
         let mut together = Vec::new();
         let mut last = event.unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()));
@@ -116,8 +112,8 @@ async fn read(mut events: impl Stream<Item = io::Result<Event>> + Unpin, came: &
         }
         let gone = last.is_err();
         together.push(last);
-        hands.take(together, at);
-        came.put(hands.ready.drain(..));
+        timing.take(together, at);
+        queue.put(timing.ready.drain(..));
         if gone {
             return;
         }
@@ -126,13 +122,13 @@ async fn read(mut events: impl Stream<Item = io::Result<Event>> + Unpin, came: &
 
 /// Tells typed keys, pasted text and Alt with a key apart, by the time between them.
 #[derive(Default)]
-struct Hands {
+struct KeyTiming {
     ready: VecDeque<io::Result<Typed>>,
     escaped: Option<Instant>,
     burst: Option<Instant>,
 }
 
-impl Hands {
+impl KeyTiming {
     /// Takes events that came together: all but perhaps the last are printable keys.
     fn take(&mut self, events: Vec<io::Result<Event>>, now: Instant) {
         let text: String = events.iter().flatten().map_while(printable).collect();
@@ -184,7 +180,7 @@ mod tests {
 
     /// What becomes of keys: each group came together, so many milliseconds after the first.
     fn told(groups: &[(u64, &str)]) -> Vec<String> {
-        let (mut hands, begun) = (Hands::default(), Instant::now());
+        let (mut timing, begun) = (KeyTiming::default(), Instant::now());
         for (ms, keys) in groups {
             let events = keys.chars().map(|c| {
                 Ok(key(match c {
@@ -194,7 +190,7 @@ mod tests {
                     c => KeyCode::Char(c),
                 }))
             });
-            hands.take(events.collect(), begun + Duration::from_millis(*ms));
+            timing.take(events.collect(), begun + Duration::from_millis(*ms));
         }
         let told = |typed: io::Result<Typed>| match typed.unwrap() {
             Typed::Burst(text) => format!("burst {text:?}"),
@@ -202,13 +198,13 @@ mod tests {
             Typed::Event(Event::Key(key)) => key.code.to_string(),
             Typed::Event(other) => format!("{other:?}"),
         };
-        hands.ready.into_iter().map(told).collect()
+        timing.ready.into_iter().map(told).collect()
     }
 
     /// A screen that takes its time asks for what has come long ago.
     #[tokio::test(start_paused = true)]
     async fn a_slow_screen_changes_nothing_of_when_keys_came() {
-        static SEEN: Came = Came { typed: Mutex::new(VecDeque::new()), news: Notify::const_new() };
+        static SEEN: InputQueue = InputQueue { typed: Mutex::new(VecDeque::new()), news: Notify::const_new() };
         let (type_in, typed) = tokio::sync::mpsc::unbounded_channel::<io::Result<Event>>();
         let events = futures_util::stream::unfold(typed, |mut typed| async move { Some((typed.recv().await?, typed)) });
         let reading = tokio::spawn(async { read(Box::pin(events), &SEEN, &CancellationToken::new()).await });

@@ -11,16 +11,15 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
 
-use crate::app::past::position;
+use crate::app::past::{self, view_for};
 use crate::model::lessons::script::{Progress, Script, Step};
 use crate::model::{Lab, Stamp, update};
 use crate::recording::{self, Reel};
 use crate::report::markup::Markup;
+use crate::ui::Shade;
 use crate::ui::film::Film;
 use crate::ui::lesson::words::{Words, words};
-use crate::ui::past::PACE;
 use crate::ui::view::Medium;
-use crate::ui::{self, ColourMode, Shade, View};
 
 pub(super) mod html;
 
@@ -105,28 +104,24 @@ struct Camera<'a> {
 
 impl<'a> Camera<'a> {
     fn new(reel: &'a Reel, size: (u16, u16), shades: [Shade; 2]) -> Self {
-        let themes = shades.map(|shade| View::new(ColourMode::Full, shade).theme);
-        let film = Film::new(size, themes);
+        let film = Film::new(size, shades.map(|shade| view_for(Medium::Page, size, shade).theme));
         let (frames, stops, marks) = Default::default();
         Self { reel, size, shades, film, frames, stops, marks, seen: 0, reading: None }
     }
 
     fn shoot(&mut self, lab: &Lab) {
-        let picture = |shade| {
-            let past = Some(position(self.reel, lab.shared.now, true, PACE, false));
-            let mut view = View { size: self.size, medium: Medium::Page, past, ..View::new(ColourMode::Full, shade) };
-            view.turn_over(lab);
-            ui::picture(lab, &view)
-        };
+        let picture = |shade| past::picture(self.reel, lab, true, view_for(Medium::Page, self.size, shade));
         self.frames.push(self.film.add(&picture(self.shades[0]), || picture(self.shades[1])));
     }
 
     /// The next moment of the film, unless it stands.
     fn tick(&mut self, lab: &Lab) {
+        // The film passes over the time in which the lab waits for the learner.
+        let is_idle = |script: &Script| script.over() || matches!(script.progress, Progress::Yours(_));
         match &mut self.reading {
             Some((_, since, seen)) if lab.shared.now.ms_since(*since) <= SETTLED_MS => *seen = lab.clone(),
             Some(_) => {}
-            None if lab.shared.script.as_ref().is_some_and(|script| script.over() || waits(script)) => {}
+            None if lab.shared.script.as_ref().is_some_and(is_idle) => {}
             None => self.shoot(lab),
         }
     }
@@ -177,9 +172,4 @@ impl<'a> Camera<'a> {
         }
         self.shoot(lab);
     }
-}
-
-/// Whether the lab waits for the learner: the film passes that over.
-fn waits(script: &Script) -> bool {
-    matches!(script.progress, Progress::Yours(_))
 }

@@ -1,5 +1,6 @@
 //! Navigation in a recording: going to a moment, and playing at a chosen speed.
 
+use ratatui::buffer::Buffer;
 use tokio::time::Instant;
 
 use crate::keys::Wind;
@@ -7,18 +8,19 @@ use crate::model::{Lab, Stamp};
 use crate::recording::keyframes::Film;
 use crate::recording::{Player, Reel};
 use crate::ui::past::{PACE, SPEEDS, share};
-use crate::ui::view::Past;
+use crate::ui::view::{Medium, Past};
+use crate::ui::{self, ColourMode, Shade, View};
 
 /// The position in a recording, and how it plays.
 #[derive(Debug)]
-pub struct Winder {
+pub struct Playhead {
     player: Player,
     /// When playing began, and at which moment of the recording; None while it is paused.
     playing: Option<(Instant, Stamp)>,
     speed: usize,
 }
 
-impl Winder {
+impl Playhead {
     /// Paused at this moment.
     pub fn at(reel: &Reel, film: &impl Film, at: Stamp) -> Result<Self, String> {
         let mut player = Player::default();
@@ -98,4 +100,16 @@ pub fn position(reel: &Reel, at: Stamp, playing: bool, speed: usize, live: bool)
     marks.dedup();
     let last = reel.mark(Stamp(at.0.saturating_add(1)), false).map_or(String::new(), |mark| mark.text.clone());
     Past { at, end, playing, speed, live, marks, last }
+}
+
+/// A view for pictures that are shown elsewhere: the colours of this terminal don't matter.
+pub(super) fn view_for(medium: Medium, size: (u16, u16), shade: Shade) -> View {
+    View { medium, size, ..View::new(ColourMode::Full, shade) }
+}
+
+/// The screen of a recorded lab, with the clock of a replay: nobody must take it for a running lab.
+pub(super) fn picture(reel: &Reel, lab: &Lab, playing: bool, mut view: View) -> Buffer {
+    view.past = Some(position(reel, lab.shared.now, playing, PACE, false));
+    view.turn_over(lab);
+    ui::picture(lab, &view)
 }

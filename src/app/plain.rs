@@ -13,13 +13,12 @@ use crate::app::signals::{self, Ended};
 use crate::cli::{Common, EarlyExit, exit};
 use crate::model::basics::text::{first_up, safe_prose, things};
 use crate::model::commands::{Command, CompareCommand, Origin, WorkloadCommand};
-use crate::model::lab::groups::Lab;
 use crate::model::lessons::script::{Script, Step, StepKind, StepResult};
 use crate::model::primaries::row_changes;
 use crate::model::replication::status::{Link, Rung};
 use crate::model::work::comparison::Comparison;
 use crate::model::work::verdict::Verification;
-use crate::model::{Lsn, Model, Shared, Stage, Stamp};
+use crate::model::{Lab, Lsn, Model, Shared, Stage, Stamp};
 use crate::report::Report;
 use crate::runtime::Runtime;
 use crate::ui::class::Schedule;
@@ -29,7 +28,7 @@ const SETTLE: Duration = Duration::from_secs(10);
 
 /// What is printed, and where reports go.
 #[derive(Clone, Debug, Default)]
-pub struct Manner {
+pub struct RunMode {
     /// Only errors are printed.
     pub quiet: bool,
     /// The report as JSON on standard output, instead of lines.
@@ -48,7 +47,7 @@ pub struct Manner {
     pub classroom: Classroom,
 }
 
-impl Manner {
+impl RunMode {
     /// From the command line; without a terminal there is no screen.
     pub fn of(common: &Common, headless: bool) -> Self {
         let headless = headless || common.json || !super::on_terminal();
@@ -67,8 +66,8 @@ impl Manner {
 }
 
 /// Plays until the lesson is over (without one: until a signal), closes the lab and returns the exit code.
-pub async fn play<R: Runtime>(mut session: Session<R>, manner: &Manner, ended: &mut Ended) -> Result<u8> {
-    let mut lines = Lines::new(manner);
+pub async fn play<R: Runtime>(mut session: Session<R>, mode: &RunMode, ended: &mut Ended) -> Result<u8> {
+    let mut lines = Lines::new(mode);
     let to_the_end = async {
         let is_over =
             |lab: &Lab| lab.first().broken_off().is_some() || lab.shared.script.as_ref().is_some_and(Script::over);
@@ -77,12 +76,12 @@ pub async fn play<R: Runtime>(mut session: Session<R>, manner: &Manner, ended: &
     };
     let played = signals::unless_ended(to_the_end, ended).await;
     let judged = match &played {
-        Err(why) if why.is::<EarlyExit>() => judge_for_reports(&mut session, manner).await,
+        Err(why) if why.is::<EarlyExit>() => judge_for_reports(&mut session, mode).await,
         _ => Ok(()),
     };
     let report = Report::of_lab(&session.model);
     let printed = lines.catch_up(&session.model.shared).and_then(|()| Ok(lines.end(&session.model, &report)?));
-    super::leave(session, manner.keep, &report, manner).await?;
+    super::leave(session, mode.keep, &report, mode).await?;
     judged.and(played).and(printed)?;
     Ok(code_of(&report))
 }
@@ -97,16 +96,16 @@ pub fn code_of(report: &Report) -> u8 {
 }
 
 /// Judges a lab that its user has left, if a report is wanted. A signal ends the wait. Not in the middle of a lesson: it would go on meanwhile.
-pub async fn judge_for_reports<R: Runtime>(session: &mut Session<R>, manner: &Manner) -> Result<()> {
-    let wanted = manner.json || !manner.reports.is_empty();
+pub async fn judge_for_reports<R: Runtime>(session: &mut Session<R>, mode: &RunMode) -> Result<()> {
+    let wants_report = mode.json || !mode.reports.is_empty();
     let between = session.model.shared.script.as_ref().is_none_or(Script::over);
-    if !wanted || !between || session.model.shared.stage != Stage::Live {
+    if !wants_report || !between || session.model.shared.stage != Stage::Live {
         return Ok(());
     }
-    if !manner.quiet {
+    if !mode.quiet {
         complain("reading the nodes for the report")?;
     }
-    let silent = Manner::silent();
+    let silent = RunMode::silent();
     let mut lines = Lines::new(&silent);
     tokio::select! {
         _ = signals::ended() => Ok(()),
@@ -152,7 +151,7 @@ const INDENT: &str = "            ";
 
 /// Prints a lab's progress, and knows how many journal entries and steps it has printed.
 pub(super) struct Lines<'a> {
-    manner: &'a Manner,
+    mode: &'a RunMode,
     entries: usize,
     steps: usize,
     phase: String,
@@ -161,8 +160,8 @@ pub(super) struct Lines<'a> {
 }
 
 impl<'a> Lines<'a> {
-    pub(super) fn new(manner: &'a Manner) -> Self {
-        Self { manner, entries: 0, steps: 0, phase: String::new(), measured: Vec::new() }
+    pub(super) fn new(mode: &'a RunMode) -> Self {
+        Self { mode, entries: 0, steps: 0, phase: String::new(), measured: Vec::new() }
     }
 
     /// Runs the lab and prints what happens, until `is_over` says so or until the time limit.
@@ -183,10 +182,10 @@ impl<'a> Lines<'a> {
 
     /// Prints what is new since the last call. For a lesson a closed pipe is an error: nobody reads it any more.
     pub(super) fn catch_up(&mut self, lab: &Shared) -> Result<()> {
-        if self.manner.is_silent() {
+        if self.mode.is_silent() {
             return Ok(());
         }
-        if self.manner.table {
+        if self.mode.table {
             let text: String = self.tables(lab).iter().map(|line| format!("{line}\n")).collect();
             return Ok(print(&safe_prose(&text))?);
         }
@@ -230,8 +229,8 @@ impl<'a> Lines<'a> {
     }
 
     pub(super) fn end(&self, lab: &Lab, report: &Report) -> io::Result<()> {
-        if self.manner.json {
-            return print(&if self.manner.table { report.measured_json() } else { report.json() });
+        if self.mode.json {
+            return print(&if self.mode.table { report.measured_json() } else { report.json() });
         }
         let mut text: String =
             lab.iter().zip(report.each()).map(|(model, report)| group_summary(model, report)).collect();
@@ -240,7 +239,7 @@ impl<'a> Lines<'a> {
         }
         if let Some(why) = report.broke_off() {
             complain(&why)?;
-        } else if !self.manner.is_silent() && !self.manner.table {
+        } else if !self.mode.is_silent() && !self.mode.table {
             print(&safe_prose(&text))?;
         }
         let mut failed = report.steps.iter().filter(|s| !s.ok);

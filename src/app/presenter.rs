@@ -9,7 +9,7 @@ use crate::app::print::{print, print_for_reader};
 use crate::app::screen::Screen;
 use crate::app::signals::{self, Ended};
 use crate::app::socket::{self, Ask};
-use crate::app::socket_client::{self, Line};
+use crate::app::socket_client::{self, Connection};
 use crate::app::suspend;
 use crate::cli::{Common, exit};
 use crate::keys::{Key, KeyInput};
@@ -46,24 +46,24 @@ fn asked_by(input: KeyInput, notes: Option<&Notes>) -> Option<Ask> {
 
 /// Shows the notes until the user quits (false), or until the lab that the user named ends (true). Without such a name it waits for the next lab.
 async fn on_screen(common: &Common, lab: Option<&str>, ended: &mut Ended) -> Result<bool> {
-    let mut line = if lab.is_some() { Some(Line::open(lab, Ask::Notes).await?) } else { None };
+    let mut connection = if lab.is_some() { Some(Connection::open(lab, Ask::Notes).await?) } else { None };
     let mut screen = Screen::take(common)?;
     let (mut notes, mut why) = (None::<Notes>, String::new());
     let (mut clock, mut looks) = (interval(Duration::from_secs(1)), interval(LOOK));
     loop {
-        screen.draw(|frame, view| match &line {
-            Some(line) => ui::notes::render(frame, &line.lab, notes.as_ref(), line.age(), view),
+        screen.draw(|frame, view| match &connection {
+            Some(connection) => ui::notes::render(frame, &connection.lab, notes.as_ref(), connection.age(), view),
             None => ui::notes::render_waiting(frame, &why, view),
         })?;
-        let is_connected = line.is_some();
+        let is_connected = connection.is_some();
         tokio::select! {
-            received = async { line.as_mut()?.notes().await }, if is_connected => match received {
+            received = async { connection.as_mut()?.notes().await }, if is_connected => match received {
                 Some(now) => notes = now,
                 None if lab.is_some() => return Ok(true),
-                None => (line, notes) = (None, None),
+                None => (connection, notes) = (None, None),
             },
-            _ = looks.tick(), if !is_connected => match Line::open(None, Ask::Notes).await {
-                Ok(next) => line = Some(next),
+            _ = looks.tick(), if !is_connected => match Connection::open(None, Ask::Notes).await {
+                Ok(next) => connection = Some(next),
                 Err(error) => why = error.to_string(),
             },
             _ = clock.tick() => {}
@@ -72,8 +72,8 @@ async fn on_screen(common: &Common, lab: Option<&str>, ended: &mut Ended) -> Res
                 KeyInput::Key(Key::Ctrl('z')) => drop(suspend::stop_job()?),
                 KeyInput::Key(Key::Char('q') | Key::Esc) if notes.as_ref().is_none_or(|notes| notes.shows.is_none()) => return Ok(false),
                 input => {
-                    if let (Some(line), Some(ask), false) = (&line, asked_by(input, notes.as_ref()), common.read_only) {
-                        socket_client::play(&line.lab, ask).await;
+                    if let (Some(connection), Some(ask), false) = (&connection, asked_by(input, notes.as_ref()), common.read_only) {
+                        socket_client::play(&connection.lab, ask).await;
                     }
                 }
             },
@@ -87,9 +87,9 @@ pub async fn notes(common: &Common, lab: Option<&str>) -> Result<u8> {
     let ended_lab = if !common.json && crate::app::on_terminal() {
         on_screen(common, lab, &mut ended).await?.then(|| lab.unwrap_or_default().to_owned())
     } else {
-        let mut line = Line::open(lab, Ask::Notes).await?;
-        signals::unless_ended(follow(common, &mut line), &mut ended).await?;
-        Some(line.lab)
+        let mut connection = Connection::open(lab, Ask::Notes).await?;
+        signals::unless_ended(follow(common, &mut connection), &mut ended).await?;
+        Some(connection.lab)
     };
     if let Some(lab) = ended_lab.filter(|_| !common.json && !common.quiet) {
         print(&format!("lab {} has ended\n", safe_text(&lab)))?;
@@ -97,9 +97,9 @@ pub async fn notes(common: &Common, lab: Option<&str>) -> Result<u8> {
     Ok(exit::OK)
 }
 
-async fn follow(common: &Common, line: &mut Line) -> Result<()> {
+async fn follow(common: &Common, connection: &mut Connection) -> Result<()> {
     let mut title = None;
-    while let Some(notes) = line.notes().await {
+    while let Some(notes) = connection.notes().await {
         if common.json {
             print_for_reader(&socket::line(&notes))?;
             continue;
@@ -112,7 +112,7 @@ async fn follow(common: &Common, line: &mut Line) -> Result<()> {
             print_for_reader(&format!("{}\n", safe_text(&notes.title)))?;
             title = Some(notes.title.clone());
         }
-        print_for_reader(&notes.lines(line.age()))?;
+        print_for_reader(&notes.lines(connection.age()))?;
     }
     Ok(())
 }

@@ -2,8 +2,8 @@
 
 use color_eyre::eyre::Result;
 
-use crate::app::plain::Manner;
-use crate::app::{Wanted, open};
+use crate::app::plain::RunMode;
+use crate::app::{LabSpec, open};
 use crate::cli::Common;
 use crate::model::nodes::topology::Topology;
 
@@ -26,9 +26,9 @@ do = "compare rules{group}"
 pub async fn run(common: &Common, topology: Topology) -> Result<u8> {
     // Of several groups the first one is measured.
     let group = topology.groups().into_iter().flatten().next().map_or(String::new(), |group| format!(" in {group}"));
-    let mut wanted = Wanted::generated("price", &script(&group))?;
-    wanted.needs.least = topology.least();
-    wanted.needs.links = true;
-    wanted.topology = topology;
-    open(common, wanted, &Manner { table: true, ..Manner::of(common, true) }).await
+    let mut spec = LabSpec::generated("price", &script(&group))?;
+    spec.needs.least = topology.least();
+    spec.needs.links = true;
+    spec.topology = topology;
+    open(common, spec, &RunMode { table: true, ..RunMode::of(common, true) }).await
 }

@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind::BrokenPipe;
 use std::io::{self, IsTerminal, Write};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
@@ -11,6 +11,7 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use crate::app::files::ignoring;
+use crate::app::locked;
 use crate::app::tty::Tty;
 use crate::cli::{EarlyExit, exit};
 use crate::model::basics::text::safe_prose;
@@ -25,8 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// Runs `work` while output to the terminal is queued: one that doesn't read stops no lab. Waits for the rest, unless a signal came.
 pub async fn without_waiting<T>(work: impl Future<Output = T>, end_signal: impl Future) -> T {
     let tty = Some(io::stdout()).filter(IsTerminal::is_terminal).and_then(|_| Tty::open().ok());
-    let set = |tty| *TERMINAL.lock().unwrap_or_else(PoisonError::into_inner) = tty;
-    set(tty.clone());
+    locked(&TERMINAL).clone_from(&tty);
     let done = work.await;
     if let Some(tty) = tty {
         tokio::select! {
@@ -35,12 +35,12 @@ pub async fn without_waiting<T>(work: impl Future<Output = T>, end_signal: impl 
         }
         tty.close();
     }
-    set(None);
+    *locked(&TERMINAL) = None;
     done
 }
 
 fn write_to(mut to: impl Write + IsTerminal, text: &str) -> io::Result<()> {
-    let tty = TERMINAL.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let tty = locked(&TERMINAL).clone();
     match tty.filter(|_| to.is_terminal()) {
         Some(mut tty) => tty.is_idle().and_then(|_| tty.write_all(text.as_bytes())),
         None => to.write_all(text.as_bytes()).and_then(|()| to.flush()),

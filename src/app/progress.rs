@@ -112,18 +112,18 @@ pub fn note(folder: &Path, script: &Script) -> io::Result<Option<String>> {
     fs::create_dir_all(folder)?;
     let lock = File::options().create(true).append(true).open(folder.join(LOCK))?;
     lock.lock()?;
-    let (mut progress, said) = load(folder)?;
+    let (mut progress, warning) = load(folder)?;
     let lesson = progress.lessons.entry(script.name.clone()).or_default();
-    *lesson = Lesson { times: lesson.times.saturating_add(1), ..of(script) };
+    *lesson = Lesson { times: lesson.times.saturating_add(1), ..result_of(script) };
     let mut file = tempfile::NamedTempFile::new_in(folder)?;
     serde_json::to_writer_pretty(&mut file, &progress)?;
     file.write_all(b"\n")?;
     file.as_file().sync_all()?;
     file.persist(folder.join(FILE)).map_err(|e| e.error)?;
-    Ok(said)
+    Ok(warning)
 }
 
-fn of(script: &Script) -> Lesson {
+fn result_of(script: &Script) -> Lesson {
     let ((held, failed), (right, _)) = (script.tally(), script.score());
     let questions = script.steps.iter().filter(|step| matches!(step.kind, StepKind::Ask(_))).count();
     let (done, hints) = (jiff::Timestamp::now().to_string(), script.hints_taken);
@@ -132,11 +132,11 @@ fn of(script: &Script) -> Lesson {
 
 /// Records the lesson on the screen once, when it is over.
 #[derive(Debug, Default)]
-pub struct Keeper {
+pub struct Tracker {
     noted: bool,
 }
 
-impl Keeper {
+impl Tracker {
     /// Checks whether the lesson is over; returns a warning for the user.
     pub fn look(&mut self, lab: &Shared) -> Option<String> {
         let over = lab.lesson().filter(|script| script.by_hand && script.over());
@@ -177,9 +177,9 @@ mod tests {
         for name in ["01-first-steps", "08-sync-blocks", "01-first-steps"] {
             assert_eq!(note(folder.path(), &script(name)).unwrap(), None);
         }
-        let (progress, said) = load(folder.path()).unwrap();
+        let (progress, warning) = load(folder.path()).unwrap();
         let times: Vec<_> = progress.lessons.iter().map(|(name, l)| (name.as_str(), l.times)).collect();
-        assert_eq!((times, said), (vec![("01-first-steps", 2), ("08-sync-blocks", 1)], None));
+        assert_eq!((times, warning), (vec![("01-first-steps", 2), ("08-sync-blocks", 1)], None));
         assert!(progress.lessons["08-sync-blocks"].in_words().starts_with("done 20"));
     }
 
@@ -191,10 +191,10 @@ mod tests {
         let whole = fs::read(&path).unwrap();
         for (n, damaged) in [&whole[..whole.len() / 2], b"{}", b"\xff\x00"].into_iter().enumerate() {
             fs::write(&path, damaged).unwrap();
-            let (progress, said) = load(folder.path()).unwrap();
+            let (progress, warning) = load(folder.path()).unwrap();
             let aside = folder.path().join(format!("progress.damaged-{}.json", n + 1));
             assert_eq!((progress, fs::read(&aside).unwrap().as_slice()), (Progress::default(), damaged));
-            assert!(said.unwrap().contains(&aside.display().to_string()));
+            assert!(warning.unwrap().contains(&aside.display().to_string()));
             assert_eq!(load(folder.path()).unwrap(), (Progress::default(), None), "said once");
         }
     }

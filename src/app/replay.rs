@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
 
-use crate::app::plain::{Lines, Manner};
+use crate::app::plain::{Lines, RunMode};
 use crate::app::{catalog, files, places, print, recorder, reports, signals, terminal};
 use crate::cli::{Common, UsageError, exit};
 use crate::model::Lab;
@@ -14,9 +14,8 @@ use crate::report::Report;
 use crate::runtime::owner;
 use crate::ui::start_menu::Opens;
 
-/// A recording that was found.
 #[derive(Debug)]
-pub struct Shown {
+pub struct Recording {
     /// The name of its file, or that of the lesson if it is a shipped one.
     pub name: String,
     /// The path that the user gave; None for a shipped recording and one found in the state folder.
@@ -30,31 +29,31 @@ pub struct Shown {
 }
 
 /// Shows a recording, by default the last one.
-pub async fn run(common: &Common, mut recording: Option<String>, manner: &Manner) -> Result<u8> {
+pub async fn run(common: &Common, mut recording: Option<String>, mode: &RunMode) -> Result<u8> {
     if common.record.is_some() {
         bail!(UsageError("--record is for labs that run; a recording can be copied as it is".to_owned()));
     }
     let mut ended = signals::ended();
-    if recording.is_none() && !manner.headless && kept()?.is_empty() {
+    if recording.is_none() && !mode.headless && kept()?.is_empty() {
         let chosen = terminal::choose(common, catalog::recordings_menu(), &mut ended).await?;
         let Some(Opens::Recording(name)) = chosen else { return Ok(exit::OK) };
         recording = Some(name);
     }
-    let Shown { name, film, reel, end, .. } = find(recording.as_deref())?;
+    let Recording { name, film, reel, end, .. } = find(recording.as_deref())?;
     if let Some(why) = &reel.damage {
         let until = reel.end().clock();
         print::complain(&format!("{name}: {why}; what comes before, up to {until}, is shown"))?;
     }
-    reports::write(&manner.reports, &Report::of_lab(&end), &end, || Some(film.clone()))?;
-    if manner.headless {
-        return lines(&film, &reel, manner);
+    reports::write(&mode.reports, &Report::of_lab(&end), &end, || Some(film.clone()))?;
+    if mode.headless {
+        return print_lines(&film, &reel, mode);
     }
     terminal::replay(common, &film, &reel, &mut ended).await?;
     Ok(exit::OK)
 }
 
 /// Finds a recording: by path, by lab id, or a shipped one by its lesson's number or name. By default the last one, or the first shipped one.
-pub fn find(named: Option<&str>) -> Result<Shown> {
+pub fn find(named: Option<&str>) -> Result<Recording> {
     let Some(name) = named else { return newest() };
     let path = Path::new(name);
     if !path.is_file()
@@ -72,10 +71,10 @@ pub fn find(named: Option<&str>) -> Result<Shown> {
 }
 
 /// The last recording that can be read, else the first shipped one. Those passed over are reported.
-fn newest() -> Result<Shown> {
+fn newest() -> Result<Recording> {
     for path in kept()? {
         match from_file(&path, false) {
-            Ok(shown) => return Ok(shown),
+            Ok(recording) => return Ok(recording),
             Err(why) => print::complain(&format!("passed over: {why}"))?,
         }
     }
@@ -90,25 +89,25 @@ fn shipped_numbers() -> String {
     SHIPPED.iter().map(|(lesson, _)| &lesson[..2]).collect::<Vec<_>>().join(", ")
 }
 
-pub(super) fn from_file(path: &Path, named: bool) -> Result<Shown> {
+pub(super) fn from_file(path: &Path, named: bool) -> Result<Recording> {
     let (name, numbers) = (path.display().to_string(), shipped_numbers());
     let unreadable =
         |why| UsageError(format!("can't read {name}: {why}; shipped with replab are recordings of {numbers}"));
     open(&name, named.then(|| path.to_owned()), files::read(path).map_err(unreadable)?)
 }
 
-fn open(name: &str, path: Option<PathBuf>, film: Vec<u8>) -> Result<Shown> {
+fn open(name: &str, path: Option<PathBuf>, film: Vec<u8>) -> Result<Recording> {
     let film = format_1::migrated(film);
     let (reel, end) = Reel::load(&film).map_err(|error| UsageError(format!("{name}: {error}")))?;
-    Ok(Shown { name: name.to_owned(), path, film, reel, end })
+    Ok(Recording { name: name.to_owned(), path, film, reel, end })
 }
 
 fn kept() -> Result<Vec<PathBuf>> {
     Ok(recorder::recordings(&places::recordings()?))
 }
 
-fn lines(film: &Vec<u8>, reel: &Reel, manner: &Manner) -> Result<u8> {
-    let mut lines = Lines::new(manner);
+fn print_lines(film: &Vec<u8>, reel: &Reel, mode: &RunMode) -> Result<u8> {
+    let mut lines = Lines::new(mode);
     let mut player = Player::default();
     let failed = |why: String| eyre!("{why}");
     while player.step(reel, film).map_err(failed)? {

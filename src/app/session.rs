@@ -13,18 +13,17 @@ use tokio_util::sync::DropGuard;
 use crate::app::examiner::{Cluster, shop};
 use crate::app::recorder::Recorder;
 use crate::app::share::Classroom;
-use crate::app::socket::{Action, Asked, CommandSocket, Reply};
+use crate::app::socket::{Action, CommandSocket, OpenRequest, Reply};
 use crate::app::{client_programs, eject, print};
 use crate::drive::{self, Context, Parts};
 use crate::keys::KeyInput;
 use crate::model::basics::text::plural;
 use crate::model::commands::{Command, Origin};
-use crate::model::lab::groups::Lab;
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, Msg, Opening, WriterPlan};
 use crate::model::nodes::sample::Role;
 use crate::model::work::readers::ReadOrders;
-use crate::model::{NodeName, Stage, Stamp, update};
+use crate::model::{Lab, NodeName, Stage, Stamp, update};
 use crate::observe;
 use crate::pg::secret::TemplateKey;
 use crate::pg::sql::{DATABASE, LESSON_ROLE};
@@ -53,7 +52,7 @@ type Routing = (Parts, Option<EnvRequest>);
 
 #[derive(Debug)]
 struct EnvRequest {
-    asked: Asked,
+    asked: OpenRequest,
     passfile: String,
     journal: Vec<String>,
 }
@@ -95,7 +94,7 @@ pub struct Session<R: Runtime> {
     /// The socket for other programs of this user; None if it isn't open.
     socket: Option<CommandSocket>,
     /// Requests for the servers' addresses that came before there were any.
-    early: Vec<Asked>,
+    early: Vec<OpenRequest>,
     /// The screen; None without one.
     pub projector: Option<Projector>,
     /// Viewers in browsers, and the teacher's list.
@@ -162,7 +161,7 @@ impl<R: Runtime> Session<R> {
     /// The lab for an examiner, who acts on it from a task of its own.
     pub fn cluster(&self) -> Cluster {
         self.states.send_replace(Arc::new(self.model.clone()));
-        Cluster { states: self.states.subscribe(), out: self.lab.out.clone() }
+        Cluster { states: self.states.subscribe(), inbox: self.lab.out.clone() }
     }
 
     /// The time since the lab began.
@@ -325,7 +324,7 @@ impl<R: Runtime> Session<R> {
         true
     }
 
-    fn serve(&mut self, asked: Asked) {
+    fn serve(&mut self, asked: OpenRequest) {
         let Some(socket) = &mut self.socket else { return };
         match asked.action.clone() {
             Action::Command(command) => {

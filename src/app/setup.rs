@@ -26,16 +26,14 @@ mod requirements;
 use requirements::Requirements;
 pub use requirements::{Needs, can_run};
 
-/// A runtime for a lab.
+/// The runtime of either engine.
 #[derive(Debug)]
-pub enum Place {
-    /// Containers.
+pub enum AnyRuntime {
     Docker(Box<DockerRuntime>),
-    /// Processes.
     Process(Box<ProcessRuntime>),
 }
 
-impl Place {
+impl AnyRuntime {
     /// Hands the runtime to a tenant.
     pub async fn host<T: Tenant>(self, tenant: T) -> T::Output {
         match self {
@@ -54,14 +52,13 @@ pub trait Tenant {
 
 /// What a lab needs to know of its runtime.
 #[derive(Debug)]
-pub struct Ground {
+pub struct RuntimeInfo {
     /// The lab's id.
     pub lab: String,
     /// "docker" or "process".
     pub kind: &'static str,
     /// The image, or the programs' folder.
     pub source: String,
-    /// The templates' key.
     pub key: TemplateKey,
 }
 
@@ -71,19 +68,19 @@ pub struct Ground {
 pub struct NoPlace(pub Vec<String>);
 
 /// Finds the runtime that was asked for. Its checks are tasks of `proofs`: a caller that gives up waits for them, so that nothing is left behind.
-pub async fn find(common: &Common, needs: Needs, proofs: &TaskTracker) -> Result<(Place, Ground)> {
+pub async fn find(common: &Common, needs: Needs, proofs: &TaskTracker) -> Result<(AnyRuntime, RuntimeInfo)> {
     let required = Requirements::of(common, needs)?;
     let dirs = dirs()?;
     capacity::writable(&dirs).map_err(|why| NoPlace(vec![describe("folders", &why)]))?;
     let lab = owner::new_lab_id();
     let key = TemplateKey::load_or_create(&dirs.cache).wrap_err("can't keep the templates' key")?;
-    let ground = |kind, source| Ground { lab: lab.clone(), kind, source, key: key.clone() };
+    let info = |kind, source| RuntimeInfo { lab: lab.clone(), kind, source, key: key.clone() };
     let mut tried = Vec::new();
     // Pulling or building an image takes a minute: try that last if programs may do, too.
     let mut lacks_image = false;
     if required.allows_docker() {
         match in_docker(&required, &lab, !required.allows_process(), proofs).await {
-            Ok(Some((place, image))) => return Ok((place, ground("docker", image))),
+            Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
             Ok(None) => lacks_image = true,
             Err(why) => tried.push(describe("docker", &why)),
         }
@@ -96,7 +93,7 @@ pub async fn find(common: &Common, needs: Needs, proofs: &TaskTracker) -> Result
                     inform(common, &format!("{first}; using the programs in {folder}"));
                 }
                 match on_programs(common, programs, &dirs, &lab).await {
-                    Ok(place) => return Ok((place, ground("process", folder))),
+                    Ok(runtime) => return Ok((runtime, info("process", folder))),
                     Err(why) if lacks_image => tried.push(describe("process", &why)),
                     Err(why) => return Err(NoPlace(vec![describe("process", &why)]).into()),
                 }
@@ -106,7 +103,7 @@ pub async fn find(common: &Common, needs: Needs, proofs: &TaskTracker) -> Result
     }
     if lacks_image {
         match in_docker(&required, &lab, true, proofs).await {
-            Ok(Some((place, image))) => return Ok((place, ground("docker", image))),
+            Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
             Ok(None) => {}
             Err(why) => tried.insert(0, describe("docker", &why)),
         }
@@ -121,7 +118,6 @@ pub fn client_programs() -> Option<Programs> {
 }
 
 /// PostgreSQL's programs on this machine.
-#[derive(Debug)]
 enum Here {
     /// Installed, or fetched earlier.
     There(Programs),
@@ -140,10 +136,8 @@ fn programs_here(required: &Requirements<'_>, dirs: &Dirs) -> Result<Here, Runti
         return Ok(Here::There(programs));
     }
     let client = Client::find().filter(|_| !required.common.no_fetch && wanted.is_known());
-    client.map(Here::ToFetch).ok_or_else(|| {
-        let hint = format!("{}, or name the folder with --pg-bin", how_to_install(wanted));
-        RuntimeError { hint: Some(hint), ..not_here }
-    })
+    let hint = || format!("{}, or name the folder with --pg-bin", how_to_install(wanted));
+    client.map(Here::ToFetch).ok_or_else(|| not_here.hinted(hint()))
 }
 
 /// Like [`programs_here`], but fetches them if need be.
@@ -180,7 +174,7 @@ async fn in_docker(
     lab: &str,
     may_get: bool,
     proofs: &TaskTracker,
-) -> Result<Option<(Place, String)>, RuntimeError> {
+) -> Result<Option<(AnyRuntime, String)>, RuntimeError> {
     let Some((engine, image)) = engine_and_image(required, may_get, proofs).await? else { return Ok(None) };
     let (source, links) = (image.name.clone(), required.needs.links);
     let runtime = Box::new(docker_runtime(required.common, lab.to_owned(), engine, image));
@@ -199,7 +193,7 @@ async fn in_docker(
             destroy(runtime).await;
         }
     });
-    Ok(Some((Place::Docker(result.await.map_err(|_| broken_off())??), source)))
+    Ok(Some((AnyRuntime::Docker(result.await.map_err(|_| broken_off())??), source)))
 }
 
 fn docker_runtime(common: &Common, lab: String, engine: Engine, image: Image) -> DockerRuntime {
@@ -210,7 +204,7 @@ fn docker_runtime(common: &Common, lab: String, engine: Engine, image: Image) ->
     })
 }
 
-async fn on_programs(common: &Common, programs: Programs, dirs: &Dirs, lab: &str) -> Result<Place, RuntimeError> {
+async fn on_programs(common: &Common, programs: Programs, dirs: &Dirs, lab: &str) -> Result<AnyRuntime, RuntimeError> {
     if let Some(warning) = programs.warning() {
         inform(common, warning);
     }
@@ -220,7 +214,7 @@ async fn on_programs(common: &Common, programs: Programs, dirs: &Dirs, lab: &str
         runtime.destroy_all().await?;
         return Err(why);
     }
-    Ok(Place::Process(Box::new(runtime)))
+    Ok(AnyRuntime::Process(Box::new(runtime)))
 }
 
 fn describe(kind: &str, error: &RuntimeError) -> String {

@@ -1,8 +1,9 @@
 //! A class in browsers: viewers follow the lab that runs and vote, and pairs report to the teacher's list. Nothing from there reaches the lab.
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use crate::app::locked;
 use crate::cli::Common;
 use crate::model::Lab;
 use crate::model::commands::Command;
@@ -32,10 +33,6 @@ struct Roles {
     /// Whether the address was asked for, and the screen hasn't shown it yet.
     invites: bool,
     pair: Option<Reporter>,
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Classroom {

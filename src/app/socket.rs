@@ -43,28 +43,25 @@ const PASSFILE: &str = "pass";
 const OWNER: &str = "owner";
 const REQUEST_MAX: u64 = 64 << 10;
 /// Time for a client to send its request.
-const SPEAK: Duration = Duration::from_secs(5);
+const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 /// Time for a client to take a line.
-const LISTEN: Duration = Duration::from_secs(10);
+const SEND_LIMIT: Duration = Duration::from_secs(10);
 /// Clients served at once.
-const GUESTS: usize = 16;
+const CLIENTS_MAX: usize = 16;
 
 /// The first line of a client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
-    /// [`VERSION`].
     pub replab_socket: u64,
     /// The client's version of replab.
     pub replab: String,
-    /// The request.
     pub ask: Ask,
 }
 
-/// A request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ask {
-    /// A command as at the prompt, or one that moves the lesson, like `next`. One [`Said::Done`] answers it when it is done.
+    /// A command as at the prompt, or one that moves the lesson, like `next`. One [`Response::Done`] answers it when it is done.
     Do(String),
     /// The presenter's notes, now and after each change.
     Notes,
@@ -77,11 +74,9 @@ pub enum Ask {
 /// The lab's first line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    /// [`VERSION`].
     pub replab_socket: u64,
     /// The lab's version of replab.
     pub replab: String,
-    /// The lab's id.
     pub lab: String,
     /// When the lab began, in RFC 3339; moments are counted from it.
     pub began: String,
@@ -94,7 +89,7 @@ pub struct Head {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(clippy::large_enum_variant, reason = "each is written or read at once, and none is kept")]
-pub enum Said {
+pub enum Response {
     /// The request is done, well or not.
     Done(Reply),
     /// The request was refused, and why.
@@ -138,7 +133,6 @@ impl From<Result<String, String>> for Reply {
 /// What [`Ask::Do`] and [`Ask::Press`] may ask for.
 #[derive(Clone, Debug)]
 pub enum Action {
-    /// A command to the cluster.
     Command(Command),
     /// Moves the lesson on or back.
     Play(Playback),
@@ -172,14 +166,12 @@ impl FromStr for Action {
 
 /// A request that waits for its answer.
 #[derive(Debug)]
-pub struct Asked {
-    /// The request.
+pub struct OpenRequest {
     pub action: Action,
     reply: oneshot::Sender<Reply>,
 }
 
-impl Asked {
-    /// Sends the answer.
+impl OpenRequest {
     pub fn answer(self, reply: Reply) {
         // The client may have gone.
         drop(self.reply.send(reply));
@@ -188,7 +180,7 @@ impl Asked {
 
 #[derive(Debug)]
 struct Waiting {
-    asked: Asked,
+    asked: OpenRequest,
     command: Command,
     /// Its operations; None until the model has answered.
     ops: Option<Vec<OpId>>,
@@ -200,7 +192,7 @@ struct Waiting {
 #[derive(Debug)]
 pub struct CommandSocket {
     path: PathBuf,
-    requests: mpsc::Receiver<Asked>,
+    requests: mpsc::Receiver<OpenRequest>,
     waiting: BTreeMap<u64, Waiting>,
     next: u64,
     notes: watch::Sender<Option<Notes>>,
@@ -211,7 +203,7 @@ pub struct CommandSocket {
 #[derive(Clone, Debug)]
 struct Service {
     head: Arc<str>,
-    requests: mpsc::Sender<Asked>,
+    requests: mpsc::Sender<OpenRequest>,
     notes: watch::Receiver<Option<Notes>>,
     stop: CancellationToken,
 }
@@ -228,7 +220,7 @@ impl CommandSocket {
         let replab = env!("CARGO_PKG_VERSION").to_owned();
         let head = Head { replab_socket: VERSION, replab, lab: lab.to_owned(), began: began.to_string(), plays };
         let head = line(&head).into();
-        let (out, requests) = mpsc::channel(GUESTS);
+        let (out, requests) = mpsc::channel(CLIENTS_MAX);
         let (notes, seen) = watch::channel(None);
         let stop = CancellationToken::new();
         let service = Service { head, requests: out, notes: seen, stop: stop.clone() };
@@ -249,13 +241,12 @@ impl CommandSocket {
         Ok(path)
     }
 
-    /// The next request.
-    pub async fn next(&mut self) -> Option<Asked> {
+    pub async fn next(&mut self) -> Option<OpenRequest> {
         self.requests.recv().await
     }
 
     /// Registers a command that the model is about to get. Returns its number.
-    pub fn register(&mut self, command: Command, asked: Asked, lab: &Shared) -> u64 {
+    pub fn register(&mut self, command: Command, asked: OpenRequest, lab: &Shared) -> u64 {
         let number = self.next;
         self.next += 1;
         self.waiting.insert(number, Waiting { asked, command, ops: None, from: lab.journal.written() });
@@ -302,7 +293,7 @@ fn reply(lab: &Lab, waiting: &Waiting) -> Reply {
     let failed = ops.iter().find_map(|id| lab.shared.ended.get(id).cloned().flatten());
     let refused =
         answers.iter().find_map(|a| a.error.as_ref()).map(|(state, text)| format!("SQLSTATE {state}: {text}"));
-    let error = failed.or(refused).or_else(|| broken(lab.first(), &waiting.command));
+    let error = failed.or(refused).or_else(|| broken_promise(lab.first(), &waiting.command));
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "NULL".to_owned());
     let mut rows = Vec::new();
     for answer in answers.into_iter().filter(|a| !a.columns.is_empty()) {
@@ -313,7 +304,7 @@ fn reply(lab: &Lab, waiting: &Waiting) -> Reply {
 }
 
 /// A `verify` that finds a broken promise has failed.
-fn broken(model: Model, command: &Command) -> Option<String> {
+fn broken_promise(model: Model, command: &Command) -> Option<String> {
     let verification = model.verification.as_ref().filter(|_| *command == Command::VERIFY)?;
     match &verification.verdict {
         Verdict::Broken(findings) => Some(format!("a promise was broken: {}", findings.join("; "))),
@@ -338,7 +329,7 @@ pub fn line(value: &impl Serialize) -> String {
 }
 
 async fn listen(listener: UnixListener, service: Service) {
-    let permits = Arc::new(Semaphore::new(GUESTS));
+    let permits = Arc::new(Semaphore::new(CLIENTS_MAX));
     while let Some(client) = service.stop.run_until_cancelled(listener.accept()).await {
         let (Ok((stream, _)), Ok(permit)) = (client, Arc::clone(&permits).try_acquire_owned()) else {
             // Too many clients, or no file descriptors left: the client may try again, and this loop must not spin.
@@ -364,12 +355,12 @@ async fn serve(stream: UnixStream, mut service: Service) -> io::Result<()> {
     let (input, mut out) = stream.into_split();
     let mut first = Vec::new();
     let mut input = BufReader::new(input.take(REQUEST_MAX));
-    timeout(SPEAK, input.read_until(b'\n', &mut first)).await??;
+    timeout(REQUEST_LIMIT, input.read_until(b'\n', &mut first)).await??;
     if first.is_empty() {
         return Ok(());
     }
-    say(&mut out, &service.head).await?;
-    let action = match understood(&first) {
+    send(&mut out, &service.head).await?;
+    let action = match parse_request(&first) {
         Ok(Ask::Notes) => return stream_notes(&mut out, &mut service.notes).await,
         Ok(Ask::Do(text)) => text.parse(),
         Ok(Ask::Paste(text)) => Ok(Action::Press(KeyInput::Paste(text))),
@@ -378,16 +369,16 @@ async fn serve(stream: UnixStream, mut service: Service) -> io::Result<()> {
     };
     let action = match action {
         Ok(action) => action,
-        Err(why) => return say(&mut out, &line(&Said::Refused(why))).await,
+        Err(why) => return send(&mut out, &line(&Response::Refused(why))).await,
     };
     let (reply, answer) = oneshot::channel();
-    let asked = service.requests.send(Asked { action, reply }).await;
+    let asked = service.requests.send(OpenRequest { action, reply }).await;
     // If the lab has ended, the closed connection tells the client.
     let (Ok(()), Ok(reply)) = (asked, answer.await) else { return Ok(()) };
-    say(&mut out, &line(&Said::Done(reply))).await
+    send(&mut out, &line(&Response::Done(reply))).await
 }
 
-fn understood(first: &[u8]) -> Result<Ask, String> {
+fn parse_request(first: &[u8]) -> Result<Ask, String> {
     let request = of_this_version(first, "this is no request of replab's")?;
     let request: Request = serde_json::from_value(request).map_err(|why| format!("this can't be asked for: {why}"))?;
     Ok(request.ask)
@@ -408,13 +399,13 @@ async fn stream_notes(out: &mut OwnedWriteHalf, notes: &mut watch::Receiver<Opti
     notes.mark_changed();
     while notes.changed().await.is_ok() {
         let now = notes.borrow_and_update().clone();
-        say(out, &line(&Said::Notes(now))).await?;
+        send(out, &line(&Response::Notes(now))).await?;
     }
     Ok(())
 }
 
-async fn say(out: &mut OwnedWriteHalf, text: &str) -> io::Result<()> {
-    timeout(LISTEN, out.write_all(text.as_bytes())).await?
+async fn send(out: &mut OwnedWriteHalf, text: &str) -> io::Result<()> {
+    timeout(SEND_LIMIT, out.write_all(text.as_bytes())).await?
 }
 
 #[cfg(test)]
@@ -422,18 +413,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_requests_of_this_version_are_understood() {
+    fn only_requests_of_this_version_are_parse_request() {
         let request = |version: u64, ask| Request { replab_socket: version, replab: "9.9".into(), ask };
-        let heard = |request: &Request| understood(line(request).as_bytes());
+        let heard = |request: &Request| parse_request(line(request).as_bytes());
         assert_eq!(heard(&request(VERSION, Ask::Notes)), Ok(Ask::Notes));
         assert_eq!(heard(&request(VERSION, Ask::Do("kill p".into()))), Ok(Ask::Do("kill p".into())));
         assert!(heard(&request(2, Ask::Notes)).unwrap_err().contains("use the replab that opened the lab"));
         for garbage in
             [&b"\xff\xfe\n"[..], b"{}\n", b"[1,2]\n", b"{\"replab_socket\":\"1\"}\n", b"GET / HTTP/1.1\r\n", b"\0"]
         {
-            assert!(understood(garbage).unwrap_err().contains("no request"), "{garbage:?}");
+            assert!(parse_request(garbage).unwrap_err().contains("no request"), "{garbage:?}");
         }
         let odd = b"{\"replab_socket\":1,\"replab\":\"1\",\"ask\":{\"sing\":1}}\n";
-        assert!(understood(odd).unwrap_err().contains("can't be asked for"));
+        assert!(parse_request(odd).unwrap_err().contains("can't be asked for"));
     }
 }

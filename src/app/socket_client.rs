@@ -10,7 +10,7 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
 use crate::app::print::{complain, print, print_json};
-use crate::app::socket::{self, Action, Ask, Head, Reply, Request, Said, VERSION};
+use crate::app::socket::{self, Action, Ask, Head, Reply, Request, Response, VERSION};
 use crate::app::{places, signals};
 use crate::cli::{Common, UsageError, exit};
 use crate::keys;
@@ -18,14 +18,13 @@ use crate::model::safe_text;
 use crate::ui::notes::Notes;
 
 /// Time for a lab's first line: a running lab answers at once.
-const ANSWER: Duration = Duration::from_secs(10);
+const HEAD_LIMIT: Duration = Duration::from_secs(10);
 /// No lab sends more bytes than this, however long the connection lasts.
-const HEARD_MAX: u64 = 1 << 30;
+const RECEIVED_MAX: u64 = 1 << 30;
 
 /// A connection to a running lab.
 #[derive(Debug)]
-pub struct Line {
-    /// The lab's id.
+pub struct Connection {
     pub lab: String,
     plays: String,
     began: jiff::Timestamp,
@@ -34,7 +33,7 @@ pub struct Line {
     _out: OwnedWriteHalf,
 }
 
-impl Line {
+impl Connection {
     /// Connects to the named lab, else to the only one; for notes, to the only one that plays a lesson.
     pub async fn open(wanted: Option<&str>, ask: Ask) -> Result<Self> {
         let running = socket::reachable(&places::sockets()?);
@@ -42,7 +41,7 @@ impl Line {
         let mut labs = Vec::new();
         for (lab, path) in running {
             let asked = if is_choice { Self::to(&lab, &path, Ask::Notes).await.ok() } else { None };
-            labs.push((lab, path, asked.map_or(String::new(), |line| safe_text(&line.plays))));
+            labs.push((lab, path, asked.map_or(String::new(), |connection| safe_text(&connection.plays))));
         }
         let (lab, path) = choose_lab(wanted, ask == Ask::Notes, labs)?;
         Self::to(&lab, &path, ask).await
@@ -53,21 +52,22 @@ impl Line {
         let (input, mut out) = stream.into_split();
         let request = Request { replab_socket: VERSION, replab: env!("CARGO_PKG_VERSION").to_owned(), ask };
         out.write_all(socket::line(&request).as_bytes()).await.wrap_err_with(|| format!("can't ask lab {lab}"))?;
-        let mut lines = BufReader::new(input.take(HEARD_MAX)).lines();
-        let first = timeout(ANSWER, lines.next_line()).await.wrap_err_with(|| format!("lab {lab} doesn't answer"))?;
+        let mut lines = BufReader::new(input.take(RECEIVED_MAX)).lines();
+        let first =
+            timeout(HEAD_LIMIT, lines.next_line()).await.wrap_err_with(|| format!("lab {lab} doesn't answer"))?;
         let first = first.wrap_err_with(|| format!("lab {lab} doesn't answer"))?.unwrap_or_default();
-        let head = understood(&first).map_err(|why| UsageError(format!("lab {lab}: {why}")))?;
+        let head = parse_head(&first).map_err(|why| UsageError(format!("lab {lab}: {why}")))?;
         let began = head.began.parse().wrap_err("the lab's clock")?;
         Ok(Self { lab: head.lab, plays: head.plays, began, lines, _out: out })
     }
 
     /// None when the lab has ended.
-    async fn next(&mut self) -> Option<Said> {
+    async fn next(&mut self) -> Option<Response> {
         loop {
             let text = self.lines.next_line().await.ok().flatten()?;
             // Skip a message that only a later version knows.
-            if let Ok(said) = serde_json::from_str(&text) {
-                return Some(said);
+            if let Ok(response) = serde_json::from_str(&text) {
+                return Some(response);
             }
         }
     }
@@ -75,7 +75,7 @@ impl Line {
     /// The next notes; None when the lab has ended.
     pub async fn notes(&mut self) -> Option<Option<Notes>> {
         loop {
-            if let Said::Notes(notes) = self.next().await? {
+            if let Response::Notes(notes) = self.next().await? {
                 return Some(notes);
             }
         }
@@ -115,25 +115,25 @@ fn choose_lab<T>(
     Ok((lab, path))
 }
 
-fn understood(first: &str) -> Result<Head, String> {
+fn parse_head(first: &str) -> Result<Head, String> {
     let head = socket::of_this_version(first.as_bytes(), "it says nothing that is known here")?;
     serde_json::from_value(head).map_err(|why| why.to_string())
 }
 
 /// Moves the lesson of a lab, or presses a key at its screen. A refusal isn't reported: the notes just stay as they are.
 pub async fn play(lab: &str, ask: Ask) {
-    if let Ok(mut line) = Line::open(Some(lab), ask).await {
-        drop(line.next().await);
+    if let Ok(mut connection) = Connection::open(Some(lab), ask).await {
+        drop(connection.next().await);
     }
 }
 
 /// Sends a request to a lab. Returns its answer, or the lab's id if the lab ended before it answered.
 async fn request(lab: Option<&str>, words: String) -> Result<Result<Reply, String>> {
-    let mut line = Line::open(lab, Ask::Do(words)).await?;
-    match line.next().await {
-        Some(Said::Done(reply)) => Ok(Ok(reply)),
-        Some(Said::Refused(why)) => bail!(UsageError(safe_text(&why))),
-        Some(Said::Notes(_)) | None => Ok(Err(line.lab)),
+    let mut connection = Connection::open(lab, Ask::Do(words)).await?;
+    match connection.next().await {
+        Some(Response::Done(reply)) => Ok(Ok(reply)),
+        Some(Response::Refused(why)) => bail!(UsageError(safe_text(&why))),
+        Some(Response::Notes(_)) | None => Ok(Err(connection.lab)),
     }
 }
 
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_lab_of_another_version_is_refused_with_what_to_do() {
-        assert!(understood(r#"{"replab_socket":2}"#).unwrap_err().contains("use the replab that opened the lab"));
-        assert!(understood("hello").is_err() && understood("").is_err());
+        assert!(parse_head(r#"{"replab_socket":2}"#).unwrap_err().contains("use the replab that opened the lab"));
+        assert!(parse_head("hello").is_err() && parse_head("").is_err());
     }
 }

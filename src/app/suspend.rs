@@ -81,11 +81,11 @@ pub fn stop() -> io::Result<()> {
 /// Whether a shell could continue this job: a parent of it is in the same session and in another job. POSIX calls a process group without one
 /// orphaned: that of `xterm -e replab`, or of the first process of a container. Only this process's own ancestors are looked at.
 pub fn can_go_on() -> bool {
-    Kin::own().is_none_or(|me| has_a_shell(me, Kin::of))
+    Parentage::own().is_none_or(|me| has_a_shell(me, Parentage::of))
 }
 
 /// An ancestor that can't be seen counts as a shell.
-fn has_a_shell(me: Kin, of: impl Fn(i32) -> Option<Kin>) -> bool {
+fn has_a_shell(me: Parentage, of: impl Fn(i32) -> Option<Parentage>) -> bool {
     let mut parent = me.parent;
     while parent != Some(0) {
         let Some(one) = parent.and_then(&of) else { return true };
@@ -102,13 +102,13 @@ fn has_a_shell(me: Kin, of: impl Fn(i32) -> Option<Kin>) -> bool {
 
 /// A process's parent, job and session; 0 stands for one outside of this PID namespace, as in a container.
 #[derive(Clone, Copy, Debug)]
-struct Kin {
+struct Parentage {
     parent: Option<i32>,
     group: i32,
     session: i32,
 }
 
-impl Kin {
+impl Parentage {
     #[cfg(target_os = "linux")]
     fn own() -> Option<Self> {
         Self::of(getpid().as_raw_pid())
@@ -156,9 +156,10 @@ mod tests {
             ((8, 9, 0), (7, 8, 0), (0, 0, 0), true),
             ((5, 9, 9), (7, 8, 8), (1, 7, 7), true),
         ] {
-            let kin = |(parent, group, session)| Kin { parent: Some(parent), group, session };
-            let of = |pid| [(8, eight), (7, seven)].into_iter().find(|(id, _)| *id == pid).map(|(_, one)| kin(one));
-            assert_eq!(has_a_shell(kin(me), of), continued, "{me:?} {eight:?} {seven:?}");
+            let parentage = |(parent, group, session)| Parentage { parent: Some(parent), group, session };
+            let of =
+                |pid| [(8, eight), (7, seven)].into_iter().find(|(id, _)| *id == pid).map(|(_, one)| parentage(one));
+            assert_eq!(has_a_shell(parentage(me), of), continued, "{me:?} {eight:?} {seven:?}");
         }
     }
 }

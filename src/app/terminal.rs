@@ -5,9 +5,9 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, eyre};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
-use crate::app::past::Winder;
-use crate::app::plain::Manner;
-use crate::app::progress::Keeper;
+use crate::app::past::Playhead;
+use crate::app::plain::RunMode;
+use crate::app::progress::Tracker;
 use crate::app::screen::Screen;
 use crate::app::session::{Projector, Session};
 use crate::app::share::own_address;
@@ -71,21 +71,21 @@ pub async fn choose(common: &Common, mut menu: StartMenu, ended: &mut Ended) -> 
 /// Shows a lab until the user leaves it.
 pub async fn show<R: Runtime>(
     common: &Common,
-    manner: &Manner,
+    mode: &RunMode,
     session: &mut Session<R>,
     ended: &mut Ended,
 ) -> Result<QuitHow> {
     let mut screen = Screen::take(common)?;
-    (screen.view.keep, screen.view.class) = (manner.keep, manner.class.clone());
-    session.projector = Some(Projector { class: manner.class.clone(), ..Projector::default() });
+    (screen.view.keep, screen.view.class) = (mode.keep, mode.class.clone());
+    session.projector = Some(Projector { class: mode.class.clone(), ..Projector::default() });
     let mut live = LiveScreen { screen, session, past: None };
     let mut clock = interval(TICK);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut drawn = Instant::now();
     let mut due = drawn;
-    let mut keeper = Keeper::default();
+    let mut progress = Tracker::default();
     loop {
-        if let Some(warning) = keeper.look(&live.session.model.shared) {
+        if let Some(warning) = progress.look(&live.session.model.shared) {
             live.screen.view.say(Tone::Warn, warning);
         }
         if Instant::now() >= due {
@@ -122,7 +122,7 @@ struct LiveScreen<'a, R: Runtime> {
     screen: Screen,
     session: &'a mut Session<R>,
     /// The position in the lab's recording, while the screen shows the past.
-    past: Option<Winder>,
+    past: Option<Playhead>,
 }
 
 impl<R: Runtime> LiveScreen<'_, R> {
@@ -132,13 +132,13 @@ impl<R: Runtime> LiveScreen<'_, R> {
             view.windows.push(Box::new(ShareWindow::default()));
         }
         self.play_past();
-        self.screen.draw_lab(self.past.as_ref().map_or(&self.session.model, Winder::model))
+        self.screen.draw_lab(self.past.as_ref().map_or(&self.session.model, Playhead::model))
     }
 
     /// The time until the next frame, unless news or a key come.
     fn frame_time(&self) -> Duration {
         match &self.past {
-            Some(winder) if winder.is_playing() => FRAME,
+            Some(playhead) if playhead.is_playing() => FRAME,
             _ if self.session.model.shared.ops.is_empty() => IDLE,
             _ => CALM,
         }
@@ -146,7 +146,7 @@ impl<R: Runtime> LiveScreen<'_, R> {
 
     /// Carries out what a key asks. Returns how the user quits, if they do.
     fn key(&mut self, input: KeyInput) -> Result<Option<QuitHow>> {
-        let lab = self.past.as_ref().map_or(&self.session.model, Winder::model);
+        let lab = self.past.as_ref().map_or(&self.session.model, Playhead::model);
         match self.screen.key(lab, input)? {
             Some(Intent::Command(command)) => self.session.ask(command, Origin::You),
             Some(Intent::Play(key)) => self.session.take(Msg::Play(key)),
@@ -163,9 +163,9 @@ impl<R: Runtime> LiveScreen<'_, R> {
     /// Plays the past on, while it is shown.
     fn play_past(&mut self) {
         self.screen.view.past = None;
-        let (Some(winder), Some(recorder)) = (&mut self.past, &self.session.recorder) else { return };
-        match winder.go_on(&recorder.reel, &recorder.film) {
-            Ok(()) => self.screen.view.past = Some(winder.position(&recorder.reel, true)),
+        let (Some(playhead), Some(recorder)) = (&mut self.past, &self.session.recorder) else { return };
+        match playhead.go_on(&recorder.reel, &recorder.film) {
+            Ok(()) => self.screen.view.past = Some(playhead.position(&recorder.reel, true)),
             Err(why) => self.give_up_past(why),
         }
     }
@@ -182,9 +182,9 @@ impl<R: Runtime> LiveScreen<'_, R> {
         let (reel, film) = (&recorder.reel, &recorder.film);
         let moved = match (wind, self.past.take()) {
             (Some(Wind::Leave), _) => Ok(None),
-            (Some(wind), Some(mut winder)) => winder.wind(wind, reel, film).map(|()| Some(winder)),
+            (Some(wind), Some(mut playhead)) => playhead.wind(wind, reel, film).map(|()| Some(playhead)),
             // A little before now, so that the user sees at once that it is another moment.
-            _ => Winder::at(reel, film, Stamp(reel.end().0.saturating_sub(STEP_BACK_US))).map(Some),
+            _ => Playhead::at(reel, film, Stamp(reel.end().0.saturating_sub(STEP_BACK_US))).map(Some),
         };
         match moved {
             Ok(past) => self.past = past,
@@ -216,22 +216,22 @@ impl<R: Runtime> LiveScreen<'_, R> {
 /// Shows a recording until it is left.
 pub async fn replay(common: &Common, film: &impl Film, reel: &Reel, ended: &mut Ended) -> Result<()> {
     let mut screen = Screen::take(common)?;
-    let mut winder = Winder::at(reel, film, Stamp(0)).map_err(unreadable)?;
-    winder.wind(Wind::Play, reel, film).map_err(unreadable)?;
+    let mut playhead = Playhead::at(reel, film, Stamp(0)).map_err(unreadable)?;
+    playhead.wind(Wind::Play, reel, film).map_err(unreadable)?;
     if let Some(why) = &reel.damage {
         screen.view.say(Tone::Bad, why.clone());
     }
     loop {
-        winder.go_on(reel, film).map_err(unreadable)?;
-        screen.view.past = Some(winder.position(reel, false));
-        screen.draw_lab(winder.model())?;
+        playhead.go_on(reel, film).map_err(unreadable)?;
+        screen.view.past = Some(playhead.position(reel, false));
+        screen.draw_lab(playhead.model())?;
         let input = tokio::select! {
             input = screen.input(ended) => input?,
-            () = sleep(FRAME), if winder.is_playing() => continue,
+            () = sleep(FRAME), if playhead.is_playing() => continue,
         };
-        match screen.key(winder.model(), input)? {
+        match screen.key(playhead.model(), input)? {
             Some(Intent::Wind(Wind::Leave) | Intent::Quit(_)) => return Ok(()),
-            Some(Intent::Wind(wind)) => winder.wind(wind, reel, film).map_err(unreadable)?,
+            Some(Intent::Wind(wind)) => playhead.wind(wind, reel, film).map_err(unreadable)?,
             _ => {}
         }
     }

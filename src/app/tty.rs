@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::os::fd::AsFd as _;
 use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -14,6 +14,8 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::OFlags;
 use rustix::termios::{QueueSelector, tcflush, tcgetpgrp, ttyname};
 use tokio::sync::Notify;
+
+use crate::app::locked;
 
 /// Time for a terminal to take the last output.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -53,7 +55,7 @@ impl Tty {
 
     /// Whether the terminal has taken everything; an error if it is gone.
     pub fn is_idle(&self) -> io::Result<bool> {
-        let queue = self.0.lock();
+        let queue = locked(&self.0.queue);
         queue.error.map_or(Ok(queue.bytes.is_empty()), |kind| Err(kind.into()))
     }
 
@@ -70,7 +72,7 @@ impl Tty {
         if self.0.is_written_in_time() {
             return;
         }
-        self.0.lock().bytes.clear();
+        locked(&self.0.queue).bytes.clear();
         let _ = tcflush(&self.0.file, QueueSelector::OFlush);
         self.0.put(last);
         self.0.is_written_in_time();
@@ -78,7 +80,7 @@ impl Tty {
 
     /// Ends the thread. Later output is dropped.
     pub fn close(&self) {
-        self.0.lock().closed = true;
+        locked(&self.0.queue).closed = true;
         self.0.changed.notify_all();
     }
 }
@@ -96,12 +98,8 @@ impl Write for Tty {
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn put(&self, bytes: &[u8]) {
-        let mut queue = self.lock();
+        let mut queue = locked(&self.queue);
         if queue.error.is_none() && !queue.closed {
             queue.bytes.extend_from_slice(bytes);
             self.changed.notify_all();
@@ -110,12 +108,12 @@ impl Shared {
 
     fn is_written_in_time(&self) -> bool {
         let waits = |queue: &mut Queue| !queue.bytes.is_empty();
-        let waited = self.changed.wait_timeout_while(self.lock(), PATIENCE, waits);
+        let waited = self.changed.wait_timeout_while(locked(&self.queue), PATIENCE, waits);
         waited.unwrap_or_else(PoisonError::into_inner).0.bytes.is_empty()
     }
 
     fn write_until_closed(&self) {
-        let mut queue = self.lock();
+        let mut queue = locked(&self.queue);
         while !queue.closed {
             if queue.bytes.is_empty() {
                 queue = self.changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
@@ -127,7 +125,7 @@ impl Shared {
                 Err(err) if err.kind() == io::ErrorKind::WouldBlock => {
                     drop(queue);
                     let _ = poll(&mut [PollFd::new(&self.file, PollFlags::OUT)], Some(&RETRY));
-                    queue = self.lock();
+                    queue = locked(&self.queue);
                 }
                 Err(err) => {
                     queue.error = Some(err.kind());
@@ -144,14 +142,13 @@ impl Shared {
 
 /// Some CI systems have a terminal of 0 by 0. So has Docker before 23, but there the size follows once the program runs.
 pub fn has_size() -> bool {
-    let sized = || crossterm::terminal::size().is_ok_and(|(width, height)| width > 0 && height > 0);
-    (0..20).any(|_| {
-        let there = sized();
-        if !there {
-            thread::sleep(Duration::from_millis(25));
+    for _ in 0..20 {
+        if crossterm::terminal::size().is_ok_and(|(width, height)| width > 0 && height > 0) {
+            return true;
         }
-        there
-    })
+        thread::sleep(Duration::from_millis(25));
+    }
+    false
 }
 
 /// Opened anew: non-blocking mode on the inherited descriptor would hold for the shell, too. If it can't be opened, writes block.

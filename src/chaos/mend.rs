@@ -11,7 +11,7 @@ pub const STUCK_MS: u64 = 2_500;
 
 /// The next command; None: wait. `still_ms`: how long no command has run. It is called again when the command has ended.
 pub fn next(model: Model, still_ms: u64) -> Option<Command> {
-    if model.shared.stage != Stage::Live || model.shared.ops.values().any(|op| !aside(model, op)) {
+    if model.shared.stage != Stage::Live || model.shared.ops.values().any(|op| !is_background(model, op)) {
         return None;
     }
     if model.detector.auto.is_some() {
@@ -26,7 +26,7 @@ pub fn next(model: Model, still_ms: u64) -> Option<Command> {
 }
 
 /// Whether other nodes can be brought back meanwhile: yes while a standby starts or returns, but not before, so that none is commanded twice.
-pub fn aside(model: Model, op: &Op) -> bool {
+pub fn is_background(model: Model, op: &Op) -> bool {
     let own = |node: &NodeName| model.primary.as_ref() == Some(node);
     let returns = |command: &Command| {
         let facts = command.facts();

@@ -1,4 +1,4 @@
-//! The words of `replab exam`.
+//! The arguments of `replab exam`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::model::work::exam::{TRIALS, Trial};
 
 /// Which program meets which trials, on which cluster.
 #[derive(Args, Clone, Debug)]
-pub struct ExamWords {
+pub struct ExamArgs {
     /// Only these trials.
     #[arg(long, value_name = "NAME", num_args = 1.., value_delimiter = ',', value_parser = trials())]
     pub only: Vec<Trial>,

@@ -201,18 +201,13 @@ impl Evidence {
         };
         if let Some((since, node)) = self.stale().min() {
             let kept = plural(figures.stale_connections as u64, "connection");
-            let why = format!(
-                "The program kept {kept} to {} for {}. {node} refuses writes.",
-                name(node),
-                lasted(now - since)
-            );
+            let (server, time) = (name(node), lasted(now - since));
+            let why = format!("The program kept {kept} to {server} for {time}. {node} refuses writes.");
             return Some((why, ONLY_PRIMARIES));
         }
         if let Some((_, node)) = self.fault.refused.as_ref().filter(|(at, _)| now < at + STEADY_MS) {
-            return Some((
-                format!("The program still sends writes to {}, which refuses them.", name(node)),
-                ONLY_PRIMARIES,
-            ));
+            let why = format!("The program still sends writes to {}, which refuses them.", name(node));
+            return Some((why, ONLY_PRIMARIES));
         }
         let limit = lasted(limit_ms);
         let is_late = figures.recovered_ms.is_none_or(|ms| ms > limit_ms);

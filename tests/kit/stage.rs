@@ -12,7 +12,7 @@ use super::house::{Ground, House};
 use super::way::Way;
 
 use bollard::exec::{CreateExecOptions, StartExecOptions};
-use replab::app::plain::{self, Manner};
+use replab::app::plain::{self, RunMode};
 use replab::app::recorder::{Recorder, Shelf};
 use replab::app::session::{Session, TICK};
 use replab::app::signals;
@@ -395,9 +395,9 @@ impl<R: Runtime> Stage<R> {
     /// Plays on as `up --headless` does, until the run is over; its exit code. Nothing of the lab may be left then.
     pub async fn play_on(self) -> u8 {
         let lab = self.session.model.shared.lab.clone();
-        let manner = Manner::silent();
+        let mode = RunMode::silent();
         let mut ended: signals::Ended = Box::pin(std::future::pending());
-        let played = tokio::time::timeout(DEADLINE, plain::play(self.session, &manner, &mut ended)).await;
+        let played = tokio::time::timeout(DEADLINE, plain::play(self.session, &mode, &mut ended)).await;
         let code = played.expect("it comes to an end").unwrap();
         Self::nothing_is_left(self.house, lab).await;
         code

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command as Program;
 
 use clap::CommandFactory as _;
-use replab::app::socket::Reply;
+use replab::app::Reply;
 use replab::cli::Cli;
 use replab::model::commands::Command;
 use replab::model::lessons::condition::Condition;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use tokio_util::task::AbortOnDropHandle;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, followers_of, nodes};
 use crate::app::client_programs::{add_password, of_node, value_of, variables_and_journal};
 use crate::model::nodes::sample::NodeState;
-use crate::model::{Group, Lab, Node, NodeName, Stage};
+use crate::model::{Lab, Node, NodeName, Stage};
 use crate::pg::sql::{DATABASE, LESSON_ROLE};
 use crate::relay::tap::{PRIMARY, STANDBY, Wire};
 
@@ -25,22 +25,20 @@ impl Addresses {
     pub(super) async fn open(cluster: &Cluster, functions: &[String]) -> Result<Self, String> {
         let (mut variables, _) =
             variables_and_journal(Some(&cluster.lab().shared.lab)).await.map_err(|why| why.to_string())?;
-        let answer = |lab: &Lab| lab.iter().flat_map(|group| &group.group.nodes).all(Node::answers);
-        cluster.until("its servers", |lab| lab.shared.stage == Stage::Live && answer(lab)).await?;
+        cluster.until("its servers", |lab| lab.shared.stage == Stage::Live && nodes(lab).all(Node::answers)).await?;
         let (lab, wire) = (cluster.lab(), Arc::new(Wire::new(functions.to_vec())));
-        let nodes: Vec<_> =
-            lab.groups.iter().flat_map(Group::names).map(|name| (of_node(name.as_str()), name.clone())).collect();
+        let routes: Vec<_> = nodes(&lab).map(|node| (of_node(node.name.as_str()), node.name.clone())).collect();
         let address = |variable: &str| value_of(&variables, variable)?.parse().ok();
         wire.network.send_modify(|network| {
             network.nodes =
-                nodes.iter().filter_map(|(variable, name)| Some((name.clone(), address(variable)?))).collect();
-            network.routes = nodes.iter().cloned().collect();
+                routes.iter().filter_map(|(variable, name)| Some((name.clone(), address(variable)?))).collect();
+            network.routes = routes.iter().cloned().collect();
         });
         variables.retain(|(name, _)| ["PGUSER", "PGDATABASE", "PGPASSFILE"].contains(&name.as_str()));
         let tasks = vec![AbortOnDropHandle::new(tokio::spawn(refuse_while_down(cluster.clone(), Arc::clone(&wire))))];
         let mut addresses = Self { wire, variables, taps: Vec::new(), tasks };
         addresses.point_to(&lab, lab.first().primary.as_ref().ok_or("there is no primary")?);
-        for name in [PRIMARY, STANDBY].into_iter().chain(nodes.iter().map(|(variable, _)| variable.as_str())) {
+        for name in [PRIMARY, STANDBY].into_iter().chain(routes.iter().map(|(variable, _)| variable.as_str())) {
             addresses.tap(name).map_err(|why| format!("can't open an address for the program: {why}"))?;
         }
         addresses.publish();
@@ -74,11 +72,10 @@ impl Addresses {
 
     /// New connections to the address of the primary go to this node, and those of the standby to its first standby, or to itself.
     pub(super) fn point_to(&self, lab: &Lab, primary: &NodeName) {
-        let standby = lab.iter().flat_map(|group| group.group.followers_of(primary)).find(|node| node.answers());
+        let standby = followers_of(lab, primary).into_iter().find(|node| node.answers());
         let routes = [(PRIMARY, primary), (STANDBY, standby.map_or(primary, |node| &node.name))];
-        self.wire
-            .network
-            .send_modify(|network| network.routes.extend(routes.map(|(tap, node)| (tap.to_owned(), node.clone()))));
+        let routes = routes.map(|(tap, node)| (tap.to_owned(), node.clone()));
+        self.wire.network.send_modify(|network| network.routes.extend(routes));
     }
 
     pub(super) fn of(&self, tap: &str) -> Option<SocketAddr> {
@@ -93,9 +90,8 @@ impl Addresses {
 async fn refuse_while_down(mut cluster: Cluster, wire: Arc<Wire>) {
     while cluster.states.changed().await.is_ok() {
         let lab = cluster.lab();
-        let nodes = lab.iter().flat_map(|group| &group.group.nodes);
-        let down =
-            nodes.filter(|node| matches!(node.state, NodeState::Exited(_))).map(|node| node.name.clone()).collect();
+        let down = nodes(&lab).filter(|node| matches!(node.state, NodeState::Exited(_)));
+        let down = down.map(|node| node.name.clone()).collect();
         wire.network.send_if_modified(|network| std::mem::replace(&mut network.down, down) != network.down);
     }
 }

@@ -18,10 +18,8 @@ const PATIENCE: Duration = Duration::from_mins(1);
 /// A lab that runs in this program.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    /// Its state.
     pub states: watch::Receiver<Arc<Lab>>,
-    /// Its inbox.
-    pub out: mpsc::Sender<Msg>,
+    pub inbox: mpsc::Sender<Msg>,
 }
 
 impl Cluster {
@@ -66,12 +64,20 @@ impl Cluster {
 
     pub(super) async fn report_grade(&self, trial: Trial, grade: Grade, why: &str) {
         // The lab may be closing.
-        drop(self.out.send(Msg::Graded(trial, grade, why.replace('\n', " "))).await);
+        drop(self.inbox.send(Msg::Graded(trial, grade, why.replace('\n', " "))).await);
     }
 }
 
+pub(super) fn nodes(lab: &Lab) -> impl Iterator<Item = &Node> {
+    lab.groups.iter().flat_map(|group| &group.nodes)
+}
+
 pub(super) fn node<'a>(lab: &'a Lab, name: &NodeName) -> Option<&'a Node> {
-    lab.iter().find_map(|group| group.group.node(name))
+    nodes(lab).find(|node| node.name == *name)
+}
+
+pub(super) fn followers_of<'a>(lab: &'a Lab, upstream: &'a NodeName) -> Vec<&'a Node> {
+    lab.groups.iter().flat_map(|group| group.followers_of(upstream)).collect()
 }
 
 pub(super) fn sql_on(node: &NodeName, text: &str) -> Command {

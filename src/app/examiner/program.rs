@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use crate::app::client_programs;
 use crate::model::safe_text;
 use crate::relay::sockets;
+use crate::runtime::owner::Stat;
 
 /// Kills the program's process group when its own standard input ends: the kernel closes that pipe after `kill -9`, too.
 const GUARD: &str = "trap '' TERM INT HUP; read _; kill -s KILL -- -$0";
@@ -61,11 +62,8 @@ impl Program {
         // Until the output's end, unless a child of the program holds the pipe open.
         drop(timeout(Duration::from_millis(200), self.output.wait_for(|_| false)).await);
         let signal = || format!("by signal {}", status.signal().unwrap_or(0));
-        Some(format!(
-            "ended {}.{}",
-            status.code().map_or_else(signal, |code| format!("with exit code {code}")),
-            self.last_words()
-        ))
+        let how = status.code().map_or_else(signal, |code| format!("with exit code {code}"));
+        Some(format!("ended {how}.{}", self.last_words()))
     }
 
     pub(super) fn has_succeeded(&mut self) -> bool {
@@ -86,9 +84,7 @@ impl Program {
     pub(super) fn peers(&self) -> Vec<SocketAddr> {
         let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
         // Not by rustix's getpgid: it can't return the group 0 of the kernel's threads.
-        let group = |process: &Path| {
-            fs::read_to_string(process.join("stat")).ok()?.rsplit_once(") ")?.1.split(' ').nth(2)?.parse().ok()
-        };
+        let group = |process: &Path| Some(Stat::parse(&fs::read_to_string(process.join("stat")).ok()?)?.group);
         let own = entries("/proc".as_ref()).filter(|process| group(&process.path()) == Some(self.group.as_raw_pid()));
         let files = own.flat_map(|process| entries(&process.path().join("fd")));
         let files: BTreeSet<String> =

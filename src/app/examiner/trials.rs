@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::Examiner;
-use super::cluster::{node, sql_on};
+use super::cluster::{followers_of, node, sql_on};
 use crate::model::basics::terms::Stream;
 use crate::model::commands::{Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, Power};
 use crate::model::network::links::{End, Harm, Which};
@@ -32,9 +32,8 @@ pub(super) struct Cast {
 impl Cast {
     /// `read` is a standby that the program reads from. The error says why the trial can't be made.
     pub(super) fn of(trial: Trial, lab: &Lab, old: NodeName, read: Option<&NodeName>) -> Result<Self, String> {
-        let standbys: Vec<&NodeName> =
-            lab.iter().flat_map(|group| group.group.followers_of(&old)).map(|node| &node.name).collect();
-        let other = lab.iter().filter_map(|group| group.group.primary.as_ref()).find(|primary| **primary != old);
+        let standbys: Vec<&NodeName> = followers_of(lab, &old).into_iter().map(|node| &node.name).collect();
+        let other = lab.groups.iter().filter_map(|group| group.primary.as_ref()).find(|primary| **primary != old);
         // The last one: a program that takes the first host which answers must not pass by luck.
         let last = standbys.last().copied();
         let new = match (trial, &lab.shared.platform.no_freezer, &lab.shared.platform.direct_links) {
@@ -137,9 +136,7 @@ impl Examiner<'_> {
         self.end_service(fault, after).await?;
         if cast.is_standby {
             self.cluster.order(HandoverCommand::Promote(cast.new.clone())).await?;
-            let lab = self.cluster.lab();
-            let others: Vec<_> = lab.iter().flat_map(|group| group.group.followers_of(&cast.old)).collect();
-            for other in others {
+            for other in followers_of(&self.cluster.lab(), &cast.old) {
                 // One that was ahead can't follow. It still answers reads, and `mend` brings it back.
                 let follow = MemberCommand::Follow { standby: other.name.clone(), upstream: cast.new.clone() };
                 drop(self.cluster.ask(follow).await);

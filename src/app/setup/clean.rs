@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::hint;
 use crate::app::print::{complain, print, print_json};
 use crate::app::{files, places, socket};
-use crate::cli::{CleanWords, Common, UsageError, exit};
+use crate::cli::{CleanArgs, Common, UsageError, exit};
 use crate::model::safe_text;
 use crate::runtime::docker::{self, Engine};
 use crate::runtime::process::clean as folders;
@@ -37,7 +37,7 @@ pub fn orphans(all: &[Leftover]) -> Vec<&Leftover> {
 /// An engine still carries out the last requests of a lab that was killed: all of it is gone only if a look this much later finds no more.
 const ENGINE_SETTLES: Duration = Duration::from_secs(1);
 
-impl CleanWords {
+impl CleanArgs {
     fn of<'a>(&self, found: &'a [Leftover]) -> Vec<&'a Leftover> {
         let is_named = |left: &&Leftover| {
             self.labs.is_empty() || left.owner.as_ref().is_some_and(|owner| self.labs.contains(&owner.lab))
@@ -64,19 +64,19 @@ impl CleanWords {
 }
 
 /// `replab clean`.
-pub async fn run(common: &Common, choice: &CleanWords) -> Result<u8> {
+pub async fn run(common: &Common, args: &CleanArgs) -> Result<u8> {
     let (engine, unseen) = match Engine::connect_if_any().await {
         Ok(engine) => (engine, None),
         Err(e) => (None, Some(format!("{}{}", e.why, hint(&e)))),
     };
-    let mut sweep = Sweep { common, choice, engine, unseen, gone: Vec::new(), stays: Vec::new() };
-    if !choice.labs.is_empty() {
+    let mut sweep = Sweep { common, args, engine, unseen, gone: Vec::new(), stays: Vec::new() };
+    if !args.labs.is_empty() {
         let found = sweep.look().await?;
-        if let (Err(why), Some(unseen)) = (choice.judge(&found), &sweep.unseen) {
+        if let (Err(why), Some(unseen)) = (args.judge(&found), &sweep.unseen) {
             complain(&format!("{why}; but the Docker engine was not looked at: {unseen}"))?;
             return Ok(exit::ENGINE);
         }
-        choice.judge(&found)?;
+        args.judge(&found)?;
     }
     let spared = sweep.until_clean().await?;
     sweep.print_result(spared)
@@ -84,7 +84,7 @@ pub async fn run(common: &Common, choice: &CleanWords) -> Result<u8> {
 
 struct Sweep<'a> {
     common: &'a Common,
-    choice: &'a CleanWords,
+    args: &'a CleanArgs,
     engine: Option<Engine>,
     /// Why the engine can't be searched, if there should be one.
     unseen: Option<String>,
@@ -99,9 +99,9 @@ impl Sweep<'_> {
         loop {
             let found = self.look().await?;
             let before = self.gone.len();
-            self.take_away(&found).await?;
+            self.remove_found(&found).await?;
             let labs_went = self.gone[before..].iter().any(|left| left.owner.is_some());
-            if self.engine.is_none() || self.choice.dry_run || !labs_went {
+            if self.engine.is_none() || self.args.dry_run || !labs_went {
                 return Ok(found.iter().filter(|left| left.owner.is_some()).count());
             }
             sleep(ENGINE_SETTLES).await;
@@ -119,16 +119,16 @@ impl Sweep<'_> {
         }
     }
 
-    async fn take_away(&mut self, found: &[Leftover]) -> Result<()> {
+    async fn remove_found(&mut self, found: &[Leftover]) -> Result<()> {
         self.stays.clear();
-        for left in self.choice.of(found) {
+        for left in self.args.of(found) {
             if self.gone.iter().any(|one| one.id == left.id) {
                 continue;
             }
-            match if self.choice.dry_run { Ok(()) } else { remove(self.engine.as_ref(), left).await } {
+            match if self.args.dry_run { Ok(()) } else { remove(self.engine.as_ref(), left).await } {
                 Ok(()) => {
                     if !self.common.quiet && !self.common.json {
-                        let verb = if self.choice.dry_run { "would remove" } else { "removed" };
+                        let verb = if self.args.dry_run { "would remove" } else { "removed" };
                         print(&format!("{verb} {} {}\n", left.kind, left.name))?;
                     }
                     self.gone.push(left.clone());
@@ -146,7 +146,7 @@ impl Sweep<'_> {
         if let Some(why) = &self.unseen {
             complain(&format!("the Docker engine was not looked at: {why}"))?;
         }
-        if !self.choice.dry_run {
+        if !self.args.dry_run {
             let kept = places::kept()?;
             for owner in self.gone.iter().filter_map(|left| left.owner.as_ref()) {
                 files::remove(&kept.join(format!("{}.pgpass", owner.lab)))?;
@@ -201,9 +201,9 @@ mod tests {
             left("a template", None, false),
         ];
         assert_eq!(orphans(&all), [&all[0]]);
-        let named = |lab: &str| CleanWords { labs: vec![lab.to_owned()], ..CleanWords::default() };
+        let named = |lab: &str| CleanArgs { labs: vec![lab.to_owned()], ..CleanArgs::default() };
         assert_eq!((named("00000001").of(&all), named("00000002").of(&all)), (vec![&all[0]], vec![]));
-        assert!(named("00000001").judge(&all).is_ok() && CleanWords::default().judge(&all).is_ok());
+        assert!(named("00000001").judge(&all).is_ok() && CleanArgs::default().judge(&all).is_ok());
         let why = |lab: &str, all: &[Leftover]| named(lab).judge(all).expect_err("refused").to_string();
         assert_eq!(why("00000002", &all), "no lab 00000002 was left behind; there is: 00000001");
         assert!(why("00000001", &all[1..]).contains("quit it first"));

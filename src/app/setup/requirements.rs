@@ -10,7 +10,7 @@ use crate::model::POSTGRES;
 use crate::model::nodes::topology::Topology;
 use crate::runtime::docker::{self, Engine, Image, ImageChoice};
 use crate::runtime::versions::{self, Wanted};
-use crate::runtime::{Result as Had, RuntimeError};
+use crate::runtime::{self, RuntimeError};
 
 /// What a lab needs of its runtime.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,9 +37,7 @@ pub fn can_run(topology: &Topology) -> Result<()> {
 /// The options that choose a runtime, and what the lab needs of it.
 #[derive(Clone, Copy, Debug)]
 pub struct Requirements<'a> {
-    /// The options of the command line.
     pub common: &'a Common,
-    /// What the lab needs of its runtime.
     pub needs: Needs,
 }
 
@@ -66,12 +64,10 @@ impl<'a> Requirements<'a> {
         Ok(required)
     }
 
-    /// Whether containers are allowed.
     pub fn allows_docker(&self) -> bool {
         self.common.runtime != RuntimeChoice::Process && self.common.pg_bin.is_none()
     }
 
-    /// Whether processes are allowed.
     pub fn allows_process(&self) -> bool {
         self.common.runtime != RuntimeChoice::Docker && self.common.image.is_none() && !self.needs.shares
     }
@@ -93,12 +89,12 @@ impl<'a> Requirements<'a> {
     }
 
     /// The image that is here; None if there is none. Refuses one whose version doesn't fit.
-    pub async fn local_image(&self, engine: &Engine) -> Had<Option<Image>> {
+    pub async fn local_image(&self, engine: &Engine) -> runtime::Result<Option<Image>> {
         docker::find_image(engine, &self.image()).await?.map(|image| self.judge(image)).transpose()
     }
 
     /// Refuses an image whose version doesn't fit.
-    pub fn judge(&self, image: Image) -> Had<Image> {
+    pub fn judge(&self, image: Image) -> runtime::Result<Image> {
         let Image { name, major, .. } = &image;
         let (why, hint) = match self.versions() {
             wanted if wanted.fits(*major) => return Ok(image),
@@ -115,7 +111,7 @@ impl<'a> Requirements<'a> {
     }
 
     /// Refuses to pull or build an image of a version that replab doesn't know, unless the user named it.
-    pub fn may_get(&self, choice: &ImageChoice) -> Had<()> {
+    pub fn may_get(&self, choice: &ImageChoice) -> runtime::Result<()> {
         let named = choice.explicit.is_some() || self.common.postgres.is_some();
         match versions::judge(choice.major) {
             Ok(Some(why)) if !named => {

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::events::Events;
 use crate::app::page::{SHADES, SIZE, html};
+use crate::app::past::view_for;
 use crate::model::lessons::script::Script;
 use crate::model::{Lab, Stamp};
 use crate::pg::secret::Secret;
@@ -14,7 +15,7 @@ use crate::recording::keyframes::Mark;
 use crate::ui::film::Film;
 use crate::ui::lesson::words::words;
 use crate::ui::view::Medium;
-use crate::ui::{self, ColourMode, View};
+use crate::ui::{self, View};
 
 /// The time between two pictures.
 const FRAME_MS: u64 = 200;
@@ -61,8 +62,8 @@ struct Event<'a> {
 
 impl Broadcast {
     pub(super) fn new() -> Self {
-        let views = SHADES.map(|shade| View { size: SIZE, medium: Medium::Page, ..View::new(ColourMode::Full, shade) });
-        let film = Film::new(SIZE, SHADES.map(|shade| View::new(ColourMode::Full, shade).theme));
+        let views = SHADES.map(|shade| view_for(Medium::Page, SIZE, shade));
+        let film = Film::new(SIZE, SHADES.map(|shade| view_for(Medium::Page, SIZE, shade).theme));
         Self { views, film, labs: 0, sent: Sent::default() }
     }
 
@@ -93,8 +94,8 @@ impl Broadcast {
         self.text(&lab, &mut event);
         // A lesson's own acts are no marks here: they could give an incident's cause away.
         let new = marks.iter().skip(std::mem::replace(&mut self.sent.marks, marks.len()));
-        let told = new.filter(|mark| (mark.is_chapter || lab.shared.script.is_none()) && !is_secret(&mark.text));
-        event.marks = told.map(|mark| (mark.text.as_str(), mark.is_chapter)).collect();
+        let public = new.filter(|mark| (mark.is_chapter || lab.shared.script.is_none()) && !is_secret(&mark.text));
+        event.marks = public.map(|mark| (mark.text.as_str(), mark.is_chapter)).collect();
         events.add(&json!(event).to_string(), is_whole);
     }
 

@@ -25,7 +25,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::audience::Audience;
 use super::events::Events;
-use super::{locked, own_address};
+use super::own_address;
+use crate::app::locked;
 use crate::app::page::html;
 use crate::pg::secret::random_bytes;
 use crate::ui::class::Room;

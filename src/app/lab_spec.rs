@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::app::setup::{Ground, Needs};
+use crate::app::setup::{Needs, RuntimeInfo};
 use crate::app::{chaos, exam};
 use crate::cli::Common;
 use crate::model::lab::messages::{Opening, WriterPlan};
@@ -10,7 +10,7 @@ use crate::model::lessons::script::Script;
 use crate::model::nodes::topology::Topology;
 use crate::scenario::{self, Edition, LoadError, Scenario};
 
-pub(super) struct Wanted {
+pub(super) struct LabSpec {
     pub topology: Topology,
     pub needs: Needs,
     /// For a lesson whose steps depend on the PostgreSQL version: the script from each of these major versions on.
@@ -30,7 +30,7 @@ pub(super) enum Purpose {
     Exam(exam::Exam),
 }
 
-impl Wanted {
+impl LabSpec {
     pub(super) fn sandbox(topology: Topology) -> Self {
         Self {
             needs: Needs { least: topology.least(), links: topology.needs_relays(), ..Needs::default() },
@@ -78,16 +78,16 @@ impl Wanted {
     }
 
     /// The first message of the lab, with the lesson's edition for this major version of PostgreSQL. `by_hand`: a learner plays it.
-    pub(super) fn opening(&self, common: &Common, ground: &Ground, major: u32, by_hand: bool) -> Opening {
+    pub(super) fn opening(&self, common: &Common, info: &RuntimeInfo, major: u32, by_hand: bool) -> Opening {
         let edition = self.by_version.range(..=major).next_back().or(self.by_version.first_key_value());
         let mut script = edition.map(|(_, script)| script).or(self.script.as_ref()).cloned();
         if let Some(script) = &mut script {
             script.by_hand = by_hand;
         }
         Opening {
-            lab: ground.lab.clone(),
-            runtime: ground.kind.to_owned(),
-            source: ground.source.clone(),
+            lab: info.lab.clone(),
+            runtime: info.kind.to_owned(),
+            source: info.source.clone(),
             topology: self.topology.clone(),
             script,
             read_only: common.read_only,
