@@ -150,32 +150,12 @@ fn expected(verdict: &Verdict) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::lab::messages::{Happened, Outcome, Platform, WriterPlan};
+    use crate::model::lab::messages::{Happened, Outcome};
     use crate::model::nodes::sample::{Look, NodeState, Observation};
-    use crate::model::nodes::topology::Topology;
+    use crate::recording::tests::{opening, up};
 
-    fn opening() -> Msg {
-        Msg::Open(Box::new(Opening {
-            lab: "lab".into(),
-            runtime: "fake".into(),
-            source: String::new(),
-            topology: Topology::primary_with(1),
-            script: None,
-            read_only: false,
-            writer: WriterPlan::default(),
-            disk_floor: 0,
-        }))
-    }
-
-    fn up() -> Msg {
-        let up = Happened::BroughtUp {
-            ms: 500,
-            postgres: "18.6".into(),
-            system_identifier: 7,
-            others: Vec::new(),
-            platform: Platform::default(),
-        };
-        Msg::Done(OpId(0), Outcome { result: Ok(up), steps: Vec::new() })
+    fn open() -> Msg {
+        Msg::Open(Box::new(opening(1)))
     }
 
     fn runs(node: &str) -> Msg {
@@ -202,11 +182,11 @@ mod tests {
     #[test]
     fn commands_become_steps_with_the_pauses_between_them() {
         let found = of(vec![
-            (0, opening()),
+            (0, open()),
             (100, you("pause")),
             (400, runs("p")),
             (400, runs("s1")),
-            (500, up()),
+            (500, up(0)),
             (2_500, you("rate 50")),
             (2_600, Msg::Command(crate::model::commands::WorkloadCommand::Pause.into(), Origin::Lab)),
             (3_400, Msg::Command("commit on".parse().unwrap(), Origin::Outside(7))),
@@ -236,7 +216,7 @@ mod tests {
 
     #[test]
     fn where_nothing_was_done_there_is_no_scenario() {
-        let why = of(vec![(0, opening()), (500, up()), (600, you("thaw s1"))]).unwrap_err();
+        let why = of(vec![(0, open()), (500, up(0)), (600, you("thaw s1"))]).unwrap_err();
         assert_eq!(why, "nothing was done by hand in this recording");
     }
 }

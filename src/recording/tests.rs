@@ -11,12 +11,12 @@ use crate::model::work::ledger::{Ack, IdRange};
 use crate::model::{Lab, NodeName, OpId, update};
 use crate::recording::*;
 
-fn opening() -> Opening {
+pub(super) fn opening(standbys: u32) -> Opening {
     Opening {
         lab: "lab".into(),
         runtime: "fake".into(),
         source: String::new(),
-        topology: Topology::primary_with(2),
+        topology: Topology::primary_with(standbys),
         script: None,
         read_only: false,
         writer: WriterPlan::default(),
@@ -24,7 +24,7 @@ fn opening() -> Opening {
     }
 }
 
-fn up(id: u64) -> Msg {
+pub(super) fn up(id: u64) -> Msg {
     let up = Happened::BroughtUp {
         ms: 500,
         postgres: "18.6".into(),
@@ -37,7 +37,7 @@ fn up(id: u64) -> Msg {
 
 /// A lab of so many seconds: writes all the time, and every ten seconds somebody asks for something.
 fn messages(seconds: u64) -> Vec<(Stamp, Msg)> {
-    let mut all = vec![(Stamp(0), Msg::Open(Box::new(opening()))), (Stamp(500_000), up(0))];
+    let mut all = vec![(Stamp(0), Msg::Open(Box::new(opening(2)))), (Stamp(500_000), up(0))];
     for tenth in 6..seconds * 10 {
         let at = Stamp(tenth * 100_000);
         let range = IdRange { client: 1, first: tenth, last: tenth };
@@ -131,7 +131,7 @@ fn chapters_of_a_lesson_are_marks_too() {
                 [[step]]\nchapter = \"Two\"\nsay = \"Hello\"\n";
     let mut messages = messages(45);
     let script = crate::scenario::parse("t", text).unwrap().script;
-    messages[0].1 = Msg::Open(Box::new(Opening { script: Some(script), ..opening() }));
+    messages[0].1 = Msg::Open(Box::new(Opening { script: Some(script), ..opening(2) }));
     let (reel, _) = Reel::load(&file(&messages)).unwrap();
     let chapters: Vec<(u64, &str)> = reel
         .marks
@@ -249,7 +249,7 @@ fn a_recording_whose_books_shrink_is_damaged() {
     let (reel, model) = Reel::load(&file(&honest)).unwrap();
     assert_eq!((reel.damage, model.first().ledger.counts().tried), (None, 0), "a reset empties the books");
     let mut false_start = messages(30);
-    false_start.extend([(end, Msg::Open(Box::new(opening()))), (end, up(1))]);
+    false_start.extend([(end, Msg::Open(Box::new(opening(2)))), (end, up(1))]);
     let damage = Reel::load(&file(&false_start)).unwrap().0.damage.unwrap();
     assert!(damage.contains("a sum of its books goes down"), "{damage}");
 }

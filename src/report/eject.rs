@@ -11,9 +11,9 @@ const PORT: usize = 15_432;
 /// Where the volume is mounted, whatever the image's version. The data is in a folder below it, which a finished base backup can replace.
 const VOLUME: &str = "/data";
 /// PostgreSQL's defaults for the limits of [`Topology::needs`], in its order.
-const USUAL: [u64; 5] = [10, 10, 10, 4, 8];
-/// Base backups and first copies of tables take some, too.
-const ROOM: u64 = 2;
+const DEFAULT_LIMITS: [u64; 5] = [10, 10, 10, 4, 8];
+/// Added to each limit: base backups and first copies of tables need senders, slots and workers, too.
+const SPARE: u64 = 2;
 
 /// A file to write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub struct Plan<'a> {
     pub project: &'a str,
     /// PostgreSQL's major version.
     pub major: u32,
-    /// Those of the superuser and of the role for replication.
+    /// The passwords of the superuser and of the role for replication.
     pub passwords: [&'a str; 2],
     /// The image.
     pub image: &'a str,
@@ -84,9 +84,9 @@ impl Plan<'_> {
             if self.has_subscriptions() {
                 line("wal_level", "logical");
                 let known = |name: &str| name != ORIGINS || self.major >= 18;
-                for ((name, need), usual) in self.topology().needs().into_iter().zip(USUAL) {
-                    if need + ROOM > usual && known(name) {
-                        line(name, &(need + ROOM).to_string());
+                for ((name, need), default) in self.topology().needs().into_iter().zip(DEFAULT_LIMITS) {
+                    if need + SPARE > default && known(name) {
+                        line(name, &(need + SPARE).to_string());
                     }
                 }
             }
@@ -106,7 +106,7 @@ impl Plan<'_> {
             format!("# PostgreSQL {} as replab had it. README.md says how to begin.\nservices:\n", self.major);
         for (number, node) in self.topology().nodes.iter().enumerate() {
             let NodePlan { name, upstream, .. } = node;
-            let (image, port, group) = (self.image, PORT + number, self.first_of(node));
+            let (image, port, group) = (self.image, PORT + number, self.primary_of(node));
             text += &format!(
                 "  {name}:\n    image: {image}\n    hostname: {name}\n    restart: unless-stopped\n    ports: [\"127.0.0.1:{port}:5432\"]\n    environment:\n      \
                  POSTGRES_PASSWORD: ${{POSTGRES_PASSWORD}}\n      REPLICATION_PASSWORD: ${{REPLICATION_PASSWORD}}\n"
@@ -135,7 +135,7 @@ impl Plan<'_> {
     }
 
     /// The primary whose data this node has.
-    fn first_of<'a>(&'a self, node: &'a NodePlan) -> &'a NodeName {
+    fn primary_of<'a>(&'a self, node: &'a NodePlan) -> &'a NodeName {
         let nodes = &self.topology().nodes;
         let upstream = |of: &&NodePlan| nodes.iter().find(|up| Some(&up.name) == of.upstream.as_ref());
         &std::iter::successors(Some(node), upstream).take(nodes.len() + 1).last().unwrap_or(node).name

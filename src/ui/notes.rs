@@ -118,8 +118,7 @@ fn step(script: &Script, at: usize) -> Option<String> {
     let step = script.steps.get(at)?;
     let text = match &step.kind {
         StepKind::Ask(question) => {
-            let right = question.choices.get(question.answer).map_or("", String::as_str);
-            format!("ask {} (right is {}: {right})", step.headline(), question.answer + 1)
+            format!("ask {} (right is {}: {})", step.headline(), question.answer + 1, question.right())
         }
         StepKind::Reveal(of) => format!("answer to text {}", script.page_of(*of)),
         _ => format!("{} {}", step.word(), step.headline()),

@@ -197,7 +197,7 @@ impl FromStr for Condition {
             .iter()
             .filter_map(|(sign, cmp)| text.find(sign).map(|at| (at, *sign, *cmp)))
             .min_by_key(|(at, sign, _)| (*at, std::cmp::Reverse(sign.len())))
-            .ok_or_else(figure::form)?;
+            .ok_or_else(figure::bad_form)?;
         let (left, right) = (text[..at].trim(), text[at + sign.len()..].trim());
         let figure: Figure = left.parse()?;
         let quantity = figure.quantity;

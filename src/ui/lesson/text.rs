@@ -42,7 +42,7 @@ fn in_markdown(script: &Script, kind: &StepKind) -> String {
         StepKind::Ask(question) => question.text.clone(),
         StepKind::Reveal(of) => {
             let Some(question) = script.question(*of) else { return String::new() };
-            let right = question.choices.get(question.answer).map_or("", String::as_str);
+            let right = question.right();
             let verdict = match script.answers.get(of) {
                 Some(n) if *n == question.answer => format!("✔ Right: **{right}**"),
                 Some(_) => format!("✖ Not quite. The answer is: **{right}**"),

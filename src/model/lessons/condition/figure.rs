@@ -34,8 +34,8 @@ impl Figure {
     }
 
     /// A sentence about it, after the name of the group where the lab has several.
-    pub(super) fn of_group(&self, told: String) -> String {
-        if let Some(group) = &self.group { format!("{group}: {told}") } else { told }
+    pub(super) fn of_group(&self, sentence: String) -> String {
+        if let Some(group) = &self.group { format!("{group}: {sentence}") } else { sentence }
     }
 
     /// Its value now, in words; one that isn't live comes with its time. A group doesn't know the figures of another one.
@@ -103,10 +103,10 @@ impl FromStr for Figure {
 
     fn from_str(text: &str) -> Result<Self, BadCondition> {
         let (name, of) = match text.trim().split_once('(') {
-            Some((name, rest)) => (name.trim(), Some(rest.strip_suffix(')').ok_or_else(form)?.trim())),
+            Some((name, rest)) => (name.trim(), Some(rest.strip_suffix(')').ok_or_else(bad_form)?.trim())),
             None => (text.trim(), None),
         };
-        let quantity = QUANTITIES.iter().find(|q| q.name == name).ok_or_else(|| unknown(name))?;
+        let quantity = QUANTITIES.iter().find(|q| q.name == name).ok_or_else(|| unknown_quantity(name))?;
         let named = |of: &str| of.parse::<NodeName>().map_err(|e| BadCondition(e.to_string()));
         let group = of.filter(|_| quantity.of == Of::Lab).map(named).transpose()?;
         let of = match (quantity.of, of) {
@@ -124,11 +124,11 @@ impl FromStr for Figure {
     }
 }
 
-pub(super) fn form() -> BadCondition {
+pub(super) fn bad_form() -> BadCondition {
     BadCondition("a condition is `QUANTITY = VALUE`, for example `waiting > 0` or `state(s1) = frozen`".into())
 }
 
-fn unknown(name: &str) -> BadCondition {
+fn unknown_quantity(name: &str) -> BadCondition {
     BadCondition(match nearest(name, QUANTITIES.iter().map(|q| q.name)) {
         Some(near) => format!("there is no quantity `{name:.30}`; did you mean `{near}`?"),
         None => format!("there is no quantity `{name:.30}`; docs/scenario-format.md lists them"),

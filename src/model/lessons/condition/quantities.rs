@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
-
 use crate::model::basics::terms::{Stream, SyncState, WalStatus};
 use crate::model::basics::text::size;
 use crate::model::basics::units::Dimension;
@@ -25,7 +23,7 @@ use crate::model::work::verdict::{NodeTally, Side};
 use crate::model::{Model, Node, NodeName};
 
 /// The value of a quantity.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// A number, in the base unit of its quantity: bytes, milliseconds, writes.
     Number(f64),
@@ -158,6 +156,7 @@ impl Quantity {
     }
 }
 
+/// A row has the name, [`Of`], the dimension, the sentence for the screen, the help, and how the value is read.
 macro_rules! quantities {
     ($($name:literal $of:ident $dim:ident $sentence:literal $help:literal => $read:expr;)*) => {
         /// All quantities.
@@ -195,7 +194,7 @@ quantities! {
     "failed" Lab Count "writes refused: #" "writes refused" => |m| count(m.ledger.counts().failed);
     "unknown" Lab Count "writes without an answer: #" "writes without an answer" => |m| count(m.ledger.counts().unknown);
     "pending" Lab Count "writes under way: #" "writes under way" => |m| count(m.ledger.counts().pending);
-    "commits_per_s" Lab Count "commits per second: #" "commits that return per second, over the last pulse" => |m| Value::Number(per_second(m));
+    "commits_per_s" Lab Count "commits per second: #" "commits that return per second, over the last pulse" => |m| Value::Number(commits_per_second(m));
     "p50" Lab Time "median commit latency: #" "median commit latency, over the last pulse" => |m| micros(m.writer.pulse.p50_us);
     "p99" Lab Time "99th percentile of commit latency: #" "99th percentile of commit latency, over the last pulse" => |m| micros(m.writer.pulse.p99_us);
     "lost" Lab Count "acknowledged writes that are lost: #" "acknowledged writes that the primary lacked at the last verify" => |m| count(m.verification.as_ref().map(|v| v.lost));
@@ -335,9 +334,9 @@ fn handover_word(model: Model) -> &'static str {
 }
 
 fn primaries(model: Model) -> usize {
-    let is = |n: &&Node| n.state == NodeState::Running && n.is_primary_now();
-    let ours = |n: &&Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
-    model.nodes.iter().filter(is).filter(ours).count()
+    let runs_as_primary = |n: &&Node| n.state == NodeState::Running && n.is_primary_now();
+    let is_of_cluster = |n: &&Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
+    model.nodes.iter().filter(runs_as_primary).filter(is_of_cluster).count()
 }
 
 fn rejoin<'a>(model: Model<'a>, node: &Node) -> Option<&'a Rejoined> {
@@ -416,7 +415,7 @@ fn link_word(link: &Link) -> Option<&'static str> {
     }
 }
 
-fn per_second(model: Model) -> f64 {
+fn commits_per_second(model: Model) -> f64 {
     let pulse = &model.writer.pulse;
     if pulse.interval_us == 0 { 0.0 } else { pulse.commits as f64 * 1e6 / pulse.interval_us as f64 }
 }

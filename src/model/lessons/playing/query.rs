@@ -32,7 +32,7 @@ impl Playing<'_> {
         let Some(got) = ops.iter().find_map(|id| self.lab.shared.answers.get(id)) else {
             return self.finish(false, format!("{sql}: no answer"));
         };
-        let Some(why) = query.wanted.amiss(got) else { return self.act_succeeded(in_a_line(got)) };
+        let Some(why) = query.wanted.mismatch(got) else { return self.act_succeeded(in_a_line(got)) };
         // Without a reader a wrong result doesn't stop the lesson. An error that nobody expected does: it has changed the lesson's course.
         let is_only_wrong = got.error.is_none() || query.wanted.error.is_some();
         if query.within_ms.is_some() && !is_overdue {

@@ -58,7 +58,7 @@ impl Playing<'_> {
 
     /// Shows the lab's solution for the present goal.
     pub(super) fn show_solution(&mut self) {
-        let Some(begins) = self.script().way_begins() else { return };
+        let Some(begins) = self.script().solution_begins() else { return };
         if let Some(why) = self.why_out_of_reach(begins.saturating_sub(1)) {
             return self.say(Tone::Warn, format!("{why}: `[` begins the chapter anew"));
         }

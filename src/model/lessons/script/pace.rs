@@ -7,7 +7,7 @@ use crate::model::lessons::script::{Progress, Script, StepKind};
 const SPEEDS: [f64; 7] = [0.5, 0.75, 1.0, 1.5, 2.0, 3.0, 4.0];
 /// The index of the usual pace in [`SPEEDS`].
 const USUAL: i8 = 2;
-/// Time to find into a new text, and to look up from it at the cluster.
+/// Time to begin with a new text, and to look at the cluster.
 const LOOK_MS: usize = 3_000;
 /// For each word: some 190 in a minute, as technical prose is read.
 const WORD_MS: usize = 320;
@@ -34,11 +34,11 @@ impl Script {
         else {
             return None;
         };
-        let whole = ((self.words() * WORD_MS + LOOK_MS) as f64 / self.pace()) as u64;
+        let whole = ((self.words_on_screen() * WORD_MS + LOOK_MS) as f64 / self.pace()) as u64;
         Some((whole.saturating_sub(now.ms_since((*since).max(auto))), whole))
     }
 
-    fn words(&self) -> usize {
+    fn words_on_screen(&self) -> usize {
         match self.text_step().map(|s| &s.kind) {
             Some(StepKind::Say(text) | StepKind::Look(text)) => words(text),
             Some(StepKind::Reveal(of)) => {

@@ -33,7 +33,7 @@ pub struct Wanted {
 
 impl Wanted {
     /// What is wrong with a result, if something is.
-    pub fn amiss(&self, got: &SqlResult) -> Option<String> {
+    pub fn mismatch(&self, got: &SqlResult) -> Option<String> {
         match (&self.error, &got.error) {
             (None, Some((state, message))) => return Some(format!("SQLSTATE {state}: {message}")),
             (Some(wanted), None) => return Some(format!("no error, where SQLSTATE {wanted} was expected")),
@@ -46,12 +46,13 @@ impl Wanted {
         if let Some(part) = &self.notice
             && !got.notices.iter().any(|n| n.contains(part))
         {
-            let said = if got.notices.is_empty() { "none".to_owned() } else { got.notices.join("; ") };
-            return Some(format!("no notice with \"{part}\"; there was {said}"));
+            let notices = if got.notices.is_empty() { "none".to_owned() } else { got.notices.join("; ") };
+            return Some(format!("no notice with \"{part}\"; there was {notices}"));
         }
         let rows = self.rows.as_ref()?;
-        let found = in_text(got);
-        (found != *rows || got.more > 0).then(|| format!("rows {}, where {} was expected", shown(&found), shown(rows)))
+        let found = rows_as_text(got);
+        (found != *rows || got.more > 0)
+            .then(|| format!("rows {}, where {} was expected", first_rows(&found), first_rows(rows)))
     }
 }
 
@@ -66,17 +67,17 @@ impl Script {
         let Some(query) = self.step().and_then(Step::query) else { return false };
         let Progress::Doing { ops: Some(ops), since, .. } = &self.progress else { return false };
         let has_time = query.within_ms.is_some_and(|ms| now.ms_since(*since) < ms);
-        has_time && ops.contains(&op) && query.wanted.amiss(got).is_some()
+        has_time && ops.contains(&op) && query.wanted.mismatch(got).is_some()
     }
 }
 
-fn in_text(got: &SqlResult) -> Vec<Vec<String>> {
+fn rows_as_text(got: &SqlResult) -> Vec<Vec<String>> {
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "NULL".to_owned());
     got.rows.iter().map(|row| row.iter().map(text).collect()).collect()
 }
 
 /// The first rows in one line: `(1, a) (2, b)`.
-fn shown(rows: &[Vec<String>]) -> String {
+fn first_rows(rows: &[Vec<String>]) -> String {
     const MOST: usize = 5;
     let row = |row: &Vec<String>| if row.len() == 1 { row[0].clone() } else { format!("({})", row.join(", ")) };
     let first = rows.iter().take(MOST).map(row).collect::<Vec<_>>().join(" ");
@@ -92,7 +93,7 @@ pub fn in_a_line(got: &SqlResult) -> String {
     let main = match &got.error {
         Some((state, message)) => format!("SQLSTATE {state}: {message}"),
         None if got.columns.is_empty() => got.tag.clone(),
-        None => shown(&in_text(got)),
+        None => first_rows(&rows_as_text(got)),
     };
     let notices = got.notices.iter().map(|n| format!("; {n}"));
     std::iter::once(main).chain(notices).collect()
@@ -105,7 +106,7 @@ mod tests {
     #[test]
     fn a_statement_that_still_runs_has_given_nothing() {
         let late = SqlResult { is_late: true, ..SqlResult::default() };
-        assert_eq!(Wanted::default().amiss(&SqlResult::default()), None);
-        assert!(Wanted::default().amiss(&late).is_some_and(|why| why.contains("still run")));
+        assert_eq!(Wanted::default().mismatch(&SqlResult::default()), None);
+        assert!(Wanted::default().mismatch(&late).is_some_and(|why| why.contains("still run")));
     }
 }

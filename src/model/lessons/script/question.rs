@@ -36,7 +36,7 @@ impl Hidden {
         self.0.iter().any(|entries| entries.contains(&entry))
     }
 
-    /// The nearest entry that is not, an earlier one where there is any.
+    /// The nearest entry that is not hidden; an earlier one, if there is any.
     pub fn nearest(&self, entry: usize) -> usize {
         let [task, question] = &self.0;
         match entry.max(task.end) {
@@ -85,8 +85,8 @@ impl Script {
         let ended = |step: usize| self.results.get(step).map_or(0, |result| result.after);
         let before = self.steps.get(..self.at).filter(|_| self.asks());
         let question = before.map_or(0..0, |steps| {
-            let told = steps.iter().rposition(Step::is_text).map_or(0, ended);
-            told..self.at.checked_sub(1).map_or(0, ended)
+            let from = steps.iter().rposition(Step::is_text).map_or(0, ended);
+            from..self.at.checked_sub(1).map_or(0, ended)
         });
         Hidden([0..self.journal_from(), question])
     }

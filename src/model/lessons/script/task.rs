@@ -12,15 +12,17 @@ impl Script {
     }
 
     /// The first step of the lab's solution for the present goal, if it has one.
-    pub fn way_begins(&self) -> Option<usize> {
-        let way = self.steps.get(..self.at).filter(|_| !self.goal().is_empty())?;
-        let steps = way.iter().rev().take_while(|step| step.solves).count();
+    pub fn solution_begins(&self) -> Option<usize> {
+        let before = self.steps.get(..self.at).filter(|_| !self.goal().is_empty())?;
+        let steps = before.iter().rev().take_while(|step| step.solves).count();
         (steps > 0).then(|| self.at - steps)
     }
 
     /// Whether the next hint is the lab's solution: all others were taken.
     pub fn can_show_way(&self) -> bool {
-        !self.shows_way && self.way_begins().is_some() && self.step().is_some_and(|step| self.hints >= step.hints.len())
+        !self.shows_way
+            && self.solution_begins().is_some()
+            && self.step().is_some_and(|step| self.hints >= step.hints.len())
     }
 
     /// The first journal entry that a learner may see. A task may hide what prepared it, until its goal is reached.
@@ -28,7 +30,7 @@ impl Script {
         let open = |task: &usize| (self.prepared_from(*task)..=self.goal_of(*task)).contains(&self.at);
         let mut hiding = (0..self.steps.len()).filter(|at| self.steps[*at].hides_journal);
         match hiding.find(open).filter(|_| self.by_hand) {
-            Some(task) => self.results.get(task).map_or(usize::MAX, |told| told.after),
+            Some(task) => self.results.get(task).map_or(usize::MAX, |result| result.after),
             None => 0,
         }
     }
@@ -56,13 +58,13 @@ impl Script {
     /// The steps that a learner sees: not the lab's solution, unless it is shown, not the checks that are still to come, and not what
     /// prepares a task.
     pub fn listed(&self) -> impl Iterator<Item = (usize, &Step)> {
-        let prepare = self.preparations();
-        let tells = move |at: usize, step: &Step| {
+        let preparations = self.preparations();
+        let is_listed = move |at: usize, step: &Step| {
             let waits = matches!(step.kind, StepKind::Wait { .. } | StepKind::Expect { .. });
-            let gives_away = !step.is_text() && prepare.iter().any(|steps| steps.contains(&at));
+            let gives_away = !step.is_text() && preparations.iter().any(|steps| steps.contains(&at));
             if step.solves { self.shows_way && at <= self.at } else { !gives_away && (!waits || at <= self.at) }
         };
-        self.steps.iter().enumerate().filter(move |(at, step)| tells(*at, step))
+        self.steps.iter().enumerate().filter(move |(at, step)| is_listed(*at, step))
     }
 }
 
