@@ -30,7 +30,7 @@ mod throttle;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::{self, Handle};
@@ -42,6 +42,8 @@ use dial::Far;
 use helper::Helper;
 use listener::Listener;
 use throttle::Bucket;
+
+use crate::model::locked;
 
 pub use count::Reading;
 pub use dial::Dialled;
@@ -244,9 +246,4 @@ impl Link {
 fn limit_buffers(socket: &TcpSocket) -> io::Result<()> {
     socket.set_recv_buffer_size(SOCKET_BUFFER)?;
     socket.set_send_buffer_size(SOCKET_BUFFER)
-}
-
-/// The lock is held for short reads and changes only, so after a panic elsewhere the value is still valid.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

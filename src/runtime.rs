@@ -15,10 +15,11 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustix::process::geteuid;
 use tokio::sync::mpsc;
+
+use crate::model::locked;
 
 pub mod docker;
 mod events;
@@ -85,11 +86,6 @@ fn account_ids(passwd: &str, name: &str) -> Option<(u32, u32)> {
     let line = passwd.lines().find(|line| line.split(':').next() == Some(name))?;
     let mut ids = line.split(':').skip(2).map(|id| id.parse().ok());
     ids.next()?.zip(ids.next()?)
-}
-
-/// The lock is held for short reads and changes only, so after a panic elsewhere the value is still valid.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Result of a runtime's methods.
