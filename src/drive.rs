@@ -42,8 +42,10 @@ use member::rejoin::{self, Rejoin};
 use operation::Operation;
 use subscriptions::ddl::Ddl;
 
+/// The result of a part of an act.
+pub type Result<T, E = Failure> = std::result::Result<T, E>;
 /// The result of an act.
-type Done = Result<Happened, Failure>;
+type Done = Result<Happened>;
 
 /// Carries out one act and reports its result.
 pub async fn run<R: Runtime>(lab: Arc<Context<R>>, id: OpId, act: Act) {

@@ -23,6 +23,7 @@ mod shared;
 mod thread;
 mod writer_thread;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -104,9 +105,9 @@ pub enum WriterEvent {
     /// none.
     InFlight(Vec<(WriteId, u64)>),
     /// Clients whose state has changed.
-    Clients(Vec<(u32, ClientState)>),
-    /// What a server said about writes that failed or got a warning, or before the connection ended: each client's last text since the last event.
-    Said(Vec<(WriteId, String)>),
+    Clients(BTreeMap<u32, ClientState>),
+    /// What a server said last about a write that failed or got a warning, or before the connection ended.
+    Said(String),
 }
 
 /// The running writers. Dropping it ends them; [`Writers::stop`] also waits for their last events.

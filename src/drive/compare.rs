@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::drive::link::Link;
-use crate::drive::{Context, Done, Failure, Operation};
+use crate::drive::{Context, Done, Failure, Operation, Result};
 use crate::model::lab::messages::{Happened, Reached};
 use crate::model::work::comparison::{Bench, Case, Column, Comparison, Subject};
 use crate::model::{NodeName, locked};
@@ -38,7 +38,7 @@ struct Comparing<'a, R: Power> {
 }
 
 impl<R: Power> Comparing<'_, R> {
-    async fn measure(&mut self) -> Result<(), Failure> {
+    async fn measure(&mut self) -> Result<()> {
         self.run(&self.bench.primary, compare::CREATE).await?;
         match self.found.subject {
             Subject::Reads => reads::measure(self).await,
@@ -50,7 +50,7 @@ impl<R: Power> Comparing<'_, R> {
     }
 
     /// Adds a result and shows it. What could not be measured has no figure.
-    async fn add(&mut self, name: &str, told: &str, mut figures: Vec<(Column, f64)>) -> Result<(), Failure> {
+    async fn add(&mut self, name: &str, told: &str, mut figures: Vec<(Column, f64)>) -> Result<()> {
         figures.retain(|(_, value)| value.is_finite());
         let name = name.parse().map_err(|error| Failure(format!("{name}: {error}")))?;
         self.found.cases.push(Case { name, told: told.to_owned(), figures });
@@ -63,25 +63,25 @@ impl<R: Power> Comparing<'_, R> {
     }
 
     /// Runs SQL as [`ask`] does, and shows it among the steps.
-    async fn run(&self, node: &NodeName, text: &str) -> Result<(), Failure> {
+    async fn run(&self, node: &NodeName, text: &str) -> Result<()> {
         self.op.steps.sql(node, text);
         ask(self.lab, node, &[text]).await.map(drop)
     }
 
     /// A separate relay to a node.
-    async fn link_to(&self, node: &NodeName) -> Result<Link, Failure> {
+    async fn link_to(&self, node: &NodeName) -> Result<Link> {
         let link = Link::local()?;
         link.dial(self.lab.runtime.peer_address(node).await?);
         Ok(link)
     }
 
     /// A client that connects as the lab's writers do; `level` is its `synchronous_commit`.
-    async fn client(&self, node: &NodeName, level: &str, job: Job, number: i32) -> Result<Client, Failure> {
+    async fn client(&self, node: &NodeName, level: &str, job: Job, number: i32) -> Result<Client> {
         Client::open(self.lab.client_address(node).await?, &self.lab.passwords.lesson, level, job, number).await
     }
 
     /// Waits until the standbys have replayed what the primary has written by now.
-    async fn until_caught_up(&self) -> Result<(), Failure> {
+    async fn until_caught_up(&self) -> Result<()> {
         let end = Instant::now() + CATCH_UP_LIMIT;
         let written = self.lab.control(&self.bench.primary)?.insert_position().await?;
         for standby in &self.bench.standbys {
@@ -115,7 +115,7 @@ pub async fn measure(op: &Operation<impl Power>, subject: Subject, bench: &Bench
 }
 
 /// Runs texts, each in its own transaction, in a separate session whose commits wait for no standby; the rows of the last result.
-async fn ask(lab: &Context<impl Nodes>, node: &NodeName, texts: &[&str]) -> Result<Texts, Failure> {
+async fn ask(lab: &Context<impl Nodes>, node: &NodeName, texts: &[&str]) -> Result<Texts> {
     let mut console = lab.control(node)?.console(Rights::Owner, Limits::default().time).await?;
     let mut rows = Texts::new();
     for text in [compare::LOCAL].iter().chain(texts) {

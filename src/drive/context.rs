@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use crate::drive::Result;
 use crate::drive::lab::consoles::Consoles;
 use crate::drive::link::Network;
 use crate::drive::subscriptions::Subscriptions;
@@ -146,13 +147,13 @@ impl<R: Nodes> Context<R> {
     }
 
     /// The control connection of a node; an error where the node has never been started.
-    pub fn control(&self, node: &NodeName) -> Result<Control, Failure> {
+    pub fn control(&self, node: &NodeName) -> Result<Control> {
         let control = self.nodes().get(node).map(|handle| handle.control.clone());
         control.ok_or_else(|| Failure(format!("{node} has never been started")))
     }
 
     /// The same after a new start of the node: its port may have changed.
-    pub(super) async fn control_anew(&self, node: &NodeName) -> Result<Control, Failure> {
+    pub(super) async fn control_anew(&self, node: &NodeName) -> Result<Control> {
         let control = self.control(node)?;
         control.set_address(self.runtime.control_address(node).await?).await;
         Ok(control)

@@ -7,12 +7,11 @@ pub mod promotion;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep};
 
 use crate::drive::member::{rejoin, standby};
-use crate::drive::polling::{ASK_EVERY, until};
+use crate::drive::polling::{ASK_EVERY, poll, until};
 use crate::drive::subscriptions::failover;
-use crate::drive::{Context, Done, Failure, Operation, link, node};
+use crate::drive::{Context, Done, Failure, Operation, Result, link, node};
 use crate::model::NodeName;
 use crate::model::lab::messages::{Happened, Reached, Taken};
 use crate::model::replication::sync_rule::SyncRule;
@@ -29,9 +28,9 @@ const CATCH_UP_EVERY: Duration = Duration::from_millis(2);
 const SETTLE_LIMIT: Duration = Duration::from_secs(2);
 
 /// A standby, and its link to the new primary.
-type Route<'a> = (&'a NodeName, Result<Upstream, Failure>);
+type Route<'a> = (&'a NodeName, Result<Upstream>);
 /// A standby, and the `primary_conninfo` that it got by SQL (None: in its files), or why it doesn't follow.
-type Repointed = (NodeName, Result<Option<String>, Failure>);
+type Repointed = (NodeName, Result<Option<String>>);
 
 /// Promotes the elected standby, and makes the others follow it.
 pub async fn take_over(
@@ -126,7 +125,7 @@ async fn handed_over(op: &Operation<impl Nodes>, node: &NodeName, control: &Cont
 }
 
 /// Waits until the standby has replayed the stopped primary's last record, which that one's control file names.
-async fn until_caught_up(op: &Operation<impl Runtime>, old: &NodeName, node: &NodeName) -> Result<(), Failure> {
+async fn until_caught_up(op: &Operation<impl Runtime>, old: &NodeName, node: &NodeName) -> Result<()> {
     let job = op.lab.runtime.run(old, &conf::control_data_job()).await?;
     let end = match conf::read_control_data(&job.output) {
         Some((true, at)) => at,
@@ -135,18 +134,13 @@ async fn until_caught_up(op: &Operation<impl Runtime>, old: &NodeName, node: &No
     };
     op.steps.note(format!("{old}: pg_controldata: its last record, the shutdown checkpoint, is at {end}"));
     let control = op.lab.control(node)?;
-    let limit = Instant::now() + CATCH_UP_LIMIT;
-    loop {
-        let replayed = control.sample().await?.replayed.unwrap_or_default();
-        if replayed > end {
-            op.steps.note(format!("{node}: replayed up to {replayed}, by its own word"));
-            return Ok(());
-        }
-        if Instant::now() >= limit {
-            return Err(Failure(format!("{node} has replayed up to {replayed} only; {old}'s last record is at {end}")));
-        }
-        sleep(CATCH_UP_EVERY).await;
+    let sample = poll(CATCH_UP_LIMIT, CATCH_UP_EVERY, || control.sample(), |now| now.replayed > Some(end)).await?;
+    let replayed = sample.replayed.unwrap_or_default();
+    if replayed <= end {
+        return Err(Failure(format!("{node} has replayed up to {replayed} only; {old}'s last record is at {end}")));
     }
+    op.steps.note(format!("{node}: replayed up to {replayed}, by its own word"));
+    Ok(())
 }
 
 /// If `node` became a primary all the same, that is reported; else `old` is started again.

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::drive::member::{self, standby};
 use crate::drive::subscriptions::{self, failover};
-use crate::drive::{Context, Done, Failure, Operation, link};
+use crate::drive::{Context, Done, Failure, Operation, Result, link};
 use crate::model::lab::messages::{Happened, Msg, Platform};
 use crate::model::network::places::Places;
 use crate::model::nodes::limits::ORIGINS;
@@ -80,7 +80,7 @@ async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> Don
 }
 
 /// Notes the settings of all servers, and the places of nodes and clients.
-fn configure(lab: &Context<impl Nodes>, topology: &Topology) -> Result<(), Failure> {
+fn configure(lab: &Context<impl Nodes>, topology: &Topology) -> Result<()> {
     // The lab reads the servers' logs, so the language that is set is for sessions only (`Startup`).
     let settings = topology.settings.iter().filter(|(name, _)| *name != conf::LANGUAGE);
     let mut settings = settings.map(|(name, value)| Setting::new(name, value)).collect::<Result<Vec<_>, _>>()?;
@@ -101,7 +101,7 @@ fn configure(lab: &Context<impl Nodes>, topology: &Topology) -> Result<(), Failu
     Ok(())
 }
 
-async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, groups: usize) -> Result<(), Failure> {
+async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, groups: usize) -> Result<()> {
     let (progress, mut phases) = mpsc::unbounded_channel();
     let listener = Arc::clone(lab);
     let showing = tokio::spawn(async move {
@@ -165,7 +165,7 @@ pub async fn verify(op: &Operation<impl Nodes>, nodes: &[NodeName]) -> Done {
 }
 
 /// Removes everything of the lab, when it closes.
-pub async fn close<R: Runtime>(lab: &Arc<Context<R>>) -> Result<(), Failure> {
+pub async fn close<R: Runtime>(lab: &Arc<Context<R>>) -> Result<()> {
     lab.end.cancel();
     lab.stop_writers().await;
     lab.links().clear();

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::drive::{Context, Done, Failure, Operation};
+use crate::drive::{Context, Done, Failure, Operation, Result};
 use crate::model::lab::messages::{Happened, Msg};
 use crate::model::network::links::{End, Harm, Lane, Links, Traffic};
 use crate::model::nodes::sample::Observation;
@@ -73,7 +73,7 @@ fn between(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -
 }
 
 /// How `standby` connects to `upstream`, which may run already.
-pub async fn open(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Result<Upstream, Failure> {
+pub async fn open(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Result<Upstream> {
     let from = lay(lab, standby, upstream).await?;
     if lab.direct().is_none() && lab.runtime.peer_address(upstream).await.is_ok() {
         dial(lab, upstream).await?;
@@ -82,7 +82,7 @@ pub async fn open(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &Node
 }
 
 /// How `standby` will connect to `upstream`: directly, or through a relay, made here if missing. A new relay lets nothing through before [`dial`].
-pub async fn lay(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Result<Upstream, Failure> {
+pub async fn lay(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Result<Upstream> {
     if lab.direct().is_none() {
         match lab.runtime.relay_host().await {
             Ok((site, host)) => {
@@ -96,7 +96,7 @@ pub async fn lay(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeN
 }
 
 /// The port of a pair's relay, which is started if missing.
-fn relay_port(lab: &Context<impl Nodes>, pair: Pair, site: Site) -> Result<u16, Failure> {
+fn relay_port(lab: &Context<impl Nodes>, pair: Pair, site: Site) -> Result<u16> {
     let (conditions, mut links) = (lab.conditions(), lab.links());
     if !links.contains_key(&pair) {
         let link = Link::start(site)?;
@@ -113,7 +113,7 @@ pub async fn avoid_firewall(
     probe: &Control,
     standby: &NodeName,
     upstream: &NodeName,
-) -> Result<bool, Failure> {
+) -> Result<bool> {
     // A relay on the nodes' network can't be moved nearer: then the standby's log tells more.
     let Some(link) = between(lab, standby, upstream).filter(|link| link.relay.helper().is_none()) else {
         return Ok(false);
@@ -167,7 +167,7 @@ fn firewall_hint(standby: &NodeName, upstream: &NodeName, command: &str) -> Stri
 }
 
 /// Gives the relays the address of a node that was started.
-pub async fn dial(lab: &Context<impl Nodes>, upstream: &NodeName) -> Result<(), Failure> {
+pub async fn dial(lab: &Context<impl Nodes>, upstream: &NodeName) -> Result<()> {
     if !lab.links().keys().any(|(_, to)| to.node() == Some(upstream)) && !lab.has_endpoints_to(upstream) {
         return Ok(());
     }

@@ -7,7 +7,7 @@ pub mod standby;
 use std::sync::atomic::Ordering;
 
 use crate::drive::subscriptions::failover;
-use crate::drive::{Context, Done, Failure, Handle, Operation, link, node};
+use crate::drive::{Context, Done, Failure, Handle, Operation, Result, link, node};
 use crate::model::lab::messages::Happened;
 use crate::model::{NodeName, locked};
 use crate::observe;
@@ -50,7 +50,7 @@ pub async fn add(op: &Operation<impl Runtime>, name: &NodeName, upstream: &NodeN
     Ok(Happened::Plain)
 }
 
-async fn make_standby(op: &Operation<impl Runtime>, name: &NodeName, upstream: &NodeName) -> Result<(), Failure> {
+async fn make_standby(op: &Operation<impl Runtime>, name: &NodeName, upstream: &NodeName) -> Result<()> {
     let lab = &op.lab;
     lab.phase(name, "pg_basebackup").await;
     lab.runtime.create(name, Origin::Empty, &[conf::passfile(&lab.passwords.replication)]).await?;
@@ -83,7 +83,7 @@ pub async fn add_fresh(op: &Operation<impl Runtime>, name: &NodeName) -> Done {
     Ok(Happened::Plain)
 }
 
-async fn make_fresh(op: &Operation<impl Runtime>, name: &NodeName) -> Result<(), Failure> {
+async fn make_fresh(op: &Operation<impl Runtime>, name: &NodeName) -> Result<()> {
     let lab = &op.lab;
     lab.phase(name, "initdb").await;
     lab.runtime.create(name, Origin::Empty, &[conf::superuser_file(&lab.passwords)]).await?;
@@ -101,7 +101,7 @@ pub async fn launch(
     node: &NodeName,
     upstream: Option<&NodeName>,
     keys: Vec<Secret>,
-) -> Result<Control, Failure> {
+) -> Result<Control> {
     locked(&lab.cluster.own_slots).insert(node.to_string());
     lab.runtime.start(node).await?;
     let control = Control::new(lab.runtime.control_address(node).await?, keys);
@@ -113,7 +113,7 @@ pub async fn launch(
 }
 
 /// The same, and waits until it answers.
-async fn start(lab: &Context<impl Power>, node: &NodeName, upstream: Option<&NodeName>) -> Result<Control, Failure> {
+async fn start(lab: &Context<impl Power>, node: &NodeName, upstream: Option<&NodeName>) -> Result<Control> {
     let control = launch(lab, node, upstream, lab.keys()).await?;
     node::until_ready(lab, node, &control).await?;
     Ok(control)
@@ -143,7 +143,7 @@ pub async fn remove(op: &Operation<impl Runtime>, node: &NodeName, upstream: Opt
     Ok(Happened::Plain)
 }
 
-async fn remove_node(lab: &Context<impl Runtime>, node: &NodeName, upstream: Option<&NodeName>) -> Result<(), Failure> {
+async fn remove_node(lab: &Context<impl Runtime>, node: &NodeName, upstream: Option<&NodeName>) -> Result<()> {
     if let Some(handle) = lab.nodes().remove(node) {
         handle.watched.cancel();
     }

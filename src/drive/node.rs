@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 use crate::drive::compare::cleanup;
 use crate::drive::lab::consoles::result_of;
 use crate::drive::polling::{RELOAD_LIMIT, sample_until};
-use crate::drive::{Context, Done, Failure, Operation, link};
+use crate::drive::{Context, Done, Failure, Operation, Result, link};
 use crate::model::lab::messages::Happened;
 use crate::model::{NodeName, commands};
 use crate::pg::conf::{self, Setting};
@@ -59,7 +59,7 @@ pub async fn power(op: &Operation<impl Power>, power: commands::Power, node: &No
     Ok(Happened::Plain)
 }
 
-pub async fn stop(op: &Operation<impl Power>, node: &NodeName) -> Result<(), Failure> {
+pub async fn stop(op: &Operation<impl Power>, node: &NodeName) -> Result<()> {
     op.steps.node(node, "stop", "pg_ctl stop -m fast");
     op.lab.phase(node, "stopping").await;
     let done = op.lab.runtime.stop(node, STOP_LIMIT).await;
@@ -69,7 +69,7 @@ pub async fn stop(op: &Operation<impl Power>, node: &NodeName) -> Result<(), Fai
     Ok(())
 }
 
-pub async fn start(op: &Operation<impl Power>, node: &NodeName) -> Result<(), Failure> {
+pub async fn start(op: &Operation<impl Power>, node: &NodeName) -> Result<()> {
     op.steps.node(node, "start", "pg_ctl start");
     op.lab.phase(node, "starting").await;
     let done = start_server(&op.lab, node).await;
@@ -77,7 +77,7 @@ pub async fn start(op: &Operation<impl Power>, node: &NodeName) -> Result<(), Fa
     done
 }
 
-async fn start_server(lab: &Context<impl Power>, node: &NodeName) -> Result<(), Failure> {
+async fn start_server(lab: &Context<impl Power>, node: &NodeName) -> Result<()> {
     lab.runtime.start(node).await?;
     let control = lab.control_anew(node).await?;
     // A server that has ended already has no address.
@@ -99,7 +99,7 @@ async fn ended_early(node: &NodeName) -> Failure {
 }
 
 /// Waits until the server answers; an error as soon as it has ended.
-pub async fn until_ready(lab: &Context<impl Power>, node: &NodeName, control: &Control) -> Result<(), Failure> {
+pub async fn until_ready(lab: &Context<impl Power>, node: &NodeName, control: &Control) -> Result<()> {
     tokio::select! {
         ready = control.until_ready(START_LIMIT) => Ok(ready?),
         failure = until_ended(lab, node) => Err(failure),

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 
-use crate::drive::{Context, Failure};
+use crate::drive::{Context, Result};
 use crate::model::lab::messages::{Msg, Reached};
 use crate::model::{ExactStep, NodeName, OpId, locked};
 use crate::pg::sql;
@@ -33,7 +33,7 @@ impl<R: Nodes> Operation<R> {
     }
 
     /// Runs SQL on a node, and shows it among the steps.
-    pub async fn execute(&self, node: &NodeName, text: &str) -> Result<(), Failure> {
+    pub async fn execute(&self, node: &NodeName, text: &str) -> Result<()> {
         let control = self.lab.control(node)?;
         self.steps.sql(node, text);
         Ok(control.execute(text).await?)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::drive::Failure;
+use crate::drive::{Failure, Result};
 use crate::model::nodes::sample::Sample;
 use crate::pg::control::Control;
 
@@ -14,27 +14,36 @@ pub const SAMPLE_EVERY: Duration = Duration::from_millis(4);
 /// A sample shows a reload within this.
 pub const RELOAD_LIMIT: Duration = Duration::from_secs(2);
 
+/// Asks until the answer is `good`, or until `limit` is over; gives the last answer.
+pub async fn poll<T, E, F>(
+    limit: Duration,
+    every: Duration,
+    ask: impl Fn() -> F,
+    good: impl Fn(&T) -> bool,
+) -> Result<T, E>
+where
+    F: Future<Output = Result<T, E>>,
+{
+    let end = Instant::now() + limit;
+    loop {
+        let answer = ask().await?;
+        if good(&answer) || Instant::now() >= end {
+            return Ok(answer);
+        }
+        sleep(every).await;
+    }
+}
+
 /// Asks until the answer is yes; false where it is still no after `limit`.
 pub async fn until<E, F>(limit: Duration, every: Duration, ask: impl Fn() -> F) -> Result<bool, E>
 where
     F: Future<Output = Result<bool, E>>,
 {
-    let end = Instant::now() + limit;
-    while !ask().await? {
-        if Instant::now() >= end {
-            return Ok(false);
-        }
-        sleep(every).await;
-    }
-    Ok(true)
+    poll(limit, every, ask, |yes| *yes).await
 }
 
 /// The first sample that is `good`. Samples may fail until `limit` is over.
-pub async fn sample_until(
-    control: &Control,
-    limit: Duration,
-    good: impl Fn(&Sample) -> bool,
-) -> Result<Sample, Failure> {
+pub async fn sample_until(control: &Control, limit: Duration, good: impl Fn(&Sample) -> bool) -> Result<Sample> {
     let end = Instant::now() + limit;
     loop {
         match control.sample().await {

@@ -11,8 +11,8 @@ use std::time::Duration;
 use futures_util::future::try_join;
 use tokio::time::{Instant, sleep};
 
-use crate::drive::polling::ASK_EVERY;
-use crate::drive::{Context, Done, Failure, Operation, link, subscriptions};
+use crate::drive::polling::{ASK_EVERY, poll};
+use crate::drive::{Context, Done, Operation, Result, link, subscriptions};
 use crate::model::NodeName;
 use crate::model::lab::messages::Happened;
 use crate::model::nodes::sample::{Look, Subscribed, SubscriptionRow};
@@ -25,7 +25,7 @@ use crate::pg::sql::{self, shared_rows};
 use crate::runtime::Nodes;
 use markers::{DRAIN_LIMIT, Readings};
 
-/// A server that has not counted a conflict within this doesn't count it.
+/// A server that has not counted a conflict within this doesn't count it. An apply worker reports its counts once a second at most.
 const COUNT_LIMIT: Duration = Duration::from_millis(1_500);
 const COUNT_EVERY: Duration = Duration::from_millis(50);
 /// How many rows both sides change at once, for as long as [`CONTEST`].
@@ -58,13 +58,13 @@ impl Side<'_> {
     }
 
     /// Changes rows on this side only: changes of another origin are not sent on.
-    async fn mend(&self, op: &Operation<impl Nodes>, text: &str) -> Result<(), Failure> {
+    async fn mend(&self, op: &Operation<impl Nodes>, text: &str) -> Result<()> {
         op.steps.sql(self.name, shared_rows::alone(text));
         Ok(self.control.mend(text).await?)
     }
 }
 
-fn sides<'a>(lab: &Context<impl Nodes>, pair: &'a Pair) -> Result<Sides<'a>, Failure> {
+fn sides<'a>(lab: &Context<impl Nodes>, pair: &'a Pair) -> Result<Sides<'a>> {
     let side = |n: usize| {
         lab.control(&pair.nodes[n]).map(|control| Side { name: &pair.nodes[n], control, gets: &pair.gets[n] })
     };
@@ -72,7 +72,7 @@ fn sides<'a>(lab: &Context<impl Nodes>, pair: &'a Pair) -> Result<Sides<'a>, Fai
 }
 
 /// Makes both sides write the same row while neither receives the other's changes.
-pub async fn conflict(op: &Operation<impl Nodes>, kind: ConflictKind, pair: &Pair) -> Result<ConflictOutcome, Failure> {
+pub async fn conflict(op: &Operation<impl Nodes>, kind: ConflictKind, pair: &Pair) -> Result<ConflictOutcome> {
     let (lab, sides) = (&op.lab, sides(&op.lab, pair)?);
     let [a, b] = &pair.nodes;
     let id = next_key(&sides).await?;
@@ -90,7 +90,9 @@ pub async fn conflict(op: &Operation<impl Nodes>, kind: ConflictKind, pair: &Pai
     let copies = compare(&sides, &before, SHOWN).await?;
     // A refused write makes no conflict, so there is none to wait for.
     let limit = if refused.is_some() { Duration::ZERO } else { COUNT_LIMIT };
-    let (after, counted) = counted_since(&sides, &before, limit).await?;
+    let counted = |now: &Counters| [0, 1].map(|n| sides[n].new_conflicts(&before[n], &now[n]));
+    let is_counted = |now: &Counters| !now[0].counts_conflicts || counted(now).iter().all(|names| !names.is_empty());
+    let after = poll(limit, COUNT_EVERY, || counters(&sides), is_counted).await?;
     show(lab, pair, &after).await;
     let items = if has_converged(&copies) { sides[0].control.items().await? } else { Vec::new() };
     let left = items.into_iter().find(|item| item.id == id).map(|item| {
@@ -98,7 +100,7 @@ pub async fn conflict(op: &Operation<impl Nodes>, kind: ConflictKind, pair: &Pai
         (item, winner)
     });
     let (stopped, counts) = (have_failed(&sides, &before, &after), after[0].counts_conflicts);
-    Ok(ConflictOutcome { copies, stopped, counted, counts, left, refused })
+    Ok(ConflictOutcome { copies, stopped, counted: counted(&after), counts, left, refused })
 }
 
 /// The statements of both sides in turn: the first side begins.
@@ -120,7 +122,7 @@ async fn write_in_turn(
     op: &Operation<impl Nodes>,
     sides: &Sides<'_>,
     statements: Vec<String>,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<String>> {
     let mut refused = None;
     for (text, side) in statements.iter().zip(sides.iter().cycle()) {
         match side.control.execute(text).await {
@@ -166,7 +168,7 @@ fn has_converged(copies: &DiffResult) -> bool {
 }
 
 /// Both sides change the same rows for a while, in opposite order, so that conflicts happen now and then.
-pub async fn contend(op: &Operation<impl Nodes>, pair: &Pair) -> Result<Contest, Failure> {
+pub async fn contend(op: &Operation<impl Nodes>, pair: &Pair) -> Result<Contest> {
     let sides = sides(&op.lab, pair)?;
     let [a, b] = &sides;
     let first = next_key(&sides).await?;
@@ -190,12 +192,12 @@ pub async fn contend(op: &Operation<impl Nodes>, pair: &Pair) -> Result<Contest,
 }
 
 /// A key that no row of these servers has had yet.
-async fn next_key([a, b]: &Sides<'_>) -> Result<i32, Failure> {
+async fn next_key([a, b]: &Sides<'_>) -> Result<i32> {
     let text = shared_rows::next();
     Ok(a.control.value::<i32>(&text).await?.max(b.control.value(&text).await?))
 }
 
-async fn counters([a, b]: &Sides<'_>) -> Result<Counters, Failure> {
+async fn counters([a, b]: &Sides<'_>) -> Result<Counters> {
     Ok(try_join(a.control.subscribed(), b.control.subscribed()).await?.into())
 }
 
@@ -203,23 +205,6 @@ async fn counters([a, b]: &Sides<'_>) -> Result<Counters, Failure> {
 fn have_failed(sides: &Sides<'_>, before: &Counters, now: &Counters) -> [bool; 2] {
     let errors = |n: usize, counters: &Counters| sides[n].row(&counters[n]).map_or(0, |row| row.errors);
     [0, 1].map(|n| errors(n, now) > errors(n, before))
-}
-
-/// The counters now, and the names of the conflict counters that have grown. An apply worker reports its counts once a second at most.
-async fn counted_since(
-    sides: &Sides<'_>,
-    before: &Counters,
-    limit: Duration,
-) -> Result<(Counters, [Vec<String>; 2]), Failure> {
-    let began = Instant::now();
-    loop {
-        let now = counters(sides).await?;
-        let counted = [0, 1].map(|n| sides[n].new_conflicts(&before[n], &now[n]));
-        if counted.iter().all(|names| !names.is_empty()) || !now[0].counts_conflicts || began.elapsed() >= limit {
-            return Ok((now, counted));
-        }
-        sleep(COUNT_EVERY).await;
-    }
 }
 
 /// Shows the counters of both sides on the screen before the next sample is due.
@@ -240,7 +225,7 @@ pub async fn diff_items(op: &Operation<impl Nodes>, pair: &Pair) -> Done {
 }
 
 /// Reads both copies until each row is known to be equal or not. The result lists `most` of the rows that differ.
-async fn compare(sides: &Sides<'_>, before: &Counters, most: usize) -> Result<DiffResult, Failure> {
+async fn compare(sides: &Sides<'_>, before: &Counters, most: usize) -> Result<DiffResult> {
     let versions =
         |row: &RowDifference| (row.id, row.sides.each_ref().map(|side| Some(side.as_ref()?.version.clone())));
     let mut readings = Readings::within(DRAIN_LIMIT);
@@ -258,7 +243,7 @@ async fn compare(sides: &Sides<'_>, before: &Counters, most: usize) -> Result<Di
 }
 
 /// Every row that either side has, by its key.
-async fn both_copies([a, b]: &Sides<'_>) -> Result<Vec<RowDifference>, Failure> {
+async fn both_copies([a, b]: &Sides<'_>) -> Result<Vec<RowDifference>> {
     let (at_a, at_b) = try_join(a.control.items(), b.control.items()).await?;
     let mut all: BTreeMap<i32, [Option<Item>; 2]> = BTreeMap::new();
     for (n, items) in [at_a, at_b].into_iter().enumerate() {
@@ -271,12 +256,12 @@ async fn both_copies([a, b]: &Sides<'_>) -> Result<Vec<RowDifference>, Failure> 
 }
 
 /// Waits until the writes of each side have reached the other.
-async fn drain(lab: &Context<impl Nodes>, Pair { nodes: [a, b], .. }: &Pair) -> Result<(), Failure> {
+async fn drain(lab: &Context<impl Nodes>, Pair { nodes: [a, b], .. }: &Pair) -> Result<()> {
     try_join(markers::drain(lab, a, b, DRAIN_LIMIT), markers::drain(lab, b, a, DRAIN_LIMIT)).await.map(drop)
 }
 
 /// The same, but gives up where a side can't apply a change, or after a while. Whether the writes of the first side arrived, and those of the second.
-async fn drain_or_fail(sides: &Sides<'_>, before: &Counters) -> Result<[bool; 2], Failure> {
+async fn drain_or_fail(sides: &Sides<'_>, before: &Counters) -> Result<[bool; 2]> {
     let ([a, b], began) = (sides, Instant::now());
     let (of_a, of_b) = try_join(a.control.mark(a.name), b.control.mark(b.name)).await?;
     let mut came = [false; 2];

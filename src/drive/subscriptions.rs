@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 
 use crate::drive::member::standby::{STREAM_LIMIT, drop_slot};
 use crate::drive::polling::{ASK_EVERY, until};
-use crate::drive::{Context, Done, Failure, Operation, link};
+use crate::drive::{Context, Done, Failure, Operation, Result, link};
 use crate::model::lab::messages::{Happened, Msg};
 use crate::model::nodes::topology::{GroupName, Subscription, Topology};
 use crate::model::primaries::shared_rows::Settling;
@@ -41,7 +41,7 @@ impl Subscriptions {
 }
 
 /// Makes all subscriptions of a topology. Nothing has been written yet, so there are no rows to copy.
-pub async fn create_all(op: &Operation<impl Nodes>, topology: &Topology) -> Result<(), Failure> {
+pub async fn create_all(op: &Operation<impl Nodes>, topology: &Topology) -> Result<()> {
     let place = |plan: &Subscription| {
         let (publisher, subscriber) =
             (topology.primary_of(&plan.from)?.clone(), topology.primary_of(&plan.to)?.clone());
@@ -83,7 +83,7 @@ fn servers(placed: &[PlacedSubscription]) -> Vec<NodeName> {
     ends.into_iter().cloned().collect()
 }
 
-async fn create(op: &Operation<impl Nodes>, placed: &[PlacedSubscription]) -> Result<(), Failure> {
+async fn create(op: &Operation<impl Nodes>, placed: &[PlacedSubscription]) -> Result<()> {
     let (lab, synced) = (&op.lab, op.lab.copies_slots());
     locked(&lab.cluster.own_slots).extend(placed.iter().map(|one| one.plan.name()));
     for_all(placed, |one| &one.publisher, |one| create_slot(lab, one)).await?;
@@ -96,11 +96,11 @@ async fn create(op: &Operation<impl Nodes>, placed: &[PlacedSubscription]) -> Re
 }
 
 /// Works at once on different servers, and one after another on the same: a new slot waits for the transactions that run there.
-async fn for_all<'a, F: Future<Output = Result<(), Failure>>>(
+async fn for_all<'a, F: Future<Output = Result<()>>>(
     placed: &'a [PlacedSubscription],
     server: fn(&PlacedSubscription) -> &NodeName,
     work: impl Fn(&'a PlacedSubscription) -> F,
-) -> Result<(), Failure> {
+) -> Result<()> {
     let mut servers: BTreeMap<&NodeName, Vec<F>> = BTreeMap::new();
     for subscription in placed {
         servers.entry(server(subscription)).or_default().push(work(subscription));
@@ -114,24 +114,24 @@ async fn for_all<'a, F: Future<Output = Result<(), Failure>>>(
     try_join_all(servers.into_values().map(in_turn)).await.map(drop)
 }
 
-async fn create_slot(lab: &Context<impl Nodes>, subscription: &PlacedSubscription) -> Result<(), Failure> {
+async fn create_slot(lab: &Context<impl Nodes>, subscription: &PlacedSubscription) -> Result<()> {
     let text = sql::create_logical_slot(&subscription.plan.name(), lab.copies_slots());
     Ok(lab.control(&subscription.publisher)?.patient().execute(&text).await?)
 }
 
-async fn subscribe(lab: &Context<impl Nodes>, subscription: &PlacedSubscription) -> Result<(), Failure> {
+async fn subscribe(lab: &Context<impl Nodes>, subscription: &PlacedSubscription) -> Result<()> {
     let PlacedSubscription { plan, subscriber, .. } = subscription;
     let conninfo = conninfo(lab, subscription).await?;
     let text = sql::create_subscription(&plan.name(), &conninfo, plan.origin(), lab.copies_slots());
     Ok(lab.control(subscriber)?.patient().execute(&text).await?)
 }
 
-async fn conninfo(lab: &Context<impl Nodes>, subscription: &PlacedSubscription) -> Result<String, Failure> {
+async fn conninfo(lab: &Context<impl Nodes>, subscription: &PlacedSubscription) -> Result<String> {
     let from = link::open(lab, &subscription.subscriber, &subscription.publisher).await?;
     Ok(conf::subscription_conninfo(&from, &lab.passfile(&subscription.subscriber)))
 }
 
-async fn until_streaming(lab: &Context<impl Nodes>, subscription: &PlacedSubscription) -> Result<(), Failure> {
+async fn until_streaming(lab: &Context<impl Nodes>, subscription: &PlacedSubscription) -> Result<()> {
     let PlacedSubscription { plan, publisher: from, subscriber: to } = subscription;
     let (control, names) = (lab.control(from)?, [plan.name()]);
     if !until(STREAM_LIMIT, ASK_EVERY, || control.streams_to(&names)).await? {

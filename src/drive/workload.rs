@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use crate::drive::{Context, Failure};
+use crate::drive::{Context, Result};
 use crate::model::lab::groups::clients_of;
 use crate::model::lab::messages::WriterPlan;
 use crate::model::network::links::End;
@@ -141,7 +141,7 @@ impl<R: Nodes> Context<R> {
     }
 
     /// The address for clients of a node: its relay while there is one, else the server itself.
-    pub(super) async fn client_address(&self, node: &NodeName) -> Result<SocketAddr, Failure> {
+    pub(super) async fn client_address(&self, node: &NodeName) -> Result<SocketAddr> {
         let relay = self.links().get(&(End::Client, node.clone().into())).map(|link| link.relay.address());
         match relay {
             Some(address) => Ok(address),

@@ -113,7 +113,7 @@ impl Figures {
                 self.clients.extend(states);
                 self.clients.retain(|_, state| *state != ClientState::Gone);
             }
-            WriterEvent::Said(texts) => self.said = texts.into_iter().next_back().map(|(_, text)| text),
+            WriterEvent::Said(text) => self.said = Some(text),
         }
         Vec::new()
     }

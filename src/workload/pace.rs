@@ -62,14 +62,13 @@ impl Pace {
         match plan.rate {
             _ if plan.paused || plan.clients == 0 => Permit::Idle,
             None => Permit::Now,
-            Some(rate) if rate > 0.0 => self.permit_at(rate, clock()),
+            Some(rate) if rate > 0.0 => {
+                let now = clock();
+                let slot = self.slot(rate, now);
+                if slot <= now { Permit::Now } else { Permit::At(slot) }
+            }
             Some(_) => Permit::Idle,
         }
-    }
-
-    fn permit_at(&self, rate: f64, now: Instant) -> Permit {
-        let slot = self.slot(rate, now);
-        if slot <= now { Permit::Now } else { Permit::At(slot) }
     }
 
     pub(super) fn slot(&self, rate: f64, now: Instant) -> Instant {

@@ -57,9 +57,9 @@ struct Page {
     latency: Histogram<u64>,
     latency_from: Instant,
     reported_latency: bool,
-    states: Vec<(u32, ClientState)>,
+    states: BTreeMap<u32, ClientState>,
     connected: BTreeMap<u32, SocketAddr>,
-    said: Vec<(WriteId, String)>,
+    said: Option<String>,
     /// The target whose first acknowledged write is awaited.
     awaited: Option<String>,
     /// The target whose first acknowledged write has come.
@@ -91,9 +91,9 @@ impl PendingWrites {
             latency,
             latency_from: now,
             reported_latency: false,
-            states: Vec::new(),
+            states: BTreeMap::new(),
             connected: BTreeMap::new(),
-            said: Vec::new(),
+            said: None,
             awaited: None,
             first: None,
         };
@@ -118,9 +118,8 @@ impl PendingWrites {
     pub(super) fn settled(&self, id: WriteId, ack: Ack, said: Option<String>, now: Instant) {
         let mut page = self.page();
         page.settled(id, ack, now);
-        if let Some(text) = said {
-            page.said.retain(|(other, _)| other.client != id.client);
-            page.said.push((id, text));
+        if said.is_some() {
+            page.said = said;
         }
         self.wake(&mut page);
     }
@@ -142,8 +141,7 @@ impl PendingWrites {
     pub(super) fn state(&self, client: u32, state: ClientState) {
         let mut page = self.page();
         page.connected.remove(&client);
-        page.states.retain(|(other, _)| *other != client);
-        page.states.push((client, state));
+        page.states.insert(client, state);
         self.wake(&mut page);
     }
 
@@ -233,9 +231,7 @@ impl Page {
         if !self.states.is_empty() {
             events.push(WriterEvent::Clients(std::mem::take(&mut self.states)));
         }
-        if !self.said.is_empty() {
-            events.push(WriterEvent::Said(std::mem::take(&mut self.said)));
-        }
+        events.extend(self.said.take().map(WriterEvent::Said));
         events.extend(self.waiting(now));
         events.extend(self.latency(now));
         events
@@ -332,7 +328,7 @@ mod tests {
         pending.settled(id(2, 1), Ack::Unknown, Some("gone".to_owned()), at(140));
         let (events, _) = pending.take(at(650));
         assert!(events.contains(&WriterEvent::InFlight(Vec::new())));
-        assert!(events.contains(&WriterEvent::Said(vec![(id(2, 1), "gone".to_owned())])));
+        assert!(events.contains(&WriterEvent::Said("gone".to_owned())));
         let latency = events.iter().find_map(|e| if let WriterEvent::Latency(l) = e { Some(l) } else { None }).unwrap();
         assert_eq!((latency.count, latency.p50_us / 1_000), (1, 140));
         let (events, more) = pending.take(at(1_200));

@@ -161,7 +161,7 @@ impl Seen {
             WriterEvent::InFlight(waiting) => self.waiting = waiting,
             WriterEvent::FirstAck(_) => {}
             WriterEvent::Clients(states) => self.states.extend(states),
-            WriterEvent::Said(said) => self.said.extend(said.into_iter().map(|(_, text)| text)),
+            WriterEvent::Said(said) => self.said.push(said),
             WriterEvent::Latency(latency) => self.latencies += latency.count,
         }
     }

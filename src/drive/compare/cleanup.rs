@@ -1,7 +1,7 @@
 //! Undoes what a comparison changes for a while, even after the comparison itself has failed.
 
 use crate::drive::compare::ask;
-use crate::drive::{Context, Failure, link};
+use crate::drive::{Context, Result, link};
 use crate::model::work::comparison::{Bench, Subject};
 use crate::model::{NodeName, locked};
 use crate::pg::sql::compare;
@@ -16,7 +16,7 @@ pub async fn undo_on(lab: &Context<impl Power>, node: &NodeName) {
 }
 
 /// Undoes what a comparison has changed: links, processor shares, the rule, the table. While the primary is down this waits until it starts.
-pub async fn undo(lab: &Context<impl Power>) -> Result<(), Failure> {
+pub async fn undo(lab: &Context<impl Power>) -> Result<()> {
     let Some((subject, bench)) = locked(&lab.comparison).take() else { return Ok(()) };
     let done = undo_all(lab, subject, &bench).await;
     if done.is_err() && !lab.runtime.is_up(&bench.primary).await.unwrap_or(true) {
@@ -25,7 +25,7 @@ pub async fn undo(lab: &Context<impl Power>) -> Result<(), Failure> {
     done
 }
 
-async fn undo_all(lab: &Context<impl Power>, subject: Subject, bench: &Bench) -> Result<(), Failure> {
+async fn undo_all(lab: &Context<impl Power>, subject: Subject, bench: &Bench) -> Result<()> {
     for standby in &bench.standbys {
         link::sever(lab, standby, &bench.primary, false);
     }

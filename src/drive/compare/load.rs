@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::try_join_all;
 use tokio::time::sleep;
 
-use crate::drive::Failure;
+use crate::drive::Result;
 use crate::model::locked;
 use crate::pg::driver::{Driver, Statement};
 use crate::pg::secret::Secret;
@@ -44,20 +44,14 @@ pub struct Figures {
 
 impl Client {
     /// Logs in; `level` is the session's `synchronous_commit`.
-    pub async fn open(
-        address: SocketAddr,
-        password: &Secret,
-        level: &str,
-        job: Job,
-        number: i32,
-    ) -> Result<Self, Failure> {
+    pub async fn open(address: SocketAddr, password: &Secret, level: &str, job: Job, number: i32) -> Result<Self> {
         let driver = Driver::connect(address, password, level).await?;
         let statement = driver.prepare(job.text).await?;
         Ok(Self { number, driver, statement, job, took: Mutex::default() })
     }
 
     /// Runs the statement once; the number of rows that it returned or changed.
-    pub async fn once(&self) -> Result<u64, Failure> {
+    pub async fn once(&self) -> Result<u64> {
         let numbers = (self.job.numbers)(self.number, self.answered() + 1);
         let began = Instant::now();
         let rows = self.driver.execute(&self.statement, numbers).await?;
@@ -70,7 +64,7 @@ impl Client {
         locked(&self.took).len() as i32
     }
 
-    async fn repeat(&self) -> Result<(), Failure> {
+    async fn repeat(&self) -> Result<()> {
         loop {
             self.once().await?;
         }
@@ -78,12 +72,12 @@ impl Client {
 }
 
 /// Runs all clients at once for `length`. Statements that are under way at the end stay without an answer.
-pub async fn flat_out(clients: &[Client], length: Duration) -> Result<Figures, Failure> {
+pub async fn flat_out(clients: &[Client], length: Duration) -> Result<Figures> {
     flat_out_until(clients, length, || ()).await
 }
 
 /// The same; calls `end` at the end, before any further answer is taken.
-pub async fn flat_out_until(clients: &[Client], length: Duration, end: impl FnOnce()) -> Result<Figures, Failure> {
+pub async fn flat_out_until(clients: &[Client], length: Duration, end: impl FnOnce()) -> Result<Figures> {
     tokio::select! {
         Err(why) = try_join_all(clients.iter().map(Client::repeat)) => return Err(why),
         () = sleep(length) => end(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::drive::Failure;
+use crate::drive::Result;
 use crate::drive::compare::Comparing;
 use crate::drive::compare::load::{Client, Job, WRITE, flat_out};
 use crate::model::NodeName;
@@ -20,7 +20,7 @@ const CASES: [(&str, &str); 3] =
 
 const READ: Job = Job { text: compare::READ, numbers: |_, run| [run % 7, 0] };
 
-pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<(), Failure> {
+pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<()> {
     let (lab, bench) = (comparing.lab, comparing.bench);
     comparing.run(&bench.primary, compare::FILL).await?;
     comparing.until_caught_up().await?;
@@ -65,7 +65,7 @@ async fn clients(
     servers: &[NodeName],
     count: i32,
     job: Job,
-) -> Result<Vec<Client>, Failure> {
+) -> Result<Vec<Client>> {
     let mut clients = Vec::new();
     for (number, server) in (1..=count).zip(servers.iter().cycle()) {
         clients.push(comparing.client(server, "local", job, number).await?);

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use crate::drive::compare::load::{Client, Job, SEEN, WRITE, flat_out};
+use crate::drive::compare::load::{Client, SEEN, WRITE, flat_out};
 use crate::drive::compare::{Comparing, ask};
-use crate::drive::{Context, Failure};
+use crate::drive::{Context, Result};
 use crate::model::NodeName;
 use crate::model::network::places::Places;
 use crate::model::nodes::topology::PlaceName;
@@ -28,7 +28,7 @@ struct Server {
     is_primary: bool,
 }
 
-pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<(), Failure> {
+pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<()> {
     let places = comparing.lab.conditions().places.clone();
     let servers = servers(comparing.lab, &places).await;
     // The primaries of other groups have no table yet.
@@ -58,31 +58,27 @@ async fn servers(lab: &Context<impl Power>, places: &Places) -> Vec<Server> {
     found
 }
 
-async fn measure_regions(
-    comparing: &mut Comparing<'_, impl Power>,
-    places: &Places,
-    servers: &[Server],
-) -> Result<(), Failure> {
+async fn measure_regions(comparing: &mut Comparing<'_, impl Power>, places: &Places, servers: &[Server]) -> Result<()> {
     for (n, place) in places.all().into_iter().enumerate() {
-        let nearest = |so: &dyn Fn(&Server) -> bool| {
-            let all = servers.iter().filter(|server| so(server));
+        let nearest = |fits: &dyn Fn(&Server) -> bool| {
+            let all = servers.iter().filter(|server| fits(server));
             all.min_by_key(|server| places.apart_us(place, &server.place))
         };
         let number = n as i32 + 1;
-        let primary = nearest(&|server| server.is_primary);
         let mut figures = Vec::new();
         for (column, server, job) in [
-            (Column::Write, primary, WRITE),
+            (Column::Write, nearest(&|server| server.is_primary), WRITE),
             (Column::Read, nearest(&|_| true), SEEN),
             (Column::Abroad, nearest(&|server| server.place != *place), SEEN),
         ] {
             let Some(server) = server else { continue };
-            figures
-                .push((column, latency(comparing, server, places.apart_us(place, &server.place), job, number).await?));
+            let link = comparing.link_to(&server.name).await?;
+            let client = Client::open(link.relay.address(), &comparing.lab.passwords.lesson, "on", job, number).await?;
+            link.set_round_trip(places.apart_us(place, &server.place));
+            figures.push((column, flat_out(&[client], LENGTH).await?.median));
         }
         let (here, abroad): (Vec<&Server>, Vec<&Server>) = servers.iter().partition(|server| server.place == *place);
-        let source = abroad.iter().find(|server| server.is_primary);
-        if let Some(source) = source {
+        if let Some(source) = abroad.iter().find(|server| server.is_primary) {
             figures.extend(arrival_ms(source, &here).await?.map(|ms| (Column::Behind, ms)));
         }
         let risk = match here.iter().find(|server| server.is_primary) {
@@ -95,22 +91,8 @@ async fn measure_regions(
     Ok(())
 }
 
-/// The median latency of one client at this distance, in milliseconds.
-async fn latency(
-    comparing: &Comparing<'_, impl Power>,
-    server: &Server,
-    round_trip_us: u64,
-    job: Job,
-    number: i32,
-) -> Result<f64, Failure> {
-    let link = comparing.link_to(&server.name).await?;
-    let client = Client::open(link.relay.address(), &comparing.lab.passwords.lesson, "on", job, number).await?;
-    link.set_round_trip(round_trip_us);
-    Ok(flat_out(&[client], LENGTH).await?.median)
-}
-
 /// After how many milliseconds the first of these servers has what is written at the source now; None where it doesn't arrive.
-async fn arrival_ms(source: &Server, to: &[&Server]) -> Result<Option<f64>, Failure> {
+async fn arrival_ms(source: &Server, to: &[&Server]) -> Result<Option<f64>> {
     let mark = source.control.mark(&source.name).await?;
     let began = Instant::now();
     while began.elapsed() < LIMIT {

@@ -2,7 +2,7 @@
 
 use crate::drive::compare::trial::{self, Replica};
 use crate::drive::compare::{Comparing, ask};
-use crate::drive::{Context, Failure, link, rule};
+use crate::drive::{Context, Failure, Result, link, rule};
 use crate::model::NodeName;
 use crate::model::primaries::subscriptions::PlacedSubscription;
 use crate::model::replication::sync_rule::SyncRule;
@@ -30,7 +30,7 @@ const CHOICES: [Choice; 7] = [
 ];
 const FIRST_1: Option<&str> = Some("FIRST 1");
 
-pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<(), Failure> {
+pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<()> {
     let Comparing { lab, bench, .. } = *comparing;
     ask(lab, &bench.primary, &[compare::INDEX]).await?;
     let peers = peers(lab, &bench.primary).await;
@@ -47,7 +47,7 @@ pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<(), Fa
     if peers.is_empty() { Ok(()) } else { measure_peers(comparing, &peers).await }
 }
 
-async fn measure_rules(comparing: &mut Comparing<'_, impl Power>) -> Result<(), Failure> {
+async fn measure_rules(comparing: &mut Comparing<'_, impl Power>) -> Result<()> {
     let Bench { primary, standbys, .. } = comparing.bench;
     let names: Vec<&str> = standbys.iter().map(NodeName::as_str).collect();
     let replicas: Vec<_> =
@@ -76,7 +76,7 @@ async fn peers(lab: &Context<impl Power>, primary: &NodeName) -> Vec<Replica> {
 }
 
 /// Measures without a rule, while the other primaries have the table, too.
-async fn measure_peers(comparing: &mut Comparing<'_, impl Power>, peers: &[Replica]) -> Result<(), Failure> {
+async fn measure_peers(comparing: &mut Comparing<'_, impl Power>, peers: &[Replica]) -> Result<()> {
     let (lab, primary) = (comparing.lab, &comparing.bench.primary);
     lab.control(primary)?.set_rule("").await?;
     let done = async {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 
-use crate::drive::Failure;
+use crate::drive::Result;
 use crate::drive::compare::Comparing;
 use crate::model::work::comparison::Column;
 use crate::pg::driver::{Driver, WAYS, Way};
@@ -22,7 +22,7 @@ struct Taken {
     bytes: u64,
 }
 
-pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<(), Failure> {
+pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<()> {
     comparing.note("Each way has a connection of its own. Commits wait for no standby. Expected: round trips × 80 ms, plus the time on the server's own machine.");
     let [near, mid, far] = LINKS.map(|(ms, _)| ms * 1_000);
     let mut all = vec![one_by_one(comparing, near).await?];
@@ -36,7 +36,7 @@ pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<(), Fa
     show_ways(comparing, &all).await
 }
 
-async fn one_by_one(comparing: &Comparing<'_, impl Power>, round_trip_us: u64) -> Result<Vec<Taken>, Failure> {
+async fn one_by_one(comparing: &Comparing<'_, impl Power>, round_trip_us: u64) -> Result<Vec<Taken>> {
     let mut taken = Vec::new();
     for (way, ..) in WAYS {
         taken.push(measure_way(comparing, way, round_trip_us).await?);
@@ -44,7 +44,7 @@ async fn one_by_one(comparing: &Comparing<'_, impl Power>, round_trip_us: u64) -
     Ok(taken)
 }
 
-async fn show_ways(comparing: &mut Comparing<'_, impl Power>, all: &[Vec<Taken>]) -> Result<(), Failure> {
+async fn show_ways(comparing: &mut Comparing<'_, impl Power>, all: &[Vec<Taken>]) -> Result<()> {
     comparing.found.cases.clear();
     for (n, (_, name, label)) in WAYS.into_iter().enumerate() {
         comparing.add(name, label, figures(all, n)).await?;
@@ -68,7 +68,7 @@ fn figures(all: &[Vec<Taken>], way: usize) -> Vec<(Column, f64)> {
     figures
 }
 
-async fn measure_way(comparing: &Comparing<'_, impl Power>, way: Way, round_trip_us: u64) -> Result<Taken, Failure> {
+async fn measure_way(comparing: &Comparing<'_, impl Power>, way: Way, round_trip_us: u64) -> Result<Taken> {
     let link = comparing.link_to(&comparing.bench.primary).await?;
     let driver = Driver::connect(link.relay.address(), &comparing.lab.passwords.lesson, "local").await?;
     link.set_round_trip(round_trip_us);

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::drive::compare::load::{Client, SEEN, WRITE, flat_out, flat_out_until};
 use crate::drive::compare::{Comparing, ask};
 use crate::drive::polling::until;
-use crate::drive::{Context, Failure, link};
+use crate::drive::{Context, Result, link};
 use crate::model::NodeName;
 use crate::model::nodes::sample::Role;
 use crate::model::work::comparison::Column;
@@ -51,7 +51,7 @@ pub async fn run(
     replicas: &[Replica],
     number: usize,
     level: &str,
-) -> Result<Vec<(Column, f64)>, Failure> {
+) -> Result<Vec<(Column, f64)>> {
     let first_client = number as i32 * NUMBERS + 1;
     let trial = Trial { comparing, primary: &comparing.bench.primary, replicas, first_client, level };
     let writers = trial.writers(first_client).await?;
@@ -80,7 +80,7 @@ impl<R: Power> Trial<'_, R> {
         }
     }
 
-    async fn writers(&self, first: i32) -> Result<Vec<Client>, Failure> {
+    async fn writers(&self, first: i32) -> Result<Vec<Client>> {
         let mut writers = Vec::new();
         for number in first..first + WRITERS {
             writers.push(self.comparing.client(self.primary, self.level, WRITE, number).await?);
@@ -89,7 +89,7 @@ impl<R: Power> Trial<'_, R> {
     }
 
     /// Looks for each write of a client on the first replica as soon as it is acknowledged; counts the looks, and the writes that were missing.
-    async fn look_for_writes(&self, looks: &mut i32, missing: &mut i32) -> Result<(), Failure> {
+    async fn look_for_writes(&self, looks: &mut i32, missing: &mut i32) -> Result<()> {
         let number = self.first_client + WRITERS;
         let writer = self.comparing.client(self.primary, self.level, WRITE, number).await?;
         let reader = self.comparing.client(&self.replicas[0].node, self.level, SEEN, number).await?;
@@ -101,7 +101,7 @@ impl<R: Power> Trial<'_, R> {
     }
 
     /// Answered writes that even the most complete replica lacks, once each has replayed all that it has.
-    async fn lost(&self, answered: &Last) -> Result<f64, Failure> {
+    async fn lost(&self, answered: &Last) -> Result<f64> {
         let mut least = f64::INFINITY;
         for replica in self.replicas {
             let there = all_that_came(self.comparing.lab, &replica.node).await?;
@@ -112,7 +112,7 @@ impl<R: Power> Trial<'_, R> {
     }
 
     /// Commits per second while the first replica is away and the others are back.
-    async fn without_one(&self) -> Result<f64, Failure> {
+    async fn without_one(&self) -> Result<f64> {
         let (away, others) = self.replicas.split_at(1);
         self.cut(others, false);
         self.until_streaming(others).await?;
@@ -125,7 +125,7 @@ impl<R: Power> Trial<'_, R> {
         Ok(commits.per_second)
     }
 
-    async fn until_streaming(&self, replicas: &[Replica]) -> Result<(), Failure> {
+    async fn until_streaming(&self, replicas: &[Replica]) -> Result<()> {
         let control = self.comparing.lab.control(self.primary)?;
         let senders: Vec<String> = replicas.iter().map(|replica| replica.sender.clone()).collect();
         until(BACK_LIMIT, ASK_EVERY, || control.streams_to(&senders)).await?;
@@ -134,7 +134,7 @@ impl<R: Power> Trial<'_, R> {
 }
 
 /// What a server has when nothing more comes. A standby knows what it still has to replay; a subscriber doesn't, so its rows must stop changing.
-async fn all_that_came(lab: &Context<impl Power>, node: &NodeName) -> Result<Last, Failure> {
+async fn all_that_came(lab: &Context<impl Power>, node: &NodeName) -> Result<Last> {
     let number = |cell: Option<&Option<String>>| cell?.as_ref()?.parse().ok();
     let end = Instant::now() + BACK_LIMIT;
     let mut before = None;

@@ -1,6 +1,6 @@
 //! What replication sends for the same 1,000 rows: right after a checkpoint, once more, and as rows to a subscriber.
 
-use crate::drive::Failure;
+use crate::drive::Result;
 use crate::drive::compare::{Comparing, ask};
 use crate::drive::link::passed;
 use crate::model::work::comparison::Column;
@@ -12,7 +12,7 @@ const ROWS: f64 = 1_000.0;
 const SLOT: &str = "replab_compared";
 const CASES: [(&str, &str); 2] = [("after_checkpoint", "after a checkpoint"), ("again", "the same again")];
 
-pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<(), Failure> {
+pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<()> {
     let (lab, bench) = (comparing.lab, comparing.bench);
     let control = lab.control(&bench.primary)?;
     comparing.run(&bench.primary, compare::SPREAD).await?;

@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::drive::polling::sample_until;
 use crate::drive::subscriptions::failover;
-use crate::drive::{Context, Done, Failure, Operation, link, rule};
+use crate::drive::{Context, Done, Failure, Operation, Result, link, rule};
 use crate::model::NodeName;
 use crate::model::lab::messages::{Happened, Reached};
 use crate::model::nodes::sample::{Role, Sample};
@@ -48,7 +48,7 @@ pub async fn promote(
     node: &NodeName,
     rule: Option<&SyncRule>,
     followers: &[NodeName],
-) -> Result<Control, Failure> {
+) -> Result<Control> {
     let control = op.lab.control(node)?;
     if let Some(rule) = rule {
         op.steps.setting(node, rule::SETTING, Some(&rule.setting()));
@@ -89,7 +89,7 @@ fn leave_upstream(lab: &Context<impl Nodes>, node: &NodeName) {
 
 /// Waits until a promoted server has left recovery. Its startup process may have asked for a WAL receiver that doesn't run yet: then it
 /// first waits out wal_retrieve_retry_interval (500 ms here; facts, "A promotion that takes half a second more"). A reload wakes it.
-async fn until_promoted(op: &Operation<impl Nodes>, node: &NodeName, control: &Control) -> Result<(), Failure> {
+async fn until_promoted(op: &Operation<impl Nodes>, node: &NodeName, control: &Control) -> Result<()> {
     let began = Instant::now();
     // The pauses grow: each reload is a line in the log, and a promotion that has much to replay takes its time.
     let mut every = WAKE_EVERY;

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::drive::{Context, Done, Failure, Operation};
+use crate::drive::{Context, Done, Failure, Operation, Result};
 use crate::model::commands::Sql;
 use crate::model::lab::messages::{Happened, Msg};
 use crate::model::nodes::sql_result::{SqlResult, Standing};
@@ -30,7 +30,7 @@ pub struct Consoles {
 }
 
 /// A statement, and where its answer goes.
-type Request = (String, oneshot::Sender<Result<Answer, Failure>>);
+type Request = (String, oneshot::Sender<Result<Answer>>);
 
 /// `opens`: the session isn't there yet, and is opened now. `lesson`: with a lesson's rights.
 pub async fn run(op: &Operation<impl Nodes>, sql: &Sql, opens: bool, lesson: bool) -> Done {
@@ -50,7 +50,7 @@ async fn in_session<R: Nodes>(
     sql: &Sql,
     session: &NodeName,
     opening: Option<Rights<'_>>,
-) -> Result<SqlResult, Failure> {
+) -> Result<SqlResult> {
     let (kept, end) = {
         let consoles = locked(&lab.consoles);
         (consoles.open.get(session).cloned(), consoles.end.clone())
@@ -85,7 +85,7 @@ async fn open<R: Nodes>(
     node: &NodeName,
     session: &NodeName,
     rights: Rights<'_>,
-) -> Result<mpsc::Sender<Request>, Failure> {
+) -> Result<mpsc::Sender<Request>> {
     let opened = timeout(Limits::default().time, lab.control(node)?.console(rights, KEPT)).await;
     let console = opened.map_err(|_| Failure(format!("{node} lets nobody in")))??;
     let (line, requests) = mpsc::channel(1);

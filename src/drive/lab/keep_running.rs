@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use crate::drive::compare::cleanup;
 use crate::drive::member::standby;
-use crate::drive::{Context, Failure};
+use crate::drive::{Context, Result};
 use crate::model::NodeName;
 use crate::model::primaries::subscriptions::PlacedSubscription;
 use crate::pg::conf::{self, Upstream};
@@ -14,7 +14,7 @@ use crate::pg::sql::{self, CONTROL_ROLE, DATABASE};
 use crate::runtime::{Nodes, Runtime};
 
 /// Ends everything of the lab but its servers. Gives the lines that say how to connect and how to remove them. The password file goes to `folder`.
-pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, folder: &Path) -> Result<Vec<String>, Failure> {
+pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, folder: &Path) -> Result<Vec<String>> {
     lab.stop_writers().await;
     let nodes = lab.nodes().clone();
     let mut lines = Vec::new();
@@ -55,12 +55,12 @@ pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, folder: &Path) -> R
     Ok(lines)
 }
 
-async fn repoint(lab: &Context<impl Nodes>, name: &NodeName, upstream: &NodeName) -> Result<(), Failure> {
+async fn repoint(lab: &Context<impl Nodes>, name: &NodeName, upstream: &NodeName) -> Result<()> {
     let (host, port) = lab.runtime.direct_address(upstream).await?;
     standby::point(lab, name, &Upstream::with_slot(host, port, name)).await.map(drop)
 }
 
-async fn repoint_subscription(lab: &Context<impl Nodes>, subscription: &PlacedSubscription) -> Result<(), Failure> {
+async fn repoint_subscription(lab: &Context<impl Nodes>, subscription: &PlacedSubscription) -> Result<()> {
     let PlacedSubscription { plan, publisher, subscriber } = subscription;
     let (host, port) = lab.runtime.direct_address(publisher).await?;
     let conninfo = conf::subscription_conninfo(&Upstream { host, port, slot: None }, &lab.passfile(subscriber));

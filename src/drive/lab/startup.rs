@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use crate::drive::member;
 use crate::drive::member::standby::{self, STREAM_LIMIT};
 use crate::drive::polling::ASK_EVERY;
-use crate::drive::{Context, Failure, link, node};
+use crate::drive::{Context, Failure, Result, link, node};
 use crate::model::NodeName;
 use crate::model::nodes::topology::{NodePlan, Topology, marker};
 use crate::pg::control::Control;
@@ -43,7 +43,7 @@ pub struct Startup<'a, R: Runtime> {
 
 impl<'a, R: Runtime> Startup<'a, R> {
     /// An error where upstreams form a circle.
-    pub fn new(lab: &'a Context<R>, topology: &'a Topology) -> Result<Self, Failure> {
+    pub fn new(lab: &'a Context<R>, topology: &'a Topology) -> Result<Self> {
         let (mut left, mut below): (Vec<_>, Vec<_>) = topology.nodes.iter().partition(|n| n.upstream.is_some());
         let standbys = left.clone();
         while !left.is_empty() {
@@ -63,7 +63,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
     }
 
     /// Starts a primary, and waits until all its followers stream; gives the system identifier.
-    pub async fn primary(&self, plan: &NodePlan) -> Result<u64, Failure> {
+    pub async fn primary(&self, plan: &NodePlan) -> Result<u64> {
         let (lab, primary) = (self.lab, &plan.name);
         lab.phase(primary, "copying the template").await;
         let files = conf::primary_files(primary, &lab.passwords, &lab.settings(), &[]);
@@ -85,7 +85,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
     }
 
     /// Starts a standby, and waits until all its followers stream. Its upstream checks that the standby itself streams.
-    pub async fn standby(&self, plan: &NodePlan) -> Result<(), Failure> {
+    pub async fn standby(&self, plan: &NodePlan) -> Result<()> {
         let (lab, name) = (self.lab, &plan.name);
         let Some(upstream) = &plan.upstream else { return Ok(()) };
         lab.phase(name, "copying the template").await;
@@ -118,7 +118,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
         self.until_followed(name, &control).await
     }
 
-    async fn start(&self, plan: &NodePlan, keys: Vec<Secret>) -> Result<Control, Failure> {
+    async fn start(&self, plan: &NodePlan, keys: Vec<Secret>) -> Result<Control> {
         let control = member::launch(self.lab, &plan.name, plan.upstream.as_ref(), keys).await?;
         self.started.add(&plan.name);
         Ok(control.patient())
@@ -133,14 +133,14 @@ impl<'a, R: Runtime> Startup<'a, R> {
         self.followers(node).into_iter().map(NodeName::as_str).collect()
     }
 
-    async fn open(&self, node: &NodeName) -> Result<(), Failure> {
+    async fn open(&self, node: &NodeName) -> Result<()> {
         link::dial(self.lab, node).await?;
         self.open.add(node);
         Ok(())
     }
 
     /// Waits until all followers of this node stream. It is asked only once they are all started, which is what takes long.
-    async fn until_followed(&self, node: &NodeName, control: &Control) -> Result<(), Failure> {
+    async fn until_followed(&self, node: &NodeName, control: &Control) -> Result<()> {
         let mut waiting = self.followers(node);
         self.started.until_all(&waiting).await;
         let mut since = Instant::now();
@@ -173,7 +173,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
     }
 
     /// Checks standbys that don't stream: on a busy machine they may not run yet, or they can't reach this host. True if something has changed.
-    async fn check_late(&self, late: &[&NodeName], upstream: &NodeName, all_run: bool) -> Result<bool, Failure> {
+    async fn check_late(&self, late: &[&NodeName], upstream: &NodeName, all_run: bool) -> Result<bool> {
         if !all_run {
             try_join_all(late.iter().map(|name| async { node::until_ready(self.lab, name, &self.probe(name)?).await }))
                 .await?;
@@ -187,7 +187,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
     }
 
     /// A separate connection to a standby: it may have nothing but the template's passwords yet.
-    fn probe(&self, name: &NodeName) -> Result<Control, Failure> {
+    fn probe(&self, name: &NodeName) -> Result<Control> {
         Ok(Control::new(self.lab.control(name)?.address(), self.lab.template_keys()))
     }
 }

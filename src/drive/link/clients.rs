@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use crate::drive::link::{self, Link, clients_to, in_words};
 use crate::drive::workload::Orders;
-use crate::drive::{Failure, Operation};
+use crate::drive::{Operation, Result};
 use crate::model::NodeName;
 use crate::runtime::Nodes;
 
 /// Makes the relays that clients need after a change of faults, and removes those that they don't need any more.
-pub async fn reroute(op: &Operation<impl Nodes>) -> Result<(), Failure> {
+pub async fn reroute(op: &Operation<impl Nodes>) -> Result<()> {
     let lab = &op.lab;
     lab.apply_to_endpoints();
     let mut all = lab.clients.orders.lock().await;
@@ -38,7 +38,7 @@ pub async fn reroute(op: &Operation<impl Nodes>) -> Result<(), Failure> {
 }
 
 /// `writers`: the clients that write to this node and so must move, if any.
-async fn add_relay(op: &Operation<impl Nodes>, writers: Option<&mut Orders>, node: &NodeName) -> Result<(), Failure> {
+async fn add_relay(op: &Operation<impl Nodes>, writers: Option<&mut Orders>, node: &NodeName) -> Result<()> {
     let (lab, pair) = (&op.lab, clients_to(node));
     let link = Link::local()?;
     // A server that is down is dialled when it starts.

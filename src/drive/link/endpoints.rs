@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::MutexGuard;
 
 use crate::drive::link::{Conditions, Link, clients_to, current_address};
-use crate::drive::{Context, Failure};
+use crate::drive::{Context, Result};
 use crate::model::network::links::Traffic;
 use crate::model::nodes::topology::PlaceName;
 use crate::model::{NodeName, locked};
@@ -64,7 +64,7 @@ impl Route {
 pub(super) type Endpoints = BTreeMap<Endpoint, Route>;
 
 /// Starts a relay for programs, at `at` if possible. On a machine with only one loopback address any port of that one must do.
-fn start_relay(at: Option<SocketAddr>) -> Result<Link, Failure> {
+fn start_relay(at: Option<SocketAddr>) -> Result<Link> {
     // Refuse connections while the server is down: a program that knows several servers then goes on to the next one.
     let relay = |at: SocketAddr| Link::start(Door::at(at).shutting());
     at.and_then(|at| relay(at).ok()).map_or_else(|| relay((Ipv4Addr::LOCALHOST, 0).into()), Ok)
@@ -88,7 +88,7 @@ impl<R: Nodes> Context<R> {
     }
 
     /// All addresses for programs; missing relays are made.
-    pub async fn addresses(&self, parts: &Parts) -> Result<Vec<(Endpoint, SocketAddr)>, Failure> {
+    pub async fn addresses(&self, parts: &Parts) -> Result<Vec<(Endpoint, SocketAddr)>> {
         let nodes = self.node_names();
         self.endpoints().retain(|endpoint, _| match endpoint {
             Endpoint::Primary | Endpoint::Standby => true,
@@ -108,7 +108,7 @@ impl<R: Nodes> Context<R> {
     }
 
     /// The address of a node for readers at a place.
-    pub(crate) async fn address_from(&self, place: &PlaceName, node: &NodeName) -> Result<SocketAddr, Failure> {
+    pub(crate) async fn address_from(&self, place: &PlaceName, node: &NodeName) -> Result<SocketAddr> {
         let endpoint = Endpoint::From(place.clone(), node.clone());
         if let Some(route) = self.endpoints().get(&endpoint) {
             return Ok(route.link.relay.address());

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use tokio::sync::watch;
 
-use crate::drive::Failure;
+use crate::drive::Result;
 use crate::model::network::links::{End, Harm, Lane, Links, Slow, Traffic};
 use crate::model::network::places::Places;
 use crate::model::nodes::topology::PlaceName;
@@ -22,13 +22,13 @@ pub struct Link {
 }
 
 impl Link {
-    pub fn start(site: impl Into<Site>) -> Result<Self, Failure> {
+    pub fn start(site: impl Into<Site>) -> Result<Self> {
         let (upstream, address) = watch::channel(None);
         Ok(Self { relay: Relay::at(site, address)?, upstream })
     }
 
     /// A relay for clients, at any port of this machine.
-    pub fn local() -> Result<Self, Failure> {
+    pub fn local() -> Result<Self> {
         Self::start(Door::at((Ipv4Addr::LOCALHOST, 0).into()))
     }
 

@@ -13,8 +13,9 @@ use futures_util::future::try_join;
 use tokio::time::{Instant, sleep};
 
 use crate::drive::member::{slots, standby};
+use crate::drive::polling::poll;
 use crate::drive::subscriptions::failover;
-use crate::drive::{Context, Done, Failure, Operation, link, node};
+use crate::drive::{Context, Done, Failure, Operation, Result, link, node};
 use crate::model::basics::terms::Stream;
 use crate::model::commands::Way;
 use crate::model::failover::lineage::{Pair, Parting, Rejoined, Road};
@@ -103,7 +104,7 @@ pub async fn rejoin(op: &Operation<impl Runtime>, asked: Rejoin<'_>) -> Done {
 }
 
 /// Makes a cleanly stopped primary follow its successor, which has everything, without a rewind.
-pub async fn follow_straight(op: &Operation<impl Runtime>, node: &NodeName, source: &NodeName) -> Result<(), Failure> {
+pub async fn follow_straight(op: &Operation<impl Runtime>, node: &NodeName, source: &NodeName) -> Result<()> {
     let histories = Pair::default();
     let back = Return::new(op, node, source, &histories, read_settings(&op.lab, node).await?).await?;
     back.put_files().await?;
@@ -112,7 +113,7 @@ pub async fn follow_straight(op: &Operation<impl Runtime>, node: &NodeName, sour
     done
 }
 
-async fn bring_back(op: &Operation<impl Runtime>, asked: Rejoin<'_>) -> Result<Rejoined, Failure> {
+async fn bring_back(op: &Operation<impl Runtime>, asked: Rejoin<'_>) -> Result<Rejoined> {
     let Rejoin { node, source, way, histories, clients } = asked;
     op.lab.phase(node, "stopping").await;
     stop_node(op, node).await?;
@@ -157,11 +158,7 @@ async fn bring_back(op: &Operation<impl Runtime>, asked: Rejoin<'_>) -> Result<R
 
 /// The end of the source's WAL, and where the two histories part. The lab knows them; the
 /// source's history file says where it left a common timeline. Inner error: it can't be known.
-async fn parting(
-    source: &Control,
-    histories: &Pair,
-    found: &Counted,
-) -> Result<(Lsn, Result<Parting, String>), Failure> {
+async fn parting(source: &Control, histories: &Pair, found: &Counted) -> Result<(Lsn, Result<Parting, String>)> {
     let sample = source.sample().await?;
     let parting = match found {
         Ok(found) => match histories.parting(found.timeline, sample.timeline) {
@@ -181,7 +178,7 @@ fn job_marker(program: &str) -> NodeFile {
     NodeFile { place: Place::Private("half-way".to_owned()), text: program.to_owned() }
 }
 
-async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<(), Failure> {
+async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> {
     let runtime = &op.lab.runtime;
     if !runtime.is_up(node).await? {
         return Ok(());
@@ -195,10 +192,7 @@ async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<(), 
 }
 
 /// The node's own settings, from its files, and why its rows can't be read, if so.
-async fn read_settings(
-    lab: &Context<impl Runtime>,
-    node: &NodeName,
-) -> Result<(Vec<Setting>, Option<String>), Failure> {
+async fn read_settings(lab: &Context<impl Runtime>, node: &NodeName) -> Result<(Vec<Setting>, Option<String>)> {
     let (settings, marker) = (Place::Data(conf::AUTO_CONF.to_owned()), job_marker("").place);
     let (text, program) = try_join(lab.runtime.read(node, &settings), lab.runtime.read(node, &marker)).await?;
     let own = |text: &str| failover::before_holding(lab, node, conf::own_settings(text));
@@ -214,7 +208,7 @@ async fn read_settings(
     Ok((kept.map(|text| own(&text)).unwrap_or_default(), Some(damage)))
 }
 
-async fn sample_when_still(control: &Control) -> Result<Sample, Failure> {
+async fn sample_when_still(control: &Control) -> Result<Sample> {
     let mut last = control.sample().await?;
     let mut since = Instant::now();
     while since.elapsed() < STILL {
@@ -236,14 +230,14 @@ impl<'a, R: Runtime> Return<'a, R> {
         source: &'a NodeName,
         histories: &'a Pair,
         (own, damage): (Vec<Setting>, Option<String>),
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self> {
         let own = conf::at_least(own, &op.lab.control(source)?.altered_limits().await?);
         let from = link::open(&op.lab, node, source).await?;
         Ok(Self { op, node, source, histories, from, own, damage, other_slots: OnceLock::new() })
     }
 
     /// Starts the node as a standby without an upstream, reads its rows, and stops it. The outer error says nothing about the rows.
-    async fn count(&self, clients: &RangeInclusive<u32>) -> Result<Counted, Failure> {
+    async fn count(&self, clients: &RangeInclusive<u32>) -> Result<Counted> {
         if let Some(damage) = &self.damage {
             return Ok(Err(damage.clone()));
         }
@@ -259,7 +253,7 @@ impl<'a, R: Runtime> Return<'a, R> {
         found
     }
 
-    async fn compare_rows(&self, files: &[NodeFile], clients: &RangeInclusive<u32>) -> Result<Counted, Failure> {
+    async fn compare_rows(&self, files: &[NodeFile], clients: &RangeInclusive<u32>) -> Result<Counted> {
         let (lab, node) = (&self.op.lab, self.node);
         lab.runtime.start_to_rework(node, files).await?;
         let (sample, own) = match self.own_rows(&lab.control_anew(node).await?).await {
@@ -281,7 +275,7 @@ impl<'a, R: Runtime> Return<'a, R> {
         }
     }
 
-    async fn own_rows(&self, control: &Control) -> Result<(Sample, NodeReading), Failure> {
+    async fn own_rows(&self, control: &Control) -> Result<(Sample, NodeReading)> {
         let lab = &self.op.lab;
         node::until_ready(lab, self.node, control).await?;
         let sample = sample_when_still(control).await?;
@@ -297,7 +291,7 @@ impl<'a, R: Runtime> Return<'a, R> {
         parting: Result<Parting, String>,
         source_end: Lsn,
         way: Option<Way>,
-    ) -> Result<(Road, Option<String>), Failure> {
+    ) -> Result<(Road, Option<String>)> {
         let had = if self.damage.is_none() { Has::All } else { Has::Nothing };
         let (detour, has) = match (found, parting, way) {
             (_, _, Some(Way::Rebuild)) => (None, had),
@@ -332,7 +326,7 @@ impl<'a, R: Runtime> Return<'a, R> {
     }
 
     /// Rewinds the node if necessary, and makes it follow its source. Whatever fails, the node is no primary afterwards.
-    async fn rewind_and_follow(&self, road: Road) -> Result<(), Failure> {
+    async fn rewind_and_follow(&self, road: Road) -> Result<()> {
         if road == Road::Rewound {
             self.op.lab.phase(self.node, "pg_rewind").await;
             // The data directory is overwritten: the node's own settings may exist nowhere else then.
@@ -354,21 +348,21 @@ impl<'a, R: Runtime> Return<'a, R> {
     }
 
     /// The files of a normal standby.
-    fn files(&self) -> Result<Vec<NodeFile>, Failure> {
+    fn files(&self) -> Result<Vec<NodeFile>> {
         let mut files = standby::files(&self.op.lab, self.node, &self.from, &self.own)?;
         files.push(conf::hba_file());
         Ok(files)
     }
 
-    fn files_after_job(&self) -> Result<Vec<NodeFile>, Failure> {
+    fn files_after_job(&self) -> Result<Vec<NodeFile>> {
         Ok([self.files()?, vec![job_marker("")]].concat())
     }
 
-    async fn put_files(&self) -> Result<(), Failure> {
+    async fn put_files(&self) -> Result<()> {
         Ok(self.op.lab.runtime.put(self.node, &self.files()?).await?)
     }
 
-    async fn rebuild(&self, has: Has) -> Result<(), Failure> {
+    async fn rebuild(&self, has: Has) -> Result<()> {
         let (lab, node) = (&self.op.lab, self.node);
         lab.phase(node, "pg_basebackup").await;
         // The slot may have been lost while another way was tried.
@@ -391,7 +385,7 @@ impl<'a, R: Runtime> Return<'a, R> {
     }
 
     /// Starts the node as a standby; returns when it streams.
-    async fn start(&self) -> Result<(), Failure> {
+    async fn start(&self) -> Result<()> {
         let Self { op, node, source, .. } = *self;
         let lab = &op.lab;
         lab.phase(node, "starting").await;
@@ -409,24 +403,20 @@ impl<'a, R: Runtime> Return<'a, R> {
     }
 
     /// Waits for the source's timeline: right after a promotion a rewind that did nothing streams, too, for a moment (facts, "Speed").
-    async fn until_on_timeline(&self, control: &Control) -> Result<(), Failure> {
+    async fn until_on_timeline(&self, control: &Control) -> Result<()> {
         let Self { op, node, source, histories, .. } = *self;
         let wanted = op.lab.control(source)?.sample().await?.timeline;
-        let end = Instant::now() + STREAM_LIMIT;
-        loop {
-            let sample = control.sample().await?;
-            if sample.timeline == wanted && sample.receiver.is_some_and(|r| r.status == Stream::Streaming) {
-                return Ok(());
-            }
-            if Instant::now() >= end {
-                let own = histories.called(sample.timeline);
-                return Err(Failure(if sample.timeline == wanted {
-                    format!("{node} is on {own} and doesn't stream from {source}")
-                } else {
-                    format!("{node} stays on {own} and doesn't follow {source} to {}", histories.called(wanted))
-                }));
-            }
-            sleep(STILL / 5).await;
+        let streams = |now: &Sample| now.receiver.as_ref().is_some_and(|receiver| receiver.status == Stream::Streaming);
+        let follows = |now: &Sample| now.timeline == wanted && streams(now);
+        let sample = poll(STREAM_LIMIT, STILL / 5, || control.sample(), follows).await?;
+        let own = histories.called(sample.timeline);
+        if sample.timeline != wanted {
+            let wanted = histories.called(wanted);
+            return Err(Failure(format!("{node} stays on {own} and doesn't follow {source} to {wanted}")));
         }
+        if !streams(&sample) {
+            return Err(Failure(format!("{node} is on {own} and doesn't stream from {source}")));
+        }
+        Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! The slots of a node that is a standby again: the lab drops its own where they are not used any more, and keeps those of other programs.
 
 use crate::drive::member::standby;
-use crate::drive::{Context, Failure};
+use crate::drive::{Context, Result};
 use crate::model::lab::messages::Msg;
 use crate::model::nodes::sample::{OtherSlots, Sample};
 use crate::model::{NodeName, locked};
@@ -18,12 +18,7 @@ pub fn own_and_others(lab: &Context<impl Nodes>, sample: &Sample) -> (Vec<String
 
 /// Drops slots of standbys that no longer follow `node`: they would keep WAL for ever. Reports what became
 /// of the slots of other programs; `before`: those that were there before the node's data was changed.
-pub async fn tidy(
-    lab: &Context<impl Nodes>,
-    node: &NodeName,
-    source: &NodeName,
-    before: &[String],
-) -> Result<(), Failure> {
+pub async fn tidy(lab: &Context<impl Nodes>, node: &NodeName, source: &NodeName, before: &[String]) -> Result<()> {
     let (control, there) = (lab.control(node)?, lab.control(source)?);
     let (own, others) = own_and_others(lab, &control.sample().await?);
     for slot in own {

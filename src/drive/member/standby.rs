@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::drive::polling::{ASK_EVERY, until};
 use crate::drive::subscriptions::failover;
-use crate::drive::{Context, Failure, Operation, link};
+use crate::drive::{Context, Failure, Operation, Result, link};
 use crate::model::NodeName;
 use crate::pg::conf::{self, Setting, Upstream};
 use crate::pg::control::Control;
@@ -25,19 +25,14 @@ const IN_USE_LIMIT: Duration = Duration::from_secs(5);
 const CLOSED: Duration = Duration::from_secs(5);
 const CLOSED_LIMIT: Duration = Duration::from_secs(50);
 
-pub fn files(
-    lab: &Context<impl Nodes>,
-    node: &NodeName,
-    from: &Upstream,
-    own: &[Setting],
-) -> Result<Vec<NodeFile>, Failure> {
+pub fn files(lab: &Context<impl Nodes>, node: &NodeName, from: &Upstream, own: &[Setting]) -> Result<Vec<NodeFile>> {
     let mut own = failover::hold_slot_sync(lab, node, own.to_vec());
     own.push(Setting::new(RETRY_INTERVAL, EAGER)?);
     Ok(conf::standby_files(node, from, &lab.passfile(node), &lab.passwords, &lab.settings(), &own))
 }
 
 /// Runs a program of PostgreSQL for a node, and shows it among the steps.
-pub async fn run_job(op: &Operation<impl Provision>, node: &NodeName, job: &Job) -> Result<(), Failure> {
+pub async fn run_job(op: &Operation<impl Provision>, node: &NodeName, job: &Job) -> Result<()> {
     op.steps.program(node, job);
     let done = op.lab.runtime.run(node, job).await?;
     if done.code == Some(0) {
@@ -48,7 +43,7 @@ pub async fn run_job(op: &Operation<impl Provision>, node: &NodeName, job: &Job)
 }
 
 /// Points a standby to an upstream; gives its `primary_conninfo`. `primary_slot_name` never changes: the slot has one name on every upstream.
-pub async fn point(lab: &Context<impl Nodes>, standby: &NodeName, from: &Upstream) -> Result<String, Failure> {
+pub async fn point(lab: &Context<impl Nodes>, standby: &NodeName, from: &Upstream) -> Result<String> {
     let conninfo = conf::primary_conninfo(standby, from, &lab.passfile(standby));
     lab.control(standby)?.alter_system(CONNINFO, Some(&conninfo)).await?;
     Ok(conninfo)
@@ -68,7 +63,7 @@ pub async fn change_upstream(op: &Operation<impl Nodes>, standby: &NodeName, ups
 
 /// Drops a slot, once its WAL sender has ended: that takes moments when the node is gone.
 /// A subscriber connects again and again until it knows the new primary, so its connection is ended here.
-pub async fn drop_slot(control: &Control, slot: &str) -> Result<(), Failure> {
+pub async fn drop_slot(control: &Control, slot: &str) -> Result<()> {
     let end = Instant::now() + IN_USE_LIMIT;
     loop {
         match control.execute(&sql::drop_slot(slot)).await {
@@ -86,7 +81,7 @@ pub async fn until_streaming(
     standby: &NodeName,
     upstream: &NodeName,
     limit: Duration,
-) -> Result<(), Failure> {
+) -> Result<()> {
     let (control, names) = (lab.control(upstream)?, [standby.to_string()]);
     let arrivals = link::arrivals(lab, standby, upstream);
     if until(limit, ASK_EVERY, || control.streams_to(&names)).await? {

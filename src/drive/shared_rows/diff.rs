@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::drive::shared_rows::SHOWN;
 use crate::drive::shared_rows::markers::{self, DRAIN_LIMIT, Readings};
 use crate::drive::shared_rows::tables::{self, Session, ask_both};
-use crate::drive::{Context, Done, Failure, Operation};
+use crate::drive::{Context, Done, Operation, Result};
 use crate::model::lab::messages::Happened;
 use crate::model::primaries::shared_rows::{DiffResult, OtherRowDifference, Pair};
 use crate::pg::sql::fingerprints::{self, Fingerprint, Slice};
@@ -50,7 +50,7 @@ pub async fn table(op: &Operation<impl Nodes>, pair: &Pair, table: &str) -> Done
     Ok(Happened::Diffed(DiffResult { strange, ..compared.found }))
 }
 
-pub async fn compare<'a>(op: &Operation<impl Nodes>, pair: &'a Pair, table: &str) -> Result<Compared<'a>, Failure> {
+pub async fn compare<'a>(op: &Operation<impl Nodes>, pair: &'a Pair, table: &str) -> Result<Compared<'a>> {
     let lab = &op.lab;
     let (mut sides, shared) = tables::open(lab, &pair.nodes, table).await?;
     let key = sides[0].ask(&fingerprints::key_of(&shared.name)).await?;
@@ -69,7 +69,7 @@ pub async fn compare<'a>(op: &Operation<impl Nodes>, pair: &'a Pair, table: &str
 }
 
 impl Compared<'_> {
-    async fn compare_parts(&mut self, lab: &Context<impl Nodes>) -> Result<(), Failure> {
+    async fn compare_parts(&mut self, lab: &Context<impl Nodes>) -> Result<()> {
         let (mut here, mut there) = (Sums::new(), Sums::new());
         let at_once = if lab.is_written_to() { STRETCH } else { usize::MAX };
         let mut took = Duration::ZERO;
@@ -100,7 +100,7 @@ impl Compared<'_> {
     }
 
     /// Reads a slice of a part until each of its rows is known to be equal or not.
-    async fn compare_rows(&mut self, lab: &Context<impl Nodes>, part: usize, slice: Slice) -> Result<(), Failure> {
+    async fn compare_rows(&mut self, lab: &Context<impl Nodes>, part: usize, slice: Slice) -> Result<()> {
         let text = self.print.rows(&self.bounds, part, slice);
         let mut readings = Readings::within(AGAIN);
         loop {
@@ -122,7 +122,7 @@ impl Compared<'_> {
     }
 
     /// The texts of the first rows that differ.
-    async fn first_differences(&mut self) -> Result<Vec<OtherRowDifference>, Failure> {
+    async fn first_differences(&mut self) -> Result<Vec<OtherRowDifference>> {
         let mut all = Vec::new();
         for (part, keys) in &self.odd {
             let keys = &keys[..keys.len().min(SHOWN - all.len())];

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::drive::polling::{ASK_EVERY, until};
-use crate::drive::{Context, Failure};
+use crate::drive::{Context, Failure, Result};
 use crate::model::NodeName;
 use crate::runtime::Nodes;
 
@@ -17,7 +17,7 @@ use crate::runtime::Nodes;
 pub const DRAIN_LIMIT: Duration = Duration::from_secs(3);
 
 /// Waits until everything that one server has written by now has reached another.
-pub async fn drain(lab: &Context<impl Nodes>, from: &NodeName, to: &NodeName, limit: Duration) -> Result<(), Failure> {
+pub async fn drain(lab: &Context<impl Nodes>, from: &NodeName, to: &NodeName, limit: Duration) -> Result<()> {
     let (source, target, began) = (lab.control(from)?, lab.control(to)?, Instant::now());
     let mark = source.mark(from).await?;
     if !until(limit.saturating_sub(began.elapsed()), ASK_EVERY, || target.has(from, &mark)).await? {

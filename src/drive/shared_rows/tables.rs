@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join;
 
-use crate::drive::{Context, Failure};
+use crate::drive::{Context, Failure, Result};
 use crate::model::NodeName;
 use crate::pg::console::{Console, Limits, Rights};
 use crate::pg::sql::fingerprints::SESSION;
@@ -24,17 +24,17 @@ pub struct Session<'a> {
 
 impl Session<'_> {
     /// Rows to compare or show: long values are cut.
-    pub async fn ask(&mut self, text: &str) -> Result<Texts, Failure> {
+    pub async fn ask(&mut self, text: &str) -> Result<Texts> {
         self.read(text, SHOWN).await
     }
 
     /// Whole rows, to write them to another server.
-    pub async fn take(&mut self, rows: &rows::Rows) -> Result<Texts, Failure> {
+    pub async fn take(&mut self, rows: &rows::Rows) -> Result<Texts> {
         let answer = self.read(&rows.take(), usize::MAX).await?;
         rows::read(&answer).ok_or_else(|| Failure(format!("{}: its rows could not be read", self.name)))
     }
 
-    async fn read(&mut self, text: &str, value: usize) -> Result<Texts, Failure> {
+    async fn read(&mut self, text: &str, value: usize) -> Result<Texts> {
         let answer = self.console.run(text, Limits { rows: usize::MAX, value, time: PASS }).await?;
         match answer.results() {
             Ok(mut results) => Ok(results.pop().unwrap_or_default()),
@@ -65,7 +65,7 @@ pub async fn open<'a>(
     lab: &Context<impl Nodes>,
     nodes: &'a [NodeName; 2],
     table: &str,
-) -> Result<([Session<'a>; 2], SharedTable), Failure> {
+) -> Result<([Session<'a>; 2], SharedTable)> {
     let open = |rights| try_join(session(lab, &nodes[0], rights), session(lab, &nodes[1], rights));
     let mut sessions = open(Rights::Owner).await?.into();
     let shared = shared_table(&mut sessions, table).await?;
@@ -76,21 +76,17 @@ pub async fn open<'a>(
     Ok((sessions, shared))
 }
 
-async fn session<'a>(
-    lab: &Context<impl Nodes>,
-    name: &'a NodeName,
-    rights: Rights<'_>,
-) -> Result<Session<'a>, Failure> {
+async fn session<'a>(lab: &Context<impl Nodes>, name: &'a NodeName, rights: Rights<'_>) -> Result<Session<'a>> {
     let mut session = Session { name, console: lab.control(name)?.console(rights, PASS).await? };
     session.ask(SESSION).await?;
     Ok(session)
 }
 
-pub async fn ask_both([a, b]: &mut [Session<'_>; 2], text: &str) -> Result<[Texts; 2], Failure> {
+pub async fn ask_both([a, b]: &mut [Session<'_>; 2], text: &str) -> Result<[Texts; 2]> {
     Ok(try_join(a.ask(text), b.ask(text)).await?.into())
 }
 
-async fn shared_table(sessions: &mut [Session<'_>; 2], table: &str) -> Result<SharedTable, Failure> {
+async fn shared_table(sessions: &mut [Session<'_>; 2], table: &str) -> Result<SharedTable> {
     let [here, there] = ask_both(sessions, tables::ALL).await?.map(|rows| tables::read(&rows));
     let [a, b] = sessions.each_ref().map(|session| session.name);
     let names = [table.to_owned(), format!("public.{table}"), format!("replab.{table}")];

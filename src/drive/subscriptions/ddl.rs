@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::drive::shared_rows::markers;
-use crate::drive::{Done, Failure, Operation};
+use crate::drive::{Done, Failure, Operation, Result};
 use crate::model::NodeName;
 use crate::model::lab::messages::Happened;
 use crate::model::primaries::subscriptions::PlacedSubscription;
@@ -63,7 +63,7 @@ impl<R: Nodes> Ddl<'_, R> {
         Ok(Happened::Plain)
     }
 
-    async fn publish_tables(&self, before: &[Tables]) -> Result<(), Failure> {
+    async fn publish_tables(&self, before: &[Tables]) -> Result<()> {
         let publish = tables::publish(&tables_to_publish(before, &self.tables_of_each().await?));
         let mut statements: Vec<_> = self.nodes.iter().map(|node| (node, publish.clone())).collect();
         statements.extend(self.placed.iter().map(|one| (&one.subscriber, tables::refresh(&one.plan.name()))));
@@ -75,14 +75,14 @@ impl<R: Nodes> Ddl<'_, R> {
     }
 
     /// Waits until every subscriber has all that its publisher has written by now.
-    async fn drain(&self) -> Result<(), Failure> {
+    async fn drain(&self) -> Result<()> {
         let all =
             self.placed.iter().map(|one| markers::drain(&self.op.lab, &one.publisher, &one.subscriber, ARRIVE_LIMIT));
         try_join_all(all).await.map(drop)
     }
 
     /// The tables as they would be after the change. An error where it can't run on each server separately, with a way that works.
-    async fn rehearse(&self, node: &NodeName, before: &Tables) -> Result<Tables, Failure> {
+    async fn rehearse(&self, node: &NodeName, before: &Tables) -> Result<Tables> {
         let mut results = self.run(node, &tables::rehearsal(self.text)).await.map_err(|Failure(why)| {
             // This SQLSTATE has other causes, too; it only chooses a hint here.
             let is_transaction = why.contains(tables::HAS_TRANSACTION) && why.contains("transaction commands");
@@ -99,7 +99,7 @@ impl<R: Nodes> Ddl<'_, R> {
     }
 
     /// An error where each server would fill a new column with other values: `DEFAULT now()`, a random one, a sequence.
-    async fn check_new_columns(&self, before: &Tables, after: &Tables) -> Result<(), Failure> {
+    async fn check_new_columns(&self, before: &Tables, after: &Tables) -> Result<()> {
         for (name, old) in before.iter().filter(|(_, table)| table.published) {
             let Some(table) = after.get(name) else { continue };
             let new = table.columns.iter().filter(|column| column.is_filled && is_new(column, old));
@@ -124,18 +124,18 @@ impl<R: Nodes> Ddl<'_, R> {
         Ok(())
     }
 
-    async fn tables_of_each(&self) -> Result<Vec<Tables>, Failure> {
+    async fn tables_of_each(&self) -> Result<Vec<Tables>> {
         Ok(self.run_on_each(tables::ALL).await?.iter().map(|rows| tables::read(rows)).collect())
     }
 
     /// The last result on each server.
-    async fn run_on_each(&self, text: &str) -> Result<Vec<Texts>, Failure> {
+    async fn run_on_each(&self, text: &str) -> Result<Vec<Texts>> {
         let all = try_join_all(self.nodes.iter().map(|node| self.run(node, text))).await?;
         Ok(all.into_iter().map(|mut results| results.pop().unwrap_or_default()).collect())
     }
 
     /// Runs SQL on a node, and tries again while its table is locked.
-    async fn run(&self, node: &NodeName, text: &str) -> Result<Vec<Texts>, Failure> {
+    async fn run(&self, node: &NodeName, text: &str) -> Result<Vec<Texts>> {
         let began = Instant::now();
         loop {
             match results(&mut self.session(node).await?, &tables::impatient(text)).await {
@@ -145,12 +145,12 @@ impl<R: Nodes> Ddl<'_, R> {
         }
     }
 
-    async fn session(&self, node: &NodeName) -> Result<Console, Failure> {
+    async fn session(&self, node: &NodeName) -> Result<Console> {
         Ok(self.op.lab.control(node)?.console(self.op.lab.rights(self.lesson), LIMITS.time).await?)
     }
 }
 
-async fn results(console: &mut Console, text: &str) -> Result<Vec<Texts>, Failure> {
+async fn results(console: &mut Console, text: &str) -> Result<Vec<Texts>> {
     console.run(text, LIMITS).await?.results().map_err(|error| match error {
         Some(error) => Failure(format!("{} (SQLSTATE {})", error.message, error.code)),
         None => Failure(format!("no answer within {} s", LIMITS.time.as_secs())),
@@ -158,7 +158,7 @@ async fn results(console: &mut Console, text: &str) -> Result<Vec<Texts>, Failur
 }
 
 /// Returns when it is time to try again; an error where that is of no use. `began`: the time of the first try.
-async fn wait_if_locked(why: Failure, began: Instant) -> Result<(), Failure> {
+async fn wait_if_locked(why: Failure, began: Instant) -> Result<()> {
     if !why.0.contains(tables::IS_LOCKED) {
         return Err(why);
     }
@@ -190,7 +190,7 @@ fn tables_to_publish(before: &[Tables], now: &[Tables]) -> Sent {
     sent.map(|name| (name.clone(), columns(name))).collect()
 }
 
-fn check_keys(before: &Tables, after: &Tables) -> Result<(), Failure> {
+fn check_keys(before: &Tables, after: &Tables) -> Result<()> {
     let is_sent = |name: &String| before.get(name).is_none_or(|table| table.published);
     match after.iter().find(|(name, table)| is_sent(name) && !table.has_key) {
         Some((name, _)) => Err(Failure(format!(

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::drive::polling::{ASK_EVERY, until};
 use crate::drive::subscriptions::conninfo;
-use crate::drive::{Context, Done, Failure, Operation, link};
+use crate::drive::{Context, Done, Failure, Operation, Result, link};
 use crate::model::lab::messages::Happened;
 use crate::model::nodes::sample::Role;
 use crate::model::primaries::subscriptions::PlacedSubscription;
@@ -33,7 +33,7 @@ fn published(lab: &Context<impl Nodes>, node: &NodeName) -> Vec<String> {
 }
 
 /// Makes the slots of other groups' subscriptions on a promoted standby before clients write there, so that subscribers miss nothing.
-pub async fn create_slots(op: &Operation<impl Nodes>, node: &NodeName) -> Result<(), Failure> {
+pub async fn create_slots(op: &Operation<impl Nodes>, node: &NodeName) -> Result<()> {
     let published = published(&op.lab, node);
     if !published.is_empty() {
         op.execute(node, sql::shared_rows::LEAVE_KEYS_OUT).await?;
@@ -44,7 +44,7 @@ pub async fn create_slots(op: &Operation<impl Nodes>, node: &NodeName) -> Result
     Ok(())
 }
 
-async fn create_missing_slot(op: &Operation<impl Nodes>, node: &NodeName, name: &str) -> Result<(), Failure> {
+async fn create_missing_slot(op: &Operation<impl Nodes>, node: &NodeName, name: &str) -> Result<()> {
     let text = sql::create_logical_slot(name, op.lab.copies_slots());
     if op.lab.control(node)?.patient().has_row(&text).await? {
         op.steps.sql(node, text);
@@ -53,7 +53,7 @@ async fn create_missing_slot(op: &Operation<impl Nodes>, node: &NodeName, name: 
 }
 
 /// Drops the subscriptions' slots on a former primary: they would keep it from copying those of its new upstream.
-pub async fn drop_slots(lab: &Context<impl Nodes>, control: &Control) -> Result<(), Failure> {
+pub async fn drop_slots(lab: &Context<impl Nodes>, control: &Control) -> Result<()> {
     for subscription in lab.subscriptions.all() {
         control.execute(&sql::drop_slot(&subscription.plan.name())).await?;
     }
@@ -104,7 +104,7 @@ async fn sync_once(
     lab: &Context<impl Nodes>,
     primary: &NodeName,
     goals: &mut BTreeMap<NodeName, Option<Lsn>>,
-) -> Result<bool, Failure> {
+) -> Result<bool> {
     let mut standbys = lab.nodes().clone();
     standbys.retain(|_, handle| handle.upstream.as_ref() == Some(primary));
     let (control, wanted) = (lab.control(primary)?, published(lab, primary));
@@ -132,7 +132,7 @@ async fn copied_slots(
     name: &NodeName,
     standby: &Control,
     goal: &mut Option<Lsn>,
-) -> Result<Option<Vec<String>>, Failure> {
+) -> Result<Option<Vec<String>>> {
     if goal.is_some() {
         if standby.sample().await?.replayed < *goal {
             return Ok(None);
@@ -178,7 +178,7 @@ pub async fn move_subscribers(op: &Operation<impl Nodes>, old: &NodeName, node: 
 }
 
 /// Moves one subscription. True where its slot had to be made, now or at the promotion.
-async fn repoint(op: &Operation<impl Nodes>, node: &NodeName, moved: &PlacedSubscription) -> Result<bool, Failure> {
+async fn repoint(op: &Operation<impl Nodes>, node: &NodeName, moved: &PlacedSubscription) -> Result<bool> {
     let (lab, PlacedSubscription { plan, publisher, subscriber }) = (&op.lab, moved);
     let (name, there) = (plan.name(), lab.control(subscriber)?);
     let is_moved = lab.subscriptions.published_by(publisher).iter().any(|kept| kept.plan == *plan);
@@ -207,7 +207,7 @@ async fn repoint(op: &Operation<impl Nodes>, node: &NodeName, moved: &PlacedSubs
 
 /// Turns a subscriber back to `fork`, if it has received more of the old primary's WAL than the new one has. It asks for changes
 /// from an LSN on, and past the fork the same LSN is another place in the new history: it would miss that much of the new writes.
-async fn turn_back(op: &Operation<impl Nodes>, subscriber: &NodeName, name: &str, fork: Lsn) -> Result<(), Failure> {
+async fn turn_back(op: &Operation<impl Nodes>, subscriber: &NodeName, name: &str, fork: Lsn) -> Result<()> {
     // A running worker may still advance.
     let control = op.lab.control(subscriber)?;
     control.execute(&sql::enable_subscription(name, false)).await?;

@@ -7,15 +7,15 @@ use std::fmt::Display;
 use futures_util::future::{join_all, try_join_all};
 use tokio::time::Instant;
 
-use crate::drive::Failure;
 use crate::drive::subscriptions::ddl::{Ddl, results, unchanged, wait_if_locked};
+use crate::drive::{Failure, Result};
 use crate::model::NodeName;
 use crate::pg::console::Console;
 use crate::pg::sql::tables;
 use crate::runtime::Nodes;
 
 /// Runs the change on all servers, or on none unless a COMMIT fails. `broken`: tables that clients can't write to until [`open`].
-pub async fn commit(ddl: &Ddl<'_, impl Nodes>, broken: &[String]) -> Result<(), Failure> {
+pub async fn commit(ddl: &Ddl<'_, impl Nodes>, broken: &[String]) -> Result<()> {
     let began = Instant::now();
     let sessions = loop {
         let why = match begin(ddl, broken).await {
@@ -54,7 +54,7 @@ pub async fn commit(ddl: &Ddl<'_, impl Nodes>, broken: &[String]) -> Result<(), 
 }
 
 /// A session on each server, with the change in an open transaction.
-async fn begin(ddl: &Ddl<'_, impl Nodes>, broken: &[String]) -> Result<Vec<Console>, Failure> {
+async fn begin(ddl: &Ddl<'_, impl Nodes>, broken: &[String]) -> Result<Vec<Console>> {
     if !broken.is_empty() {
         execute_on_all(ddl, &tables::close(broken)).await?;
         ddl.drain().await?;
@@ -71,7 +71,7 @@ fn failure_on(node: &NodeName, why: impl Display) -> Failure {
     Failure(format!("{node}: {why}"))
 }
 
-async fn execute_on_all(ddl: &Ddl<'_, impl Nodes>, text: &str) -> Result<(), Failure> {
+async fn execute_on_all(ddl: &Ddl<'_, impl Nodes>, text: &str) -> Result<()> {
     for node in ddl.nodes {
         ddl.op.lab.control(node)?.execute(text).await.map_err(|why| failure_on(node, why))?;
     }
@@ -79,7 +79,7 @@ async fn execute_on_all(ddl: &Ddl<'_, impl Nodes>, text: &str) -> Result<(), Fai
 }
 
 /// Lets clients write to the tables again, and removes what stopped them.
-pub async fn open(ddl: &Ddl<'_, impl Nodes>, broken: &[String]) -> Result<(), Failure> {
+pub async fn open(ddl: &Ddl<'_, impl Nodes>, broken: &[String]) -> Result<()> {
     if broken.is_empty() {
         return Ok(());
     }
