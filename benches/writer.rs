@@ -95,7 +95,7 @@ async fn ours(lab: &Lab, p: &Server, clients: u32, level: &str, first_client: u3
     let (events, _) = forward(out, 0);
     let writers = Writers::spawn(lab.passwords.writer.clone(), first_client, events)?;
     let payload_bytes = PAYLOAD_BYTES;
-    let (target, level) = (Some(p.address), level.parse()?);
+    let (target, level) = (Some(p.address), level.parse().map_err(|()| "no commit level")?);
     writers.set(WriterPlan { target, clients, level, payload_bytes, ..WriterPlan::default() });
     acked.wait_for(|count| *count > 0).await?;
     let (began, before) = (Instant::now(), *acked.borrow());

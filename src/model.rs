@@ -335,7 +335,7 @@ impl Group {
     }
 
     /// The same without the primary's own name, which stands for no standby there.
-    pub fn rule_at_work(&self) -> Option<SyncRule> {
+    pub fn election_rule(&self) -> Option<SyncRule> {
         let primary = self.primary.as_ref()?;
         self.rule().map(|rule| rule.on(primary.as_str()))
     }

@@ -10,7 +10,7 @@ use color_eyre::eyre::{Result, bail};
 
 use crate::app::print::print;
 use crate::cli::{Common, UsageError, exit};
-use crate::model::nodes::snapshot::Present;
+use crate::model::nodes::snapshot::Snapshot;
 use crate::model::nodes::topology::Topology;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Lab, POSTGRES, safe_text};
@@ -29,7 +29,7 @@ pub fn run(common: &Common, folder: &Path, mut topology: Topology, rule: &SyncRu
     topology.settings.extend(common.settings.iter().cloned());
     let first = topology.primary().cloned().filter(|_| *rule != SyncRule::Off);
     let rules = first.map(|primary| (primary, rule.setting())).into_iter().collect();
-    let cluster = Present { topology, rules, ..Present::default() };
+    let cluster = Snapshot { topology, rules, ..Snapshot::default() };
     let image = common.image.clone().unwrap_or_else(|| format!("postgres:{major}"));
     print(&(write_all(folder, &cluster, major, &image).map_err(UsageError)? + "\n"))?;
     Ok(exit::OK)
@@ -41,11 +41,11 @@ pub fn of_lab(lab: &Lab, folder: &Path) -> Result<String, String> {
     let image = lab.shared.image().map_or_else(|| format!("postgres:{major}"), str::to_owned);
     // No shell has expanded `~`.
     let home = folder.strip_prefix("~").ok().zip(std::env::home_dir()).map(|(rest, home)| home.join(rest));
-    write_all(home.as_deref().unwrap_or(folder), &lab.present(), major, &image)
+    write_all(home.as_deref().unwrap_or(folder), &lab.snapshot(), major, &image)
 }
 
 /// Refuses a folder that isn't empty.
-fn write_all(folder: &Path, cluster: &Present, major: u32, image: &str) -> Result<String, String> {
+fn write_all(folder: &Path, cluster: &Snapshot, major: u32, image: &str) -> Result<String, String> {
     let name = folder.display();
     if std::fs::read_dir(folder).is_ok_and(|mut there| there.next().is_some()) {
         return Err(format!("{name} has files in it already: name a new folder"));
@@ -65,7 +65,7 @@ fn write_all(folder: &Path, cluster: &Present, major: u32, image: &str) -> Resul
 }
 
 /// Image and setting names go into the files unquoted, and a recording may come from a stranger.
-fn check_names(cluster: &Present, image: &str) -> Result<(), String> {
+fn check_names(cluster: &Snapshot, image: &str) -> Result<(), String> {
     if !image.chars().all(|c| c.is_ascii_alphanumeric() || "._/:@-".contains(c)) {
         return Err(format!("{} is not the name of an image", safe_text(image)));
     }

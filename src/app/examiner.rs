@@ -135,7 +135,7 @@ impl<'a> Examiner<'a> {
             Ok(cast) => cast,
             Err(why) => return Ok(TrialReport::skipped(trial, why)),
         };
-        self.cluster.report_grade(trial, Grade::Running, trial.told()).await;
+        self.cluster.report_grade(trial, Grade::Running, trial.description()).await;
         wire.evidence().begin(wire.now(), &cast.old, read.as_ref());
         self.strike(trial, &cast).await?;
         wire.evidence().ready(wire.now(), &cast.new);

@@ -51,7 +51,7 @@ pub fn draft(seed: u64, (primaries, followers): (usize, usize), length_ms: u64) 
 }
 
 fn round(entries: &mut Vec<Entry>, dice: &mut Dice, number: u32, names: &[String]) {
-    let settling = dice.pick(&Settling::ALL).map_or(Settling::Off, |(settling, _)| *settling);
+    let settling = dice.pick(&Settling::ALL).copied().unwrap_or_default();
     let faults: Vec<String> = (0..dice.between(FAULTS.0, FAULTS.1)).filter_map(|_| fault(dice, names)).collect();
     entries.push(Entry::Say(format!("# Round {number}\nConflicts: settle {settling}. Faults: {}.", faults.join(", "))));
     entries.push(must(vec![command(&format!("settle {settling}"))]));

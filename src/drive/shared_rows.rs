@@ -145,9 +145,9 @@ pub async fn rehearse(op: &Operation<impl Nodes>, pair: &Pair, nodes: &[NodeName
 
 async fn rehearse_each(op: &Operation<impl Nodes>, pair: &Pair, nodes: &[NodeName]) -> Done {
     let (mut clashes, mut contests) = (Vec::new(), Vec::new());
-    for (settling, _) in Settling::ALL {
+    for settling in Settling::ALL {
         subscriptions::settle(op, nodes, settling).await?;
-        for (kind, _) in ConflictKind::ALL {
+        for kind in ConflictKind::ALL {
             let outcome = conflict(op, kind, pair).await?;
             if !has_converged(&outcome.copies) {
                 resolve_items(op, pair, 0).await?;

@@ -9,4 +9,5 @@ pub mod snapshot;
 pub mod sql_result;
 pub mod sql_sessions;
 pub mod standby_settings;
+mod state;
 pub mod topology;

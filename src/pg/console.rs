@@ -13,7 +13,7 @@ use super::control::{Control, ControlError, ServerError};
 use super::secret::Secret;
 use super::sql::{self, rows::Texts};
 use super::wire::{Login, Wire, WireError, row_values};
-use crate::model::nodes::sql_result::Standing;
+use crate::model::nodes::sql_result::SessionState;
 use crate::model::safe_text;
 
 /// How much of an answer is kept.
@@ -63,7 +63,7 @@ pub struct Answer {
     /// Why the connection was lost, if it was.
     pub lost: Option<String>,
     /// The transaction's state afterwards (manual 55.7, `ReadyForQuery`).
-    pub standing: Standing,
+    pub standing: SessionState,
 }
 
 impl Answer {
@@ -176,9 +176,9 @@ impl Console {
             match frame.tag {
                 b'Z' => {
                     answer.standing = match frame.body.first() {
-                        Some(b'T') => Standing::InTransaction,
-                        Some(b'E') => Standing::Failed,
-                        _ => Standing::Idle,
+                        Some(b'T') => SessionState::InTransaction,
+                        Some(b'E') => SessionState::Failed,
+                        _ => SessionState::Idle,
                     };
                     return Ok(());
                 }

@@ -3,7 +3,7 @@
 use crate::model::NodeName;
 use crate::model::basics::text::conf_value;
 use crate::model::nodes::limits::ORIGINS;
-use crate::model::nodes::snapshot::Present;
+use crate::model::nodes::snapshot::Snapshot;
 use crate::model::nodes::topology::{NodePlan, Topology};
 
 /// The first node's port on this machine; each other node has the next one.
@@ -30,7 +30,7 @@ pub struct File {
 #[derive(Clone, Copy, Debug)]
 pub struct Plan<'a> {
     /// The cluster, its rules and the settings of single nodes.
-    pub cluster: &'a Present,
+    pub cluster: &'a Snapshot,
     /// The project's name in Docker Compose. Another cluster needs another one: its volumes have other passwords.
     pub project: &'a str,
     /// PostgreSQL's major version.
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     fn text_of(topology: Topology, major: u32, path: &str) -> String {
-        let cluster = Present { topology, ..Present::default() };
+        let cluster = Snapshot { topology, ..Snapshot::default() };
         let plan = Plan { cluster: &cluster, project: "trial", major, passwords: ["a", "b"], image: "postgres" };
         plan.files().into_iter().find(|file| file.path == path).map(|file| file.text).expect("it is written")
     }

@@ -44,7 +44,7 @@ pub fn text(report: &ExamReport, form: Form) -> String {
 
 fn sheet(report: &ExamReport) -> Sheet {
     let row = |trial: &TrialReport| {
-        let words = [trial.trial.told().to_owned(), format!("{} {}", trial.why, trial.advice)];
+        let words = [trial.trial.description().to_owned(), format!("{} {}", trial.why, trial.advice)];
         Row::new(trial.grade.tone(), cells(trial).into_iter().chain(words))
     };
     let head = [&HEAD[..], &["what happens", "why"]].concat();

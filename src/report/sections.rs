@@ -232,8 +232,8 @@ fn compared(table: &Comparison) -> Section {
     let row = |case: &Case| Row::plain(once(case.told.clone()).chain(columns.iter().map(|column| case.shown(*column))));
     let note = |note: &String| Row::plain(once(note.as_str()).chain(repeat_n("", columns.len())));
     let rows = table.cases.iter().map(row).chain(table.notes.iter().map(note));
-    let head: Vec<&str> = once("").chain(columns.iter().map(|column| column.told())).collect();
-    section(&format!("Compared: {}", table.subject.told()), &head, rows)
+    let head: Vec<&str> = once("").chain(columns.iter().map(|column| column.description())).collect();
+    section(&format!("Compared: {}", table.subject.description()), &head, rows)
 }
 
 fn nodes(report: &Report) -> Section {

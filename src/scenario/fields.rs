@@ -196,7 +196,7 @@ static WRITER: Shape = Shape {
     fields: &[
         may("clients", Kind::Whole(0, 64), "how many clients write"),
         may("rate", Kind::Rate, "writes per second over all clients, or \"max\""),
-        may("commit", Kind::Word(&CommitLevel::WORDS), "synchronous_commit of its sessions"),
+        may("commit", Kind::Word(CommitLevel::WORDS), "synchronous_commit of its sessions"),
         may("paused", Kind::Flag, "whether it rests at first"),
     ],
 };

@@ -18,12 +18,12 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let note = if area.width >= 64 { format!("{beat} · {level}") } else { level };
     widgets::corner(buf, area, Line::styled(note, view.theme.dim));
     let inner = if inner.width > 40 { widgets::inset(inner, 1) } else { inner };
-    let words = model.told_in_words();
+    let words = model.commits_in_words();
     let wrapped = prose::wrap(&without_answer(model, &words), Style::new(), usize::from(inner.width));
     widgets::page(buf, inner, wrapped, view.scrolled(Panel::Words));
 }
 
 /// The server that the clients write to, where it must be named: beside another primary.
 pub(super) fn server_to_name(model: Model<'_>) -> Option<&NodeName> {
-    model.group.serving().filter(|_| model.serves_beside_another())
+    model.group.serving().filter(|_| model.has_other_primary())
 }

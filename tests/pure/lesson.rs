@@ -13,7 +13,7 @@ use replab::model::commands::act::Act;
 use replab::model::lab::messages::{Effect, Happened, Msg, Opening, Outcome, Playback, WriterPlan};
 use replab::model::lessons::script::{Progress, Script};
 use replab::model::nodes::sample::{Look, NodeState, Observation};
-use replab::model::nodes::sql_result::{SqlResult, Standing};
+use replab::model::nodes::sql_result::{SessionState, SqlResult};
 use replab::model::nodes::topology::Topology;
 use replab::model::{self, NodeName, Stamp, update};
 
@@ -414,7 +414,7 @@ fn a_lesson_that_was_left_is_come_back_to_where_it_was() {
     let steps = "[[step]]\nsql = \"BEGIN\"\non = \"p\"\nsession = \"a\"\n[[step]]\nsay = \"One\"\n\
                  [[step]]\nwait = \"tried >= 5\"\nwithin = \"5s\"\n[[step]]\nsay = \"Two\"\n";
     let mut lab = Lab::live(steps, true);
-    lab.answer(SqlResult { standing: Standing::InTransaction, ..SqlResult::default() });
+    lab.answer(SqlResult { standing: SessionState::InTransaction, ..SqlResult::default() });
     lab.key(Playback::Next);
     assert_eq!(lab.script().at, 2);
     lab.key(Playback::Leave);

@@ -158,7 +158,7 @@ fn read_from(mut model: Lab) -> Lab {
             p99_us: Some(1_900),
             trouble: None,
         };
-        model.groups[0].readers.take(Stamp(now.0.saturating_sub(second * 1_000_000)), pulse);
+        model.groups[0].readers.add_pulse(Stamp(now.0.saturating_sub(second * 1_000_000)), pulse);
     }
     model
 }

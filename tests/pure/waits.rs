@@ -95,7 +95,7 @@ fn waits_rule_stream_and_countdown_are_those_of_the_server_where_the_clients_are
     let mut lab = two_primaries();
     lab.flights(&[2_100, 2_100]);
     assert_eq!((lab.model.first().primary.clone(), lab.model.first().serving()), (Some(name("s1")), Some(&name("p"))));
-    assert!(lab.model.first().serves_beside_another());
+    assert!(lab.model.first().has_other_primary());
     assert_eq!(lab.model.first().serving_rule_text(), Some("ANY 1 (s1, s2)"));
     let waits = lab.model.first().waits();
     assert_eq!(
@@ -103,7 +103,7 @@ fn waits_rule_stream_and_countdown_are_those_of_the_server_where_the_clients_are
         [("client 1", true), ("client 2", true)]
     );
     assert_eq!(lab.needs(), ("1 of s1, s2".to_owned(), true));
-    let words = lab.model.first().told_in_words();
+    let words = lab.model.first().commits_in_words();
     assert!(
         words.contains("p. There, a commit returns when any 1 of s1, s2 has flushed it. None answers: commits wait."),
         "{words}"
@@ -147,7 +147,7 @@ fn a_standby_serves_nobody() {
     lab.see_all("FIRST 1 (s1)", &[]);
     lab.say("target s2");
     assert_eq!(lab.model.first().serving(), Some(&name("p")));
-    assert!(!lab.model.first().serves_beside_another());
+    assert!(!lab.model.first().has_other_primary());
     assert!(lab.value("rule = FIRST 1 (s1)"));
 }
 

@@ -94,7 +94,7 @@ fn how(m: Model<'_>) -> &Rejoined {
 
 /// All parts of the last handover are known, and add up.
 async fn figures<R: Runtime>(stage: &mut Stage<R>) -> f64 {
-    stage.until_so("the figures", |m| last(m).told).await;
+    stage.until_so("the figures", |m| last(m).reported).await;
     let split = last(stage.model()).split();
     let parts = [split.detection_ms, split.election_ms, split.promotion_ms, split.first_ack_ms];
     let sum: f64 = parts.iter().map(|p| p.expect("every part is known")).sum();
@@ -130,7 +130,7 @@ async fn failover_by_hand_and_by_itself<R: Runtime>(mut stage: Stage<R>) {
     stage.until_so("the first probes", fresh).await;
     writes_go_on(&mut stage, 100).await;
     stage.command(&format!("kill {first}")).await;
-    let next = |m: Model| m.handovers.len() == 2 && last(m).told;
+    let next = |m: Model| m.handovers.len() == 2 && last(m).reported;
     stage.until_so("another primary", next).await;
     let rto = figures(&mut stage).await;
     assert!(last(stage.model()).exact);
@@ -197,7 +197,7 @@ async fn silent_and_cut_off_primaries<R: Runtime>(mut stage: Stage<R>) {
     stage.until_so("the first probes", |m| ["p", "s1", "s2"].iter().all(|n| first_probe(m, n))).await;
     writes_go_on(&mut stage, 100).await;
     stage.command("freeze p").await;
-    stage.until_so("another primary", |m| m.handovers.len() == 1 && last(m).told).await;
+    stage.until_so("another primary", |m| m.handovers.len() == 1 && last(m).reported).await;
     let rto = figures(&mut stage).await;
     // Silence is counted from the last good answer, up to a probe (100 ms) before the fault.
     assert!((850.0..5_000.0).contains(&rto), "{rto}");
@@ -209,7 +209,7 @@ async fn silent_and_cut_off_primaries<R: Runtime>(mut stage: Stage<R>) {
     stage.until_so("its probe", |m| first_probe(m, now.as_str()) && first_probe(m, "p")).await;
     stage.command(&format!("cut {now} p")).await;
     stage.command(&format!("cut {now} {other}")).await;
-    stage.until_so("a third primary", |m| m.handovers.len() == 2 && last(m).told).await;
+    stage.until_so("a third primary", |m| m.handovers.len() == 2 && last(m).reported).await;
     figures(&mut stage).await;
     let is_primary = |m: Model| m.primary_node().is_some_and(|n| n.role() == Some(Role::Primary) && n.answers());
     stage.until_so("it to answer", is_primary).await;

@@ -11,7 +11,7 @@ use replab::model::Model;
 use replab::model::commands::{Origin, Rate};
 use replab::model::lab::messages::WriterPlan;
 use replab::model::nodes::sample::NodeState;
-use replab::model::nodes::sql_result::Standing;
+use replab::model::nodes::sql_result::SessionState;
 use replab::model::nodes::topology::Topology;
 use replab::model::replication::status::Link;
 use replab::model::work::ledger::Ids;
@@ -424,7 +424,7 @@ async fn what_is_said_of_a_session_that_ended_is_what_its_server_said() {
     for session in ["a", "b"] {
         stage.command(&format!("sql p:{session} SELECT pg_backend_pid()")).await;
     }
-    let closed = |m: Model, session: &str| m.shared.sessions[&name(session)].standing == Standing::Closed;
+    let closed = |m: Model, session: &str| m.shared.sessions[&name(session)].standing == SessionState::Closed;
     let pid = stage.model().shared.sessions[&name("a")].result.as_ref().unwrap().rows[0][0].clone().unwrap();
     stage.kill_process_of("p", pid.parse().unwrap()).await;
     stage.until_so("both to be over", |m| closed(m, "a") && closed(m, "b")).await;

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::drive::{Context, Done, Failure, Operation, Result};
 use crate::model::commands::Sql;
 use crate::model::lab::messages::{Happened, Msg};
-use crate::model::nodes::sql_result::{SqlResult, Standing};
+use crate::model::nodes::sql_result::{SessionState, SqlResult};
 use crate::model::{NodeName, locked};
 use crate::pg::console::{Answer, Console, Limits, Rights, Said};
 use crate::runtime::Nodes;
@@ -70,7 +70,7 @@ async fn in_session<R: Nodes>(
         () = end.cancelled() => {
             return Ok(SqlResult {
                 notices: vec![format!("session {session} was closed while this ran: it may still be carried out")],
-                standing: Standing::Closed,
+                standing: SessionState::Closed,
                 ..SqlResult::default()
             });
         }
@@ -140,7 +140,7 @@ pub fn result_of(answer: Answer) -> SqlResult {
         let why =
             answer.lost.map_or_else(|| "no answer in time".to_owned(), |why| format!("the connection is gone ({why})"));
         result.notices.push(format!("{why}: what was typed may still be carried out"));
-        result.standing = Standing::Closed;
+        result.standing = SessionState::Closed;
     }
     result
 }

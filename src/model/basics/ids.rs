@@ -13,7 +13,12 @@ pub struct Stamp(pub u64);
 impl Stamp {
     /// Milliseconds from `earlier` to `self`; 0 when `earlier` is later.
     pub fn ms_since(self, earlier: Self) -> u64 {
-        self.0.saturating_sub(earlier.0) / 1_000
+        self.us_since(earlier) / 1_000
+    }
+
+    /// The same in microseconds.
+    pub fn us_since(self, earlier: Self) -> u64 {
+        self.0.saturating_sub(earlier.0)
     }
 
     /// The time since the lab began: `03:12`.
@@ -43,7 +48,7 @@ pub struct WriteId {
 
 /// A node's name: 1 to 32 of `a-z 0-9 _`, a letter first. So `synchronous_standby_names`, slots and containers need no quoting.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[serde(try_from = "String")]
 pub struct NodeName(String);
 
 impl NodeName {
@@ -85,12 +90,6 @@ impl TryFrom<String> for NodeName {
     }
 }
 
-impl From<NodeName> for String {
-    fn from(name: NodeName) -> Self {
-        name.0
-    }
-}
-
 impl Borrow<str> for NodeName {
     fn borrow(&self) -> &str {
         &self.0
@@ -104,5 +103,5 @@ impl fmt::Display for NodeName {
 }
 
 /// The number of an operation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct OpId(pub u64);

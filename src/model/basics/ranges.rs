@@ -7,11 +7,6 @@ use serde::{Deserialize, Serialize};
 pub struct Ranges(Vec<(u64, u64)>);
 
 impl Ranges {
-    /// The empty set.
-    pub const fn new() -> Self {
-        Self(Vec::new())
-    }
-
     /// The ranges, in order.
     pub fn as_slice(&self) -> &[(u64, u64)] {
         &self.0
@@ -37,17 +32,14 @@ impl Ranges {
     pub fn insert(&mut self, first: u64, last: u64) {
         debug_assert!(first <= last);
         match self.0.last_mut() {
-            Some(end) if first > end.1 => {
-                if first == end.1 + 1 {
-                    end.1 = last;
-                } else {
-                    self.0.push((first, last));
-                }
-                return;
-            }
-            None => return self.0.push((first, last)),
-            Some(_) => {}
+            Some(end) if first <= end.1 => self.merge(first, last),
+            Some(end) if first == end.1 + 1 => end.1 = last,
+            _ => self.0.push((first, last)),
         }
+    }
+
+    /// Replaces the ranges that `first..=last` touches or overlaps by one.
+    fn merge(&mut self, first: u64, last: u64) {
         let from = self.0.partition_point(|(_, end)| end.saturating_add(1) < first);
         let to = self.0.partition_point(|(begin, _)| *begin <= last.saturating_add(1));
         let merged = match self.0.get(from..to) {
@@ -69,27 +61,18 @@ impl Ranges {
     pub fn minus(&self, other: &Self) -> Self {
         let mut rest = Vec::new();
         let mut holes = other.0.iter().peekable();
-        for &(mut first, last) in &self.0 {
-            while holes.next_if(|h| h.1 < first).is_some() {}
-            let mut ahead = holes.clone();
-            let mut open = true;
-            while let Some(&&(begin, end)) = ahead.peek() {
-                if begin > last {
-                    break;
-                }
+        'ranges: for &(mut first, last) in &self.0 {
+            while holes.next_if(|hole| hole.1 < first).is_some() {}
+            for &(begin, end) in holes.clone().take_while(|hole| hole.0 <= last) {
                 if begin > first {
                     rest.push((first, begin - 1));
                 }
                 if end >= last {
-                    open = false;
-                    break;
+                    continue 'ranges;
                 }
-                first = first.max(end + 1);
-                ahead.next();
+                first = end + 1;
             }
-            if open {
-                rest.push((first, last));
-            }
+            rest.push((first, last));
         }
         Self(rest)
     }
@@ -103,7 +86,7 @@ impl Ranges {
 
 impl FromIterator<(u64, u64)> for Ranges {
     fn from_iter<I: IntoIterator<Item = (u64, u64)>>(ranges: I) -> Self {
-        let mut set = Self::new();
+        let mut set = Self::default();
         for (first, last) in ranges {
             set.insert(first, last);
         }

@@ -5,6 +5,43 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+/// Declares an enum with a word for each variant. The word is its `Display` and its `FromStr`.
+macro_rules! worded {
+    ($(#[$meta:meta])* pub enum $name:ident { $($(#[$of:meta])* $variant:ident = $word:literal,)+ }) => {
+        $(#[$meta])*
+        pub enum $name {
+            $($(#[$of])* $variant,)+
+        }
+
+        impl $name {
+            /// All variants, in order.
+            pub const ALL: [Self; Self::WORDS.len()] = [$(Self::$variant),+];
+            /// Their words, in the same order.
+            pub const WORDS: &[&str] = &[$($word),+];
+
+            /// Its word in commands, conditions and on the screen.
+            pub fn word(self) -> &'static str {
+                Self::WORDS[self as usize]
+            }
+        }
+
+        impl std::str::FromStr for $name {
+            type Err = ();
+
+            fn from_str(word: &str) -> Result<Self, ()> {
+                Self::ALL.into_iter().find(|variant| variant.word() == word).ok_or(())
+            }
+        }
+
+        impl std::fmt::Display for $name {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.pad(self.word())
+            }
+        }
+    };
+}
+pub(in crate::model) use worded;
+
 /// Makes one enum for each set of words; files and recordings hold the word itself.
 macro_rules! terms {
     ($($(#[$doc:meta])* $name:ident { $($(#[$of:meta])* $term:ident = $word:literal,)+ })+) => { $(
@@ -105,34 +142,26 @@ terms! {
     }
 }
 
-/// `synchronous_commit`: what a commit waits for (manual 19.5.1).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum CommitLevel {
-    /// Nothing.
-    Off,
-    /// The flush to the primary's own disk.
-    Local,
-    /// Also until standbys have written it.
-    RemoteWrite,
-    /// Also until standbys have flushed it.
-    #[default]
-    On,
-    /// Also until standbys have replayed it.
-    RemoteApply,
+worded! {
+    /// `synchronous_commit`: what a commit waits for (manual 19.5.1), from the weakest level to the strongest.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(rename_all = "snake_case")]
+    pub enum CommitLevel {
+        /// Nothing.
+        Off = "off",
+        /// The flush to the primary's own disk.
+        Local = "local",
+        /// Also until standbys have written it.
+        RemoteWrite = "remote_write",
+        /// Also until standbys have flushed it.
+        #[default]
+        On = "on",
+        /// Also until standbys have replayed it.
+        RemoteApply = "remote_apply",
+    }
 }
 
 impl CommitLevel {
-    /// From the weakest level to the strongest.
-    pub const ALL: [Self; 5] = [Self::Off, Self::Local, Self::RemoteWrite, Self::On, Self::RemoteApply];
-    /// PostgreSQL's words, in the same order.
-    pub const WORDS: [&str; 5] = ["off", "local", "remote_write", "on", "remote_apply"];
-
-    /// PostgreSQL's word.
-    pub fn word(self) -> &'static str {
-        Self::WORDS[self as usize]
-    }
-
     /// Whether a commit waits for standbys if a rule names any.
     pub fn waits(self) -> bool {
         !matches!(self, Self::Off | Self::Local)
@@ -142,21 +171,6 @@ impl CommitLevel {
     #[must_use]
     pub fn next(self) -> Self {
         Self::ALL[(self as usize + 1) % Self::ALL.len()]
-    }
-}
-
-impl FromStr for CommitLevel {
-    type Err = String;
-
-    fn from_str(word: &str) -> Result<Self, String> {
-        let known = Self::ALL.into_iter().find(|level| level.word() == word);
-        known.ok_or_else(|| format!("synchronous_commit is one of {}", Self::WORDS.join(", ")))
-    }
-}
-
-impl fmt::Display for CommitLevel {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.word())
     }
 }
 

@@ -1,7 +1,5 @@
 //! Makes text from servers, engines and files safe to show in a terminal, and formats sizes, times and plurals.
 
-use std::fmt::Write as _;
-
 use crate::model::basics::units::SIZES;
 
 /// Makes everything visible that could move the cursor, colour the screen or turn the reading direction: newline and carriage return
@@ -13,10 +11,7 @@ pub fn safe_text(text: &str) -> String {
             '\t' => out.push(' '),
             '\n' => out.push_str("\\n"),
             '\r' => out.push_str("\\r"),
-            c if is_risky(c) => {
-                // Writing to a String can't fail.
-                let _ = write!(out, "\\u{{{:x}}}", u32::from(c));
-            }
+            c if is_risky(c) => out.extend(c.escape_unicode()),
             c => out.push(c),
         }
     }
@@ -36,7 +31,7 @@ pub fn safe_lines(text: &str) -> Vec<String> {
 
 /// Like [`safe_text`], but keeps line breaks: for text of several lines that is printed as it is.
 pub fn safe_prose(text: &str) -> String {
-    text.split('\n').map(|line| safe_text(line.strip_suffix('\r').unwrap_or(line))).collect::<Vec<_>>().join("\n")
+    joined(text.split('\n').map(|line| safe_text(line.strip_suffix('\r').unwrap_or(line))), "\n")
 }
 
 /// Bytes with a unit of PostgreSQL's (1 kB = 1024 B).
@@ -76,6 +71,11 @@ pub fn things(n: u64, thing: &str) -> String {
 /// `1 session`, `2 sessions`. `ui::figures::plural` also puts commas into the number.
 pub fn plural(n: u64, thing: &str) -> String {
     format!("{n} {}", things(n, thing))
+}
+
+/// The items as text, with a separator between them.
+pub fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
 }
 
 /// A value for PostgreSQL's configuration files, in single quotes; backslashes are escapes there, too (manual 19.1.2; guc-file.l).

@@ -116,8 +116,8 @@ fn in_short(table: &Comparison) -> String {
         table.cases.iter().filter_map(|case| Some((case, case.figures.first()?.1))).collect();
     all.sort_by(|a, b| b.1.total_cmp(&a.1));
     let (Some(column), [(most, high), .., (least, low)]) = (table.columns().first().copied(), &all[..]) else {
-        return table.subject.told().to_owned();
+        return table.subject.description().to_owned();
     };
     let (high, low) = (column.shown(*high), column.shown(*low));
-    format!("{}: {high} ({}), {low} ({})", column.told(), most.told, least.told)
+    format!("{}: {high} ({}), {low} ({})", column.description(), most.told, least.told)
 }

@@ -11,7 +11,7 @@ use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
 use crate::model::commands::parse::of_node;
 use crate::model::commands::{Command, Origin, Power, Spelling};
 use crate::model::failover::detector::{AutoFailover, Cause};
-use crate::model::failover::election::{Answer, Race};
+use crate::model::failover::election::{Answer, Election};
 use crate::model::failover::handover::Kind;
 use crate::model::failover::{poll_standbys, promotion};
 use crate::model::lab::journal::{Tone, Who};
@@ -143,7 +143,7 @@ impl Handler for C {
                 Begun::Work(poll_standbys::switchover(model.view(), old, node.clone()))
             }
             Self::Failover { allow_loss } => {
-                let waiting = if *allow_loss { poll_standbys::makes_do(model, origin) } else { None };
+                let waiting = if *allow_loss { poll_standbys::allow_loss_in_election(model, origin) } else { None };
                 waiting.map_or_else(|| Begun::Work(poll_standbys::poll_act(model.view(), 0)), Begun::TakenIn)
             }
             Self::AutoFailover(auto) => {
@@ -175,7 +175,7 @@ impl Handler for C {
             // Before `become_primary`: that forgets the node's upstream, and so the history that the new timeline came from.
             (Self::Promote(node), happened) => {
                 if let Happened::Promoted { timeline, fork, names } = happened {
-                    promotion::settle_in(model, node, *timeline, *fork, names);
+                    promotion::record_promotion(model, node, *timeline, *fork, names);
                 }
                 return promotion::become_primary(model, node, ended.op.unsafe_election.clone());
             }
@@ -317,7 +317,7 @@ fn fenceable(model: Model, name: &NodeName) -> Admission {
 
 /// Why the durability promise doesn't cover a promotion by hand, if so (see `election`).
 fn election_doubt(model: Model, chosen: &NodeName) -> Option<String> {
-    let rule = model.rule_at_work();
+    let rule = model.election_rule();
     if let (Some(node), Some(primary)) = (model.node(chosen).filter(|n| model.has_diverged(n)), &model.primary) {
         return Some(format!("{} is on another history than {primary}", node.name));
     }
@@ -331,7 +331,7 @@ fn election_doubt(model: Model, chosen: &NodeName) -> Option<String> {
         })
         .collect();
     let standbys: Vec<NodeName> = standbys.iter().map(|n| n.name.clone()).collect();
-    Race { rule: rule.as_ref(), standbys: &standbys, answers: &answers }.doubt(chosen)
+    Election { rule: rule.as_ref(), standbys: &standbys, answers: &answers }.doubt(chosen)
 }
 
 /// If the fenced node was the lab's primary, the other primary takes its place.

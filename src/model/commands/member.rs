@@ -432,7 +432,7 @@ fn has_rejoined(model: &mut ModelMut, name: &NodeName, happened: &Happened) {
     let Happened::Rejoined(how) = happened else { return };
     let served = model.serving().cloned();
     follow(model, name, &how.source);
-    model.is_of_one_with(name, &how.source);
+    model.copy_history(name, &how.source);
     model.set_state(name, NodeState::Running);
     if let Some(node) = model.node_mut(name) {
         node.phase = None;

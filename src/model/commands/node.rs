@@ -12,7 +12,7 @@ use crate::model::commands::{Command, Origin, Spelling};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, Happened};
 use crate::model::nodes::sample::{NodeState, Role, SenderRow};
-use crate::model::replication::wal_senders::{Feed, is_called, senders};
+use crate::model::replication::wal_senders::{Feed, is_called};
 use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// What is done to all processes of a node at once.
@@ -495,7 +495,7 @@ fn frozen(model: Model, name: &NodeName) -> String {
         let standby = model.nodes.iter().find(|n| is_called(row, n.name.as_str()));
         standby.is_some_and(|n| matches!(n.state, NodeState::Exited(_)))
     };
-    let followed = senders(node).any(|row| !gone(row));
+    let followed = node.senders().any(|row| !gone(row));
     let follows = upstream.is_some_and(|up| has_standby(model, up, node));
     let served = model.serving() == Some(name);
     if followed || follows || served {

@@ -17,7 +17,7 @@ pub fn done(model: &mut ModelMut, id: OpId, outcome: Outcome) -> Vec<Effect> {
         Outcome { result: Ok(Happened::StandbysPolled(answers)), steps } => {
             if let Some(why) = poll_standbys::called_off(model, id) {
                 model.shared.remember(id, Some(why.clone()));
-                return promotion::broke_off(model, id, &why);
+                return promotion::handover_failed(model, id, &why);
             }
             match poll_standbys::polled(model, id, &op, &answers, steps.clone()) {
                 Ok(effects) => {
@@ -40,7 +40,7 @@ pub fn done(model: &mut ModelMut, id: OpId, outcome: Outcome) -> Vec<Effect> {
         (_, Err(why)) => {
             failed(model, &op, &why.clone(), outcome.steps.clone());
             model.shared.journal.came_of(op.entry);
-            promotion::broke_off(model, id, why)
+            promotion::handover_failed(model, id, why)
         }
         (None, Ok(happened)) => started(model, happened, outcome.steps.clone()),
         (Some(command), Ok(happened)) => {

@@ -255,12 +255,12 @@ impl Handler for C {
 
 /// Only counts, such as "settle off: 2 converged, 1 diverged, 2 stopped": the table has every result.
 fn describe_rehearsal(all: &[(Settling, ConflictKind, ConflictOutcome)], sides: [&GroupName; 2]) -> String {
-    let summary = |(settling, word): (Settling, &str)| {
+    let summary = |settling: Settling| {
         let own: Vec<String> = outcomes(all, settling, sides).collect();
         let count = |what: &str| own.iter().filter(|done| done.starts_with(what)).count();
         let counts = ["converged", "diverged", "stopped"].map(|what| (count(what), what));
         let each: Vec<String> = counts.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{n} {what}")).collect();
-        format!("settle {word}: {}", each.join(", "))
+        format!("settle {settling}: {}", each.join(", "))
     };
     format!("of {} conflicts each, with {}", ConflictKind::ALL.len(), Settling::ALL.map(summary).join("; "))
 }
@@ -281,13 +281,13 @@ fn differing_rows(strange: &[OtherRowDifference], [a, b]: &[GroupName; 2]) -> Sq
 
 /// A row for each conflict, a column for each way to settle it.
 fn table(all: &[(Settling, ConflictKind, ConflictOutcome)], sides: [&GroupName; 2]) -> SqlResult {
-    let columns: Vec<Vec<String>> = Settling::ALL.map(|(settling, _)| outcomes(all, settling, sides).collect()).into();
-    let row = |(n, (_, word)): (usize, &(ConflictKind, &str))| {
+    let columns: Vec<Vec<String>> = Settling::ALL.map(|settling| outcomes(all, settling, sides).collect()).into();
+    let row = |(n, word): (usize, &&str)| {
         let cells = columns.iter().map(|column| column.get(n).cloned());
         std::iter::once(Some((*word).to_owned())).chain(cells).collect()
     };
-    let heads = std::iter::once("conflict").chain(Settling::ALL.map(|(_, word)| word));
-    let rows: Vec<_> = ConflictKind::ALL.iter().enumerate().map(row).collect();
+    let heads = std::iter::once("conflict").chain(Settling::ALL.map(Settling::word));
+    let rows: Vec<_> = ConflictKind::WORDS.iter().enumerate().map(row).collect();
     SqlResult { columns: heads.map(str::to_owned).collect(), rows, ..SqlResult::default() }
 }
 

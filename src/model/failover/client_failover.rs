@@ -3,14 +3,11 @@
 
 use crate::model::basics::text::plural;
 use crate::model::commands::Rate;
-use crate::model::lab::groups::Lab;
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::{Effect, WriterPlan};
-use crate::model::network::links::End;
-use crate::model::nodes::sample::NodeState;
 use crate::model::nodes::topology::GroupName;
-use crate::model::primaries::subscriptions::SubscriptionStatus;
-use crate::model::{Guests, Model, ModelMut, Node, Stage};
+use crate::model::work::client_limit;
+use crate::model::{Guests, Lab, Model, ModelMut, Node, Stage};
 
 /// A server that is back sooner was only restarted.
 const GIVE_UP_MS: u64 = 1_000;
@@ -20,14 +17,14 @@ pub fn move_clients(lab: &mut Lab) -> Vec<Effect> {
     if lab.shared.subscriptions.is_empty() || lab.shared.stage != Stage::Live || lab.shared.is_resetting() {
         return Vec::new();
     }
-    let wanted: Vec<Option<GroupName>> = lab.iter().map(|group| find_host(lab, group)).collect();
-    for (number, to) in wanted.into_iter().enumerate() {
-        send_clients(&mut lab.nth_mut(number), to);
+    for number in 0..lab.count() {
+        let host = find_host(lab, lab.nth(number));
+        send_clients(&mut lab.nth_mut(number), host);
     }
-    let guests: Vec<Option<Guests>> = lab.iter().map(|host| guests(lab, host)).collect();
-    let has_changed = lab.iter().zip(&guests).any(|(group, guests)| group.writer.guests != *guests);
-    for (number, guests) in guests.into_iter().enumerate().filter(|_| has_changed) {
-        lab.groups[number].writer.guests = guests;
+    let mut has_changed = false;
+    for number in 0..lab.count() {
+        let guests = guests(lab, lab.nth(number));
+        has_changed |= std::mem::replace(&mut lab.groups[number].writer.guests, guests) != guests;
     }
     lab.each(|group| if has_changed { vec![Effect::Writer(group.writer.plan.clone())] } else { Vec::new() })
 }
@@ -71,54 +68,29 @@ fn find_host(lab: &Lab, group: Model) -> Option<GroupName> {
     if let Some(host) = group.writer.away.as_ref().filter(|host| is_open(host)) {
         return Some(host.clone());
     }
-    let gone = matches!(node.state, NodeState::Exited(_)) && lab.shared.now.ms_since(node.state_since) >= GIVE_UP_MS;
+    let gone = node.is_down() && lab.shared.now.ms_since(node.state_since) >= GIVE_UP_MS;
     if !gone || group.nodes.iter().any(Node::answers) {
         return None;
     }
-    let own = group.called.as_ref()?;
-    let both = |flow: &&SubscriptionStatus| {
-        flow.from == *own && lab.shared.subscription_status.iter().any(|back| back.from == flow.to && back.to == *own)
-    };
-    let distance_us = |flow: &&SubscriptionStatus| {
-        lab.shared.places.round_trip_us(&End::Node(node.name.clone()), &End::Node(flow.subscriber.clone()))
-    };
-    lab.shared
-        .subscription_status
-        .iter()
-        .filter(both)
-        .filter(|flow| is_open(&flow.to))
-        .min_by_key(distance_us)
-        .map(|flow| flow.to.clone())
+    let (own, all) = (group.called.as_ref()?, &lab.shared.subscription_status);
+    let sends_back = |host: &GroupName| all.iter().any(|back| back.from == *host && back.to == *own);
+    let hosts = all.iter().filter(|out| out.from == *own && sends_back(&out.to) && is_open(&out.to));
+    let nearest = hosts.min_by_key(|out| lab.shared.places.between_us(&node.name, &out.subscriber))?;
+    Some(nearest.to.clone())
 }
 
 fn takes_writes(group: Model) -> bool {
-    group.primary_node().is_some_and(|node| node.answers() && node.is_primary_now())
+    group.primary_node().is_some_and(Node::takes_writes)
 }
 
 /// Adapts writer orders of groups whose clients are elsewhere, or that have clients of others.
-pub fn direct(lab: &Lab, effects: &mut [Effect]) {
-    for effect in effects {
-        match effect {
-            Effect::Writer(plan) => adapt_plan(lab, 0, plan),
-            Effect::Of(group, effect) => {
-                if let Effect::Writer(plan) = &mut **effect {
-                    adapt_plan(lab, *group, plan);
-                }
-            }
-            Effect::Run(..)
-            | Effect::Readers(_)
-            | Effect::Burst(_)
-            | Effect::Heartbeat(_)
-            | Effect::Probe(_)
-            | Effect::Answer(..)
-            | Effect::Exam(..)
-            | Effect::CloseSql => {}
-        }
+pub fn adapt_writer_plans(lab: &Lab, effects: &mut [Effect]) {
+    for (group, plan) in effects.iter_mut().filter_map(client_limit::writer_plan) {
+        adapt_plan(lab.nth(group), plan);
     }
 }
 
-fn adapt_plan(lab: &Lab, group: usize, plan: &mut WriterPlan) {
-    let host = lab.nth(group);
+fn adapt_plan(host: Model, plan: &mut WriterPlan) {
     if host.writer.away.is_some() {
         plan.clients = 0;
     }
@@ -132,6 +104,5 @@ fn adapt_plan(lab: &Lab, group: usize, plan: &mut WriterPlan) {
             (plan.clients, plan.rate) = (plan.clients + clients, add_rates(plan.rate, rate));
         }
     }
-    plan.clients =
-        crate::model::work::client_limit::for_clients(host).map_or(plan.clients, |room| plan.clients.min(room));
+    plan.clients = client_limit::free_connections(host).map_or(plan.clients, |room| plan.clients.min(room));
 }

@@ -14,7 +14,7 @@ use crate::model::nodes::sample::Role;
 use crate::model::{Lsn, NodeName, Stamp};
 
 /// The default for `timeout`, in milliseconds.
-pub const TIMEOUT_MS: u64 = 3_000;
+const TIMEOUT_MS: u64 = 3_000;
 /// If nothing asked the detector for this long, replab itself stood still, and the silence of others means nothing.
 const STOOD_STILL_MS: u64 = 500;
 
@@ -96,6 +96,7 @@ impl Cause {
     }
 }
 
+/// What the probes have shown of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct View {
     /// The last answer.
@@ -108,7 +109,6 @@ struct View {
     /// Whether it lacked WAL at the last probe.
     starves: bool,
     /// Whether it had no free connection at the last probe.
-    #[serde(default)]
     full: bool,
 }
 
@@ -143,8 +143,8 @@ impl Detector {
         }
     }
 
-    /// Takes in the result of a probe.
-    pub fn probed(&mut self, now: Stamp, node: &NodeName, probe: &Probe, primary: Option<&NodeName>) {
+    /// Takes in the result of a probe. Returns whether the node has no free connection now, but had one at the last probe.
+    pub fn probed(&mut self, now: Stamp, node: &NodeName, probe: &Probe, primary: Option<&NodeName>) -> bool {
         let head = primary.and_then(|p| self.views.get(p)).map_or(Lsn(0), |v| v.wal);
         let view = self.views.entry(node.clone()).or_default();
         match probe {
@@ -160,11 +160,6 @@ impl Detector {
                 view.starves = !fed;
             }
         }
-    }
-
-    /// Whether a node has no free connection at this probe, but had one at the last.
-    pub fn fills(&mut self, node: &NodeName, probe: &Probe) -> bool {
-        let view = self.views.entry(node.clone()).or_default();
         let was_full = std::mem::replace(&mut view.full, matches!(probe, Probe::Full(_)));
         view.full && !was_full
     }
@@ -215,11 +210,10 @@ impl Detector {
         let auto = self.auto.as_ref()?;
         let patience = 3 * auto.probe_ms().max(50);
         let good = self.last_good(primary)?;
-        let over = |since: Option<Stamp>| since.map(|at| now.ms_since(at)).filter(|ms| *ms > patience);
+        let silent_ms = |since: Option<Stamp>| since.map(|at| now.ms_since(at)).filter(|ms| *ms > patience);
+        let left = |(cause, since)| Some((cause, auto.timeout_ms.saturating_sub(silent_ms(since)?)));
         let causes = [(Cause::Silent, Some(good)), (Cause::CutOff, self.all_starved_since(now, followers))];
-        let left =
-            causes.into_iter().filter_map(|(cause, since)| Some((cause, auto.timeout_ms.saturating_sub(over(since)?))));
-        left.min_by_key(|(_, ms)| *ms)
+        causes.into_iter().filter_map(left).min_by_key(|(_, ms)| *ms)
     }
 }
 

@@ -6,8 +6,7 @@ use crate::model::commands::Command;
 use crate::model::failover::detector::Cause;
 use crate::model::failover::handover::Handover;
 use crate::model::network::links::End;
-use crate::model::nodes::sample::NodeState;
-use crate::model::{Group, Model, ModelMut, NodeName, Stamp};
+use crate::model::{Group, Model, ModelMut, Node, NodeName, Stamp};
 
 /// Since when links of the primary are cut or refused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,9 +22,8 @@ pub(in crate::model) fn update_downtime(model: &mut ModelMut) {
     let now = model.shared.now;
     let since = |before: Option<Stamp>, is_so: bool| is_so.then(|| before.unwrap_or(now));
     let (clients, standbys) = primary_cut_off(model.view());
-    let before = model.broken_links;
-    model.broken_links =
-        BrokenLinks { clients: since(before.clients, clients), standbys: since(before.standbys, standbys) };
+    let broken = &mut model.broken_links;
+    (broken.clients, broken.standbys) = (since(broken.clients, clients), since(broken.standbys, standbys));
     forget_past_faults(model);
     let is_idle = model.writer.plan.paused || model.writer.plan.clients == 0;
     if let Some(handover) = model.handovers.last_mut().filter(|h| is_idle && h.acked.is_none()) {
@@ -40,9 +38,7 @@ fn primary_cut_off(model: Model) -> (bool, bool) {
         return (false, false);
     };
     let here = End::from(primary.clone());
-    let broken = |end: &End| {
-        [model.shared.links.lane(&here, end), model.shared.links.lane(end, &here)].iter().any(|l| l.cut || l.refuse)
-    };
+    let broken = |end: &End| model.shared.links.both_ways(&here, end).iter().any(|lane| lane.cut || lane.refuse);
     let standbys = model.witnesses(primary);
     let all = !standbys.is_empty() && standbys.into_iter().all(|n| broken(&End::from(n)));
     (broken(&End::Client), all)
@@ -52,7 +48,7 @@ fn primary_cut_off(model: Model) -> (bool, bool) {
 fn forget_past_faults(model: &mut ModelMut) {
     let mut at = std::mem::take(&mut model.fault_at);
     at.retain(|name, _| {
-        let runs = model.node(name).is_none_or(|n| n.state == NodeState::Running);
+        let runs = model.node(name).is_none_or(Node::runs);
         !runs || model.view().begun().any(|command| command.facts().victim() == Some(name))
     });
     model.fault_at = at;
@@ -72,14 +68,12 @@ impl Group {
     /// still serves its clients: that counts only if it is the reason, not if the primary died of something else later.
     pub(in crate::model) fn fault_behind(&self, cause: Cause) -> Option<Stamp> {
         let primary = self.primary_node()?;
-        let out_of_service =
-            self.fault_at.get(&primary.name).copied().into_iter().chain(self.broken_links.clients).min();
+        let BrokenLinks { clients, standbys } = self.broken_links;
+        let out_of_service = self.fault_at.get(&primary.name).copied().into_iter().chain(clients).min();
         match cause {
             Cause::Refused | Cause::Silent => out_of_service,
-            Cause::CutOff => self.broken_links.standbys,
-            Cause::Ordered => {
-                out_of_service.or(self.broken_links.standbys.filter(|_| primary.state == NodeState::Running))
-            }
+            Cause::CutOff => standbys,
+            Cause::Ordered => out_of_service.or(standbys.filter(|_| primary.runs())),
         }
     }
 }

@@ -24,7 +24,7 @@ pub struct Answer {
 
 /// An election: the rule, the standbys, and their answers.
 #[derive(Clone, Debug)]
-pub struct Race<'a> {
+pub struct Election<'a> {
     /// The rule as it worked on the old primary, so without that one's name (`SyncRule::on`); None if the lab doesn't understand it.
     pub rule: Option<&'a SyncRule>,
     /// All standbys of the lab, in the order they are shown.
@@ -34,7 +34,7 @@ pub struct Race<'a> {
 }
 
 /// The result of an election.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Choice {
     /// This standby takes over.
     Elected {
@@ -56,7 +56,7 @@ pub enum Choice {
     Nobody,
 }
 
-impl Race<'_> {
+impl Election<'_> {
     /// Elects a standby. With `allow_loss` a single answer is enough.
     pub fn elect(&self, allow_loss: bool) -> Choice {
         if self.standbys.is_empty() {
@@ -67,8 +67,9 @@ impl Race<'_> {
             return Choice::Wait { have: 0, need: self.needed().max(1), whom };
         };
         let (have, need) = (self.listed_answers(), self.needed());
-        if self.rule.is_some() && have < need && !allow_loss {
-            return Choice::Wait { have, need, whom: self.missing() };
+        if have < need && !allow_loss {
+            let missing = self.listed().into_iter().filter(|name| !self.has_answered(name));
+            return Choice::Wait { have, need, whom: missing.map(str::to_owned).collect() };
         }
         Choice::Elected { doubt: self.doubt(best), node: best.clone() }
     }
@@ -86,18 +87,14 @@ impl Race<'_> {
             return Some(format!("{} is ahead of {chosen}", ahead.node));
         }
         let (have, need) = (self.listed_answers(), self.needed());
-        (have < need).then(|| format!("only {have} of the {need} required {} answered", things(need as u64, "standby")))
+        (have < need).then(|| too_few_answered(have, need))
     }
 
     /// The most advanced; of equals one that the rule lists, then the first shown.
     fn best(&self) -> Option<&NodeName> {
         let place = |a: &Answer| std::cmp::Reverse(self.standbys.iter().position(|n| *n == a.node));
-        let best = self.answers.iter().max_by_key(|a| (a.timeline, a.wal, self.lists(a.node.as_str()), place(a)));
-        best.map(|a| &a.node)
-    }
-
-    fn lists(&self, name: &str) -> bool {
-        self.rule.is_some_and(|r| r.lists(name))
+        let is_listed = |a: &Answer| self.rule.is_some_and(|rule| rule.lists(a.node.as_str()));
+        self.answers.iter().max_by_key(|a| (a.timeline, a.wal, is_listed(a), place(a))).map(|a| &a.node)
     }
 
     /// The names that count: those of the rule, or every standby for `*`.
@@ -125,10 +122,11 @@ impl Race<'_> {
     fn listed_answers(&self) -> usize {
         self.listed().into_iter().filter(|n| self.has_answered(n)).count()
     }
+}
 
-    fn missing(&self) -> Vec<String> {
-        self.listed().into_iter().filter(|n| !self.has_answered(n)).map(str::to_owned).collect()
-    }
+/// "only 1 of the 2 required standbys answered"
+pub fn too_few_answered(have: usize, need: usize) -> String {
+    format!("only {have} of the {need} required {} answered", things(need as u64, "standby"))
 }
 
 #[cfg(test)]
@@ -148,7 +146,7 @@ mod tests {
         let rule: SyncRule = rule.parse().unwrap();
         let standbys: Vec<NodeName> = (1..=standbys).map(name).collect();
         let answers: Vec<Answer> = answers.iter().map(|(n, wal)| answer(*n, *wal)).collect();
-        Race { rule: Some(&rule), standbys: &standbys, answers: &answers }.elect(allow_loss)
+        Election { rule: Some(&rule), standbys: &standbys, answers: &answers }.elect(allow_loss)
     }
 
     fn shown(choice: &Choice) -> String {
@@ -189,19 +187,20 @@ mod tests {
     fn a_rule_that_names_the_primary_needs_no_answer_of_it() {
         let rule: SyncRule = "any 1 (p, s1, s2)".parse().unwrap();
         let (rule, standbys) = (rule.on("p"), [name(1), name(2)]);
-        let race = |answers: &[Answer]| shown(&Race { rule: Some(&rule), standbys: &standbys, answers }.elect(false));
-        assert_eq!(race(&[answer(1, 3), answer(2, 9)]), "s2");
-        assert_eq!(race(&[answer(2, 9)]), "1 of 2, waits for s1");
+        let election =
+            |answers: &[Answer]| shown(&Election { rule: Some(&rule), standbys: &standbys, answers }.elect(false));
+        assert_eq!(election(&[answer(1, 3), answer(2, 9)]), "s2");
+        assert_eq!(election(&[answer(2, 9)]), "1 of 2, waits for s1");
     }
 
     #[test]
     fn a_later_timeline_is_ahead_whatever_its_position() {
         let rule = SyncRule::Off;
         let answers = [answer(1, 99), Answer { timeline: 2, ..answer(2, 5) }];
-        let race = Race { rule: Some(&rule), standbys: &[name(1), name(2)], answers: &answers };
-        assert_eq!(shown(&race.elect(false)), "s2");
-        let race = Race { rule: None, ..race };
-        assert!(shown(&race.elect(false)).contains("doesn't understand"));
+        let election = Election { rule: Some(&rule), standbys: &[name(1), name(2)], answers: &answers };
+        assert_eq!(shown(&election.elect(false)), "s2");
+        let election = Election { rule: None, ..election };
+        assert!(shown(&election.elect(false)).contains("doesn't understand"));
     }
 
     proptest! {
@@ -222,8 +221,8 @@ mod tests {
             }
             let standbys: Vec<NodeName> = (1..=n).map(name).collect();
             let answers: Vec<Answer> = (0..n).filter(|i| answering >> i & 1 == 1).map(|i| answer(i + 1, wal[i])).collect();
-            let race = Race { rule: Some(&rule), standbys: &standbys, answers: &answers };
-            match race.elect(loss) {
+            let election = Election { rule: Some(&rule), standbys: &standbys, answers: &answers };
+            match election.elect(loss) {
                 Choice::Elected { node, doubt: None } => {
                     let i = standbys.iter().position(|s| *s == node).unwrap();
                     prop_assert_eq!(wal[i], acks.len() as u64);

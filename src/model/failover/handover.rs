@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::basics::text::joined;
 use crate::model::failover::detector::Cause;
 use crate::model::{Lsn, NodeName, OpId, Stamp};
 
@@ -19,22 +20,22 @@ pub struct Timeline {
     /// When the lab learned of it.
     pub at: Stamp,
     /// Index in `Group::timelines` of the one it forked off, as two may have one number; None if unknown.
-    #[serde(default)]
     pub off: Option<usize>,
 }
 
 /// Why another node became the primary.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
     /// The primary was gone.
     Failover(Cause),
     /// The primary was asked to step down.
+    #[default]
     Switchover,
 }
 
 /// What the poll under way is for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Question {
+pub enum PollPurpose {
     /// To see whether enough standbys answer: the old primary may still run and write, and is fenced before one is elected.
     Counts,
     /// To elect: the old primary has ended, or isn't to be fenced.
@@ -45,7 +46,7 @@ pub enum Question {
 }
 
 /// One failover or switchover, under way or over.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handover {
     /// The operation that does it.
     pub op: OpId,
@@ -70,25 +71,20 @@ pub struct Handover {
     /// When a write was first acknowledged there.
     pub acked: Option<Stamp>,
     /// Whether the writer was idle for a part of the time until then, so that this time says nothing of the cluster.
-    #[serde(default)]
     pub idle: bool,
     /// Whether the journal has reported the figures.
-    pub told: bool,
+    pub reported: bool,
     /// The standbys that the election waits for.
     pub waits_for: Vec<String>,
     /// What the poll under way is for.
-    #[serde(default)]
-    pub question: Question,
+    pub purpose: PollPurpose,
     /// Whether there was no other standby to follow.
-    #[serde(default)]
     pub alone: bool,
     /// Why it ended without a new primary, if so.
     pub failed: Option<String>,
     /// Whether that was because the old primary came back, or another was promoted by hand.
-    #[serde(default)]
     pub called_off: bool,
     /// Why the new primary may lack writes under a durability promise, if so.
-    #[serde(default)]
     pub doubt: Option<String>,
 }
 
@@ -110,36 +106,14 @@ pub struct Split {
 }
 
 impl Handover {
-    /// A handover that begins.
-    pub fn new(op: OpId, kind: Kind, old: Option<NodeName>, began: Stamp, exact: bool) -> Self {
-        Self {
-            op,
-            kind,
-            old,
-            new: None,
-            began,
-            exact,
-            detected: None,
-            elected: None,
-            promoted: None,
-            repointed: None,
-            acked: None,
-            idle: false,
-            told: false,
-            waits_for: Vec::new(),
-            question: Question::default(),
-            alone: false,
-            failed: None,
-            called_off: false,
-            doubt: None,
-        }
+    /// When the fault was detected; until then, when the handover began.
+    pub fn noticed(&self) -> Stamp {
+        self.detected.unwrap_or(self.began)
     }
 
     /// How long each phase took.
     pub fn split(&self) -> Split {
-        let ms = |from: Option<Stamp>, to: Option<Stamp>| {
-            from.zip(to).map(|(from, to)| to.0.saturating_sub(from.0) as f64 / 1e3)
-        };
+        let ms = |from: Option<Stamp>, to: Option<Stamp>| Some(to?.us_since(from?) as f64 / 1e3);
         let acked = self.acked.filter(|_| !self.idle);
         Split {
             detection_ms: ms(Some(self.began), self.detected),
@@ -164,8 +138,7 @@ impl Handover {
         let split = self.split();
         let (old, new) = (self.old.as_ref().map_or("nobody", NodeName::as_str), self.new.as_ref()?);
         let parts = [split.detection_ms, split.election_ms, split.promotion_ms];
-        let parts: Vec<String> =
-            self.names().iter().zip(parts).filter_map(|(name, ms)| Some(format!("{name} {:.0}", ms?))).collect();
+        let parts = self.names().into_iter().zip(parts).filter_map(|(name, ms)| Some(format!("{name} {:.0}", ms?)));
         let from = match (self.kind, self.exact) {
             (Kind::Switchover, _) => "from the order",
             (_, true) => "from the fault",
@@ -175,7 +148,7 @@ impl Handover {
             _ if self.alone => String::new(),
             ms => format!("; the others followed {:.0} ms after the promotion", ms?),
         };
-        let parts = parts.join(", ");
+        let parts = joined(parts, ", ");
         if self.idle {
             let why = "how long clients would have waited is not known, because the writer was paused";
             return Some(format!("{old} to {new}: {parts} ms {from}; {why}{others}"));

@@ -2,16 +2,17 @@
 
 use crate::model::commands::{Command, Fate, MemberCommand, Part};
 use crate::model::lab::journal::{Tone, Who};
-use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// Remembers and reports standbys that still follow the old primary. `missed`: those that couldn't be repointed or didn't follow in time, and why.
-pub fn left_behind(model: &mut ModelMut, old: &NodeName, new: &NodeName, missed: &[(NodeName, String)]) {
+pub fn note_missed(model: &mut ModelMut, old: &NodeName, new: &NodeName, missed: &[(NodeName, String)]) {
     let behind: Vec<NodeName> = model.followers_of(old).map(|n| n.name.clone()).filter(|n| n != new).collect();
     for name in behind {
-        let why = match missed.iter().find(|(n, _)| *n == name) {
-            Some((_, why)) => why.clone(),
-            None => model.node(&name).map_or("gone", |n| reason_missed(&n.state)).to_owned(),
+        let why = match (missed.iter().find(|(n, _)| *n == name), model.node(&name)) {
+            (Some((_, why)), _) => why.as_str(),
+            (None, Some(node)) if node.is_frozen() => "it is frozen",
+            (None, Some(node)) if node.is_down() => "it is down",
+            (None, _) => "it didn't answer",
         };
         let text = format!("{name} still follows {old} ({why}); it is told to follow {new} as soon as it answers");
         model.say(Who::Lab, Tone::Warn, text);
@@ -19,16 +20,8 @@ pub fn left_behind(model: &mut ModelMut, old: &NodeName, new: &NodeName, missed:
     }
 }
 
-fn reason_missed(state: &NodeState) -> &'static str {
-    match state {
-        NodeState::Frozen => "it is frozen",
-        NodeState::Exited(_) => "it is down",
-        NodeState::Created | NodeState::Running | NodeState::Unknown => "it didn't answer",
-    }
-}
-
 /// The commands for late standbys that are back. If a user has given one another upstream meanwhile, that holds.
-pub fn call_in(model: &mut ModelMut) -> Vec<Command> {
+pub fn repoint_returned(model: &mut ModelMut) -> Vec<Command> {
     if model.late_standbys.is_empty() {
         return Vec::new();
     }
@@ -36,15 +29,14 @@ pub fn call_in(model: &mut ModelMut) -> Vec<Command> {
     let Some(primary) = model.primary_node().filter(|n| n.answers() && !moving).map(|n| n.name.clone()) else {
         return Vec::new();
     };
-    let late_standbys = std::mem::take(&mut model.late_standbys);
     let mut orders = Vec::new();
-    for (name, old) in late_standbys {
-        let Some(node) = model.node(&name).filter(|n| n.upstream.as_ref() == Some(&old) && old != primary) else {
+    for (name, old) in std::mem::take(&mut model.late_standbys) {
+        let Some(node) = model.node(&name).filter(|n| n.follows(&old) && old != primary) else {
             continue;
         };
         if !is_back(model.view(), node) {
             model.late_standbys.insert(name, old);
-        } else if node.role() == Some(Role::Standby) {
+        } else if node.is_standby() {
             let text = format!(
                 "{name} is back and still follows {old}, which is no primary any more: it is told to follow {primary}"
             );

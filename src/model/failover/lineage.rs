@@ -3,10 +3,11 @@
 //! `Group::timelines` is a history of its own, and each node's data belongs to one of them, or to one that the lab didn't see begin.
 
 use std::fmt;
+use std::iter::successors;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::nodes::sample::Role;
+use crate::model::basics::terms::worded;
 use crate::model::work::ledger::Ids;
 use crate::model::{Group, Lsn, Node, NodeName};
 
@@ -55,27 +56,14 @@ impl Pair {
     /// Where they part, if the servers report these timelines; an error if that
     /// isn't known, or if equal numbers hide it from streaming and `pg_rewind`.
     pub fn parting(&self, node: u32, source: u32) -> Result<Parting, String> {
-        let pair = self.followed_to(node);
+        let pair = Self { node: self.followed_to(node).to_vec(), ..self.clone() };
         check_end(&pair.node, node)?;
         check_end(&pair.source, source)?;
-        pair.find_parting()
-    }
-
-    /// The same pair, with the node on the timeline that it reports, if its upstream led there.
-    fn followed_to(&self, timeline: u32) -> Self {
-        let there = self.led.iter().skip(self.node.len()).position(|era| era.id == timeline);
-        let gone = there.map_or(self.node.len(), |more| self.node.len() + more + 1);
-        let node = if gone > self.node.len() { self.led[..gone].to_vec() } else { self.node.clone() };
-        Self { node, ..self.clone() }
-    }
-
-    fn find_parting(&self) -> Result<Parting, String> {
-        let common = self.common();
-        let (own, theirs) = (self.node.get(common), self.source.get(common));
-        if let Some(why) = self.one_number() {
+        if let Some(why) = pair.one_number() {
             return Err(why);
         }
-        Ok(match (own, theirs) {
+        let common = pair.common();
+        Ok(match (pair.node.get(common), pair.source.get(common)) {
             (None, None) => Parting::Nowhere,
             (None, Some(next)) => Parting::Left(next.fork),
             (Some(own), None) => Parting::Diverged(own.fork),
@@ -83,14 +71,20 @@ impl Pair {
         })
     }
 
+    /// The node's history, up to the timeline that it reports if its upstream led there.
+    fn followed_to(&self, timeline: u32) -> &[Era] {
+        let there = (self.node.len()..self.led.len()).find(|at| self.led[*at].id == timeline);
+        there.map_or(&self.node, |at| &self.led[..=at])
+    }
+
     /// Why PostgreSQL would take one for the other, if so: it compares numbers alone, and a timeline of the node's own has one of the source's.
     pub fn one_number(&self) -> Option<String> {
         let own = self.node.iter().skip(self.common());
-        let twin = |era: &Era| self.source.iter().find(|s| s.id == era.id).cloned();
+        let twin = |era: &Era| self.source.iter().find(|s| s.id == era.id);
         let (own, other) = own.rev().find_map(|era| Some((era, twin(era)?)))?;
         // One node may have begun both.
         let later = |era: &Era, than: &Era| if era.by == than.by && era.no > than.no { " begun later" } else { "" };
-        Some(format!("{own}{} and {other}{} are two histories with one number", later(own, &other), later(&other, own)))
+        Some(format!("{own}{} and {other}{} are two histories with one number", later(own, other), later(other, own)))
     }
 
     fn common(&self) -> usize {
@@ -125,7 +119,7 @@ impl Group {
     /// The timelines that led to this one, and itself.
     fn line(&self, at: usize) -> Vec<usize> {
         let before = |at: &usize| self.timelines.get(*at).and_then(|t| t.off).filter(|off| off < at);
-        let mut line: Vec<usize> = std::iter::successors(Some(at), before).collect();
+        let mut line: Vec<usize> = successors(Some(at), before).collect();
         line.reverse();
         line
     }
@@ -133,20 +127,19 @@ impl Group {
     /// The histories of a node and of the source that it is to follow.
     pub fn pair(&self, node: &NodeName, source: &NodeName) -> Pair {
         let line = |name: &NodeName| self.node(name).map(|n| self.line_of(n)).unwrap_or_default();
-        Pair { node: line(node), source: line(source), led: self.followed_line(node) }
+        let led = self.node(node).and_then(|n| self.followed_line(n)).unwrap_or_default();
+        Pair { node: line(node), source: line(source), led }
     }
 
     /// How far a node may have followed its upstream, its own history first: up to a number that several timelines have, as it may be any of them.
-    fn followed_line(&self, name: &NodeName) -> Vec<Era> {
-        let upstream = self.node(name).and_then(|n| n.upstream.as_ref()).and_then(|up| self.node(up));
-        let Some((node, upstream)) = self.node(name).zip(upstream) else { return Vec::new() };
-        let (own, theirs) = (self.line_of(node), self.line_of(upstream));
-        if own.is_empty() || !theirs.starts_with(&own) {
-            return Vec::new();
-        }
-        let single = |era: &Era| self.timelines.iter().filter(|t| t.id == era.id).count() == 1;
-        let (before, more) = theirs.split_at(own.len());
-        before.iter().chain(more.iter().take_while(|era| single(era))).cloned().collect()
+    fn followed_line(&self, node: &Node) -> Option<Vec<Era>> {
+        let (own, theirs) = (self.line_of(node), self.line_of(self.upstream_of(node)?));
+        let more = theirs.strip_prefix(&own[..]).filter(|_| !own.is_empty())?;
+        Some(own.iter().chain(more.iter().take_while(|era| !self.is_number_shared(era.id))).cloned().collect())
+    }
+
+    fn is_number_shared(&self, timeline: u32) -> bool {
+        self.timelines.iter().filter(|t| t.id == timeline).count() > 1
     }
 
     /// Whether a node's history has parted from that of `from`, so that it can't follow, whatever the numbers say; false if
@@ -155,7 +148,7 @@ impl Group {
         let (Some(own), Some(theirs)) = (node.history, from.history) else { return false };
         let (own, theirs) = (self.line(own), self.line(theirs));
         // A standby's history may be newer than what is known of its upstream; a primary's own is known.
-        let ahead = own.starts_with(&theirs) && from.role() != Some(Role::Primary);
+        let ahead = own.starts_with(&theirs) && !from.is_primary();
         !theirs.starts_with(&own) && !ahead
     }
 
@@ -174,14 +167,13 @@ impl Group {
     /// The node that began this node's timeline, if another timeline has the same number.
     pub fn began_by(&self, node: &Node) -> Option<&NodeName> {
         let own = self.timelines.get(node.history?)?;
-        let namesakes = self.timelines.iter().filter(|t| t.id == own.id).count();
-        (namesakes > 1).then_some(&own.node)
+        self.is_number_shared(own.id).then_some(&own.node)
     }
 
     /// A standby was seen on a timeline: it has followed its upstreams there, if one of them is on it or came by
     /// it. On a number that it had already it stays with its own history, whichever other history has that number.
     pub(in crate::model) fn seen_on(&mut self, name: &NodeName, timeline: u32) {
-        if self.node(name).is_some_and(|n| n.role() == Some(Role::Standby)) {
+        if self.node(name).is_some_and(Node::is_standby) {
             self.came_to(name, timeline);
         }
     }
@@ -193,27 +185,24 @@ impl Group {
         if self.timelines.get(own).is_none_or(|t| t.id >= timeline) {
             return;
         }
-        let mut at = node;
-        for _ in 0..self.nodes.len() {
-            let Some(up) = at.upstream.as_ref().and_then(|u| self.node(u)) else { return };
-            if let Some(found) = up.history.and_then(|history| self.timeline_between(own, timeline, history)) {
-                return self.is_of(name, Some(found));
-            }
-            at = up;
+        // The limit ends a circle of upstreams.
+        let mut upstreams = successors(self.upstream_of(node), |up| self.upstream_of(up)).take(self.nodes.len());
+        if let Some(found) = upstreams.find_map(|up| self.timeline_between(own, timeline, up.history?)) {
+            self.set_history(name, Some(found));
         }
     }
 
     /// Records which history a node's data belongs to.
-    pub(in crate::model) fn is_of(&mut self, name: &NodeName, history: Option<usize>) {
+    pub(in crate::model) fn set_history(&mut self, name: &NodeName, history: Option<usize>) {
         if let Some(node) = self.node_mut(name) {
             node.history = history;
         }
     }
 
     /// Records that a node's data belongs to the same history as another's.
-    pub(in crate::model) fn is_of_one_with(&mut self, name: &NodeName, other: &NodeName) {
+    pub(in crate::model) fn copy_history(&mut self, name: &NodeName, other: &NodeName) {
         let history = self.node(other).and_then(|n| n.history);
-        self.is_of(name, history);
+        self.set_history(name, history);
     }
 
     /// The timeline of this number between `own` and `of`.
@@ -224,25 +213,16 @@ impl Group {
     }
 }
 
-/// How a node came back.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Road {
-    /// It had nothing of its own and simply followed.
-    Straight,
-    /// By pg_rewind.
-    Rewound,
-    /// By a new base backup.
-    Rebuilt,
-}
-
-impl Road {
-    /// "straight", "rewound" or "rebuilt".
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Straight => "straight",
-            Self::Rewound => "rewound",
-            Self::Rebuilt => "rebuilt",
-        }
+worded! {
+    /// How a node came back.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum Road {
+        /// It had nothing of its own and simply followed.
+        Straight = "straight",
+        /// By pg_rewind.
+        Rewound = "rewound",
+        /// By a new base backup.
+        Rebuilt = "rebuilt",
     }
 }
 

@@ -1,18 +1,18 @@
 //! How a failover runs: the primary is watched, the standbys are polled, one is elected.
 //! `detector` and `election` judge; here that becomes effects, timestamps and sentences.
 
-use crate::model::basics::text::{one_or, things};
+use crate::model::basics::text::{joined, one_or};
 use crate::model::commands::act::Act;
 use crate::model::commands::{Command, HandoverCommand, Origin, Power};
 use crate::model::failover::detector::{AutoFailover, Cause, Probe};
-use crate::model::failover::election::{Answer, Choice, Race};
-use crate::model::failover::handover::{Handover, Kind, Question};
-use crate::model::failover::promotion::{get_ready, handover};
+use crate::model::failover::election::{Answer, Choice, Election, too_few_answered};
+use crate::model::failover::handover::{Handover, Kind, PollPurpose};
+use crate::model::failover::promotion::prepare_writer;
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::Effect;
-use crate::model::nodes::sample::{NodeState, Role};
+use crate::model::nodes::sample::NodeState;
 use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{ExactStep, Model, ModelMut, Node, NodeName, Op, OpId};
+use crate::model::{ExactStep, Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
 
 /// An election that waits polls again after this long.
 const ASK_AGAIN_MS: u64 = 250;
@@ -33,18 +33,17 @@ pub fn set_detector(model: &mut ModelMut, auto: Option<AutoFailover>) -> Effect 
 
 /// Takes in a probe, and begins a failover if the primary is gone.
 pub fn probed(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Effect> {
-    if model.detector.fills(node, probe) {
+    if model.group.detector.probed(model.shared.now, node, probe, model.group.primary.as_ref()) {
         let text = format!(
             "{node} is full (too many clients). It counts as alive; the failure detector tries again and again to get in"
         );
         model.say(Who::Lab, Tone::Warn, text);
     }
-    model.group.detector.probed(model.shared.now, node, probe, model.group.primary.as_ref());
-    watch(model)
+    watch_primary(model)
 }
 
 /// Asks the detector, and begins a failover when the primary is gone.
-pub fn watch(model: &mut ModelMut) -> Vec<Effect> {
+pub fn watch_primary(model: &mut ModelMut) -> Vec<Effect> {
     let Some(primary) = model.primary.clone().filter(|_| model.detector.auto.is_some()) else { return Vec::new() };
     let now = model.shared.now;
     let busy = model.view().is_unsettled();
@@ -53,55 +52,55 @@ pub fn watch(model: &mut ModelMut) -> Vec<Effect> {
     }
     let witnesses = model.witnesses(&primary);
     let Some(cause) = model.detector.judge(now, &primary, &witnesses) else { return Vec::new() };
-    let failed = |h: &Handover| {
-        h.failed.is_some()
-            && !h.called_off
-            && h.kind != Kind::Failover(Cause::Ordered)
-            && now.ms_since(h.detected.unwrap_or(h.began)) < TRY_AGAIN_MS
-    };
-    if busy || model.handovers.last().is_some_and(failed) || !model.nodes.iter().any(is_standby) {
+    let failed = |h: &Handover| h.failed.is_some() && !h.called_off && h.kind != Kind::Failover(Cause::Ordered);
+    let too_soon = |h: &Handover| failed(h) && now.ms_since(h.noticed()) < TRY_AGAIN_MS;
+    if busy || model.handovers.last().is_some_and(too_soon) || !model.nodes.iter().any(Node::is_standby) {
         return Vec::new();
     }
-    let exact = model.fault_behind(cause);
-    let began = exact.or_else(|| model.detector.last_good(&primary)).unwrap_or(now);
     let allow_loss = model.detector.auto.as_ref().is_some_and(|a| a.allow_loss);
     let then = if cause == Cause::CutOff { "a failover begins" } else { "it is taken for dead" };
     model.say(Who::Lab, Tone::Bad, format!("{primary} {}: {then}", cause.words()));
     let id = model.book(Some(HandoverCommand::Failover { allow_loss }.into()), Origin::Lab);
-    let mut handover = Handover::new(id, Kind::Failover(cause), Some(primary), began, exact.is_some());
-    (handover.detected, handover.question) = (Some(now), question(model.view(), 0));
-    model.handovers.push(handover);
+    begin_failover(model, id, cause, model.detector.last_good(&primary));
     vec![Effect::Run(id, poll_act(model.view(), 0))]
-}
-
-fn is_standby(node: &Node) -> bool {
-    node.role() == Some(Role::Standby)
 }
 
 /// A user's `failover` or `switchover` begins.
 pub fn by_order(model: &mut ModelMut, id: OpId, kind: Kind) {
-    let old = model.primary.clone();
-    let mut handover = Handover::new(id, kind, old, model.shared.now, true);
-    if kind != Kind::Switchover {
-        let fault = model.fault_behind(Cause::Ordered);
-        let seen = model.primary_node().and_then(|n| n.seen);
-        (handover.began, handover.exact) = (fault.or(seen).unwrap_or(model.shared.now), fault.is_some());
-        (handover.detected, handover.question) = (Some(model.shared.now), question(model.view(), 0));
+    if let Kind::Failover(cause) = kind {
+        return begin_failover(model, id, cause, model.primary_node().and_then(|n| n.seen));
     }
-    model.handovers.push(handover);
+    let (old, began) = (model.primary.clone(), model.shared.now);
+    model.handovers.push(Handover { op: id, kind, old, began, exact: true, ..Handover::default() });
+}
+
+/// Records a failover. It begins with its fault if the lab made that; else with `last_well`, when the primary last answered.
+fn begin_failover(model: &mut ModelMut, id: OpId, cause: Cause, last_well: Option<Stamp>) {
+    let (now, fault) = (model.shared.now, model.fault_behind(cause));
+    let failover = Handover {
+        op: id,
+        kind: Kind::Failover(cause),
+        old: model.primary.clone(),
+        began: fault.or(last_well).unwrap_or(now),
+        exact: fault.is_some(),
+        detected: Some(now),
+        purpose: purpose(model.view(), 0),
+        ..Handover::default()
+    };
+    model.handovers.push(failover);
 }
 
 /// The act that polls the standbys. A primary that has ended is fenced before the first poll, if wanted, so that it
 /// stays down. One that may still run isn't fenced for an election that may come to nothing (see `fence_and_poll`).
 pub fn poll_act(model: Model, after_ms: u64) -> Act {
     let fence = after_ms == 0 && wants_fencing(model) && has_ended(model, after_ms);
-    let counts = question(model, after_ms) == Question::Counts;
+    let counts = purpose(model, after_ms) == PollPurpose::Counts;
     Act::PollStandbys { standbys: candidates(model), fence: model.primary.clone().filter(|_| fence), after_ms, counts }
 }
 
 /// What a poll that begins now is for.
-fn question(model: Model, after_ms: u64) -> Question {
-    if wants_fencing(model) && !has_ended(model, after_ms) { Question::Counts } else { Question::Decides }
+fn purpose(model: Model, after_ms: u64) -> PollPurpose {
+    if wants_fencing(model) && !has_ended(model, after_ms) { PollPurpose::Counts } else { PollPurpose::Decides }
 }
 
 fn wants_fencing(model: Model) -> bool {
@@ -112,14 +111,14 @@ fn wants_fencing(model: Model) -> bool {
 /// is just being killed by order may be fenced with the first poll, which takes nothing away.
 fn has_ended(model: Model, after_ms: u64) -> bool {
     let killed = |p: &Node| model.begun().any(|c| *c == Power::Kill.of(p.name.clone()));
-    let ended = |p: &Node| matches!(p.state, NodeState::Exited(_)) || (after_ms == 0 && killed(p));
+    let ended = |p: &Node| p.is_down() || (after_ms == 0 && killed(p));
     model.primary_node().is_some_and(ended)
 }
 
 fn poll_again(model: &mut ModelMut, id: OpId) -> Vec<Effect> {
-    let question = question(model.view(), ASK_AGAIN_MS);
-    if let Some(h) = handover(model, id) {
-        h.question = question;
+    let purpose = purpose(model.view(), ASK_AGAIN_MS);
+    if let Some(h) = model.handover_mut(id) {
+        h.purpose = purpose;
     }
     vec![Effect::Run(id, poll_act(model.view(), ASK_AGAIN_MS))]
 }
@@ -127,50 +126,34 @@ fn poll_again(model: &mut ModelMut, id: OpId) -> Vec<Effect> {
 /// Enough standbys have answered: fences the old primary, and polls once more, since it
 /// may have written on. What it has sent by then still arrives, and nothing more can come.
 fn fence_and_poll(model: &mut ModelMut, id: OpId) -> Vec<Effect> {
-    if let Some(h) = handover(model, id) {
-        h.question = Question::Fences;
+    if let Some(h) = model.handover_mut(id) {
+        h.purpose = PollPurpose::Fences;
         h.waits_for.clear();
     }
-    let act = Act::PollStandbys {
-        standbys: candidates(model.view()),
-        fence: model.primary.clone(),
-        after_ms: 0,
-        counts: false,
-    };
-    vec![Effect::Run(id, act)]
-}
-
-/// Precedes the reason why an election fails or waits, if the old primary is fenced already.
-fn fencing_note(model: Model, asked: Question) -> String {
-    let fenced = model.primary.as_ref().filter(|_| asked == Question::Fences);
-    fenced.map_or_else(String::new, |old| format!("{old} is fenced, and "))
-}
-
-/// The handover whose election waits, also while its operation's result is being processed (unlike `Model::waiting_election`).
-fn waiting(model: Model<'_>) -> Option<&Handover> {
-    model.group.handovers.last().filter(|h| !h.waits_for.is_empty())
+    let (standbys, fence) = (candidates(model.view()), model.primary.clone());
+    vec![Effect::Run(id, Act::PollStandbys { standbys, fence, after_ms: 0, counts: false })]
 }
 
 /// Whether the primary was started or thawed while the election waited.
 fn is_revived(model: Model, waiting: &Handover) -> bool {
-    let since = waiting.detected.unwrap_or(waiting.began);
-    model.primary_node().is_some_and(|p| p.state == NodeState::Running && p.state_since > since)
+    model.primary_node().is_some_and(|p| p.runs() && p.state_since > waiting.noticed())
 }
 
-/// Whether the primary was revived and may still be coming up: then it isn't fenced, and no other node promoted.
-fn may_be_starting(model: Model, waiting: &Handover) -> bool {
+/// Whether the primary was revived while the election waited, and may still be coming up: then it isn't fenced, and no other node promoted.
+fn may_be_starting(model: Model) -> bool {
+    // `Model::waiting_election` misses the election while the result of its operation is being processed.
+    let waiting = model.handovers.last().filter(|h| !h.waits_for.is_empty());
     let in_time = |p: &Node| model.shared.now.ms_since(p.state_since) < COMES_UP_MS;
-    is_revived(model, waiting) && model.primary_node().is_some_and(in_time)
+    waiting.is_some_and(|h| is_revived(model, h)) && model.primary_node().is_some_and(in_time)
 }
 
 /// Whether the old primary answers as a primary again, and the reason for the failover is over.
 fn is_back(model: Model, waiting: &Handover) -> bool {
-    let since = waiting.detected.unwrap_or(waiting.began);
-    let Some(primary) = model.primary_node().filter(|p| p.answers() && p.is_primary_now()) else { return false };
+    let Some(primary) = model.primary_node().filter(|p| p.takes_writes()) else { return false };
     let over = if waiting.kind == Kind::Failover(Cause::CutOff) {
         model.followers_of(&primary.name).any(|n| model.detector.is_fed(&n.name))
     } else {
-        model.detector.last_good(&primary.name) > Some(since)
+        model.detector.last_good(&primary.name) > Some(waiting.noticed())
     };
     over || is_revived(model, waiting)
 }
@@ -180,7 +163,7 @@ pub fn called_off(model: &mut ModelMut, id: OpId) -> Option<String> {
     let why = format!("{}: no failover", why_needless(model.view(), id)?);
     // What the detector has seen led to this failover, and must not lead to the next.
     model.group.detector.begin_anew(model.shared.now);
-    handover(model, id)?.called_off = true;
+    model.handover_mut(id)?.called_off = true;
     model.say(Who::Lab, Tone::Good, why.clone());
     Some(why)
 }
@@ -197,14 +180,8 @@ fn why_needless(model: Model, id: OpId) -> Option<String> {
 
 /// The standbys of this cluster whose history hasn't parted from the primary's.
 fn candidates(model: Model) -> Vec<NodeName> {
-    let ours = |n: &&Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
-    model
-        .nodes
-        .iter()
-        .filter(|n| is_standby(n) && !model.has_diverged(n))
-        .filter(ours)
-        .map(|n| n.name.clone())
-        .collect()
+    let ours = |n: &Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
+    model.nodes.iter().filter(|n| n.is_standby() && !model.has_diverged(n) && ours(n)).map(|n| n.name.clone()).collect()
 }
 
 /// The standbys have answered: one is elected, the old primary is fenced first, or more answers are needed. An error ends the operation.
@@ -216,12 +193,14 @@ pub fn polled(
     steps: Vec<ExactStep>,
 ) -> Result<Vec<Effect>, String> {
     let by_itself = op.origin == Origin::Lab;
-    let asked = handover(model, id).map(|h| h.question).unwrap_or_default();
-    // The old primary was killed before this poll. The engine may be slow to say so, or never do.
-    if let Some(old) = model.primary.clone().filter(|_| asked == Question::Fences) {
+    let asked = model.handover_mut(id).map(|h| h.purpose).unwrap_or_default();
+    // Precedes the reason why the election fails or waits.
+    let mut cost = String::new();
+    if let Some(old) = model.primary.clone().filter(|_| asked == PollPurpose::Fences) {
+        // The old primary was killed before this poll. The engine may be slow to say so, or never do.
         model.set_state(&old, NodeState::Exited(Some(137)));
+        cost = format!("{old} is fenced, and ");
     }
-    let cost = fencing_note(model.view(), asked);
     if by_itself && model.detector.auto.is_none() {
         return Err(format!("{cost}automatic failover was switched off"));
     }
@@ -229,72 +208,69 @@ pub fn polled(
     let allow_loss = op.command == Some(failover_allow_loss())
         || (by_itself && model.detector.auto.as_ref().is_some_and(|a| a.allow_loss));
     // Promoting by hand is allowed while an election waits: then no second node is promoted.
-    if model.view().is_promoting() || waiting(model.view()).is_some_and(|h| may_be_starting(model.view(), h)) {
+    if model.view().is_promoting() || may_be_starting(model.view()) {
         return Ok(poll_again(model, id));
     }
     for answer in answers {
         model.seen_on(&answer.node, answer.timeline);
     }
-    let (rule, effective, standbys) = (model.rule(), model.rule_at_work(), candidates(model.view()));
-    let race = Race { rule: effective.as_ref(), standbys: &standbys, answers };
-    match race.elect(allow_loss) {
+    let (rule, standbys) = (model.election_rule(), candidates(model.view()));
+    let election = Election { rule: rule.as_ref(), standbys: &standbys, answers };
+    match election.elect(allow_loss) {
         Choice::Nobody => Err(format!("{cost}there is no standby left")),
         Choice::Wait { have, need, whom } if by_itself => {
             let way_out = if answers.is_empty() { "" } else { " (`failover allow-loss` goes on without them)" };
             report_wait(model, id, &format!("{cost}{}", too_few_answered(have, need)), whom, way_out);
             Ok(poll_again(model, id))
         }
-        Choice::Wait { have, need, whom } => Err(format!(
-            "{cost}{}. {} missing. `failover allow-loss` goes on without",
-            too_few_answered(have, need),
-            listed(&whom)
+        Choice::Wait { have, need, whom } => {
+            let (so_far, are) = (too_few_answered(have, need), one_or(whom.len() as u64, "is", "are"));
+            Err(format!("{cost}{so_far}. {} {are} missing. `failover allow-loss` goes on without", whom.join(" and ")))
+        }
+        Choice::Elected { node, .. } if let Some(why) = model.stopped_by(&node) => Err(format!(
+            "{cost}{node} has most of the log, and PostgreSQL doesn't promote it: it has stopped replaying ({why}). `raise {node}`, \
+             then `failover`"
         )),
-        Choice::Elected { node, .. } if model.stopped_by(&node).is_some() => Err(format!(
-            "{cost}{node} has most of the log, and PostgreSQL doesn't promote it: it has stopped replaying ({}). `raise {node}`, \
-             then `failover`",
-            model.stopped_by(&node).unwrap_or_default()
-        )),
-        Choice::Elected { .. } if asked == Question::Counts && wants_fencing(model.view()) => {
+        Choice::Elected { .. } if asked == PollPurpose::Counts && wants_fencing(model.view()) => {
             Ok(fence_and_poll(model, id))
         }
         Choice::Elected { node, doubt } => {
-            let mut text = elected(answers, &node, doubt.as_deref());
-            if let Some(other) = model.primary_node().and_then(|old| model.view().impostors(old).into_iter().next()) {
-                text += &format!(
-                    "; a connection called {} counted too, and {node} may lack what it alone confirmed",
-                    other.name
-                );
-            }
             let tone = if doubt.is_some() { Tone::Warn } else { Tone::Plain };
-            model.note(Who::Lab, tone, text, steps);
-            let now = model.shared.now;
-            if let Some(h) = handover(model, id) {
-                (h.elected, h.new, h.doubt) = (Some(now), Some(node.clone()), doubt);
-                h.waits_for.clear();
-            }
-            let mut effects = get_ready(model.view(), &node);
-            effects.push(Effect::Run(id, take_over(model.view(), rule.as_ref(), node)));
-            Ok(effects)
+            model.note(Who::Lab, tone, elected_in_words(model.view(), answers, &node, doubt.as_deref()), steps);
+            Ok(take_over(model, id, node, doubt))
         }
     }
 }
 
+/// Records the result of the election, and has the elected standby promoted.
+fn take_over(model: &mut ModelMut, id: OpId, node: NodeName, doubt: Option<String>) -> Vec<Effect> {
+    if let Some(h) = model.group.handover_mut(id) {
+        (h.elected, h.new, h.doubt) = (Some(model.shared.now), Some(node.clone()), doubt);
+        h.waits_for.clear();
+    }
+    let mut effects = prepare_writer(model.view(), &node);
+    let others = |n: &&Node| n.name != node && n.runs() && !model.has_diverged(n);
+    let followers = model.primary.iter().flat_map(|p| model.followers_of(p)).filter(others).map(|n| n.name.clone());
+    let act = Act::TakeOver { followers: followers.collect(), rule: rule_for_next(model.view(), &node), node };
+    effects.push(Effect::Run(id, act));
+    effects
+}
+
 /// The rule for the next primary: without its own name. None if it has that already, or if the rule isn't known.
-fn rule_for_next(model: Model, rule: Option<&SyncRule>, node: &NodeName) -> Option<SyncRule> {
-    let rule = rule?.without(node.as_str());
-    let has = model.node(node).and_then(|n| n.sample.as_ref()).map(|s| s.settings.synchronous_standby_names.as_str());
-    (has != Some(rule.setting().as_str())).then_some(rule)
+fn rule_for_next(model: Model, node: &NodeName) -> Option<SyncRule> {
+    let rule = model.rule()?.without(node.as_str());
+    (model.node(node).and_then(Node::rule_text) != Some(&rule.setting())).then_some(rule)
 }
 
 /// The act that carries out a switchover.
 pub fn switchover(model: Model, old: NodeName, node: NodeName) -> Act {
     let followers = model.followers_of(&old).map(|n| n.name.clone()).filter(|n| *n != node).collect();
-    let rule = rule_for_next(model, model.rule().as_ref(), &node);
+    let rule = rule_for_next(model, &node);
     Act::Switchover { old, node, rule, followers }
 }
 
 /// `failover allow-loss` while an election waits: from the next poll on, any answer is enough.
-pub fn makes_do(model: &mut ModelMut, origin: Origin) -> Option<OpId> {
+pub fn allow_loss_in_election(model: &mut ModelMut, origin: Origin) -> Option<OpId> {
     let id = model.view().waiting_election()?.op;
     let (op, command) = (model.shared.ops.get_mut(&id)?, failover_allow_loss());
     op.command = Some(command.clone());
@@ -303,7 +279,7 @@ pub fn makes_do(model: &mut ModelMut, origin: Origin) -> Option<OpId> {
 }
 
 fn report_wait(model: &mut ModelMut, id: OpId, so_far: &str, whom: Vec<String>, way_out: &str) {
-    let waited_for = handover(model, id).map(|h| std::mem::replace(&mut h.waits_for, whom.clone()));
+    let waited_for = model.handover_mut(id).map(|h| std::mem::replace(&mut h.waits_for, whom.clone()));
     if waited_for.as_ref() != Some(&whom) {
         let whom = whom.join(", ");
         let text =
@@ -312,26 +288,16 @@ fn report_wait(model: &mut ModelMut, id: OpId, so_far: &str, whom: Vec<String>, 
     }
 }
 
-fn too_few_answered(have: usize, need: usize) -> String {
-    format!("only {have} of the {need} required {} answered", things(need as u64, "standby"))
-}
-
-/// "s2 is", "s1 and s2 are".
-fn listed(whom: &[String]) -> String {
-    format!("{} {}", whom.join(" and "), one_or(whom.len() as u64, "is", "are"))
-}
-
-fn elected(answers: &[Answer], node: &NodeName, doubt: Option<&str>) -> String {
-    let places: Vec<String> = answers.iter().map(|a| format!("{} at {}", a.node, a.wal)).collect();
-    let but = doubt.map_or(String::new(), |why| format!("; acknowledged writes may be lost: {why}"));
-    format!("{node} is elected ({}){but}", places.join(", "))
-}
-
-fn take_over(model: Model, rule: Option<&SyncRule>, node: NodeName) -> Act {
-    let primary = model.primary.clone();
-    let others = |n: &&Node| n.name != node && n.state == NodeState::Running && !model.has_diverged(n);
-    let followers = primary.iter().flat_map(|p| model.followers_of(p)).filter(others).map(|n| n.name.clone());
-    Act::TakeOver { followers: followers.collect(), rule: rule_for_next(model, rule, &node), node }
+fn elected_in_words(model: Model, answers: &[Answer], node: &NodeName, doubt: Option<&str>) -> String {
+    let positions = joined(answers.iter().map(|a| format!("{} at {}", a.node, a.wal)), ", ");
+    let mut text = format!("{node} is elected ({positions})");
+    if let Some(why) = doubt {
+        text += &format!("; acknowledged writes may be lost: {why}");
+    }
+    if let Some(other) = model.primary_node().and_then(|old| Some(&model.impostors(old).first()?.name)) {
+        text += &format!("; a connection called {other} counted too, and {node} may lack what it alone confirmed");
+    }
+    text
 }
 
 fn failover_allow_loss() -> Command {

@@ -1,41 +1,44 @@
 //! A node becomes the primary: a timeline begins, and the writer and the heartbeat move there. `poll_standbys` has it elected.
 
 use crate::model::failover::handover::{Handover, Timeline};
+use crate::model::failover::late_standbys;
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::{Effect, Reached, Taken, WriterPlan};
 use crate::model::nodes::sample::Role;
-use crate::model::{Lsn, Model, ModelMut, NodeName, OpId};
+use crate::model::{Group, Lsn, Model, ModelMut, NodeName, OpId};
 
 /// Why an election doesn't cover durability promises of an earlier rule (see `durability_promise`).
 const RULE_CHANGED: &str = "the rule had just changed";
 
-pub(in crate::model) fn handover<'a>(model: &'a mut ModelMut, id: OpId) -> Option<&'a mut Handover> {
-    model.handovers.iter_mut().rev().find(|h| h.op == id)
+impl Group {
+    /// The handover that this operation does.
+    pub(super) fn handover_mut(&mut self, id: OpId) -> Option<&mut Handover> {
+        self.handovers.iter_mut().rev().find(|h| h.op == id)
+    }
 }
 
 /// The writer logs in to the next primary, and holds back until that accepts writes: a login takes longer than promoting a small server.
-pub(in crate::model) fn get_ready(model: Model, next: &NodeName) -> Vec<Effect> {
+pub(in crate::model) fn prepare_writer(model: Model, next: &NodeName) -> Vec<Effect> {
     let plan = WriterPlan { target: Some(next.clone()), paused: true, ..model.writer.plan.clone() };
     if model.writer.follows { vec![Effect::Writer(plan)] } else { Vec::new() }
 }
 
 /// Records how far a handover has come, and starts what follows.
 pub fn reached(model: &mut ModelMut, id: OpId, reached: Reached) -> Vec<Effect> {
-    let now = model.shared.now;
-    let Some(h) = handover(model, id) else { return Vec::new() };
+    let Some(h) = model.group.handover_mut(id) else { return Vec::new() };
     match reached {
-        Reached::Stopped => h.detected = Some(now),
+        Reached::Stopped => h.detected = Some(model.shared.now),
         Reached::Chosen(node) => {
-            h.elected = Some(now);
+            h.elected = Some(model.shared.now);
             if let Some(old) = h.old.clone() {
-                model.is_of_one_with(&node, &old);
+                model.copy_history(&node, &old);
             }
-            return get_ready(model.view(), &node);
+            return prepare_writer(model.view(), &node);
         }
-        Reached::Followed => h.repointed = Some(now),
+        Reached::Followed => h.repointed = Some(model.shared.now),
         Reached::Counted(_) | Reached::Compared(_) => {}
         Reached::Open(node) => {
-            (h.promoted, h.new) = (Some(now), Some(node.clone()));
+            (h.promoted, h.new) = (Some(model.shared.now), Some(node.clone()));
             let doubt = h.doubt.clone();
             return become_primary(model, &node, doubt);
         }
@@ -71,8 +74,7 @@ pub fn become_primary(model: &mut ModelMut, name: &NodeName, doubt: Option<Strin
             sample.waiting.clear();
         }
     }
-    let now = model.shared.now;
-    model.detector.begin_anew(now);
+    model.group.detector.begin_anew(model.shared.now);
     let mut effects = Vec::new();
     if model.writer.follows {
         model.writer.plan.target = Some(name.clone());
@@ -80,7 +82,7 @@ pub fn become_primary(model: &mut ModelMut, name: &NodeName, doubt: Option<Strin
     }
     model.leave_waiting_behind(served.as_ref());
     if model.heartbeat {
-        model.heart_since = now;
+        model.heart_since = model.shared.now;
         effects.push(Effect::Heartbeat(Some(name.clone())));
     }
     effects
@@ -88,9 +90,9 @@ pub fn become_primary(model: &mut ModelMut, name: &NodeName, doubt: Option<Strin
 
 /// A node began a timeline while it was on the one before, whether a sample had shown it there or not. Two standbys promoted
 /// off one timeline use the same number, and one node may begin several of one number, if it was brought back in between.
-pub fn begins(model: &mut ModelMut, name: &NodeName, timeline: u32, before: Option<u32>, fork: Option<Lsn>) {
-    let on = |model: Model| model.node(name).and_then(|n| n.history);
-    let known = on(model.view()).and_then(|at| model.timelines.get_mut(at));
+pub fn begin_timeline(model: &mut ModelMut, name: &NodeName, timeline: u32, before: Option<u32>, fork: Option<Lsn>) {
+    let history = |model: Model| model.node(name).and_then(|n| n.history);
+    let known = history(model.view()).and_then(|at| model.timelines.get_mut(at));
     if let Some(known) = known.filter(|t| t.id == timeline && t.node == *name) {
         known.fork = known.fork.or(fork);
         return;
@@ -99,19 +101,18 @@ pub fn begins(model: &mut ModelMut, name: &NodeName, timeline: u32, before: Opti
     if model.node(name).is_some_and(|n| !n.forked_told) {
         model.came_to(name, timeline.saturating_sub(1));
     }
-    let (at, off) = (model.shared.now, on(model.view()));
+    let (at, off) = (model.shared.now, history(model.view()));
     let of_off = off.and_then(|at| model.timelines.get(at)).map(|t| t.id);
     let older = || model.timelines.iter().map(|t| t.id).filter(|id| *id < timeline).max();
     let parent = of_off.or(before).filter(|id| *id < timeline).or_else(older);
     model.timelines.push(Timeline { id: timeline, parent, fork, node: name.clone(), at, off });
-    let history = model.timelines.len() - 1;
-    model.is_of(name, Some(history));
+    model.group.set_history(name, Some(model.group.timelines.len() - 1));
 }
 
 /// Records the timeline and the rule of a new primary.
-pub fn settle_in(model: &mut ModelMut, name: &NodeName, timeline: u32, fork: Option<Lsn>, names: &str) {
+pub fn record_promotion(model: &mut ModelMut, name: &NodeName, timeline: u32, fork: Option<Lsn>, names: &str) {
     let before = model.node(name).and_then(|n| n.sample.as_ref()).map(|s| s.timeline);
-    begins(model, name, timeline, before, fork);
+    begin_timeline(model, name, timeline, before, fork);
     if let Some(sample) = model.node_mut(name).and_then(|n| n.sample.as_mut()) {
         sample.timeline = timeline;
         names.clone_into(&mut sample.settings.synchronous_standby_names);
@@ -120,36 +121,31 @@ pub fn settle_in(model: &mut ModelMut, name: &NodeName, timeline: u32, fork: Opt
 
 /// A failover or switchover has succeeded.
 pub fn handed_over(model: &mut ModelMut, id: OpId, taken: &Taken) {
-    let now = model.shared.now;
-    let Some(h) = handover(model, id) else { return };
+    let Some(h) = model.group.handover_mut(id) else { return };
     h.alone = taken.followed.is_empty() && taken.missed.is_empty();
-    h.repointed = h.repointed.or(Some(now)).filter(|_| !h.alone);
-    let (old, new) = (h.old.clone(), h.new.clone());
-    let Some(new) = new else { return };
-    settle_in(model, &new, taken.timeline, taken.fork, &taken.names);
+    h.repointed = h.repointed.or(Some(model.shared.now)).filter(|_| !h.alone);
+    let (old, Some(new)) = (h.old.clone(), h.new.clone()) else { return };
+    record_promotion(model, &new, taken.timeline, taken.fork, &taken.names);
     let history = model.node(&new).and_then(|n| n.history);
-    for node in &mut model.nodes {
-        if taken.followed.contains(&node.name) {
-            node.upstream = Some(new.clone());
-            node.forked_told = false;
-            node.history = history;
-            if let Some(sample) = &mut node.sample {
-                sample.role = Role::Standby;
-            }
+    for node in model.nodes.iter_mut().filter(|node| taken.followed.contains(&node.name)) {
+        node.upstream = Some(new.clone());
+        node.forked_told = false;
+        node.history = history;
+        if let Some(sample) = &mut node.sample {
+            sample.role = Role::Standby;
         }
     }
     if let Some(old) = old {
-        crate::model::failover::late_standbys::left_behind(model, &old, &new, &taken.missed);
+        late_standbys::note_missed(model, &old, &new, &taken.missed);
     }
     report_figures(model);
 }
 
 /// The writer's first write was acknowledged on this node.
 pub fn first_ack(model: &mut ModelMut, node: &NodeName) {
-    let now = model.shared.now;
     let wanted = |h: &&mut Handover| h.new.as_ref() == Some(node) && h.promoted.is_some() && h.acked.is_none();
-    if let Some(h) = model.handovers.last_mut().filter(wanted) {
-        h.acked = Some(now);
+    if let Some(h) = model.group.handovers.last_mut().filter(wanted) {
+        h.acked = Some(model.shared.now);
         // Whether other standbys follow is known only at the end of the handover.
         if model.view().handover().is_none() {
             report_figures(model);
@@ -158,16 +154,16 @@ pub fn first_ack(model: &mut ModelMut, node: &NodeName) {
 }
 
 fn report_figures(model: &mut ModelMut) {
-    let Some(h) = model.handovers.last_mut().filter(|h| !h.told && h.failed.is_none()) else { return };
+    let Some(h) = model.handovers.last_mut().filter(|h| !h.reported && h.failed.is_none()) else { return };
     if let Some(sentence) = h.sentence() {
-        h.told = true;
+        h.reported = true;
         model.say(Who::Lab, Tone::Good, sentence);
     }
 }
 
 /// A handover has failed: the writer goes back to where it was.
-pub fn broke_off(model: &mut ModelMut, id: OpId, why: &str) -> Vec<Effect> {
-    let Some(h) = handover(model, id) else { return Vec::new() };
+pub fn handover_failed(model: &mut ModelMut, id: OpId, why: &str) -> Vec<Effect> {
+    let Some(h) = model.handover_mut(id) else { return Vec::new() };
     h.failed = Some(why.to_owned());
     h.waits_for.clear();
     vec![Effect::Writer(model.writer.plan.clone())]

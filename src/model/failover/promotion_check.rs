@@ -1,6 +1,6 @@
 //! Which servers are ahead of a standby that is to be promoted, as far as that is sure: what it lacks is lost, or stays with another primary.
 
-use crate::model::nodes::sample::{NodeState, Role};
+use crate::model::basics::text::joined;
 use crate::model::{Group, Lsn, Node, NodeName, Stamp};
 
 impl Group {
@@ -9,8 +9,8 @@ impl Group {
     /// sample began proves that: if the other server's last sample is later, the one before it counts.
     pub fn ahead_of(&self, name: &NodeName) -> Vec<(NodeName, u64)> {
         let Some(own) = self.node(name) else { return Vec::new() };
-        let Some((at, seen)) = place(own).zip(own.look_began()) else { return Vec::new() };
-        let others = self.nodes.iter().filter(|n| n.name != *name && has_its_log(n) && self.comparable(n, own));
+        let Some((at, seen)) = position(own).zip(own.look_began()) else { return Vec::new() };
+        let others = self.nodes.iter().filter(|n| n.name != *name && wal_counts(n) && self.comparable(n, own));
         let ahead = others.filter_map(|n| Some((n, position_at(n, seen)?))).filter(|(_, there)| *there > at);
         let ahead = ahead.map(|(n, there)| (n.name.clone(), there.1.bytes_ahead_of(at.1)));
         // On a later timeline but no further: its history has parted from this one's.
@@ -19,46 +19,38 @@ impl Group {
 
     /// The same in sentences, with what it means for a promotion.
     pub fn ahead_in_words(&self, chosen: &NodeName, amount: impl Fn(u64) -> String) -> Option<String> {
-        let primary = |n: &NodeName| self.node(n).is_some_and(|n| n.role() == Some(Role::Primary));
+        let primary = |n: &NodeName| self.node(n).is_some_and(Node::is_primary);
         let (primaries, standbys): (Vec<_>, Vec<_>) = self.ahead_of(chosen).into_iter().partition(|(n, _)| primary(n));
         let more = |(n, bytes): &(NodeName, u64)| format!("{n} has {} more WAL than {chosen}.", amount(*bytes));
-        let sentences: Vec<String> = standbys.iter().map(more).collect();
-        let names: Vec<&str> = standbys.iter().map(|(n, _)| n.as_str()).collect();
-        let lost = (!sentences.is_empty()).then(|| {
-            format!(
-                "{} If {chosen} is promoted, {chosen} lacks these changes, and {} can't follow {chosen} until a rewind throws them away.",
-                sentences.join(" "),
-                names.join(" and ")
-            )
-        });
-        let apart = primaries.iter().map(|(p, bytes)| {
-            let frozen = self.node(p).is_some_and(|n| n.state == NodeState::Frozen);
-            format!(
-                "{p} is a primary that {}, and ahead of {chosen} by {}. {chosen} will lack that, and {p} stays a second primary until it \
+        let mut sentences: Vec<String> = standbys.iter().map(more).collect();
+        if !standbys.is_empty() {
+            let names = joined(standbys.iter().map(|(n, _)| n), " and ");
+            sentences.push(format!(
+                "If {chosen} is promoted, {chosen} lacks these changes, and {names} can't follow {chosen} until a rewind throws them away."
+            ));
+        }
+        for (p, bytes) in primaries {
+            let state = if self.node(&p).is_some_and(Node::is_frozen) { "is frozen" } else { "runs" };
+            sentences.push(format!(
+                "{p} is a primary that {state}, and ahead of {chosen} by {}. {chosen} will lack that, and {p} stays a second primary until it \
                  is fenced.",
-                if frozen { "is frozen" } else { "runs" },
-                amount(*bytes)
-            )
-        });
-        let sentences: Vec<String> = lost.into_iter().chain(apart).collect();
+                amount(bytes)
+            ));
+        }
         (!sentences.is_empty()).then(|| sentences.join(" "))
     }
 }
 
-fn place(node: &Node) -> Option<(u32, Lsn)> {
+fn position(node: &Node) -> Option<(u32, Lsn)> {
     node.sample.as_ref().map(|s| (s.timeline, s.wal))
 }
 
 fn position_at(node: &Node, seen: Stamp) -> Option<(u32, Lsn)> {
-    match node.seen {
-        Some(at) if at > seen => {
-            node.before.filter(|before| before.0 <= seen).map(|(_, timeline, wal)| (timeline, wal))
-        }
-        _ => place(node),
-    }
+    let before = node.before.filter(|(at, ..)| *at <= seen).map(|(_, timeline, wal)| (timeline, wal));
+    if node.seen > Some(seen) { before } else { position(node) }
 }
 
 /// Whether its WAL counts: a primary that is gone is what a promotion is for.
-fn has_its_log(node: &Node) -> bool {
-    node.role() == Some(Role::Standby) || matches!(node.state, NodeState::Running | NodeState::Frozen)
+fn wal_counts(node: &Node) -> bool {
+    node.is_standby() || node.runs() || node.is_frozen()
 }

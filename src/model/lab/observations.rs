@@ -56,7 +56,7 @@ pub fn observed(model: &mut ModelMut, observation: Observation) -> Vec<Effect> {
             tell_fork(model, &name, &lines);
             tell_crash(model, &name, &lines);
             tell_shortfall(model, &name, &lines);
-            crate::model::nodes::disk::tell_full(model, &name, &lines);
+            crate::model::nodes::disk::report_full_disk(model, &name, &lines);
             let at = model.shared.now;
             if let Some(node) = model.node_mut(&name) {
                 node.logs.extend(lines.into_iter().map(|line| Logged { at, line }));
@@ -111,7 +111,7 @@ fn tell_shortfall(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     let mut before = node.logs.back().map(|l| l.line.severity.clone());
     let mut logged_shortfalls = Vec::new();
     for line in lines {
-        if let Some(low) = Shortfall::told(&line.text) {
+        if let Some(low) = Shortfall::from_log(&line.text) {
             logged_shortfalls.push((low, before.as_deref() == Some("FATAL")));
         }
         before = Some(line.severity.clone());
@@ -223,7 +223,7 @@ fn sampled(model: &mut ModelMut, name: &NodeName, sample: Sample) {
     }
     // A promotion always begins a new timeline.
     if after.0 == Role::Primary && before.is_some_and(|b| b.1 < after.1) && is_ours(model.view(), name) {
-        promotion::begins(model, name, after.1, before.map(|b| b.1), None);
+        promotion::begin_timeline(model, name, after.1, before.map(|b| b.1), None);
     }
     model.seen_on(name, after.1);
     tell_parted(model, name);
@@ -317,7 +317,7 @@ fn tell_waiting(model: &mut ModelMut) {
     let waiting = model.view().waits().iter().filter(|w| w.listed).count();
     // Without a rule PostgreSQL is just releasing them.
     let ruled = model.serving_rule_text().is_some_and(|text| !text.trim().is_empty());
-    let own = model.view().comes_to_itself() || model.view().is_trying_rules();
+    let own = model.view().just_stood_still() || model.view().is_trying_rules();
     match (model.waiting_told, waiting) {
         (0, 1..) if ruled && !own => {
             let whom = model.view().needs().in_words();
@@ -370,7 +370,7 @@ fn tell_links(model: &mut ModelMut, seen: Option<&NodeName>) {
         let upstream_answers = rung.upstream.as_ref().and_then(|u| model.node(u)).is_some_and(Node::answers);
         // Links that broke while replab stood still recover by themselves; those that don't are reported later.
         let lost = matches!(rung.link, Link::LastKnown { .. } | Link::Disconnected);
-        let own = lost && model.view().comes_to_itself();
+        let own = lost && model.view().just_stood_still();
         let cut = rung.upstream.as_ref().is_some_and(|up| model.shared.links.between(up, &rung.name).cut);
         let Some(node) = model.node_mut(&rung.name) else { continue };
         let frozen = node.state == NodeState::Frozen;
@@ -473,8 +473,8 @@ pub fn tick(model: &mut ModelMut) -> Vec<Effect> {
     if model.shared.stage == Stage::Live {
         tell_links(model, None);
         crate::model::nodes::clean_stop::explain_slow_stops(model);
-        let mut effects = poll_standbys::watch(model);
-        for order in late_standbys::call_in(model) {
+        let mut effects = poll_standbys::watch_primary(model);
+        for order in late_standbys::repoint_returned(model) {
             effects.extend(crate::model::commands::requests::order(model, order));
         }
         return effects;

@@ -65,7 +65,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         crate::model::failover::downtime::update_downtime(model);
         Vec::new()
     });
-    client_failover::direct(lab, &mut effects);
+    client_failover::adapt_writer_plans(lab, &mut effects);
     disk::hold_writer(lab, &mut effects);
     effects
 }
@@ -100,7 +100,7 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         Msg::Pulse(pulse) => write_results::pulse(model, pulse),
         Msg::Reads(pulse) => {
             let now = model.shared.now;
-            model.readers.take(now, pulse);
+            model.readers.add_pulse(now, pulse);
             Vec::new()
         }
         Msg::Phase(node, text) => observations::phase(model, node.as_ref(), text),

@@ -77,7 +77,7 @@ impl<'a> Playing<'a> {
                 return;
             }
         }
-        if self.lab.shared.let_sessions_go() {
+        if self.lab.shared.close_lesson_sessions() {
             self.effects.push(Effect::CloseSql);
         }
     }

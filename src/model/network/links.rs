@@ -1,8 +1,6 @@
 //! Links and their faults. Faults are kept for each direction between two ends, whether a connection exists now or only later.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
@@ -126,9 +124,8 @@ impl Which {
             Self::Between(a, b) => both(a, b).to_vec(),
             Self::Toward(a, b) => vec![(a.clone(), b.clone())],
             Self::Across(left, right) => left.iter().flat_map(|a| right.iter().flat_map(move |b| both(a, b))).collect(),
-            Self::Of(a) if *a == End::Client => nodes.flat_map(|n| both(a, &End::Node(n.clone()))).collect(),
             Self::Of(a) => {
-                let others = nodes.map(|n| End::Node(n.clone())).filter(|b| b != a).chain([End::Client]);
+                let others = nodes.map(|n| End::Node(n.clone())).chain([End::Client]).filter(|b| b != a);
                 others.flat_map(|b| both(a, &b)).collect()
             }
         }
@@ -232,6 +229,11 @@ impl Links {
         self.lane(&End::Node(from.clone()), &End::Node(to.clone()))
     }
 
+    /// The faults of both directions: from `a` to `b`, and back.
+    pub fn both_ways(&self, a: &End, b: &End) -> [Lane; 2] {
+        [self.lane(a, b), self.lane(b, a)]
+    }
+
     /// Whether the link between two ends is cut in either direction.
     pub fn is_cut(&self, a: &End, b: &End) -> bool {
         self.lane(a, b).cut || self.lane(b, a).cut
@@ -239,7 +241,7 @@ impl Links {
 
     /// Whether the link between two ends has any fault in either direction.
     pub fn touches(&self, a: &End, b: &End) -> bool {
-        [self.lane(a, b), self.lane(b, a)] != [Lane::default(); 2]
+        self.both_ways(a, b) != [Lane::default(); 2]
     }
 
     /// Whether no link has a fault.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::NodeName;
 use crate::model::basics::units::{self, TIMES};
 use crate::model::network::links::{End, Lane, Links, Slow};
-use crate::model::nodes::topology::{Distance, PlaceName, Topology};
+use crate::model::nodes::topology::{Distance, NodePlan, PlaceName, Topology};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Spot {
@@ -29,7 +29,7 @@ impl Places {
     /// The map of a topology. Clients are where the topology says, else where the first primary of their group is.
     pub fn of(topology: &Topology) -> Self {
         let home = |group| topology.nodes.iter().find(|n| n.upstream.is_none() && n.group == group)?.place.clone();
-        let spot = |plan: &crate::model::nodes::topology::NodePlan| {
+        let spot = |plan: &NodePlan| {
             let clients = topology.clients.clone().or_else(|| home(plan.group.clone()))?;
             Some((plan.name.clone(), Spot { at: plan.place.clone()?, clients }))
         };
@@ -92,11 +92,9 @@ impl Places {
     /// Places that are cut off from all others, with the cut links. With two places in the lab each is cut off from the other: both are named.
     pub fn cut_off(&self, links: &Links) -> Vec<(Vec<&PlaceName>, Lanes)> {
         let all = self.all();
-        let named: Vec<Vec<&PlaceName>> =
-            if all.len() == 2 { vec![all] } else { all.into_iter().map(|p| vec![p]).collect() };
-        let each = named.into_iter().map(|places| (places.clone(), self.crossing(places[0])));
-        each.filter(|(_, links_of)| !links_of.is_empty() && links_of.iter().all(|(a, b)| links.lane(a, b).cut))
-            .collect()
+        let named = all.chunks(if all.len() == 2 { 2 } else { 1 });
+        let each = named.map(|places| (places.to_vec(), self.crossing(places[0])));
+        each.filter(|(_, lanes)| !lanes.is_empty() && lanes.iter().all(|(a, b)| links.lane(a, b).cut)).collect()
     }
 
     /// Moves the clients of a node to another place.
@@ -114,12 +112,21 @@ impl Places {
 
     /// The round trip between two ends without any fault, in microseconds.
     pub fn round_trip_us(&self, a: &End, b: &End) -> u64 {
-        let apart = match (a, b) {
-            (End::Node(a), End::Node(b)) => self.place(a).zip(self.place(b)),
-            (End::Client, End::Node(n)) | (End::Node(n), End::Client) => self.clients(n).zip(self.place(n)),
-            (End::Client, End::Client) => None,
-        };
-        apart.map_or(0, |(a, b)| self.apart_us(a, b))
+        match (a, b) {
+            (End::Node(a), End::Node(b)) => self.between_us(a, b),
+            (End::Client, End::Node(node)) | (End::Node(node), End::Client) => self.to_clients_us(node),
+            (End::Client, End::Client) => 0,
+        }
+    }
+
+    /// The same between two nodes.
+    pub fn between_us(&self, a: &NodeName, b: &NodeName) -> u64 {
+        self.place(a).zip(self.place(b)).map_or(0, |(a, b)| self.apart_us(a, b))
+    }
+
+    /// The same between a node and its clients.
+    pub fn to_clients_us(&self, node: &NodeName) -> u64 {
+        self.spots.get(node).map_or(0, |spot| self.apart_us(&spot.clients, &spot.at))
     }
 
     /// The same between two places.
@@ -129,9 +136,7 @@ impl Places {
 
     /// The longest round trip between a node and any other node or its clients, in microseconds.
     pub fn farthest_us(&self, node: &NodeName) -> u64 {
-        let here = End::Node(node.clone());
-        let others = self.spots.keys().map(|other| self.round_trip_us(&here, &End::Node(other.clone())));
-        others.chain([self.round_trip_us(&here, &End::Client)]).max().unwrap_or(0)
+        self.spots.keys().map(|other| self.between_us(node, other)).fold(self.to_clients_us(node), u64::max)
     }
 
     /// Adds the distance to the faults of one direction.

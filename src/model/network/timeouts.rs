@@ -5,8 +5,7 @@
 use crate::model::basics::terms::Stream;
 use crate::model::failover::detector::Cause;
 use crate::model::network::links::{Harm, LinkFault};
-use crate::model::nodes::sample::{NodeState, Role};
-use crate::model::replication::status::{Link, SILENT_US};
+use crate::model::replication::status::{Link, SILENT_US, reply_due_us};
 use crate::model::{Fault, Group, Model, Node, NodeName};
 
 /// A server that will give up on another one unless a message comes.
@@ -34,18 +33,16 @@ impl Countdown {
 impl Group {
     /// The standbys that can show whether this primary is cut off. With a forked history or a lost slot one gets nothing anyway.
     pub fn witnesses(&self, primary: &NodeName) -> Vec<NodeName> {
-        let follows = |n: &&Node| n.role() == Some(Role::Standby) && n.upstream.as_ref() == Some(primary);
         let can_show = |n: &&Node| !n.forked_told && !self.slot_of(n).is_some_and(|s| s.is_lost());
-        self.nodes.iter().filter(follows).filter(can_show).map(|n| n.name.clone()).collect()
+        self.followers_of(primary).filter(can_show).map(|n| n.name.clone()).collect()
     }
 }
 
 impl Model<'_> {
     /// All running timeouts of links, the soonest first. The failure detector has its own probes and timeout ([`Model::fails_over_in`]).
     pub fn countdowns(self) -> Vec<Countdown> {
-        let links =
-            self.nodes.iter().flat_map(|n| self.sender_countdown(n).into_iter().chain(self.receiver_countdown(n)));
-        let mut all: Vec<Countdown> = links.collect();
+        let both = |standby| [self.sender_countdown(standby), self.receiver_countdown(standby)];
+        let mut all: Vec<Countdown> = self.nodes.iter().flat_map(both).flatten().collect();
         all.sort_by_key(|c| c.left_ms().unwrap_or(u64::MAX));
         all
     }
@@ -53,14 +50,14 @@ impl Model<'_> {
     /// The countdown of an upstream that hears nothing from this standby. At its end the WAL sender ends, and only then
     /// does its row leave `pg_stat_replication`.
     pub fn sender_countdown(self, standby: &Node) -> Option<Countdown> {
-        let upstream = self.node(standby.upstream.as_ref()?).filter(|u| u.answers())?;
+        let upstream = self.upstream_of(standby).filter(|u| u.answers())?;
         let sample = upstream.sample.as_ref()?;
-        let row = self.feed(upstream, standby).row()?;
-        let age_us = row.reply_age_us?;
-        let silent = matches!(self.rung(standby).link, Link::LastKnown { .. })
-            && !self.still_replies_behind_cut(standby, upstream, age_us);
-        let known = self.shared.links.between(&standby.name, &upstream.name).cut
-            && age_us > self.silent_us(&upstream.name, &standby.name);
+        let age_us = self.feed(upstream, standby).row()?.reply_age_us?;
+        let [down, back] = self.lanes(upstream, standby);
+        // Behind a cut toward it a standby confirms nothing, but its regular replies arrive, and each restarts the upstream's timeout.
+        let still_replies = down.cut && !back.cut && age_us <= reply_due_us(upstream);
+        let silent = matches!(self.rung(standby).link, Link::LastKnown { .. }) && !still_replies;
+        let known = back.cut && age_us > self.silent_us(upstream, standby);
         (silent || known).then(|| Countdown {
             by: upstream.name.clone(),
             on: standby.name.clone(),
@@ -70,35 +67,27 @@ impl Model<'_> {
         })
     }
 
-    /// Behind a cut toward it a standby confirms nothing, but its regular replies arrive, and each restarts the upstream's timeout.
-    fn still_replies_behind_cut(self, standby: &Node, upstream: &Node, age_us: i64) -> bool {
-        let cut = |from: &Node, to: &Node| self.shared.links.between(&from.name, &to.name).cut;
-        cut(upstream, standby) && !cut(standby, upstream) && age_us <= Group::reply_due_us(upstream)
-    }
-
     /// The countdown of this standby while it hears nothing from its upstream. At its end the WAL receiver ends, and a new one connects.
     pub fn receiver_countdown(self, standby: &Node) -> Option<Countdown> {
         let sample = standby.sample.as_ref().filter(|_| standby.answers())?;
         let age_us = sample.receiver.as_ref().filter(|r| r.status == Stream::Streaming)?.last_msg_age_us?;
-        let upstream = self.node(standby.upstream.as_ref()?)?;
+        let upstream = self.upstream_of(standby)?;
         let timeout_ms = sample.settings.wal_receiver_timeout_ms;
-        (self.silence_us(age_us, standby) > self.receiver_patience_us(standby, upstream, timeout_ms)).then(|| {
-            Countdown {
-                by: standby.name.clone(),
-                on: upstream.name.clone(),
-                setting: "wal_receiver_timeout",
-                timeout_ms,
-                silent_ms: self.age_ms(age_us, standby),
-            }
+        let silent = self.silence_us(age_us, standby) > self.receiver_patience_us(standby, upstream, timeout_ms);
+        silent.then(|| Countdown {
+            by: standby.name.clone(),
+            on: upstream.name.clone(),
+            setting: "wal_receiver_timeout",
+            timeout_ms,
+            silent_ms: self.age_ms(age_us, standby),
         })
     }
 
     /// How long a WAL receiver's silence means nothing: a moment where the heartbeat arrives or the lab knows of a fault; else half of its
     /// timeout, when the receiver itself asks for a reply (manual 19.6.3).
     fn receiver_patience_us(self, standby: &Node, upstream: &Node, timeout_ms: u64) -> i64 {
-        let fault = self.shared.links.between(&upstream.name, &standby.name).cut
-            || matches!(upstream.state, NodeState::Frozen | NodeState::Exited(_));
-        if fault || self.beats_at(upstream) {
+        let cut = self.shared.links.between(&upstream.name, &standby.name).cut;
+        if cut || upstream.is_frozen() || upstream.is_down() || self.beats_at(upstream) {
             SILENT_US
         } else {
             i64::try_from(timeout_ms * 500).unwrap_or(i64::MAX).saturating_add(1_000_000)
@@ -114,8 +103,7 @@ impl Model<'_> {
     pub fn noticed_in(self, fault: &Fault) -> Option<u64> {
         let about = |c: &Countdown| match fault {
             Fault::Link(LinkFault { from, to, harm: Harm::Cut, .. }) => {
-                [from.node(), to.node()] == [Some(&c.by), Some(&c.on)]
-                    || [to.node(), from.node()] == [Some(&c.by), Some(&c.on)]
+                [[from.node(), to.node()], [to.node(), from.node()]].contains(&[Some(&c.by), Some(&c.on)])
             }
             Fault::Isolated(end) => end.node().is_some_and(|n| [&c.by, &c.on].contains(&n)),
             Fault::CutOff(places) => {
@@ -149,10 +137,9 @@ impl Model<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Lab;
     use crate::model::network::links::{End, Which};
-    use crate::model::nodes::sample::{NodeSettings, ReceiverRow, Sample, SenderRow};
-    use crate::model::{Stage, Stamp};
+    use crate::model::nodes::sample::{NodeSettings, NodeState, ReceiverRow, Role, Sample, SenderRow};
+    use crate::model::{Lab, Lsn, Stage, Stamp};
 
     fn sample(role: Role) -> Sample {
         Sample {
@@ -160,7 +147,7 @@ mod tests {
             timeline: 1,
             system_identifier: 7,
             lab_marker: None,
-            wal: crate::model::Lsn(1_000),
+            wal: Lsn(1_000),
             flushed: None,
             replayed: None,
             replay_paused: false,
@@ -183,7 +170,7 @@ mod tests {
 
     /// p and s1, looked at 100 ms ago, when s1's last reply and s1's last message were this old; the heartbeat beats.
     fn model(reply_age_ms: i64, message_age_ms: i64) -> Lab {
-        let lsn = Some(crate::model::Lsn(900));
+        let lsn = Some(Lsn(900));
         let sender = SenderRow {
             name: "s1".into(),
             pid: 1,

@@ -4,6 +4,7 @@ use crate::model::basics::text::size;
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::Effect;
 use crate::model::nodes::sample::LogLine;
+use crate::model::work::client_limit;
 use crate::model::{Lab, ModelMut, NodeName, Stage};
 
 /// In per cent of the floor: the writer goes on only with this much free, so that it doesn't stop and go at the edge.
@@ -16,10 +17,7 @@ const ROOM_TO_WRITE: u64 = 64 * 1024 * 1024;
 pub fn note_free_space(lab: &mut Lab, free: Option<u64>) -> Vec<Effect> {
     lab.shared.disk_free = free;
     if free.is_some_and(|free| free >= ROOM_TO_WRITE) {
-        lab.each(|model| {
-            model.nodes.iter_mut().for_each(|node| node.full_told = false);
-            Vec::new()
-        });
+        lab.groups.iter_mut().flat_map(|group| &mut group.nodes).for_each(|node| node.full_told = false);
     }
     // Free space that can't be seen changes nothing.
     let Some(free) = free.filter(|_| lab.shared.disk_floor > 0) else { return Vec::new() };
@@ -42,7 +40,7 @@ pub fn note_free_space(lab: &mut Lab, free: Option<u64>) -> Vec<Effect> {
 }
 
 /// A server reports a full disk only in its log; clients see failed writes or a lost connection.
-pub fn tell_full(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
+pub fn report_full_disk(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     // Shared memory lies in /dev/shm, whose size says nothing about the disk.
     let is_memory = |line: &LogLine| line.text.contains("shared memory segment");
     let full = |line: &LogLine| line.text.contains("No space left on device");
@@ -66,13 +64,7 @@ pub fn tell_full(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
 
 /// While the disk is low the writer writes nothing, not even bursts. Its plan stays as it is, and applies again later.
 pub fn hold_writer(lab: &Lab, effects: &mut [Effect]) {
-    effects.iter_mut().filter(|_| lab.shared.disk_low).for_each(hold);
-}
-
-fn hold(effect: &mut Effect) {
-    if let Effect::Of(_, effect) = effect {
-        hold(effect);
-    } else if let Effect::Writer(plan) = effect {
-        plan.held = true;
+    for (_, plan) in effects.iter_mut().filter_map(client_limit::writer_plan) {
+        plan.held |= lab.shared.disk_low;
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::model::nodes::topology::{GroupName, Topology};
+use crate::model::nodes::topology::Topology;
 
 /// What all servers start with (`pg/conf.rs`). PostgreSQL starts no standby with less than its primary ran with (manual 26.4.3).
 pub const AT_START: [(&str, u64); 4] = [
@@ -63,14 +63,14 @@ impl Topology {
 
     /// What the busiest server needs of each limit: any server of a group may become its primary.
     pub fn needs(&self) -> [(&'static str, u64); 5] {
-        let most = |count: &dyn Fn(&Option<GroupName>) -> usize| {
-            self.groups().iter().map(count).max().map_or(0, |count| count as u64)
-        };
-        let followers = |group: &Option<GroupName>| self.nodes.iter().filter(|n| n.group == *group).count() - 1;
-        let readers = most(&|group| {
-            followers(group) + self.subscriptions.iter().filter(|way| Some(&way.from) == group.as_ref()).count()
-        });
-        let sources = most(&|group| self.subscriptions.iter().filter(|way| Some(&way.to) == group.as_ref()).count());
+        let (mut readers, mut sources) = (0, 0);
+        for group in self.groups() {
+            let standbys = self.nodes.iter().filter(|node| node.group == group).count() - 1;
+            let published = self.subscriptions.iter().filter(|s| Some(&s.from) == group.as_ref()).count();
+            let subscribed = self.subscriptions.iter().filter(|s| Some(&s.to) == group.as_ref()).count();
+            readers = readers.max((standbys + published) as u64);
+            sources = sources.max(subscribed as u64);
+        }
         [
             ("max_wal_senders", readers),
             ("max_replication_slots", readers.max(sources)),

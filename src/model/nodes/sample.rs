@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::{Stream, SyncState, WalStatus};
+use crate::model::network::links::Traffic;
 use crate::model::{Lsn, NodeName};
 
 /// The state of a node's container or process tree, by the engine or the operating system.
@@ -297,7 +298,7 @@ pub enum Observation {
     /// None when a new container carries the links, else why the last one ended.
     Relays(Option<String>),
     /// The traffic of the links' relays.
-    Traffic(Vec<crate::model::network::links::Traffic>),
+    Traffic(Vec<Traffic>),
     /// Free bytes on the disk of the nodes' data; None where that can't be seen.
     Disk(Option<u64>),
 }

@@ -18,11 +18,6 @@ pub struct Slot {
 }
 
 impl Slot {
-    /// Whether its WAL may be removed soon, or is gone.
-    pub fn in_danger(&self) -> bool {
-        matches!(self.row.wal_status, Some(WalStatus::Unreserved | WalStatus::Lost))
-    }
-
     /// Whether its WAL is gone, so that nothing can stream from it.
     pub fn is_lost(&self) -> bool {
         self.row.wal_status == Some(WalStatus::Lost)
@@ -42,8 +37,7 @@ impl Group {
 
     /// The slot that a standby uses: the one with its name on its upstream.
     pub fn slot_of(&self, standby: &Node) -> Option<Slot> {
-        let upstream = self.node(standby.upstream.as_ref()?)?;
-        slots_on(upstream).find(|s| s.row.name == standby.name.as_str())
+        slots_on(self.upstream_of(standby)?).find(|s| s.row.name == standby.name.as_str())
     }
 }
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::nodes::sample::{NodeState, Role};
+use crate::model::basics::text::joined;
 use crate::model::nodes::topology::{NodePlan, Topology};
 use crate::model::{Lab, Model, Node, NodeName};
 
 /// The current cluster, with the changes made since it began.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Present {
+pub struct Snapshot {
     /// Nodes with their upstreams; upstreams come before their standbys.
     pub topology: Topology,
     /// synchronous_standby_names of each primary that has a rule.
@@ -20,21 +20,19 @@ pub struct Present {
 impl Lab {
     /// The current cluster, without servers that were initialised separately.
     /// A former primary counts as a standby of the new one, as it will be after its return.
-    pub fn present(&self) -> Present {
-        let mut nodes: Vec<NodePlan> = self.iter().flat_map(|group| plans(group, self)).collect();
-        put_upstreams_first(&mut nodes);
+    pub fn snapshot(&self) -> Snapshot {
         let topology = Topology {
-            nodes,
+            nodes: upstreams_first(self.iter().flat_map(plans).collect()),
             subscriptions: self.shared.subscriptions.clone(),
             distances: self.shared.places.distances().cloned().collect(),
             ..self.shared.topology.clone()
         };
         let rule = |group: Model| {
-            let names = &group.primary_node()?.sample.as_ref()?.settings.synchronous_standby_names;
-            (!names.is_empty()).then(|| Some((group.primary.clone()?, names.clone())))?
+            let names = group.rule_text().filter(|names| !names.is_empty())?;
+            Some((group.primary.clone()?, names.to_owned()))
         };
-        let changed = self.iter().flat_map(|group| &group.group.nodes).filter(|node| !node.changed.is_empty());
-        Present {
+        let changed = self.groups.iter().flat_map(|group| &group.nodes).filter(|node| !node.changed.is_empty());
+        Snapshot {
             topology,
             rules: self.iter().filter_map(rule).collect(),
             own: changed.map(|node| (node.name.clone(), node.changed.clone())).collect(),
@@ -43,46 +41,46 @@ impl Lab {
 
     /// Each upstream with its standbys, and which of them are down or frozen: "p (primary) → s1, s2 (frozen)".
     pub fn in_a_line(&self) -> String {
-        let followed = |group: Model, node: &Node| group.nodes.iter().any(|n| n.upstream.as_ref() == Some(&node.name));
-        let line = |group: Model, node: &Node| {
-            let followers = group.nodes.iter().filter(|n| n.upstream.as_ref() == Some(&node.name));
-            let followers: Vec<String> = followers.map(|n| node_text(group, n)).collect();
-            let arrow = if followers.is_empty() { "" } else { " → " };
-            format!("{}{arrow}{}", node_text(group, node), followers.join(", "))
-        };
-        let heads = |group: Model| -> Vec<String> {
-            let heads = group.nodes.iter().filter(|n| n.upstream.is_none() || followed(group, n));
-            heads.map(|n| line(group, n)).collect()
-        };
-        let flows: Vec<String> =
-            self.shared.subscription_status.iter().map(|flow| format!("{} → {}", flow.from, flow.to)).collect();
-        let flows = if flows.is_empty() { Vec::new() } else { vec![format!("writes also go {}", flows.join(", "))] };
-        self.iter().flat_map(heads).chain(flows).collect::<Vec<_>>().join("; ")
+        let mut parts = Vec::new();
+        for group in self.iter() {
+            for node in &group.nodes {
+                let followers = group.nodes.iter().filter(|n| n.follows(&node.name)).map(|n| node_text(group, n));
+                match joined(followers, ", ").as_str() {
+                    "" if node.upstream.is_some() => {}
+                    "" => parts.push(node_text(group, node)),
+                    followers => parts.push(format!("{} → {followers}", node_text(group, node))),
+                }
+            }
+        }
+        let subscriptions = &self.shared.subscription_status;
+        if !subscriptions.is_empty() {
+            let each = subscriptions.iter().map(|status| format!("{} → {}", status.from, status.to));
+            parts.push(format!("writes also go {}", joined(each, ", ")));
+        }
+        parts.join("; ")
     }
 }
 
 fn node_text(group: Model, node: &Node) -> String {
-    let is_primary =
-        node.role() == Some(Role::Primary) || (node.role().is_none() && group.primary.as_ref() == Some(&node.name));
-    let words = match node.state {
-        NodeState::Frozen => "frozen",
-        NodeState::Exited(_) => "down",
-        _ if is_primary => "primary",
-        NodeState::Created | NodeState::Running | NodeState::Unknown => return node.name.to_string(),
-    };
-    format!("{} ({words})", node.name)
+    let name = &node.name;
+    if node.is_frozen() {
+        format!("{name} (frozen)")
+    } else if node.is_down() {
+        format!("{name} (down)")
+    } else if node.is_primary() || (node.role().is_none() && group.primary.as_ref() == Some(name)) {
+        format!("{name} (primary)")
+    } else {
+        name.to_string()
+    }
 }
 
-fn plans(group: Model, lab: &Lab) -> Vec<NodePlan> {
+fn plans(group: Model) -> Vec<NodePlan> {
+    let primary = group.primary.as_ref();
     let plan = |node: &Node| NodePlan {
         name: node.name.clone(),
-        upstream: node
-            .upstream
-            .clone()
-            .or_else(|| group.primary.clone())
-            .filter(|_| group.primary.as_ref() != Some(&node.name)),
+        upstream: node.upstream.as_ref().or(primary).filter(|_| primary != Some(&node.name)).cloned(),
         group: group.called.clone(),
-        place: lab.shared.places.place(&node.name).cloned(),
+        place: group.shared.places.place(&node.name).cloned(),
     };
     // A server that was initialised separately can't follow another one.
     let is_copy = |node: &&Node| {
@@ -92,16 +90,16 @@ fn plans(group: Model, lab: &Lab) -> Vec<NodePlan> {
     group.nodes.iter().filter(is_copy).map(plan).collect()
 }
 
-fn put_upstreams_first(nodes: &mut Vec<NodePlan>) {
-    let mut rest = std::mem::take(nodes);
-    while !rest.is_empty() {
-        let is_ready = |plan: &NodePlan| plan.upstream.as_ref().is_none_or(|up| nodes.iter().any(|n| n.name == *up));
-        let (ready, later): (Vec<_>, Vec<_>) = rest.into_iter().partition(is_ready);
+fn upstreams_first(mut rest: Vec<NodePlan>) -> Vec<NodePlan> {
+    let mut nodes: Vec<NodePlan> = Vec::new();
+    loop {
+        let is_ready =
+            |plan: &mut NodePlan| plan.upstream.as_ref().is_none_or(|up| nodes.iter().any(|n| n.name == *up));
+        let ready: Vec<NodePlan> = rest.extract_if(.., is_ready).collect();
         if ready.is_empty() {
-            // None of the rest has its upstream in the list.
-            return nodes.extend(later);
+            // None of the rest, if there is any, has its upstream in the list.
+            return [nodes, rest].concat();
         }
         nodes.extend(ready);
-        rest = later;
     }
 }

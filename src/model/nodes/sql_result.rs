@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::basics::terms::worded;
+
 /// The result of SQL.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SqlResult {
@@ -22,31 +24,21 @@ pub struct SqlResult {
     pub is_late: bool,
     /// The state of the session afterwards.
     #[serde(default)]
-    pub standing: Standing,
+    pub standing: SessionState,
 }
 
-/// The state of a session between statements.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Standing {
-    /// No transaction is open.
-    #[default]
-    Idle,
-    /// A transaction is open.
-    InTransaction,
-    /// A transaction is open that can only be rolled back.
-    Failed,
-    /// The session has ended.
-    Closed,
-}
-
-impl Standing {
-    /// "idle", "in_transaction", "failed" or "closed".
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Idle => "idle",
-            Self::InTransaction => "in_transaction",
-            Self::Failed => "failed",
-            Self::Closed => "closed",
-        }
+worded! {
+    /// The state of a session between statements.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum SessionState {
+        /// No transaction is open.
+        #[default]
+        Idle = "idle",
+        /// A transaction is open.
+        InTransaction = "in_transaction",
+        /// A transaction is open that can only be rolled back.
+        Failed = "failed",
+        /// The session has ended.
+        Closed = "closed",
     }
 }

@@ -3,8 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::commands::Origin;
-use crate::model::nodes::sample::NodeState;
-use crate::model::nodes::sql_result::{SqlResult, Standing};
+use crate::model::nodes::sql_result::{SessionState, SqlResult};
 use crate::model::{Lab, NodeName, OpId, Shared};
 
 /// A session that stays open between statements.
@@ -19,13 +18,17 @@ pub struct Session {
     /// The result of its last statement.
     pub result: Option<SqlResult>,
     /// Its state between statements.
-    pub standing: Standing,
+    pub standing: SessionState,
 }
 
 impl Session {
     /// "running" during a statement, else its state between statements.
     pub fn word(&self) -> &'static str {
         if self.op.is_some() { "running" } else { self.standing.word() }
+    }
+
+    fn is_open(&self) -> bool {
+        self.standing != SessionState::Closed
     }
 }
 
@@ -34,18 +37,16 @@ impl Shared {
     pub(in crate::model) fn may_ask(&self, name: &NodeName, node: &NodeName) -> Result<(), String> {
         match self.sessions.get(name) {
             Some(s) if s.op.is_some() => Err(format!("session {name} still runs its last statement")),
-            Some(s) if s.standing != Standing::Closed && s.node != *node => {
-                Err(format!("session {name} is on {}, not on {node}", s.node))
-            }
+            Some(s) if s.is_open() && s.node != *node => Err(format!("session {name} is on {}, not on {node}", s.node)),
             _ => Ok(()),
         }
     }
 
     /// Notes that a statement begins; that opens the session if necessary.
     pub(in crate::model) fn session_begins(&mut self, name: &NodeName, node: &NodeName, op: OpId, origin: Origin) {
-        let fresh = Session { node: node.clone(), origin, op: None, result: None, standing: Standing::Idle };
+        let fresh = Session { node: node.clone(), origin, op: None, result: None, standing: SessionState::Idle };
         let session = self.sessions.entry(name.clone()).or_insert_with(|| fresh.clone());
-        if session.standing == Standing::Closed {
+        if session.standing == SessionState::Closed {
             *session = fresh;
         }
         session.op = Some(op);
@@ -56,29 +57,29 @@ impl Shared {
     pub(in crate::model) fn session_ended(&mut self, op: OpId, result: Option<&SqlResult>) {
         if let Some(session) = self.sessions.values_mut().find(|s| s.op == Some(op)) {
             session.op = None;
-            session.standing = result.map_or(Standing::Closed, |r| r.standing);
+            session.standing = result.map_or(SessionState::Closed, |r| r.standing);
             session.result = result.cloned();
         }
     }
 
     /// Whether a session with this name is open.
     pub(in crate::model) fn has_session(&self, name: &NodeName) -> bool {
-        self.sessions.get(name).is_some_and(|s| s.standing != Standing::Closed)
+        self.sessions.get(name).is_some_and(Session::is_open)
     }
 
     /// Notes that an idle session ended by itself, and returns its node. None if it was closed already, or if a new statement will report it.
     pub(in crate::model) fn session_lost(&mut self, name: &NodeName) -> Option<NodeName> {
-        let session = self.sessions.get_mut(name).filter(|s| s.op.is_none() && s.standing != Standing::Closed)?;
-        session.standing = Standing::Closed;
+        let session = self.sessions.get_mut(name).filter(|s| s.op.is_none() && s.is_open())?;
+        session.standing = SessionState::Closed;
         Some(session.node.clone())
     }
 
     /// Marks the lesson's sessions as closed, and returns whether any was open.
-    pub(in crate::model) fn let_sessions_go(&mut self) -> bool {
-        let open = |s: &&mut Session| s.origin == Origin::Script && s.standing != Standing::Closed;
+    pub(in crate::model) fn close_lesson_sessions(&mut self) -> bool {
+        let open = |s: &&mut Session| s.origin == Origin::Script && s.is_open();
         let mut any = false;
         for session in self.sessions.values_mut().filter(open) {
-            session.standing = Standing::Closed;
+            session.standing = SessionState::Closed;
             any = true;
         }
         any
@@ -88,13 +89,9 @@ impl Shared {
 impl Lab {
     /// Marks idle sessions on servers that are down as closed.
     pub(in crate::model) fn close_dead_sessions(&mut self) {
-        let runs = |node: &NodeName| {
-            self.iter().filter_map(|group| group.group.node(node)).any(|n| !matches!(n.state, NodeState::Exited(_)))
-        };
-        let open = self.shared.sessions.iter().filter(|(_, s)| s.op.is_none() && s.standing != Standing::Closed);
-        let dead: Vec<NodeName> = open.filter(|(_, s)| !runs(&s.node)).map(|(name, _)| name.clone()).collect();
-        for name in dead {
-            self.shared.session_lost(&name);
+        let is_up = |name: &NodeName| self.groups.iter().filter_map(|group| group.node(name)).any(|n| !n.is_down());
+        for session in self.shared.sessions.values_mut().filter(|s| s.op.is_none() && s.is_open() && !is_up(&s.node)) {
+            session.standing = SessionState::Closed;
         }
     }
 }

@@ -28,7 +28,6 @@ pub struct Shortfall {
     /// The primary's value.
     pub needed: u64,
     /// The primary that had this value, where known; another node may be the primary now.
-    #[serde(default)]
     pub source: Option<NodeName>,
 }
 
@@ -41,7 +40,7 @@ impl fmt::Display for Shortfall {
 
 impl Shortfall {
     /// Reads the log's DETAIL line of an error about "insufficient parameter settings"; None for any other line.
-    pub fn told(line: &str) -> Option<Self> {
+    pub fn from_log(line: &str) -> Option<Self> {
         let (setting, rest) = line.split_once(" = ")?;
         let (own, rest) = rest.split_once(" is a lower setting than on the primary server, where its value was ")?;
         let needed = rest.trim_end_matches('.').parse().ok()?;
@@ -131,8 +130,8 @@ impl Group {
         let from = self.source_of(node);
         let was_primary = |n: &&Node| n.name != node.name && self.timelines.iter().any(|t| t.node == n.name);
         let other = || self.nodes.iter().filter(was_primary).find(|n| has(n) == Some(true));
-        let named_primary = if from.and_then(has) == Some(false) { other().or(from) } else { from };
-        named_primary.map(|n| n.name.clone())
+        let source = if from.and_then(has) == Some(false) { other().or(from) } else { from };
+        source.map(|n| n.name.clone())
     }
 
     /// The primary at the top of a standby's cascade.
@@ -140,7 +139,7 @@ impl Group {
         let mut at = node;
         for _ in 0..self.nodes.len() {
             match &at.upstream {
-                Some(up) if at.role() != Some(Role::Primary) => at = self.node(up)?,
+                Some(up) if !at.is_primary() => at = self.node(up)?,
                 _ => break,
             }
         }
@@ -149,8 +148,7 @@ impl Group {
 
     /// Why PostgreSQL paused replay on a standby, if it did: "max_connections 150 < 300 on p".
     pub fn stopped_by(&self, name: &NodeName) -> Option<String> {
-        let node = self.node(name)?;
-        match self.pause_of(node)? {
+        match self.pause_of(self.node(name)?)? {
             Pause::Postgres(shortfall) => Some(shortfall.to_string()),
             Pause::Person | Pause::Unknown => None,
         }
@@ -164,13 +162,13 @@ mod tests {
     #[test]
     fn the_log_names_the_setting_and_both_values() {
         let line = "max_connections = 150 is a lower setting than on the primary server, where its value was 300.";
-        let low = Shortfall::told(line).unwrap();
+        let low = Shortfall::from_log(line).unwrap();
         assert_eq!(low.to_string(), "max_connections 150 < 300 on the primary");
         for line in [
             "max_connections = 150",
             "work_mem = 1 is a lower setting than on the primary server, where its value was 2.",
         ] {
-            assert_eq!(Shortfall::told(line), None, "{line}");
+            assert_eq!(Shortfall::from_log(line), None, "{line}");
         }
     }
 }

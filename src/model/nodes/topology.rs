@@ -27,32 +27,20 @@ pub struct Topology {
 impl Topology {
     /// The usual topology: primary p with standbys s1 to sN.
     pub fn primary_with(standbys: u32) -> Self {
-        let name = |text: String| text.parse::<NodeName>().unwrap_or_else(|_| unreachable!("p and sN are names"));
-        let p = name("p".to_owned());
-        let rest =
-            (1..=standbys).map(|n| NodePlan { upstream: Some(p.clone()), ..NodePlan::of(name(format!("s{n}"))) });
-        let nodes = std::iter::once(NodePlan::of(p.clone())).chain(rest).collect();
-        Self { nodes, ..Self::default() }
+        Self { nodes: primary_and_standbys("p", "s", standbys as usize, None), ..Self::default() }
     }
 
-    /// Lab a, b, c and so on, each with so many standbys. Every group subscribes to all others.
+    /// Groups a, b, c and so on, each with so many standbys. Every group subscribes to all others.
     pub fn with_primaries(count: usize, followers: usize) -> Self {
-        let name = |text: String| text.parse::<NodeName>().unwrap_or_else(|_| unreachable!("letters are names"));
-        let groups: Vec<GroupName> = ('a'..='z').take(count).map(|letter| name(letter.to_string())).collect();
-        let nodes = groups.iter().flat_map(|group| {
-            let master = NodePlan { group: Some(group.clone()), ..NodePlan::of(group.clone()) };
-            let follower = |n| NodePlan {
-                group: Some(group.clone()),
-                upstream: Some(group.clone()),
-                ..NodePlan::of(name(format!("{group}{n}")))
-            };
-            std::iter::once(master).chain((1..=followers).map(follower)).collect::<Vec<_>>()
-        });
-        let ways =
-            groups.iter().flat_map(|to| groups.iter().filter(move |from| *from != to).map(move |from| (from, to)));
-        let subscription =
-            |(from, to): (&GroupName, &GroupName)| Subscription { from: from.clone(), to: to.clone(), forwards: false };
-        Self { nodes: nodes.collect(), subscriptions: ways.map(subscription).collect(), ..Self::default() }
+        let groups: Vec<GroupName> = ('a'..='z').take(count).map(|letter| name(&letter.to_string())).collect();
+        let mut topology = Self::default();
+        for to in &groups {
+            topology.nodes.extend(primary_and_standbys(to.as_str(), to.as_str(), followers, Some(to)));
+            for from in groups.iter().filter(|from| *from != to) {
+                topology.subscriptions.push(Subscription { from: from.clone(), to: to.clone(), forwards: false });
+            }
+        }
+        topology
     }
 
     /// The oldest major version that works, if not any: 16 brought `origin = none`, and applies changes with the rights of the table's owner.
@@ -90,6 +78,17 @@ impl Topology {
         }
         names
     }
+}
+
+/// A primary, and standbys whose names are `prefix` and a number.
+fn primary_and_standbys(primary: &str, prefix: &str, standbys: usize, group: Option<&GroupName>) -> Vec<NodePlan> {
+    let plan = |text: &str, upstream| NodePlan { name: name(text), upstream, group: group.cloned(), place: None };
+    let standbys = (1..=standbys).map(|n| plan(&format!("{prefix}{n}"), Some(name(primary))));
+    std::iter::once(plan(primary, None)).chain(standbys).collect()
+}
+
+fn name(text: &str) -> NodeName {
+    text.parse().unwrap_or_else(|_| unreachable!("a letter, with or without a number, is a name"))
 }
 
 /// One node of a topology.

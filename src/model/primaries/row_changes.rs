@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::plural;
+use crate::model::basics::text::{joined, plural};
 use crate::model::nodes::topology::GroupName;
 use crate::model::primaries::shared_rows::DiffResult;
 
@@ -67,16 +67,12 @@ pub struct Written {
 /// "12 of 264 changes to shared rows lost a conflict: 9 by a, 3 by b"; None if no row was changed.
 pub fn in_words(all: &[Written]) -> Option<String> {
     let (changes, lost) = all.iter().fold((0, 0), |(c, l), of| (c + of.changes, l + of.lost));
-    let own = all.iter().filter(|of| of.lost > 0).map(|of| format!("{} by {}", of.lost, of.writer));
-    let whose: Vec<String> = own.collect();
+    let whose = joined(all.iter().filter(|of| of.lost > 0).map(|of| format!("{} by {}", of.lost, of.writer)), ", ");
+    let all = plural(changes, "change");
     match (changes, lost) {
         (0, _) => None,
-        (_, 0) => Some(format!("no change to a shared row lost a conflict ({})", plural(changes, "change"))),
-        _ => Some(format!(
-            "{lost} of {} to shared rows lost a conflict: {}",
-            plural(changes, "change"),
-            whose.join(", ")
-        )),
+        (_, 0) => Some(format!("no change to a shared row lost a conflict ({all})")),
+        _ => Some(format!("{lost} of {all} to shared rows lost a conflict: {whose}")),
     }
 }
 
@@ -137,14 +133,12 @@ impl Contest {
             n => format!("{n} of these {all} changes lost a conflict, and no client was told"),
         };
         let [in_rows, in_journal] = self.counted;
-        let counted = if in_rows < in_journal {
+        let counted = (in_rows < in_journal).then(|| {
             format!(
-                ". The counters in the rows add up to {in_rows}, but replab.changes lists {in_journal}: a change that loses a conflict takes its count with it"
+                "The counters in the rows add up to {in_rows}, but replab.changes lists {in_journal}: a change that loses a conflict takes its count with it"
             )
-        } else {
-            String::new()
-        };
-        format!("{done}. {lost}{counted}. {}", self.copies.in_words([a, b]))
+        });
+        joined([done, lost].into_iter().chain(counted).chain([self.copies.in_words([a, b])]), ". ")
     }
 }
 

@@ -1,98 +1,54 @@
 //! The rows that all groups share (`replab.items`), as two groups have them: the writer of each, and the version that
 //! it was made from. That tells an overwrite by a writer that had seen the old value from one by a writer that hadn't.
 
-use std::fmt;
-use std::str::FromStr;
+use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::NodeName;
-use crate::model::basics::text::{one_or, plural};
+use crate::model::basics::terms::worded;
+use crate::model::basics::text::{joined, one_or, plural};
 use crate::model::nodes::topology::GroupName;
 
-/// What two groups do to one row before either sees the other's change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ConflictKind {
-    /// Both insert a row with the same key.
-    InsertInsert,
-    /// Both change it.
-    UpdateUpdate,
-    /// One changes it, the other deletes it.
-    UpdateDelete,
-    /// Both delete it.
-    DeleteDelete,
-    /// They insert two rows with the same value in a unique column.
-    Unique,
-    /// The first changes it, then the other, then the first again.
-    ThreeUpdates,
+worded! {
+    /// What two groups do to one row before either sees the other's change.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum ConflictKind {
+        /// Both insert a row with the same key.
+        InsertInsert = "insert-insert",
+        /// Both change it.
+        UpdateUpdate = "update-update",
+        /// One changes it, the other deletes it.
+        UpdateDelete = "update-delete",
+        /// Both delete it.
+        DeleteDelete = "delete-delete",
+        /// They insert two rows with the same value in a unique column.
+        Unique = "unique",
+        /// The first changes it, then the other, then the first again.
+        ThreeUpdates = "three-updates",
+    }
 }
 
 impl ConflictKind {
-    /// All kinds, with their words.
-    pub const ALL: [(Self, &'static str); 6] = [
-        (Self::InsertInsert, "insert-insert"),
-        (Self::UpdateUpdate, "update-update"),
-        (Self::UpdateDelete, "update-delete"),
-        (Self::DeleteDelete, "delete-delete"),
-        (Self::Unique, "unique"),
-        (Self::ThreeUpdates, "three-updates"),
-    ];
-
     /// Whether the row must be there before.
     pub fn needs_row(self) -> bool {
         !matches!(self, Self::InsertInsert | Self::Unique)
     }
 }
 
-impl fmt::Display for ConflictKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(Self::ALL.iter().find(|(clash, _)| clash == self).map_or("", |(_, word)| word))
-    }
-}
-
-impl FromStr for ConflictKind {
-    type Err = ();
-
-    fn from_str(text: &str) -> Result<Self, ()> {
-        Self::ALL.iter().find(|(_, word)| *word == text).map(|(clash, _)| *clash).ok_or(())
-    }
-}
-
-/// How groups settle conflicts by themselves.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Settling {
-    /// Not at all: PostgreSQL stops at a duplicate key, and else applies what arrives.
-    #[default]
-    Off,
-    /// The later write stays.
-    LastWriter,
-    /// Of two writes that hadn't seen each other, the earlier stays.
-    FirstWriter,
-    /// A row can be changed only in the group that made it: elsewhere the client is refused.
-    Owners,
-}
-
-impl Settling {
-    /// All ways, with their words.
-    pub const ALL: [(Self, &'static str); 4] = [
-        (Self::Off, "off"),
-        (Self::LastWriter, "last-writer"),
-        (Self::FirstWriter, "first-writer"),
-        (Self::Owners, "owners"),
-    ];
-}
-
-impl fmt::Display for Settling {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(Self::ALL.iter().find(|(settling, _)| settling == self).map_or("", |(_, word)| word))
-    }
-}
-
-impl FromStr for Settling {
-    type Err = ();
-
-    fn from_str(text: &str) -> Result<Self, ()> {
-        Self::ALL.iter().find(|(_, word)| *word == text).map(|(settling, _)| *settling).ok_or(())
+worded! {
+    /// How groups settle conflicts by themselves.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum Settling {
+        /// Not at all: PostgreSQL stops at a duplicate key, and else applies what arrives.
+        #[default]
+        Off = "off",
+        /// The later write stays.
+        LastWriter = "last-writer",
+        /// Of two writes that hadn't seen each other, the earlier stays.
+        FirstWriter = "first-writer",
+        /// A row can be changed only in the group that made it: elsewhere the client is refused.
+        Owners = "owners",
     }
 }
 
@@ -190,67 +146,55 @@ impl DiffResult {
 
     /// The result for two groups, in sentences.
     pub fn in_words(&self, [a, b]: [&GroupName; 2]) -> String {
-        let rows = |n: u64| plural(n, "row");
-        match self.word() {
-            "converged" => format!("{a} and {b} have converged: {} alike", rows(self.alike)),
-            "diverged" => {
+        let unknown = |why: &str| format!("nobody can tell yet whether {a} and {b} are alike: {why}");
+        match self.drained {
+            [true, true] if self.differing > 0 => {
                 let own = self.apart.first().map(|row| row.in_words([a, b]));
                 let first = own.or_else(|| self.strange.first().map(|row| row.in_words([a, b])));
                 let first = first.map_or(String::new(), |text| format!(". {text}"));
-                let (differ, least) =
-                    (one_or(self.differing, "differs", "differ"), if self.more { "at least " } else { "" });
-                format!("{a} and {b} have diverged: {least}{} {differ}{first}", rows(self.differing))
+                let (rows, differ) = (plural(self.differing, "row"), one_or(self.differing, "differs", "differ"));
+                let least = if self.more { "at least " } else { "" };
+                format!("{a} and {b} have diverged: {least}{rows} {differ}{first}")
             }
-            _ => {
-                let [to_b, to_a] = self.drained;
-                let missing = match (to_b, to_a) {
-                    (true, true) => {
-                        format!(
-                            "rows still change ({}). `pause by {a}` and `pause by {b}`, then `diff` again",
-                            self.moving
-                        )
-                    }
-                    (false, false) => "neither has what the other wrote".to_owned(),
-                    (false, true) => format!("something of {a} has not reached {b}"),
-                    (true, _) => format!("something of {b} has not reached {a}"),
-                };
-                format!("nobody can tell yet whether {a} and {b} are alike: {missing}")
-            }
+            [true, true] => match self.moving {
+                0 => format!("{a} and {b} have converged: {} alike", plural(self.alike, "row")),
+                n => unknown(&format!("rows still change ({n}). `pause by {a}` and `pause by {b}`, then `diff` again")),
+            },
+            [false, false] => unknown("neither has what the other wrote"),
+            [false, true] => unknown(&format!("something of {a} has not reached {b}")),
+            [true, false] => unknown(&format!("something of {b} has not reached {a}")),
         }
     }
 }
 
+/// "Row 7: a has this, b has no such row"
+fn row_in_words(key: impl Display, [a, b]: [&GroupName; 2], sides: [Option<&str>; 2]) -> String {
+    let [one, other] = sides.map(|row| row.unwrap_or("no such row"));
+    format!("Row {key}: {a} has {one}, {b} has {other}")
+}
+
 impl OtherRowDifference {
-    fn in_words(&self, [a, b]: [&GroupName; 2]) -> String {
-        let has = |group: &GroupName, row: &Option<String>| match row {
-            Some(row) => format!("{group} has {row}"),
-            None => format!("{group} has no such row"),
-        };
-        format!("Row {}: {}, {}", self.key, has(a, &self.sides[0]), has(b, &self.sides[1]))
+    fn in_words(&self, groups: [&GroupName; 2]) -> String {
+        row_in_words(&self.key, groups, self.sides.each_ref().map(Option::as_deref))
     }
 }
 
 impl RowDifference {
     /// Both values, their writers, and whether one had seen the other.
-    pub fn in_words(&self, [a, b]: [&GroupName; 2]) -> String {
-        let has = |group: &GroupName, item: &Option<Item>| match item {
-            Some(Item { value, writer, added: None, .. }) => format!("{group} has \"{value}\" from {writer}"),
-            Some(Item { value, writer, added: Some(added), .. }) => {
-                format!("{group} has \"{value}\" and {added} from {writer}")
-            }
-            None => format!("{group} has no such row"),
+    pub fn in_words(&self, groups: [&GroupName; 2]) -> String {
+        let value = |Item { value, writer, added, .. }: &Item| match added {
+            Some(added) => format!("\"{value}\" and {added} from {writer}"),
+            None => format!("\"{value}\" from {writer}"),
         };
-        let [one, other] = &self.sides;
-        let text = format!("Row {}: {}, {}", self.id, has(a, one), has(b, other));
-        let unseen = match (one, other) {
-            (Some(one), Some(other)) => {
-                one.version != other.version
-                    && one.made_from.as_ref() != Some(&other.version)
-                    && other.made_from.as_ref() != Some(&one.version)
+        let values = self.sides.each_ref().map(|item| item.as_ref().map(value));
+        let text = row_in_words(self.id, groups, values.each_ref().map(Option::as_deref));
+        let knew = |a: &Item, b: &Item| a.version == b.version || a.made_from.as_ref() == Some(&b.version);
+        match &self.sides {
+            [Some(a), Some(b)] if !knew(a, b) && !knew(b, a) => {
+                format!("{text}; neither writer knew the other's value")
             }
-            _ => false,
-        };
-        if unseen { format!("{text}; neither writer knew the other's value") } else { text }
+            _ => text,
+        }
     }
 }
 
@@ -274,10 +218,9 @@ pub struct ConflictOutcome {
 }
 
 impl ConflictOutcome {
-    fn winner_in_words(&self, sides: [&GroupName; 2]) -> String {
-        let Some((left, winner)) = &self.left else { return String::new() };
-        let lost = sides[usize::from(*winner == 0)];
-        format!("Both have \"{}\". What {lost} wrote is lost, and its client was told that it is committed", left.value)
+    /// The side whose write is lost: the other one than the writer of the row that is left, or the first if no row is left.
+    fn loser<'a>(&self, sides: [&'a GroupName; 2]) -> &'a GroupName {
+        sides[usize::from(matches!(self.left, Some((_, 0))))]
     }
 
     /// The outcome in a few words, for a table.
@@ -285,13 +228,11 @@ impl ConflictOutcome {
         if self.refused.is_some() {
             return format!("refused on {}", sides[1]);
         }
-        match (self.stopped, self.copies.word(), &self.left) {
-            ([false, false], "converged", _) if clash == ConflictKind::DeleteDelete => "converged".to_owned(),
-            ([false, false], "converged", Some((_, winner))) => {
-                format!("converged; {}'s write is lost", sides[usize::from(*winner == 0)])
+        match (self.stopped, self.copies.word()) {
+            ([false, false], "converged") if clash != ConflictKind::DeleteDelete => {
+                format!("converged; {}'s write is lost", self.loser(sides))
             }
-            ([false, false], "converged", None) => format!("converged; {}'s write is lost", sides[0]),
-            ([false, false], word, _) => word.to_owned(),
+            ([false, false], word) => word.to_owned(),
             _ => "stopped".to_owned(),
         }
     }
@@ -301,15 +242,12 @@ impl ConflictOutcome {
         if let Some(why) = &self.refused {
             return format!("{b} refused its client: {why}. There is no conflict. {}", self.copies.in_words([a, b]));
         }
-        let counted = |group: &GroupName, names: &[String]| {
-            (!names.is_empty()).then(|| format!("{} on {group}", names.join(" and ")))
-        };
-        let all: Vec<String> =
-            [counted(a, &self.counted[0]), counted(b, &self.counted[1])].into_iter().flatten().collect();
-        let counters = match (self.counts, all.as_slice()) {
-            (false, _) => "PostgreSQL before 18 counts no conflicts".to_owned(),
-            (true, []) => "PostgreSQL counted no conflict".to_owned(),
-            (true, all) => format!("PostgreSQL counted {}", all.join(", ")),
+        let counted = [a, b].into_iter().zip(&self.counted).filter(|(_, kinds)| !kinds.is_empty());
+        let counted = joined(counted.map(|(group, kinds)| format!("{} on {group}", kinds.join(" and "))), ", ");
+        let counters = match counted.as_str() {
+            _ if !self.counts => "PostgreSQL before 18 counts no conflicts".to_owned(),
+            "" => "PostgreSQL counted no conflict".to_owned(),
+            all => format!("PostgreSQL counted {all}"),
         };
         let done = match self.stopped {
             [true, true] => {
@@ -318,19 +256,25 @@ impl ConflictOutcome {
             [true, false] => format!("{a} can't apply what {b} wrote, and gets nothing more of it"),
             [false, true] => format!("{b} can't apply what {a} wrote, and gets nothing more of it"),
             [false, false] => {
-                let copies = match (clash, self.copies.word()) {
-                    (ConflictKind::DeleteDelete, "converged") => {
-                        "Both deleted the row, and it is gone on both".to_owned()
-                    }
-                    (_, "converged") if self.left.is_some() => self.winner_in_words([a, b]),
-                    (ConflictKind::UpdateDelete, "converged") => {
-                        format!("The row is gone on both, and the change of {a} is lost: no comparison shows that")
-                    }
-                    _ => self.copies.in_words([a, b]),
-                };
-                format!("replication goes on, and no client was told. {copies}")
+                format!("replication goes on, and no client was told. {}", self.what_is_left(clash, [a, b]))
             }
         };
         format!("{done}. {counters}")
+    }
+
+    fn what_is_left(&self, clash: ConflictKind, sides: [&GroupName; 2]) -> String {
+        let loser = self.loser(sides);
+        match (self.copies.word(), clash, &self.left) {
+            ("converged", ConflictKind::DeleteDelete, _) => "Both deleted the row, and it is gone on both".to_owned(),
+            ("converged", _, Some((Item { value, .. }, _))) => {
+                format!(
+                    "Both have \"{value}\". What {loser} wrote is lost, and its client was told that it is committed"
+                )
+            }
+            ("converged", ConflictKind::UpdateDelete, None) => {
+                format!("The row is gone on both, and the change of {loser} is lost: no comparison shows that")
+            }
+            _ => self.copies.in_words(sides),
+        }
     }
 }

@@ -4,46 +4,35 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::basics::terms::worded;
 use crate::model::nodes::topology::{GroupName, Subscription};
 use crate::model::{Lsn, Model, NodeName, Stamp};
 
-/// The state of a subscription.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SubscriptionState {
-    /// Not known yet, or no longer: the subscriber doesn't answer.
-    #[default]
-    Unseen,
-    /// What is written arrives.
-    Flows,
-    /// Its worker runs; without a heartbeat nothing more is known.
-    Connected,
-    /// Nothing new arrives.
-    Silent,
-    /// A change can't be applied: PostgreSQL tries again and again, and holds all later ones back.
-    Fails,
-    /// It has no worker.
-    Idle,
-    /// It is disabled.
-    Disabled,
-    /// The subscriber doesn't have it.
-    Missing,
+worded! {
+    /// The state of a subscription.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum SubscriptionState {
+        /// Not known yet, or no longer: the subscriber doesn't answer.
+        #[default]
+        Unseen = "unknown",
+        /// What is written arrives.
+        Flows = "flows",
+        /// Its worker runs; without a heartbeat nothing more is known.
+        Connected = "connected",
+        /// Nothing new arrives.
+        Silent = "silent",
+        /// A change can't be applied: PostgreSQL tries again and again, and holds all later ones back.
+        Fails = "fails",
+        /// It has no worker.
+        Idle = "no worker",
+        /// It is disabled.
+        Disabled = "disabled",
+        /// The subscriber doesn't have it.
+        Missing = "missing",
+    }
 }
 
 impl SubscriptionState {
-    /// The word in conditions and on the screen.
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Unseen => "unknown",
-            Self::Flows => "flows",
-            Self::Connected => "connected",
-            Self::Silent => "silent",
-            Self::Fails => "fails",
-            Self::Idle => "no worker",
-            Self::Disabled => "disabled",
-            Self::Missing => "missing",
-        }
-    }
-
     /// Whether writes at one end can be relied on to reach the other.
     pub fn is_well(self) -> bool {
         matches!(self, Self::Flows | Self::Connected)
@@ -75,7 +64,6 @@ pub struct SubscriptionStatus {
     /// Its state.
     pub state: SubscriptionState,
     /// Since when.
-    #[serde(default)]
     pub since: Stamp,
     /// Age of the newest change that has arrived, in microseconds; None if that can't be known.
     pub age_us: Option<u64>,
@@ -86,23 +74,19 @@ pub struct SubscriptionStatus {
     /// All conflicts that PostgreSQL counted: failed attempts, and those of the next two fields; None before PostgreSQL 18.
     pub conflicts: Option<u64>,
     /// Changes that PostgreSQL skipped, as their row isn't there.
-    #[serde(default)]
     pub no_row: Option<u64>,
     /// Changes of rows that another server had written last. The writer of the change may have seen that.
-    #[serde(default)]
     pub origin_differs: Option<u64>,
     /// When both ends were last asked to be read, and how many acknowledged writes hadn't arrived then.
     pub missing: Option<(Stamp, u64)>,
     /// The last error in the subscriber's log, while the subscription fails.
     pub trouble: Option<String>,
     /// Where the transaction ends that can't be applied, as the subscriber's log says.
-    #[serde(default)]
     pub stuck_at: Option<Lsn>,
     /// The primaries of the publishing and of the subscribing group that the lab has repointed it to.
-    #[serde(default)]
     pub led_to: [Option<NodeName>; 2],
     /// The state that the journal last reported.
-    pub told: SubscriptionState,
+    pub reported: SubscriptionState,
 }
 
 impl SubscriptionStatus {
@@ -120,14 +104,14 @@ impl SubscriptionStatus {
 impl<'a> Model<'a> {
     /// The subscriptions of this group to others.
     pub fn inflows(self) -> impl Iterator<Item = &'a SubscriptionStatus> {
-        self.shared.subscription_status.iter().filter(move |flow| Some(&flow.to) == self.called.as_ref())
+        self.shared.subscription_status.iter().filter(move |status| Some(&status.to) == self.called.as_ref())
     }
 
     /// The nodes that this group's nodes have links with, its own first.
     pub fn linked(self) -> Vec<&'a NodeName> {
         let mut all: Vec<&NodeName> = self.group.names().collect();
-        for flow in &self.shared.subscription_status {
-            for (one, other) in [(&flow.publisher, &flow.subscriber), (&flow.subscriber, &flow.publisher)] {
+        for status in &self.shared.subscription_status {
+            for (one, other) in [(&status.publisher, &status.subscriber), (&status.subscriber, &status.publisher)] {
                 if self.node(one).is_some() && !all.contains(&other) {
                     all.push(other);
                 }

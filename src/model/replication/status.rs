@@ -2,11 +2,12 @@
 //! unreachable are different things, idle isn't lag, and old figures carry their age.
 
 use crate::model::basics::terms::{Stream, SyncState};
+use crate::model::basics::text::joined;
 use crate::model::network::links::Lane;
-use crate::model::nodes::sample::{NodeState, ReceiverRow, Role, SenderRow};
+use crate::model::nodes::sample::{ReceiverRow, SenderRow};
 use crate::model::replication::sync_rule::{self, Scene, Standing, SyncRule};
-use crate::model::replication::wal_senders::{Feed, is_called, senders, streams};
-use crate::model::{Group, Lsn, Model, Node, NodeName, Stage};
+use crate::model::replication::wal_senders::{Feed, is_called, streams};
+use crate::model::{Lsn, Model, Node, NodeName, Stage};
 
 /// A standby that hasn't replied for this long, while the heartbeat makes it reply every 100 ms, is silent.
 pub(in crate::model) const SILENT_US: i64 = 500_000;
@@ -73,34 +74,7 @@ pub struct Rung {
     pub idle: bool,
 }
 
-impl Group {
-    /// When a standby's regular reply is overdue: it comes at least every wal_receiver_status_interval; 0 turns that off.
-    pub(in crate::model) fn reply_due_us(upstream: &Node) -> i64 {
-        let interval = upstream.sample.as_ref().map_or(10_000, |s| s.settings.wal_receiver_status_interval_ms);
-        if interval == 0 { i64::MAX } else { (interval as i64 + 1_000) * 1_000 }
-    }
-
-    /// Whether only the heartbeat is written: nothing by the lab's writer nor, as the growth of the WAL shows, by other programs.
-    fn only_heartbeat(&self, upstream: Option<&Node>) -> bool {
-        let written = [upstream, self.primary_node()].into_iter().flatten().any(is_written);
-        self.writer.pulse.commits == 0 && !written
-    }
-
-    /// Which primaries run, and where the writer writes; None unless there are several.
-    pub fn split_brain_in_words(&self) -> Option<String> {
-        let primaries: Vec<&str> = self.split_brain()?.iter().map(|n| n.as_str()).collect();
-        let writer = match &self.writer.plan.target {
-            Some(node) if !self.writer.plan.paused => {
-                format!("The writer writes to {node}.")
-            }
-            _ => "The writer is paused.".to_owned(),
-        };
-        let count = if primaries.len() == 2 { "Two".to_owned() } else { primaries.len().to_string() };
-        Some(format!("{count} primaries: {}. {writer}", primaries.join(" and ")))
-    }
-}
-
-impl<'a> Model<'a> {
+impl Model<'_> {
     /// The ladder: every node that has an upstream and isn't a primary.
     pub fn ladder(self) -> Vec<Rung> {
         self.ladder_of(|_| true)
@@ -108,34 +82,33 @@ impl<'a> Model<'a> {
 
     /// The same for some nodes only.
     pub(in crate::model) fn ladder_of(self, wanted: impl Fn(&Node) -> bool) -> Vec<Rung> {
-        let is_standby = |n: &&Node| n.upstream.is_some() && n.role() != Some(Role::Primary);
+        let is_standby = |n: &&Node| n.upstream.is_some() && !n.is_primary();
         self.nodes.iter().filter(is_standby).filter(|n| wanted(n)).map(|n| self.rung(n)).collect()
     }
 
     /// The row of one standby.
     pub fn rung(self, node: &Node) -> Rung {
-        let upstream = node.upstream.as_ref().and_then(|u| self.node(u));
-        let sample = upstream.and_then(|u| u.sample.as_ref());
+        let upstream = self.upstream_of(node);
         let feed = upstream.map_or(Feed::None, |u| self.feed(u, node));
         let row = feed.row();
-        let link = match (upstream, node.sample.as_ref().and_then(|s| s.receiver.as_ref())) {
+        let link = match (upstream, node.receiver()) {
             (Some(up), Some(own)) if feed == Feed::Unclear && !node.forked_told => self.link_by_receiver(node, up, own),
             _ => self.link(node, upstream, row),
         };
         // Positions in two histories can't be compared, whether the node runs or not.
         let one_history = |up: &Node| !node.forked_told && self.comparable(node, up);
-        let compares = upstream.is_some_and(|up| one_history(up) && can_be_compared(up, &link));
-        let wal = sample.map(|s| s.wal).filter(|_| compares);
-        let connected = matches!(link, Link::Connected(_) | Link::LastKnown { .. });
+        let compared = upstream.filter(|up| one_history(up) && can_be_compared(up, &link));
+        let wal = compared.and_then(|up| up.sample.as_ref()).map(|s| s.wal);
+        let listed = row.filter(|_| matches!(link, Link::Connected(_) | Link::LastKnown { .. }));
         // A standby that isn't connected has no row upstream: what it reports itself is the best there is.
         let own = node.sample.as_ref().map_or([None; 4], |s| [None, None, s.flushed, s.replayed]);
-        let steps = row.filter(|_| connected).map_or(own, |r| [r.sent, r.write, r.flush, r.replay]);
+        let steps = listed.map_or(own, |r| [r.sent, r.write, r.flush, r.replay]);
         let behind = wal.zip(steps[3]).map(|(w, replay)| w.bytes_ahead_of(replay));
         let fresh = matches!(link, Link::Connected(_));
         Rung {
             name: node.name.clone(),
             upstream: node.upstream.clone(),
-            sync_state: row.filter(|_| connected).map(|r| r.sync_state),
+            sync_state: listed.map(|r| r.sync_state),
             wal,
             steps,
             lag_us: lag(behind, row, fresh, node),
@@ -147,15 +120,22 @@ impl<'a> Model<'a> {
         }
     }
 
+    /// Whether only the heartbeat is written: nothing by the lab's writer nor, as the growth of the WAL shows, by other programs.
+    fn only_heartbeat(self, upstream: Option<&Node>) -> bool {
+        // Two samples in a row: a checkpoint or autovacuum brings some ten pages at once (68 kB seen), but not every time.
+        let is_written = |node: &Node| node.grew.iter().all(|grew| *grew > HEARTBEAT_BYTES);
+        self.writer.pulse.commits == 0 && !upstream.into_iter().chain(self.primary_node()).any(is_written)
+    }
+
     fn link(self, node: &Node, upstream: Option<&Node>, row: Option<&SenderRow>) -> Link {
         let Some(upstream) = upstream else { return Link::Disconnected };
         let Some(seen) = upstream.seen else { return Link::Unseen };
         let last_known = |row: &SenderRow, ms: u64| Link::LastKnown { state: row.state, ms };
         match row {
-            _ if node.forked_told && node.state == NodeState::Running => Link::Forked,
+            _ if node.forked_told && node.runs() => Link::Forked,
             Some(_) if !upstream.answers() && has_lost_upstream(node, upstream) => Link::Disconnected,
             Some(row) if !upstream.answers() => last_known(row, self.shared.now.ms_since(seen)),
-            Some(row) if node.state == NodeState::Frozen => last_known(row, self.shared.now.ms_since(node.state_since)),
+            Some(row) if node.is_frozen() => last_known(row, self.shared.now.ms_since(node.state_since)),
             // A connection that is only starting has nothing to reply to yet.
             Some(row) if row.state != Stream::Startup && self.is_silent(upstream, row) => {
                 let age = row.reply_age_us.unwrap_or(0).unsigned_abs() / 1_000;
@@ -169,19 +149,18 @@ impl<'a> Model<'a> {
     /// The link as the standby itself reports it, as far as it can know: for when its WAL sender can't be told from others.
     fn link_by_receiver(self, node: &Node, upstream: &Node, own: &ReceiverRow) -> Link {
         let last_known = |ms| Link::LastKnown { state: own.status, ms };
-        if matches!(node.state, NodeState::Exited(_)) {
+        if node.is_down() {
             return Link::Disconnected;
         }
-        let old = [node, upstream].into_iter().filter_map(|n| self.stale_ms(n)).max();
-        if let Some(ms) = old {
+        if let Some(ms) = self.stale_ms(node).max(self.stale_ms(upstream)) {
             return last_known(ms);
         }
         // Behind a cut the node hears nothing, or its upstream hears nothing of it: then its WAL sender is the most silent one.
-        let [down, back] =
-            [(upstream, node), (node, upstream)].map(|(a, b)| self.shared.links.between(&a.name, &b.name).cut);
-        let unheard = senders(upstream).filter(|row| is_called(row, node.name.as_str())).filter_map(|r| r.reply_age_us);
-        let silent_us = own.last_msg_age_us.filter(|_| down).max(unheard.max().filter(|_| back)).unwrap_or(0);
-        if silent_us > self.silent_us(&upstream.name, &node.name) {
+        let [down, back] = self.lanes(upstream, node);
+        let unheard =
+            upstream.senders().filter(|row| is_called(row, node.name.as_str())).filter_map(|r| r.reply_age_us);
+        let silent_us = own.last_msg_age_us.filter(|_| down.cut).max(unheard.max().filter(|_| back.cut)).unwrap_or(0);
+        if silent_us > self.silent_us(upstream, node) {
             last_known(silent_us.unsigned_abs() / 1_000)
         } else {
             Link::Connected(own.status)
@@ -193,62 +172,39 @@ impl<'a> Model<'a> {
         let Some(age) = row.reply_age_us else { return false };
         let owes = upstream.sample.as_ref().is_some_and(|s| row.write < Some(s.wal));
         let age = self.silence_us(age, upstream);
+        let standby = self.node_called(&row.name).filter(|node| self.feed(upstream, node).is(row));
+        let [down, back] = standby.map(|node| self.lanes(upstream, node)).unwrap_or_default();
+        // A reply is under way for this long: slow isn't silent, and neither is far.
+        let apart = standby.map_or(0, |node| self.shared.places.between_us(&upstream.name, &node.name));
+        let delay = |lane: Lane| lane.slow.map_or(0, |slow| slow.delay_us + slow.jitter_us);
+        let age = age.saturating_sub((apart + delay(down) + delay(back)) as i64);
         // Behind a cut silence means something without a heartbeat, too: no reply arrives, or no WAL to confirm.
-        let [down_cut, back_cut] = self.cuts(upstream, row);
-        let under_way = self.under_way_us(upstream, row);
-        if age > SILENT_US + under_way && (back_cut || (down_cut && owes)) {
-            return true;
-        }
-        let age = age.saturating_sub(under_way);
-        age > Group::reply_due_us(upstream) || (owes && age > self.silent_after_us(upstream, row))
+        let cut = back.cut || (down.cut && owes);
+        // Behind a throttle, the WAL to confirm may be under way for any time.
+        let throttled = down.rate.is_some() || back.rate.is_some();
+        age > reply_due_us(upstream) || (age > SILENT_US && (cut || (owes && !throttled && self.beats_at(upstream))))
     }
 
     /// The part of a silence reported by this node that came after replab itself last stood still.
-    pub(in crate::model) fn silence_us(self, age_us: i64, told_by: &Node) -> i64 {
+    pub(in crate::model) fn silence_us(self, age_us: i64, reported_by: &Node) -> i64 {
         let Some(still) = self.shared.stood_still else { return age_us };
-        let since = told_by.seen.unwrap_or(self.shared.now).0.saturating_sub(still.0);
+        let since = reported_by.seen.unwrap_or(self.shared.now).us_since(still);
         age_us.min(i64::try_from(since).unwrap_or(i64::MAX))
     }
 
     /// Whether replab stood still a moment ago: what broke meanwhile has had no time to recover.
-    pub fn comes_to_itself(self) -> bool {
+    pub fn just_stood_still(self) -> bool {
         self.shared.stood_still.is_some_and(|still| self.shared.now.ms_since(still) < FORGIVEN_MS)
     }
 
     /// How old the last message between two nodes may be before that means something: `SILENT_US` and the round trip.
-    pub(in crate::model) fn silent_us(self, a: &NodeName, b: &NodeName) -> i64 {
-        SILENT_US + self.shared.places.round_trip_us(&a.clone().into(), &b.clone().into()) as i64
+    pub(in crate::model) fn silent_us(self, a: &Node, b: &Node) -> i64 {
+        SILENT_US + self.shared.places.between_us(&a.name, &b.name) as i64
     }
 
-    /// How long a reply is under way with the lab's delays on that link: slow isn't silent, and neither is far.
-    fn under_way_us(self, upstream: &Node, row: &SenderRow) -> i64 {
-        let apart = self.standby_of(upstream, row).map_or(0, |n| self.silent_us(&upstream.name, &n.name) - SILENT_US);
-        let slow = self.lanes(upstream, row).into_iter().filter_map(|lane| lane.slow);
-        apart + slow.map(|slow| (slow.delay_us + slow.jitter_us) as i64).sum::<i64>()
-    }
-
-    /// How old a standby's last reply may be while it owes one. Behind a throttle, the WAL to confirm may be under way for any time.
-    fn silent_after_us(self, upstream: &Node, row: &SenderRow) -> i64 {
-        let throttled = self.lanes(upstream, row).iter().any(|lane| lane.rate.is_some());
-        if self.beats_at(upstream) && !throttled { SILENT_US } else { Group::reply_due_us(upstream) }
-    }
-
-    fn standby_of(self, upstream: &Node, row: &SenderRow) -> Option<&'a Node> {
-        let node = self.group.nodes.iter().find(|n| is_called(row, n.name.as_str()));
-        node.filter(|n| self.feed(upstream, n).row().is_some_and(|own| std::ptr::eq(own, row)))
-    }
-
-    fn lanes(self, upstream: &Node, row: &SenderRow) -> Vec<Lane> {
-        let ways = |n: &Node| {
-            [self.shared.links.between(&upstream.name, &n.name), self.shared.links.between(&n.name, &upstream.name)]
-        };
-        self.standby_of(upstream, row).map_or_else(Vec::new, |n| ways(n).into())
-    }
-
-    /// Whether the link to the standby of this row is cut: to it, and back.
-    fn cuts(self, upstream: &Node, row: &SenderRow) -> [bool; 2] {
-        let lanes = self.lanes(upstream, row);
-        [lanes.first().is_some_and(|lane| lane.cut), lanes.get(1).is_some_and(|lane| lane.cut)]
+    /// The faults of a standby's link: down from its upstream, and back.
+    pub(in crate::model) fn lanes(self, upstream: &Node, standby: &Node) -> [Lane; 2] {
+        self.shared.links.both_ways(&upstream.name.clone().into(), &standby.name.clone().into())
     }
 
     /// Whether the heartbeat has reached a node for long enough that silence behind it means something.
@@ -263,20 +219,16 @@ impl<'a> Model<'a> {
         let mut at = node;
         for _ in 0..self.nodes.len() {
             // A server that doesn't run passes nothing on, and its rows are old.
-            if at.state != NodeState::Running {
+            if !at.runs() {
                 return false;
             }
             if self.primary.as_ref() == Some(&at.name) {
                 return true;
             }
-            let Some(up) = at.upstream.as_ref().and_then(|u| self.node(u)).filter(|_| at.role() != Some(Role::Primary))
-            else {
-                return false;
-            };
+            let Some(up) = self.upstream_of(at).filter(|_| !at.is_primary()) else { return false };
             let row = self.feed(up, at).row();
             // By age alone: `is_silent` would come back here, for ever in a circle of nodes.
-            let carries =
-                row.is_some_and(|r| r.reply_age_us.is_none_or(|age| age <= self.silent_us(&up.name, &at.name)));
+            let carries = row.is_some_and(|r| r.reply_age_us.is_none_or(|age| age <= self.silent_us(up, at)));
             if !carries || self.shared.links.between(&up.name, &at.name).cut {
                 return false;
             }
@@ -287,10 +239,10 @@ impl<'a> Model<'a> {
 
     /// The replication status of a node on the server that the clients write to.
     pub(in crate::model) fn standing(self, server: &Node, node: &Node) -> Standing {
-        if node.upstream.as_ref() != Some(&server.name) {
+        if !node.follows(&server.name) {
             // It may stream from there all the same: repointed outside the lab, or not disconnected yet.
             let cut = self.is_cut(&server.name, &node.name);
-            let by_row = |row| if cut { Standing::Silent } else { self.by_row(server, row) };
+            let by_row = |row| if cut { Standing::Silent } else { self.sender_standing(server, row) };
             return self.feed(server, node).row().map_or(Standing::Away, by_row);
         }
         match self.rung(node).link {
@@ -311,7 +263,7 @@ impl<'a> Model<'a> {
     }
 
     /// What a commit waits for now where the clients write; if several primaries run, that comes first.
-    pub fn told_in_words(self) -> String {
+    pub fn commits_in_words(self) -> String {
         let rule = self.rule_in_words();
         let (Some(split), Some(serving)) = (self.split_brain_in_words(), self.serving()) else { return rule };
         match rule.strip_prefix("A commit") {
@@ -321,42 +273,41 @@ impl<'a> Model<'a> {
         }
     }
 
+    /// Which primaries run, and where the writer writes; None unless there are several.
+    pub fn split_brain_in_words(self) -> Option<String> {
+        let primaries = self.split_brain()?;
+        let writer = match &self.writer.plan.target {
+            Some(node) if !self.writer.plan.paused => format!("The writer writes to {node}."),
+            _ => "The writer is paused.".to_owned(),
+        };
+        let count = if primaries.len() == 2 { "Two".to_owned() } else { primaries.len().to_string() };
+        Some(format!("{count} primaries: {}. {writer}", joined(primaries, " and ")))
+    }
+
     /// The rule there and what it means now, in plain words.
     pub fn rule_in_words(self) -> String {
         let Some(server) = self.serving_node() else { return "There is no primary.".to_owned() };
         let name = &server.name;
-        if server.sample.is_none() {
-            return format!("Nothing is known of {name} yet.");
-        }
+        let Some(rule) = server.rule_text() else { return format!("Nothing is known of {name} yet.") };
         let others = if self.primary.as_ref() == Some(name) {
             "or a standby is promoted"
         } else {
             "or the clients go to another server (`target primary`)"
         };
-        match server.state {
-            NodeState::Exited(_) => {
-                return format!("{name} is down: no commit returns until {name} is started {others}.");
-            }
-            NodeState::Frozen => {
-                return format!(
-                    "{name} is frozen: connections stay open, and no commit returns until {name} is thawed {others}."
-                );
-            }
-            NodeState::Created | NodeState::Running | NodeState::Unknown if !server.answers() => {
-                let seen = match self.serving_rule_text().unwrap_or_default() {
-                    "" => "At the last look no rule was set.".to_owned(),
-                    rule => format!("The rule seen last: {rule}."),
-                };
-                return format!("{name} does not answer, so it is not known what a commit waits for now. {seen}");
-            }
-            NodeState::Created | NodeState::Running | NodeState::Unknown => {}
-        }
-        match self.serving_rule() {
-            Some(rule) => {
-                let meaning = std::iter::once(self.meaning_of(&rule)).chain(self.impostors_in_words());
-                meaning.collect::<Vec<_>>().join(" ")
-            }
-            None => "The rule is one that the lab can't put into words.".to_owned(),
+        if server.is_down() {
+            format!("{name} is down: no commit returns until {name} is started {others}.")
+        } else if server.is_frozen() {
+            format!("{name} is frozen: connections stay open, and no commit returns until {name} is thawed {others}.")
+        } else if !server.answers() {
+            let seen = match rule {
+                "" => "At the last look no rule was set.".to_owned(),
+                rule => format!("The rule seen last: {rule}."),
+            };
+            format!("{name} does not answer, so it is not known what a commit waits for now. {seen}")
+        } else if let Some(rule) = SyncRule::from_setting(rule) {
+            joined(std::iter::once(self.meaning_of(&rule)).chain(self.impostors_in_words()), " ")
+        } else {
+            "The rule is one that the lab can't put into words.".to_owned()
         }
     }
 
@@ -364,20 +315,14 @@ impl<'a> Model<'a> {
     pub fn meaning_of(self, rule: &SyncRule) -> String {
         let server = self.serving().map_or("", NodeName::as_str);
         let (effective, sync_candidates) = (self.effective_rule(rule), self.sync_candidates(rule));
-        let followed = self.is_followed();
-        let outflows = self
-            .shared
-            .subscription_status
-            .iter()
-            .filter(|flow| Some(&flow.from) == self.called.as_ref() && flow.state.is_well());
-        let others: Vec<&str> = outflows.map(|flow| flow.to.as_str()).collect();
-        let level = self.writer.plan.level;
+        let outflows = self.shared.subscription_status.iter().filter(|out| Some(&out.from) == self.called.as_ref());
+        let others: Vec<&str> = outflows.filter(|out| out.state.is_well()).map(|out| out.to.as_str()).collect();
+        let (level, followed) = (self.writer.plan.level, self.is_followed());
         let scene = Scene { server, level, sync_candidates: &sync_candidates, followed, others: &others };
         let mut text = sync_rule::words(&effective, &scene);
         if effective.names().len() < rule.names().len() {
-            text.push_str(&format!(
-                " The rule names {server} too. A server is no standby of its own, so {server} never counts."
-            ));
+            text +=
+                &format!(" The rule names {server} too. A server is no standby of its own, so {server} never counts.");
         }
         text
     }
@@ -388,11 +333,17 @@ impl<'a> Model<'a> {
     }
 }
 
+/// When a standby's regular reply is overdue: it comes at least every wal_receiver_status_interval; 0 turns that off.
+pub(in crate::model) fn reply_due_us(upstream: &Node) -> i64 {
+    let interval = upstream.sample.as_ref().map_or(10_000, |s| s.settings.wal_receiver_status_interval_ms);
+    if interval == 0 { i64::MAX } else { (interval as i64 + 1_000) * 1_000 }
+}
+
 /// Whether a standby's position and the last known one of its upstream are equally old. How far a server got before it ended isn't known.
 fn can_be_compared(upstream: &Node, link: &Link) -> bool {
     match link {
         Link::Connected(_) => true,
-        Link::LastKnown { .. } => !matches!(upstream.state, NodeState::Exited(_)),
+        Link::LastKnown { .. } => !upstream.is_down(),
         Link::Disconnected => upstream.answers(),
         Link::Forked | Link::Unseen => false,
     }
@@ -401,14 +352,8 @@ fn can_be_compared(upstream: &Node, link: &Link) -> bool {
 /// Whether both servers have ended, or the standby has reported, since its upstream last answered, that it lost it. It notices a death at once, but
 /// neither a frozen upstream nor a cut link. What it reported stays so, whatever becomes of it later.
 fn has_lost_upstream(node: &Node, upstream: &Node) -> bool {
-    let told = || node.sample.as_ref().is_some_and(|s| s.role == Role::Standby && s.receiver.is_none());
-    let both_ended = [node, upstream].iter().all(|n| matches!(n.state, NodeState::Exited(_)));
-    both_ended || (node.seen > upstream.seen && told())
-}
-
-/// Two samples in a row: a checkpoint or autovacuum brings some ten pages at once (68 kB seen), but not every time.
-fn is_written(node: &Node) -> bool {
-    node.grew.iter().all(|grew| *grew > HEARTBEAT_BYTES)
+    let has_reported = node.seen > upstream.seen && node.is_standby() && node.receiver().is_none();
+    has_reported || (node.is_down() && upstream.is_down())
 }
 
 /// `replay_lag` keeps its last value once idle (`docs/facts.md`), so it counts only while bytes are behind. If the standby

@@ -2,9 +2,9 @@
 //! under a listed name (`pg_receivewal`, a subscription, a second standby). PostgreSQL counts connections, not standbys: two of one name are two.
 
 use crate::model::basics::terms::{CommitLevel, SyncState};
-use crate::model::nodes::sample::{NodeState, Role, SenderRow};
+use crate::model::nodes::sample::SenderRow;
 use crate::model::replication::sync_rule::{Standing, SyncCandidate, SyncRule};
-use crate::model::replication::wal_senders::{Feed, is_called, is_candidate, may_count, senders, streams};
+use crate::model::replication::wal_senders::{Feed, is_called, is_candidate, may_count, streams};
 use crate::model::{Group, Model, Node, NodeName};
 
 impl Group {
@@ -12,7 +12,7 @@ impl Group {
     pub fn effective_rule(&self, rule: &SyncRule) -> SyncRule {
         let Some(server) = self.serving_node() else { return rule.clone() };
         let own = server.name.as_str();
-        if senders(server).any(|row| is_called(row, own)) { rule.clone() } else { rule.on(own) }
+        if server.senders().any(|row| is_called(row, own)) { rule.clone() } else { rule.on(own) }
     }
 
     fn waits_for_replay(&self) -> bool {
@@ -27,8 +27,8 @@ impl Model<'_> {
         let rule = self.effective_rule(rule);
         let mut listed: Vec<&str> = rule.names().iter().map(String::as_str).collect();
         if listed.contains(&"*") {
-            let followers = self.nodes.iter().filter(|n| n.upstream.as_ref() == Some(&server.name));
-            let others = senders(server).filter(|row| streams(row.state)).map(|row| row.name.as_str());
+            let followers = self.nodes.iter().filter(|n| n.follows(&server.name));
+            let others = server.senders().filter(|row| streams(row.state)).map(|row| row.name.as_str());
             listed.extend(followers.map(|n| n.name.as_str()).chain(others));
         }
         let names = each_once(listed.into_iter().filter(|n| *n != "*"));
@@ -38,34 +38,31 @@ impl Model<'_> {
 
     /// All connections with one name. A FIRST rule takes some of them and leaves the others, as `sync_state` says.
     fn candidates_named(self, server: &Node, name: &str, first: bool) -> Vec<SyncCandidate> {
-        let node = self.nodes.iter().find(|n| n.name.as_str().eq_ignore_ascii_case(name) && n.name != server.name);
+        let node = self.node_called(name).filter(|n| n.name != server.name);
         let standing = node.map(|node| self.standing_for_commits(server, node));
-        let bearers = || senders(server).filter(|row| is_called(row, name));
+        let namesakes = || server.senders().filter(|row| is_called(row, name));
         let own = node.and_then(|node| match self.feed(server, node) {
             Feed::Own(row) => Some(row),
             Feed::None => None,
             // A node that answers has one of the rows that do; a silent node has the most silent one.
             Feed::Unclear => match standing {
                 None | Some(Standing::Away) => None,
-                Some(Standing::Well | Standing::Paused) => bearers().min_by_key(|row| row.reply_age_us),
-                Some(_) => bearers().max_by_key(|row| row.reply_age_us),
+                Some(Standing::Well | Standing::Paused) => namesakes().min_by_key(|row| row.reply_age_us),
+                Some(_) => namesakes().max_by_key(|row| row.reply_age_us),
             },
         });
-        let others = bearers().filter(|row| own.is_none_or(|own| !std::ptr::eq(own, *row)) && is_candidate(row));
+        let others = namesakes().filter(|row| own.is_none_or(|own| !std::ptr::eq(own, *row)) && is_candidate(row));
         let mut found: Vec<(Option<&SenderRow>, SyncCandidate)> = Vec::new();
-        if node.is_some() {
-            let counts = own.is_some_and(may_count);
-            let away = standing == Some(Standing::Away);
-            let follows = node.filter(|_| away).and_then(|node| other_upstream(server, node)).map(ToString::to_string);
+        if let Some(node) = node {
+            let follows = other_upstream(server, node).filter(|_| standing == Some(Standing::Away));
+            let (counts, follows) = (own.is_some_and(may_count), follows.map(ToString::to_string));
             found.push((own, SyncCandidate { name: name.to_owned(), standing, counts, follows }));
         }
         for row in others {
             let alone = found.is_empty() && !server.name.as_str().eq_ignore_ascii_case(name);
             let name = if alone { name.to_owned() } else { format!("another {name}") };
-            found.push((
-                Some(row),
-                SyncCandidate { name, standing: Some(self.by_row(server, row)), counts: may_count(row), follows: None },
-            ));
+            let standing = Some(self.sender_standing(server, row));
+            found.push((Some(row), SyncCandidate { name, standing, counts: may_count(row), follows: None }));
         }
         if found.is_empty() {
             return vec![SyncCandidate { name: name.to_owned(), standing: None, counts: false, follows: None }];
@@ -73,7 +70,7 @@ impl Model<'_> {
         if first {
             found.sort_by_key(|(row, _)| row.is_none_or(|row| row.sync_state != SyncState::Sync));
         }
-        found.into_iter().map(|(_, confirmer)| confirmer).collect()
+        found.into_iter().map(|(_, candidate)| candidate).collect()
     }
 
     /// Like `standing`, but paused replay matters if the writer's commits wait for replay.
@@ -84,7 +81,7 @@ impl Model<'_> {
     }
 
     /// The replication status of any connection, by its WAL sender's row alone.
-    pub(in crate::model) fn by_row(self, server: &Node, row: &SenderRow) -> Standing {
+    pub(in crate::model) fn sender_standing(self, server: &Node, row: &SenderRow) -> Standing {
         if !streams(row.state) {
             Standing::Behind
         } else if !server.answers() || self.is_silent(server, row) {
@@ -110,6 +107,5 @@ pub(in crate::model) fn each_once<'a>(names: impl Iterator<Item = &'a str>) -> V
 
 /// The upstream of a running standby that follows another server, so that this one never sees it.
 fn other_upstream<'a>(server: &Node, node: &'a Node) -> Option<&'a NodeName> {
-    let follows = node.role() == Some(Role::Standby) && node.state == NodeState::Running;
-    node.upstream.as_ref().filter(|up| follows && **up != server.name)
+    node.upstream.as_ref().filter(|up| node.is_standby() && node.runs() && **up != server.name)
 }

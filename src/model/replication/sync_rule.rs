@@ -56,13 +56,10 @@ impl SyncRule {
     /// The rule without one name: `Off` if no name is left, and never asking for more standbys than are left.
     #[must_use]
     pub fn without(&self, name: &str) -> Self {
-        let rest: Vec<String> = self.names().iter().filter(|n| !n.eq_ignore_ascii_case(name)).cloned().collect();
-        let k = self.needed().min(rest.len() as u32);
-        match self {
-            _ if rest.is_empty() => Self::Off,
-            Self::Off => Self::Off,
-            Self::First(..) => Self::First(k, rest),
-            Self::Any(..) => Self::Any(k, rest),
+        match self.on(name) {
+            Self::First(k, rest) if !rest.is_empty() => Self::First(k.min(rest.len() as u32), rest),
+            Self::Any(k, rest) if !rest.is_empty() => Self::Any(k.min(rest.len() as u32), rest),
+            Self::Off | Self::First(..) | Self::Any(..) => Self::Off,
         }
     }
 
@@ -127,14 +124,12 @@ impl FromStr for SyncRule {
             return Ok(Self::First(1, names(trimmed).ok_or_else(bad)?));
         };
         let list = names(rest.trim_end().strip_suffix(')').ok_or_else(bad)?).ok_or_else(bad)?;
-        let words: Vec<String> = head.split_whitespace().map(str::to_ascii_lowercase).collect();
-        let (any, count) = match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["first", k] | [k] => (false, k.to_owned()),
-            ["any", k] => (true, k.to_owned()),
-            _ => return Err(bad()),
-        };
-        let k: u32 = count.parse().ok().filter(|k| (1..=1000).contains(k)).ok_or_else(bad)?;
-        Ok(if any { Self::Any(k, list) } else { Self::First(k, list) })
+        let count = |k: &str| k.parse().ok().filter(|k| (1..=1000).contains(k)).ok_or_else(bad);
+        match head.to_ascii_lowercase().split_whitespace().collect::<Vec<_>>()[..] {
+            ["first", k] | [k] => Ok(Self::First(count(k)?, list)),
+            ["any", k] => Ok(Self::Any(count(k)?, list)),
+            _ => Err(bad()),
+        }
     }
 }
 

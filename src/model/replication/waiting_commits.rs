@@ -6,7 +6,7 @@
 use crate::model::basics::text::{one_or, plural};
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::network::links::End;
-use crate::model::nodes::sample::{NodeState, Role, WaitingCommit};
+use crate::model::nodes::sample::WaitingCommit;
 use crate::model::replication::sync_rule::{Standing, SyncCandidate, SyncRule};
 use crate::model::{Group, Model, ModelMut, Node, NodeName};
 
@@ -70,7 +70,7 @@ pub struct Wait {
 impl Group {
     /// The server that the clients write to: the primary, or another server that accepts writes, if `target` keeps them there.
     pub fn serving(&self) -> Option<&NodeName> {
-        let takes_writes = |n: &&NodeName| self.node(n).is_some_and(|n| n.role() != Some(Role::Standby));
+        let takes_writes = |n: &&NodeName| self.node(n).is_some_and(|n| !n.is_standby());
         self.writer.plan.target.as_ref().filter(takes_writes).or(self.primary.as_ref())
     }
 
@@ -80,14 +80,13 @@ impl Group {
     }
 
     /// Whether texts must name that server, because there is another primary.
-    pub fn serves_beside_another(&self) -> bool {
+    pub fn has_other_primary(&self) -> bool {
         self.serving() != self.primary.as_ref() || self.rivals().next().is_some()
     }
 
     /// synchronous_standby_names of that server, as it last reported it.
     pub fn serving_rule_text(&self) -> Option<&str> {
-        let sample = self.serving_node()?.sample.as_ref()?;
-        Some(&sample.settings.synchronous_standby_names)
+        self.serving_node()?.rule_text()
     }
 
     /// The rule in force there; None if the lab doesn't understand it.
@@ -110,21 +109,18 @@ impl Model<'_> {
         let answers = |c: &&SyncCandidate| c.standing == Some(Standing::Well);
         let names = |all: Vec<&SyncCandidate>| all.into_iter().map(|c| c.name.clone()).collect();
         if let SyncRule::Any(..) = rule {
-            let (well, others): (Vec<&SyncCandidate>, Vec<&SyncCandidate>) = asked.iter().partition(answers);
+            let (well, others): (Vec<_>, Vec<_>) = asked.iter().partition(answers);
             return match k.saturating_sub(well.len()) {
                 0 => Needs::of(Vec::new(), k, names(well), false),
                 missing => Needs::of(Vec::new(), missing, names(others), true),
             };
         }
-        let (mut counting, others): (Vec<&SyncCandidate>, Vec<&SyncCandidate>) = asked.iter().partition(|c| c.counts);
+        let (mut counting, others): (Vec<_>, Vec<_>) = asked.iter().partition(|c| c.counts);
         counting.truncate(k);
         let missing = k - counting.len();
-        let silent: Vec<&SyncCandidate> = counting.iter().copied().filter(|c| !answers(c)).collect();
-        match missing {
-            0 if silent.is_empty() => Needs { each: names(counting), any: None, held: false },
-            0 => Needs { each: names(silent), any: None, held: true },
-            _ => Needs::of(names(silent), missing, names(others), true),
-        }
+        let silent: Vec<_> = counting.iter().copied().filter(|c| !answers(c)).collect();
+        let held = missing > 0 || !silent.is_empty();
+        Needs::of(names(if held { silent } else { counting }), missing, names(others), held)
     }
 
     /// The commits that have waited for long or that a fault holds, the longest wait first: those that the server lists, and those that
@@ -134,11 +130,9 @@ impl Model<'_> {
         let held = self.needs().held || !server.answers();
         // The round trips to the standbys and to the client take time, too.
         let long_us = LONG_US + self.shared.places.farthest_us(&server.name);
-        let since_us = self.shared.now.0.saturating_sub(server.seen.unwrap_or(self.shared.now).0);
+        let since_us = server.seen.map_or(0, |seen| self.shared.now.us_since(seen));
         let mut all: Vec<(Wait, bool)> = Vec::new();
-        // A server that is down has lost its sessions: no commit waits there any more.
-        let down = matches!(server.state, NodeState::Exited(_));
-        for commit in self.waiting().iter().filter(|_| !down) {
+        for commit in still_waiting(server) {
             let who = match commit.application.strip_prefix("replab writer ") {
                 Some(n) => format!("client {n}"),
                 None => format!("pid {}", commit.pid),
@@ -147,23 +141,16 @@ impl Model<'_> {
             let wait = Wait { who, age_us: age_us + since_us, listed: true, seq: None, query: commit.query.clone() };
             all.push((wait, held || age_us > long_us));
         }
-        let (blocked, since_us) =
-            (self.clients_are_blocked(server), self.shared.now.0.saturating_sub(self.writer.pulse_at.0));
+        let (blocked, since_us) = (self.clients_are_blocked(server), self.shared.now.us_since(self.writer.pulse_at));
         for flight in &self.writer.pulse.waiting {
             let who = format!("client {}", flight.client);
             let is_shown = blocked || flight.age_us > long_us;
-            match all.iter_mut().find(|(w, _)| w.who == who) {
-                Some((known, known_is_shown)) => {
-                    known.seq = Some(flight.seq);
-                    *known_is_shown |= is_shown;
-                }
-                None => {
-                    let age_us = flight.age_us + since_us;
-                    all.push((
-                        Wait { who, age_us, listed: false, seq: Some(flight.seq), query: String::new() },
-                        is_shown,
-                    ));
-                }
+            if let Some((known, known_is_shown)) = all.iter_mut().find(|(wait, _)| wait.who == who) {
+                known.seq = Some(flight.seq);
+                *known_is_shown |= is_shown;
+            } else {
+                let (age_us, seq) = (flight.age_us + since_us, Some(flight.seq));
+                all.push((Wait { who, age_us, listed: false, seq, query: String::new() }, is_shown));
             }
         }
         let mut waits: Vec<Wait> = all.into_iter().filter(|(_, is_shown)| *is_shown).map(|(wait, _)| wait).collect();
@@ -174,7 +161,7 @@ impl Model<'_> {
     /// Whether `waits` finds any, at less cost for callers that ask often.
     pub fn anybody_waits(self) -> bool {
         let Some(server) = self.serving_node() else { return false };
-        let listed = if matches!(server.state, NodeState::Exited(_)) { &[] } else { self.waiting() };
+        let listed = still_waiting(server);
         let (flights, long_us) = (&self.writer.pulse.waiting, LONG_US + self.shared.places.farthest_us(&server.name));
         listed.iter().any(|commit| commit.age_us.unsigned_abs() > long_us)
             || flights.iter().any(|flight| flight.age_us > long_us)
@@ -183,10 +170,13 @@ impl Model<'_> {
     }
 
     fn clients_are_blocked(self, server: &Node) -> bool {
-        let (client, node) = (End::Client, End::from(server.name.clone()));
-        let lanes = [self.shared.links.lane(&client, &node), self.shared.links.lane(&node, &client)];
-        server.state != NodeState::Running || lanes.iter().any(|lane| lane.cut)
+        !server.runs() || self.shared.links.is_cut(&End::Client, &server.name.clone().into())
     }
+}
+
+/// The commits that a server lists as waiting. One that is down has lost its sessions: no commit waits there any more.
+fn still_waiting(server: &Node) -> &[WaitingCommit] {
+    server.sample.as_ref().filter(|_| !server.is_down()).map_or(&[], |sample| &sample.waiting)
 }
 
 impl ModelMut<'_> {
@@ -197,11 +187,10 @@ impl ModelMut<'_> {
         }
         let reported = std::mem::take(&mut self.waiting_told);
         let Some(old) = before.and_then(|n| self.node(n)).filter(|n| n.answers()) else { return };
-        let waiting = old.sample.as_ref().map_or(0, |s| s.waiting.len());
+        let (name, waiting) = (&old.name, still_waiting(old).len() as u64);
         if reported > 0 && waiting > 0 {
-            let (waiting, name) = (waiting as u64, &old.name);
-            let (commits, wait, them) =
-                (plural(waiting, "commit"), one_or(waiting, "waits", "wait"), one_or(waiting, "it", "them"));
+            let (commits, wait) = (plural(waiting, "commit"), one_or(waiting, "waits", "wait"));
+            let them = one_or(waiting, "it", "them");
             let text =
                 format!("{commits} still {wait} on {name}; the writer moved on and won't learn what becomes of {them}");
             self.say(Who::Lab, Tone::Warn, text);

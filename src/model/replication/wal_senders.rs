@@ -6,7 +6,7 @@ use crate::model::basics::terms::{Stream, SyncState};
 use crate::model::commands::Fate;
 use crate::model::nodes::sample::{Sample, SenderRow};
 use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Model, Node, NodeName};
+use crate::model::{Model, Node};
 
 /// What is known of a node's own WAL sender on its upstream.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -27,6 +27,11 @@ impl<'a> Feed<'a> {
             Self::None | Self::Unclear => None,
         }
     }
+
+    /// Whether this row of the upstream's sample is surely the node's own.
+    pub fn is(self, row: &SenderRow) -> bool {
+        self.row().is_some_and(|own| std::ptr::eq(own, row))
+    }
 }
 
 impl<'a> Model<'a> {
@@ -34,7 +39,7 @@ impl<'a> Model<'a> {
     pub fn feed(self, upstream: &'a Node, node: &Node) -> Feed<'a> {
         let Some(sample) = upstream.sample.as_ref() else { return Feed::None };
         // While a node is being created, the connection with its name is the base backup.
-        let connected = node.answers() && node.sample.as_ref().is_some_and(|s| s.receiver.is_some());
+        let connected = node.answers() && node.receiver().is_some();
         if node.name == upstream.name || (self.is_being_made(node) && !connected) {
             return Feed::None;
         }
@@ -47,8 +52,7 @@ impl<'a> Model<'a> {
         if !upstream.answers() || self.is_cut(&upstream.name, &node.name) {
             return false;
         }
-        let other = node.upstream.as_ref().filter(|u| **u != upstream.name).and_then(|u| self.node(u));
-        let other = other.filter(|o| o.answers());
+        let other = self.upstream_of(node).filter(|other| other.name != upstream.name && other.answers());
         let slots = other.and_then(|o| o.sample.as_ref()).map_or(&[][..], |s| &s.slots);
         slots.iter().any(|s| s.name == node.name.as_str() && s.pid.is_some())
     }
@@ -59,31 +63,25 @@ impl<'a> Model<'a> {
 
     /// Other WAL senders with a node's name on its upstream.
     pub fn namesakes(self, node: &Node) -> Vec<&'a SenderRow> {
-        let upstream = node.upstream.as_ref().and_then(move |u| self.group.node(u));
-        upstream.map_or_else(Vec::new, |upstream| self.namesakes_on(upstream, &node.name))
-    }
-
-    /// Those that aren't surely the node's own.
-    fn namesakes_on(self, on: &'a Node, name: &NodeName) -> Vec<&'a SenderRow> {
-        let own = self.node(name).and_then(|n| self.feed(on, n).row());
-        let senders = on.sample.as_ref().map_or(&[][..], |s| &s.senders);
-        let others = senders.iter().filter(|r| is_called(r, name.as_str()));
-        others.filter(|r| own.is_none_or(|own| !std::ptr::eq(own, *r))).collect()
+        let Some(upstream) = self.group.upstream_of(node) else { return Vec::new() };
+        upstream
+            .senders()
+            .filter(|row| is_called(row, node.name.as_str()) && !self.feed(upstream, node).is(row))
+            .collect()
     }
 
     /// WAL senders that the server's rule counts, but that no election can ask: those with a node's name
     /// that aren't its own, and for `*` those of no node. What they confirm need not be on any standby.
     pub fn impostors(self, server: &'a Node) -> Vec<&'a SenderRow> {
-        let Some(sample) = &server.sample else { return Vec::new() };
-        let Some(rule) = SyncRule::from_setting(&sample.settings.synchronous_standby_names) else { return Vec::new() };
+        let Some(rule) = server.rule_text().and_then(SyncRule::from_setting) else { return Vec::new() };
         let by_name = |r: &SenderRow| rule.names().iter().any(|n| n.eq_ignore_ascii_case(&r.name));
-        let is_impostor = |r: &&SenderRow| match self.nodes.iter().find(|n| is_called(r, n.name.as_str())) {
-            Some(node) => self.namesakes_on(server, &node.name).iter().any(|b| std::ptr::eq(*b, *r)),
+        let is_impostor = |r: &&SenderRow| match self.node_called(&r.name) {
+            Some(node) => !self.feed(server, node).is(r),
             // If the rule lists the name itself, an election waits for its answer.
             None => !by_name(r),
         };
         // A connection that PostgreSQL passes over confirms nothing.
-        sample.senders.iter().filter(|r| rule.lists(&r.name) && is_candidate(r)).filter(is_impostor).collect()
+        server.senders().filter(|r| rule.lists(&r.name) && is_candidate(r)).filter(is_impostor).collect()
     }
 
     /// Those of them that PostgreSQL counts now. Another may be next at any moment, so a durability promise needs that there are no `impostors`.
@@ -97,12 +95,8 @@ impl<'a> Model<'a> {
         let mut names: Vec<&str> = self.impostors_that_count(server).iter().map(|r| r.name.as_str()).collect();
         names.sort_unstable();
         names.dedup();
-        let nothing = "The rule promises nothing for such commits.";
-        names
-            .into_iter()
-            .filter_map(|name| self.impostor_sentence(server, name))
-            .map(|text| format!("{text} {nothing}"))
-            .collect()
+        let sentences = names.into_iter().filter_map(|name| self.impostor_sentence(server, name));
+        sentences.map(|text| format!("{text} The rule promises nothing for such commits.")).collect()
     }
 
     fn impostor_sentence(self, on: &Node, name: &str) -> Option<String> {
@@ -113,7 +107,7 @@ impl<'a> Model<'a> {
                  confirmed it."
             ));
         }
-        let Some(node) = self.nodes.iter().find(|n| n.name.as_str().eq_ignore_ascii_case(name)) else {
+        let Some(node) = self.node_called(name) else {
             return Some(format!(
                 "{name} is connected to {server} too, and * counts it: a commit may be on no standby when {name} has confirmed it."
             ));
@@ -148,11 +142,6 @@ pub(in crate::model) fn streams(state: Stream) -> bool {
     matches!(state, Stream::Streaming | Stream::Stopping)
 }
 
-/// The WAL senders in a server's last sample.
-pub(in crate::model) fn senders(server: &Node) -> impl Iterator<Item = &SenderRow> {
-    server.sample.iter().flat_map(|sample| &sample.senders)
-}
-
 /// PostgreSQL also passes over a receiver that has flushed nothing, like `pg_receivewal` without `--synchronous` (`SyncRepGetCandidateStandbys`).
 pub(in crate::model) fn is_candidate(row: &SenderRow) -> bool {
     streams(row.state) && row.flush.is_some()
@@ -171,7 +160,7 @@ fn own_sender<'a>(sample: &'a Sample, node: &Node) -> Feed<'a> {
         return Feed::Own(row);
     }
     // A standby that streams through its slot isn't connected while the slot is idle; one that reports that it uses no slot may be.
-    let by_slot = node.sample.as_ref().and_then(|s| s.receiver.as_ref()).is_none_or(|r| r.slot.is_some());
+    let by_slot = node.receiver().is_none_or(|r| r.slot.is_some());
     let idle = by_slot && slot.is_some_and(|s| !s.active);
     let sends = |r: &SenderRow| matches!(r.state, Stream::Catchup | Stream::Streaming | Stream::Stopping);
     let elsewhere = |r: &SenderRow| sample.slots.iter().any(|s| s.pid == Some(r.pid));

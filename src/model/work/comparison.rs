@@ -1,57 +1,38 @@
 //! Alternatives measured side by side on the lab's own servers: the result of `compare`.
 
-use std::fmt;
-use std::str::FromStr;
+use std::iter::once;
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::NodeName;
+use crate::model::basics::terms::worded;
 use crate::model::basics::text::{micros, size};
 use crate::model::basics::units::Dimension;
 
-/// What is compared.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[expect(missing_docs, reason = "each is told in SUBJECTS")]
-pub enum Subject {
-    Reads,
-    Statements,
-    Wal,
-    Rules,
-    Regions,
+worded! {
+    /// What is compared.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(rename_all = "kebab-case")]
+    #[expect(missing_docs, reason = "see `description`")]
+    pub enum Subject {
+        Reads = "reads",
+        Statements = "statements",
+        Wal = "wal",
+        Rules = "rules",
+        Regions = "regions",
+    }
 }
-
-/// Each subject with its word and its description.
-pub const SUBJECTS: [(Subject, &str, &str); 5] = [
-    (Subject::Reads, "reads", "the same reads from one server, two and three"),
-    (Subject::Statements, "statements", "the same 100 rows written and read in different ways, near and far"),
-    (Subject::Wal, "wal", "what replication sends for the same 1,000 rows"),
-    (Subject::Rules, "rules", "what each rule costs, and what it protects from"),
-    (Subject::Regions, "regions", "what clients of each region wait for, and what is lost with the region"),
-];
 
 impl Subject {
-    fn row(self) -> &'static (Self, &'static str, &'static str) {
-        SUBJECTS.iter().find(|(subject, ..)| *subject == self).unwrap_or(&SUBJECTS[0])
-    }
-
     /// The description, for the middle of a sentence.
-    pub fn told(self) -> &'static str {
-        self.row().2
-    }
-}
-
-impl fmt::Display for Subject {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.row().1)
-    }
-}
-
-impl FromStr for Subject {
-    type Err = ();
-
-    fn from_str(text: &str) -> Result<Self, ()> {
-        SUBJECTS.iter().find(|(_, word, _)| *word == text).map(|(subject, ..)| *subject).ok_or(())
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::Reads => "the same reads from one server, two and three",
+            Self::Statements => "the same 100 rows written and read in different ways, near and far",
+            Self::Wal => "what replication sends for the same 1,000 rows",
+            Self::Rules => "what each rule costs, and what it protects from",
+            Self::Regions => "what clients of each region wait for, and what is lost with the region",
+        }
     }
 }
 
@@ -69,7 +50,7 @@ pub struct Bench {
 /// What is measured of a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[expect(missing_docs, reason = "each is told in COLUMNS")]
+#[expect(missing_docs, reason = "each is described in COLUMNS")]
 pub enum Column {
     Far,
     Expected,
@@ -135,7 +116,7 @@ impl Column {
     }
 
     /// The long name.
-    pub fn told(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         self.row().2
     }
 
@@ -236,13 +217,9 @@ impl Comparison {
     /// As plain text: a table, and the notes under it.
     pub fn lines(&self) -> Vec<String> {
         let columns = self.columns();
-        let heads = std::iter::once(String::new()).chain(columns.iter().map(|column| column.head().to_owned()));
-        let row = |case: &Case| {
-            std::iter::once(case.told.clone())
-                .chain(columns.iter().map(|column| case.shown(*column)))
-                .collect::<Vec<_>>()
-        };
-        let rows: Vec<Vec<String>> = std::iter::once(heads.collect()).chain(self.cases.iter().map(row)).collect();
+        let heads = once(String::new()).chain(columns.iter().map(|column| column.head().to_owned()));
+        let row = |case: &Case| once(case.told.clone()).chain(columns.iter().map(|c| case.shown(*c))).collect();
+        let rows: Vec<Vec<String>> = once(heads.collect()).chain(self.cases.iter().map(row)).collect();
         let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
         let widths: Vec<usize> = (0..=columns.len()).map(width).collect();
         let line = |row: &Vec<String>| {
@@ -301,7 +278,7 @@ mod tests {
         assert_eq!(all.len(), 1);
         let copy: NodeName = "copy".parse().unwrap();
         assert_eq!((find_figure(&all, &copy, C::Trips), find_figure(&all, &copy, C::Lost)), (Some(4.0), None));
-        for (subject, word, _) in SUBJECTS {
+        for (subject, word) in Subject::ALL.map(|subject| (subject, subject.word())) {
             assert_eq!((word.parse(), subject.to_string()), (Ok(subject), word.to_owned()));
         }
     }

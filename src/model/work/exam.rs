@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::basics::terms::worded;
 use crate::model::lab::journal::Tone;
 
 /// An accident that a program must survive.
@@ -36,7 +37,7 @@ pub const TRIALS: [(Trial, &str, &str); 8] = [
 
 impl Trial {
     /// What happens, in a few words.
-    pub fn told(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         TRIALS[self as usize].2
     }
 }
@@ -56,18 +57,20 @@ impl FromStr for Trial {
     }
 }
 
-/// How a trial stands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Grade {
-    /// It is under way.
-    Running,
-    /// The program survived it.
-    Passed,
-    /// The program did not.
-    Failed,
-    /// It can't be made with this program or on this cluster.
-    Skipped,
+worded! {
+    /// How a trial stands.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(rename_all = "lowercase")]
+    pub enum Grade {
+        /// It is under way.
+        Running = "running",
+        /// The program survived it.
+        Passed = "passed",
+        /// The program did not.
+        Failed = "failed",
+        /// It can't be made with this program or on this cluster.
+        Skipped = "skipped",
+    }
 }
 
 impl Grade {
@@ -78,16 +81,6 @@ impl Grade {
             Self::Passed => Tone::Good,
             Self::Failed => Tone::Bad,
             Self::Skipped => Tone::Warn,
-        }
-    }
-
-    /// Its word in tables and conditions.
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Running => "running",
-            Self::Passed => "passed",
-            Self::Failed => "failed",
-            Self::Skipped => "skipped",
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::model::{NodeName, Stamp};
 
 /// Ten minutes at four points a second.
 const POINTS: usize = 2_400;
-/// When the whole life has so many points, each two become one.
+/// When the whole life has so many points, each two become one: an even number.
 const WHOLE: usize = 1_200;
 
 /// One moment of the charts.
@@ -28,15 +28,13 @@ pub struct Point {
     /// Bytes that each connected standby is behind.
     pub behind: Vec<(NodeName, u64)>,
     /// Percentage of stale reads, if clients read.
-    #[serde(default)]
     pub stale: Option<f64>,
 }
 
 impl Point {
-    /// Merges a later point; `own` and `others`: how many points each is. Of latencies and lags the worst stays visible, of throughput the mean.
-    fn merge(&mut self, other: &Self, own: u32, others: u32) {
-        let (a, b) = (f64::from(own), f64::from(others));
-        self.commits_per_s = (self.commits_per_s * a + other.commits_per_s * b) / (a + b);
+    /// Merges a later point into one that stands for `count`. Of latencies and lags the worst stays visible, of throughput the mean.
+    fn merged(mut self, count: u32, other: &Self) -> Self {
+        self.commits_per_s = (self.commits_per_s * f64::from(count) + other.commits_per_s) / f64::from(count + 1);
         self.p50_us = self.p50_us.max(other.p50_us);
         self.p99_us = self.p99_us.max(other.p99_us);
         self.oldest_us = self.oldest_us.max(other.oldest_us);
@@ -47,6 +45,7 @@ impl Point {
                 None => self.behind.push((name.clone(), *bytes)),
             }
         }
+        self
     }
 }
 
@@ -54,13 +53,17 @@ impl Point {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct History {
     last: VecDeque<Point>,
-    whole: Whole,
+    /// The whole life, at one point for each `1 << halvings`.
+    whole: Vec<Point>,
+    halvings: u32,
+    /// The next point of the whole life, and how many it stands for so far.
+    under_way: Option<(Point, u32)>,
 }
 
 impl History {
     /// Adds a point.
     pub fn push(&mut self, point: Point) {
-        self.whole.push(point.clone());
+        self.push_to_whole(&point);
         if self.last.len() == POINTS {
             self.last.pop_front();
         }
@@ -74,52 +77,23 @@ impl History {
 
     /// The lab's whole life, oldest first, in at most 1,200 points.
     pub fn whole(&self) -> impl Iterator<Item = &Point> {
-        self.whole.points.iter().chain(self.whole.under_way.iter().map(|(point, _)| point))
+        self.whole.iter().chain(self.under_way.iter().map(|(point, _)| point))
     }
-}
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Whole {
-    points: Vec<Point>,
-    /// How many points one stands for.
-    each: u32,
-    /// The next point, and how many it stands for so far.
-    under_way: Option<(Point, u32)>,
-}
-
-impl Default for Whole {
-    fn default() -> Self {
-        Self { points: Vec::new(), each: 1, under_way: None }
-    }
-}
-
-impl Whole {
-    fn push(&mut self, point: Point) {
-        let (mut sum, mut count) = self.under_way.take().unwrap_or_else(|| (point.clone(), 0));
-        if count > 0 {
-            sum.merge(&point, count, 1);
-        }
-        count += 1;
-        if count < self.each {
+    fn push_to_whole(&mut self, point: &Point) {
+        let (sum, count) = match self.under_way.take() {
+            Some((sum, count)) => (sum.merged(count, point), count + 1),
+            None => (point.clone(), 1),
+        };
+        if count < 1 << self.halvings {
             self.under_way = Some((sum, count));
             return;
         }
-        self.points.push(sum);
-        if self.points.len() == WHOLE {
-            self.halve();
+        self.whole.push(sum);
+        if self.whole.len() == WHOLE {
+            self.whole = self.whole.as_chunks().0.iter().map(|[a, b]| a.clone().merged(1, b)).collect();
+            self.halvings += 1;
         }
-    }
-
-    fn halve(&mut self) {
-        let pairs = self.points.chunks(2).map(|pair| {
-            let mut point = pair[0].clone();
-            if let Some(second) = pair.get(1) {
-                point.merge(second, 1, 1);
-            }
-            point
-        });
-        self.points = pairs.collect();
-        self.each *= 2;
     }
 }
 

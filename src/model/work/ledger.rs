@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::ranges::Ranges;
+use crate::model::basics::text::joined;
 
 /// What the client learned of one write. Never decided by time; see `docs/facts.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -55,7 +56,7 @@ pub fn minus(a: &Ids, b: &Ids) -> Ids {
 
 /// The ids in both.
 pub fn and(a: &Ids, b: &Ids) -> Ids {
-    map_ranges(a, |client, set| b.get(client).map_or_else(Ranges::new, |other| set.and(other)))
+    map_ranges(a, |client, set| b.get(client).map_or_else(Ranges::default, |other| set.and(other)))
 }
 
 /// The first few ids as ranges: `1: 5-9`.
@@ -64,19 +65,22 @@ pub fn listed(ids: &Ids) -> String {
     let one = |client: &u32, (first, last): &(u64, u64)| {
         if first == last { format!("{client}: {first}") } else { format!("{client}: {first}-{last}") }
     };
-    let all = ids.iter().flat_map(|(client, set)| set.as_slice().iter().map(move |range| one(client, range)));
-    let ranges: Vec<String> = all.collect();
-    let more = if ranges.len() > SHOWN { ", ..." } else { "" };
-    format!("{}{more}", ranges.iter().take(SHOWN).cloned().collect::<Vec<_>>().join(", "))
+    let mut ranges = ids.iter().flat_map(|(client, set)| set.as_slice().iter().map(move |range| one(client, range)));
+    let shown = joined(ranges.by_ref().take(SHOWN), ", ");
+    if ranges.next().is_some() { format!("{shown}, ...") } else { shown }
 }
 
 /// The ids in either.
 pub fn or(a: &Ids, b: &Ids) -> Ids {
     let mut all = a.clone();
-    for (client, set) in b {
-        all.entry(*client).or_default().extend(set);
-    }
+    add_all(&mut all, b);
     all
+}
+
+fn add_all(ids: &mut Ids, more: &Ids) {
+    for (client, set) in more {
+        ids.entry(*client).or_default().extend(set);
+    }
 }
 
 fn map_ranges(a: &Ids, f: impl Fn(&u32, &Ranges) -> Ranges) -> Ids {
@@ -122,13 +126,10 @@ pub struct Ledger {
     /// Acknowledged since the last sample of the primary: the next one shows whether they were promised.
     fresh: Ids,
     /// Acknowledged under a rule by a primary that was never sampled again: whether they were promised can't be known.
-    #[serde(default)]
     open: Ids,
     /// Writes that were promised, or may have been, until an election that the promise doesn't cover; by the reason why it doesn't.
-    #[serde(default)]
     pub ended: BTreeMap<String, Ids>,
     /// Whether a primary ever had a synchronous rule since the ledger began. If not, all commits were asynchronous.
-    #[serde(default)]
     pub ruled: bool,
     counts: Counts,
 }
@@ -163,15 +164,14 @@ impl Ledger {
     pub fn settle_promise(&mut self, promised: bool) -> bool {
         let fresh = std::mem::take(&mut self.fresh);
         if promised {
-            self.promised = or(&std::mem::take(&mut self.promised), &fresh);
+            add_all(&mut self.promised, &fresh);
         }
         promised && !fresh.is_empty()
     }
 
     /// Another node is the primary: whether writes acknowledged since the old one's last sample were promised will never be known.
     pub fn primary_moved(&mut self) {
-        let fresh = std::mem::take(&mut self.fresh);
-        self.open = or(&std::mem::take(&mut self.open), &fresh);
+        add_all(&mut self.open, &std::mem::take(&mut self.fresh));
     }
 
     /// An election doesn't cover the writes that were promised so far, or may have been; `why`. Those
@@ -179,8 +179,7 @@ impl Ledger {
     pub fn end_promises(&mut self, why: &str) {
         let given = or(&std::mem::take(&mut self.promised), &std::mem::take(&mut self.open));
         if !given.is_empty() {
-            let ended = self.ended.entry(why.to_owned()).or_default();
-            *ended = or(ended, &given);
+            add_all(self.ended.entry(why.to_owned()).or_default(), &given);
         }
     }
 

@@ -2,7 +2,7 @@
 //! is known to have it, "unknown" if it was never answered; what each node has and lacks; and why that breaks no durability promise.
 
 use crate::model::NodeName;
-use crate::model::basics::text::{first_up, one_or, plural};
+use crate::model::basics::text::{first_up, joined, one_or, plural};
 use crate::model::work::verdict::{Verdict, Verification};
 
 /// How bad a part of the sentence is.
@@ -24,8 +24,8 @@ impl Verification {
         let Some(primary) = self.primary.as_ref().filter(|_| self.judged) else {
             return vec![(Weight::Aside, "what is lost is not known".to_owned())];
         };
-        let mut parts: Vec<(Weight, String)> =
-            self.split_brain_costs().map(|text| (Weight::Held, text)).into_iter().collect();
+        let mut parts = Vec::new();
+        parts.extend(self.split_brain_costs().map(|text| (Weight::Held, text)));
         let (stranded, rest) = (self.stranded, self.lost.saturating_sub(self.stranded));
         if self.lost == 0 {
             parts.push((Weight::Well, format!("every acknowledged write of the lab's clients is on {primary}")));
@@ -37,8 +37,8 @@ impl Verification {
             parts.push(self.missing(primary, if together { self.lost } else { rest }));
         }
         if tells_stranded {
-            let (many, on) = (if rest > 0 { stranded.to_string() } else { writes(stranded) }, names(self.held.keys()));
-            let are = one_or(stranded, "is", "are");
+            let many = if rest > 0 { stranded.to_string() } else { writes(stranded) };
+            let (are, on) = (one_or(stranded, "is", "are"), joined(self.held.keys(), " and "));
             let text = if together {
                 format!("{many} of them {are} on {on}")
             } else {
@@ -47,49 +47,36 @@ impl Verification {
             parts.push((Weight::Held, text));
         }
         if self.lost_warned > 0 {
-            parts.push((
-                Weight::Aside,
-                format!(
-                    "{} of them {} acknowledged with a warning",
-                    self.lost_warned,
-                    one_or(self.lost_warned, "was", "were")
-                ),
-            ));
+            let were = one_or(self.lost_warned, "was", "were");
+            parts.push((Weight::Aside, format!("{} of them {were} acknowledged with a warning", self.lost_warned)));
         }
-        if let Some(wal) = &self.missing_wal {
-            parts.push((Weight::Held, wal.in_words(primary)));
-        }
-        if self.unknown_present + self.unknown_absent > 0 {
-            let (all, there) = (self.unknown_present + self.unknown_absent, self.unknown_present);
-            let outcome = match (all, there) {
-                (1, 0) => "1 write has an unknown outcome: it is not there".to_owned(),
-                (1, _) => "1 write has an unknown outcome: it is there".to_owned(),
-                _ => {
-                    let (all, are) = (plural(all, "write"), one_or(there, "is", "are"));
-                    format!("{all} have an unknown outcome, {there} of them {are} there")
-                }
-            };
-            parts.push((Weight::Aside, outcome));
-        }
+        parts.extend(self.missing_wal.as_ref().map(|wal| (Weight::Held, wal.in_words(primary))));
+        parts.extend(self.unknown_outcomes().map(|text| (Weight::Aside, text)));
         if self.pending > 0 {
             parts.push((Weight::Aside, format!("{} still under way and not judged", self.pending)));
         }
         parts
     }
 
+    fn unknown_outcomes(&self) -> Option<String> {
+        let (there, are) = (self.unknown_present, one_or(self.unknown_present, "is", "are"));
+        Some(match there + self.unknown_absent {
+            0 => return None,
+            1 if there == 0 => "1 write has an unknown outcome: it is not there".to_owned(),
+            1 => "1 write has an unknown outcome: it is there".to_owned(),
+            all => format!("{all} writes have an unknown outcome, {there} of them {are} there"),
+        })
+    }
+
     /// Writes that no node was found to have: gone only if every node was read, and no write was under way meanwhile.
     fn missing(&self, primary: &NodeName, n: u64) -> (Weight, String) {
-        let are = one_or(n, "is", "are");
-        if self.gone().is_some() {
-            (Weight::Gone, format!("{} {are} lost", writes(n)))
-        } else if self.unread.is_empty() {
-            (Weight::Held, format!("{} {are} not on {primary}, nor on any other node", writes(n)))
-        } else {
-            let unread = names(self.unread.iter());
-            let text =
-                format!("{} {are} not on {primary}; {unread} could not be read and may still hold them", writes(n));
-            (Weight::Held, text)
-        }
+        let (writes, are) = (writes(n), one_or(n, "is", "are"));
+        let elsewhere = match joined(&self.unread, " and ").as_str() {
+            _ if self.gone().is_some() => return (Weight::Gone, format!("{writes} {are} lost")),
+            "" => ", nor on any other node".to_owned(),
+            unread => format!("; {unread} could not be read and may still hold them"),
+        };
+        (Weight::Held, format!("{writes} {are} not on {primary}{elsewhere}"))
     }
 
     /// Acknowledged writes that no node has any more; None if a node wasn't read or writes were under way meanwhile.
@@ -152,15 +139,13 @@ impl Verification {
         let sides: Vec<(&NodeName, u64)> = self.sides.iter().map(|(name, side)| (name, side.acked_only)).collect();
         match sides[..] {
             [] | [_] => None,
-            [(a, of_a), (b, of_b)] => Some(format!(
-                "two primaries. Keep {a}: {} of {b} {} lost. Keep {b}: {of_a} of {a}",
-                writes(of_b),
-                one_or(of_b, "is", "are"),
-            )),
+            [(a, of_a), (b, of_b)] => {
+                let (writes, are) = (writes(of_b), one_or(of_b, "is", "are"));
+                Some(format!("two primaries. Keep {a}: {writes} of {b} {are} lost. Keep {b}: {of_a} of {a}"))
+            }
             _ => {
-                let one = |(name, n): &(&NodeName, u64)| format!("only {name} has {}", writes(*n));
-                let all: Vec<String> = sides.iter().map(one).collect();
-                Some(format!("{} primaries, and what loses is lost: {}", sides.len(), all.join(", ")))
+                let each = sides.iter().map(|(name, n)| format!("only {name} has {}", writes(*n)));
+                Some(format!("{} primaries, and what loses is lost: {}", sides.len(), joined(each, ", ")))
             }
         }
     }
@@ -197,8 +182,4 @@ impl Verification {
 
 fn writes(n: u64) -> String {
     plural(n, "acknowledged write")
-}
-
-fn names<'a>(nodes: impl Iterator<Item = &'a NodeName>) -> String {
-    nodes.map(NodeName::as_str).collect::<Vec<_>>().join(" and ")
 }

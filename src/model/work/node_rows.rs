@@ -25,6 +25,13 @@ pub enum NodeReading {
     Unreadable(String),
 }
 
+impl NodeReading {
+    /// The ids of its rows, if they were read.
+    pub fn rows(&self) -> Option<&Ids> {
+        if let Self::Rows { present, .. } = self { Some(present) } else { None }
+    }
+}
+
 /// The result of reading all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reading {

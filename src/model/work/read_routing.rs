@@ -1,8 +1,6 @@
 //! Where the readers read: updated after each message that may have changed it, as a driver does that knows several servers.
 
 use crate::model::lab::messages::Effect;
-use crate::model::network::links::End;
-use crate::model::nodes::sample::Role;
 use crate::model::nodes::topology::PlaceName;
 use crate::model::work::readers::{ReadOrders, ReaderPlan, Route};
 use crate::model::{Model, ModelMut, Node, NodeName, Stage};
@@ -38,34 +36,32 @@ fn orders(model: Model, plan: &ReaderPlan) -> ReadOrders {
 }
 
 fn primary(model: Model<'_>) -> Option<&NodeName> {
-    model.group.primary_node().filter(|node| node.answers() && node.is_primary_now()).map(|node| &node.name)
+    model.group.primary_node().filter(|node| node.takes_writes()).map(|node| &node.name)
 }
 
 fn servers(model: Model, plan: &ReaderPlan) -> Vec<NodeName> {
-    let standbys: Vec<&Node> =
-        model.nodes.iter().filter(|node| node.answers() && node.role() == Some(Role::Standby)).collect();
-    let names = |nodes: Vec<&Node>| nodes.into_iter().map(|node| node.name.clone()).collect::<Vec<_>>();
+    let standbys: Vec<&Node> = model.nodes.iter().filter(|node| node.answers() && node.is_standby()).collect();
+    let name = |node: &Node| node.name.clone();
     let found = match &plan.route {
         Route::Primary => Vec::new(),
-        Route::Node(name) => return names(model.node(name).filter(|node| node.answers()).into_iter().collect()),
-        Route::Standbys | Route::Sticky | Route::Token => names(standbys),
-        Route::Nearest => return nearest(model, &standbys, plan.place.as_ref()),
+        Route::Node(node) => return model.node(node).filter(|node| node.answers()).map(name).into_iter().collect(),
+        Route::Standbys | Route::Sticky | Route::Token => standbys.into_iter().map(name).collect(),
+        Route::Nearest => nearest(model, &standbys, plan.place.as_ref()),
         Route::Freshest => freshest(model, &standbys).into_iter().collect(),
     };
     // Without a standby the primary serves the reads, as with `target_session_attrs=prefer-standby` (manual 32.1.2).
     if found.is_empty() { primary(model).cloned().into_iter().collect() } else { found }
 }
 
-/// All standbys that are as near as the nearest server; the primary only if no standby is.
+/// All standbys that are as near as the nearest server; none if the primary is nearer.
 fn nearest(model: Model, standbys: &[&Node], from: Option<&PlaceName>) -> Vec<NodeName> {
     let distance_us = |name: &NodeName| match from.zip(model.shared.places.place(name)) {
         Some((from, there)) => model.shared.places.apart_us(from, there),
-        None => model.shared.places.round_trip_us(&End::Client, &End::Node(name.clone())),
+        None => model.shared.places.to_clients_us(name),
     };
     let names = standbys.iter().map(|node| &node.name);
     let least = names.clone().chain(primary(model)).map(distance_us).min();
-    let near: Vec<NodeName> = names.filter(|name| Some(distance_us(name)) == least).cloned().collect();
-    if near.is_empty() { primary(model).cloned().into_iter().collect() } else { near }
+    names.filter(|name| Some(distance_us(name)) == least).cloned().collect()
 }
 
 fn freshest(model: Model, standbys: &[&Node]) -> Option<NodeName> {

@@ -11,7 +11,7 @@ use crate::model::nodes::topology::PlaceName;
 use crate::model::{NodeName, Stamp};
 
 /// Upper bounds, in microseconds, of the intervals in which stale reads are counted, by the age of the oldest write that they lack.
-pub const AFTER_US: [u64; 12] =
+const AFTER_US: [u64; 12] =
     [1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000, 1_000_000, 2_000_000, 5_000_000];
 /// Fewer reads say nothing about percentages.
 const ENOUGH: u64 = 20;
@@ -19,7 +19,7 @@ const ENOUGH: u64 = 20;
 const RECENT_US: u64 = 60_000_000;
 /// Reads a second by default.
 const RATE: u32 = 100;
-const MOST: u32 = 64;
+const MOST_CLIENTS: u32 = 64;
 
 /// Which servers are read from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,7 +113,7 @@ impl FromStr for ReaderPlan {
         const WRONG: &str = "as in `4 at 100/s from standbys`";
         let words: Vec<&str> = text.split_whitespace().collect();
         let (clients, rest) = words.split_first().ok_or(WRONG)?;
-        let clients = clients.parse().ok().filter(|n| (1..=MOST).contains(n)).ok_or(WRONG)?;
+        let clients = clients.parse().ok().filter(|n| (1..=MOST_CLIENTS).contains(n)).ok_or(WRONG)?;
         let mut plan = Self { clients, per_second: Some(RATE), route: Route::Standbys, place: None };
         for pair in rest.chunks(2) {
             match pair {
@@ -167,7 +167,7 @@ pub struct Tally {
     /// The longest time since a missing write was acknowledged, in microseconds.
     pub oldest_us: u64,
     /// Reads that could be judged: those that lacked nothing, then by the age of
-    /// the oldest missing write, below each bound of [`AFTER_US`] or above all.
+    /// the oldest missing write, below each bound of `AFTER_US` or above all.
     pub by_age: Vec<u64>,
 }
 
@@ -253,8 +253,6 @@ pub struct Readers {
     pub nodes: BTreeMap<NodeName, Tally>,
     /// Their last figures.
     pub pulse: ReadPulse,
-    /// When those came.
-    pub pulse_at: Stamp,
     /// The last minute: when, reads that could be judged, and how many of them were stale.
     pub recent: VecDeque<(Stamp, u64, u64)>,
 }
@@ -266,7 +264,7 @@ impl Readers {
     }
 
     /// Takes in figures.
-    pub fn take(&mut self, now: Stamp, mut pulse: ReadPulse) {
+    pub fn add_pulse(&mut self, now: Stamp, mut pulse: ReadPulse) {
         if self.plan.is_none() || pulse.asked != self.asked {
             return;
         }
@@ -280,10 +278,10 @@ impl Readers {
             all.add(tally);
         }
         self.recent.push_back((now, all.judged(), all.stale));
-        while self.recent.front().is_some_and(|(at, ..)| now.0.saturating_sub(at.0) > RECENT_US) {
+        while self.recent.front().is_some_and(|(at, ..)| now.us_since(*at) > RECENT_US) {
             self.recent.pop_front();
         }
-        (self.pulse, self.pulse_at) = (pulse, now);
+        self.pulse = pulse;
     }
 
     /// Percentage of stale reads by the last figures; None while there are no readers.

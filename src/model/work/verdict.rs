@@ -50,7 +50,6 @@ impl Verdict {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeTally {
     /// Rows of the writer that are there, however their commits were answered.
-    #[serde(default)]
     pub rows: u64,
     /// Acknowledged writes (with or without warning) that are there.
     pub present: u64,
@@ -59,7 +58,6 @@ pub struct NodeTally {
     /// Why it couldn't be read.
     pub unreadable: Option<String>,
     /// Rows that only this node or only the primary has; 0 if either couldn't be read.
-    #[serde(default)]
     pub apart: u64,
 }
 
@@ -83,7 +81,6 @@ pub struct Verification {
     /// The ids of the stranded writes.
     pub stranded_ids: Ids,
     /// The lost writes that each node was found to have; nodes with none are left out.
-    #[serde(default)]
     pub held: BTreeMap<NodeName, Ids>,
     /// Nodes that couldn't be read, and may have more.
     pub unread: Vec<NodeName>,
@@ -92,22 +89,16 @@ pub struct Verification {
     /// Writes with unknown outcome that aren't there.
     pub unknown_absent: u64,
     /// Rows on the primary that the writers hadn't tried to write when the reading ended.
-    #[serde(default)]
     pub strays: u64,
     /// When it was asked for: the same for all groups that were read together.
-    #[serde(default)]
     pub asked: Stamp,
     /// This group's acknowledged writes when the reading began, if other groups get them.
-    #[serde(default, skip_serializing_if = "Ids::is_empty")]
     pub acked: Ids,
     /// The rows on the primary that came from other groups.
-    #[serde(default, skip_serializing_if = "Ids::is_empty")]
     pub foreign: Ids,
     /// The changes of shared rows that the primary has; None if it couldn't say.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub written: Option<Vec<Written>>,
     /// WAL of the old primary that the primary lacks, if programs wrote there whose writes aren't in the ledger.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_wal: Option<MissingWal>,
     /// Writes that were under way when the reading began: not judged.
     pub pending: u64,
@@ -116,13 +107,10 @@ pub struct Verification {
     /// Each side of a split brain, the lab's primary among them; empty otherwise.
     pub sides: BTreeMap<NodeName, Side>,
     /// Why elections didn't cover the promises of lost writes; empty if nothing was promised of them.
-    #[serde(default)]
     pub uncovered: Vec<String>,
     /// Lost writes that a promise in force covered.
-    #[serde(default)]
     pub lost_promised: u64,
     /// Whether no synchronous rule was ever seen in force: all commits were asynchronous.
-    #[serde(default)]
     pub asynchronous: bool,
     /// The verdict.
     pub verdict: Verdict,
@@ -160,7 +148,7 @@ pub struct Case<'a> {
 
 /// Judges a reading of the nodes.
 pub fn judge(case: &Case<'_>) -> Verification {
-    let acked = or(&case.ledger.acked, &case.ledger.warned);
+    let (acked, nodes) = (or(&case.ledger.acked, &case.ledger.warned), &case.reading.nodes);
     let tally = |reading: &NodeReading| match reading {
         NodeReading::Rows { present, .. } => {
             let missing = count(&minus(&acked, present));
@@ -171,8 +159,8 @@ pub fn judge(case: &Case<'_>) -> Verification {
     let mut result = Verification {
         at: case.at,
         primary: case.primary.cloned(),
-        nodes: case.reading.nodes.iter().map(|(name, r)| (name.clone(), tally(r))).collect(),
-        unread: unread(case.reading),
+        nodes: nodes.iter().map(|(name, r)| (name.clone(), tally(r))).collect(),
+        unread: nodes.iter().filter(|(_, r)| r.rows().is_none()).map(|(name, _)| name.clone()).collect(),
         pending: case.ledger.counts().pending,
         sides: sides(case, &acked),
         written: case.primary.and_then(|name| case.reading.written.get(name)).cloned(),
@@ -185,21 +173,13 @@ pub fn judge(case: &Case<'_>) -> Verification {
     result
 }
 
-fn unread(reading: &Reading) -> Vec<NodeName> {
-    let silent = reading.nodes.iter().filter(|(_, r)| matches!(r, NodeReading::Unreadable(_)));
-    silent.map(|(name, _)| name.clone()).collect()
-}
-
 /// The rows that only one of several primaries has, for each.
 fn sides(case: &Case<'_>, acked: &Ids) -> BTreeMap<NodeName, Side> {
     if case.rivals.is_empty() {
         return BTreeMap::new();
     }
     let names: Vec<&NodeName> = case.primary.into_iter().chain(case.rivals).collect();
-    let rows = |name: &NodeName| match case.reading.nodes.get(name) {
-        Some(NodeReading::Rows { present, .. }) => Some(present),
-        _ => None,
-    };
+    let rows = |name: &NodeName| case.reading.nodes.get(name)?.rows();
     let side = |name: &&NodeName| {
         let own = rows(name)?;
         let others = names.iter().filter(|n| n != &name).filter_map(|n| rows(n));
@@ -211,24 +191,19 @@ fn sides(case: &Case<'_>, acked: &Ids) -> BTreeMap<NodeName, Side> {
 
 fn rows_that_count<'a>(case: &Case<'a>) -> Result<&'a Ids, String> {
     let name = case.primary.ok_or("there is no primary to read")?;
-    match case.reading.nodes.get(name) {
-        None => Err(format!("{name} was not read")),
-        Some(NodeReading::Unreadable(why)) => Err(format!("{name} could not be read: {why}")),
-        Some(NodeReading::Rows { present, system_identifier, marker }) => {
-            why_foreign(case, *system_identifier, marker.as_deref())
-                .map_or(Ok(present), |why| Err(format!("{name} {why}")))
-        }
-    }
+    let reading = case.reading.nodes.get(name).ok_or_else(|| format!("{name} was not read"))?;
+    own_rows(case, reading).map_err(|why| format!("{name} {why}"))
 }
 
-/// Why rows that were read aren't this lab's, if so: ids are the same in every lab, so they alone prove nothing.
-fn why_foreign(case: &Case<'_>, system_identifier: u64, marker: Option<&str>) -> Option<&'static str> {
-    if case.system_identifier.is_some_and(|id| id != system_identifier) {
-        Some("has another system identifier: it is not this lab's database any more")
-    } else if marker != Some(case.marker) {
-        Some("doesn't carry this lab's marker row")
-    } else {
-        None
+/// A node's rows, or why they don't count: ids are the same in every lab, so they alone prove nothing.
+fn own_rows<'a>(case: &Case<'_>, reading: &'a NodeReading) -> Result<&'a Ids, String> {
+    match reading {
+        NodeReading::Unreadable(why) => Err(format!("could not be read: {why}")),
+        NodeReading::Rows { system_identifier: id, .. } if case.system_identifier.is_some_and(|own| own != *id) => {
+            Err("has another system identifier: it is not this lab's database any more".to_owned())
+        }
+        NodeReading::Rows { present, marker, .. } if marker.as_deref() == Some(case.marker) => Ok(present),
+        NodeReading::Rows { .. } => Err("doesn't carry this lab's marker row".to_owned()),
     }
 }
 
@@ -238,15 +213,17 @@ fn count_losses(case: &Case<'_>, present: &Ids, acked: &Ids, result: &mut Verifi
     result.lost_warned = count(&and(&lost, &case.ledger.warned));
     result.unknown_present = count(&and(&case.ledger.unknown, present));
     result.unknown_absent = count(&case.ledger.unknown) - result.unknown_present;
-    result.held =
-        case.reading.nodes.iter().filter_map(|(name, r)| Some((name.clone(), held(case, r, &lost)?))).collect();
-    result.count_stranded();
     result.strays = count(&minus(present, &or(&case.ledger.tried, &case.now.tried)));
     for (name, reading) in &case.reading.nodes {
-        if let (NodeReading::Rows { present: own, .. }, Some(tally)) = (reading, result.nodes.get_mut(name)) {
+        if let (Some(own), Some(tally)) = (reading.rows(), result.nodes.get_mut(name)) {
             tally.apart = count(&minus(own, present)) + count(&minus(present, own));
         }
+        let held = own_rows(case, reading).map(|own| and(&lost, own)).unwrap_or_default();
+        if !held.is_empty() {
+            result.held.insert(name.clone(), held);
+        }
     }
+    result.count_stranded();
     result.judged = true;
     let ended = case.now.ended.iter().filter(|(_, ids)| count(&and(&lost, ids)) > 0);
     result.uncovered = ended.map(|(why, _)| why.clone()).collect();
@@ -256,26 +233,19 @@ fn count_losses(case: &Case<'_>, present: &Ids, acked: &Ids, result: &mut Verifi
     result.lost_ids = lost;
 }
 
-/// The ids that this node has, if any; rows that aren't this lab's don't count.
-fn held(case: &Case<'_>, reading: &NodeReading, ids: &Ids) -> Option<Ids> {
-    let NodeReading::Rows { present, system_identifier, marker } = reading else { return None };
-    let ours = why_foreign(case, *system_identifier, marker.as_deref()).is_none();
-    Some(and(ids, present)).filter(|held| ours && count(held) > 0)
-}
-
 impl Verification {
     /// What still holds once this node is gone or a copy of the present primary:
     /// writes that only it had are nowhere. None if that takes a new reading.
     pub fn without(mut self, node: &NodeName, primary: Option<&NodeName>) -> Option<Self> {
-        let concerned = self.held.remove(node).is_some() | self.sides.remove(node).is_some();
-        let unread = self.unread.len();
-        self.unread.retain(|n| n != node);
-        let concerned = concerned || self.unread.len() < unread;
+        let concerned = self.held.contains_key(node) || self.sides.contains_key(node) || self.unread.contains(node);
         // It was judged against a primary that isn't there any more.
         if self.primary.as_ref() == Some(node) || (concerned && self.primary.as_ref() != primary) {
             return None;
         }
         self.nodes.remove(node);
+        self.held.remove(node);
+        self.sides.remove(node);
+        self.unread.retain(|n| n != node);
         if self.sides.len() < 2 {
             self.sides.clear();
         }
@@ -299,11 +269,8 @@ fn verdict(case: &Case<'_>, present: &Ids, lost: &Ids) -> Verdict {
         findings.push(format!("{broken} lost {writes} {were} promised by the synchronous rule in force"));
     }
     if ghosts > 0 {
-        findings.push(format!(
-            "{} that failed {} there all the same",
-            plural(ghosts, "write"),
-            one_or(ghosts, "is", "are")
-        ));
+        let (writes, are) = (plural(ghosts, "write"), one_or(ghosts, "is", "are"));
+        findings.push(format!("{writes} that failed {are} there all the same"));
     }
     if !case.ledger.adds_up() {
         findings.push("the books don't add up: tried is not acked + warned + failed + unknown + pending".to_owned());
@@ -311,9 +278,8 @@ fn verdict(case: &Case<'_>, present: &Ids, lost: &Ids) -> Verdict {
     if !findings.is_empty() {
         Verdict::Broken(findings)
     } else if unsettled > 0 {
-        Verdict::Unknown(format!(
-            "no look at the primary confirmed the rule in force for {unsettled} of the lost writes"
-        ))
+        let why = format!("no look at the primary confirmed the rule in force for {unsettled} of the lost writes");
+        Verdict::Unknown(why)
     } else {
         Verdict::Sound
     }

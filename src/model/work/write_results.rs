@@ -9,9 +9,8 @@ use crate::model::{Lsn, Model, ModelMut, Node};
 /// Adds writes to the ledger, before they are sent.
 pub fn tried(model: &mut ModelMut, ranges: &[IdRange]) -> Vec<Effect> {
     model.ledger.tried(ranges);
-    let now = model.shared.now;
     for writes in ranges {
-        model.writer.log.note(now, *writes, None);
+        model.group.writer.log.note(model.shared.now, *writes, None);
     }
     Vec::new()
 }
@@ -19,9 +18,8 @@ pub fn tried(model: &mut ModelMut, ranges: &[IdRange]) -> Vec<Effect> {
 /// Adds answers to the ledger.
 pub fn wrote(model: &mut ModelMut, answers: &[(IdRange, Ack)]) -> Vec<Effect> {
     model.ledger.wrote(answers);
-    let now = model.shared.now;
     for (writes, ack) in answers {
-        model.writer.log.note(now, *writes, Some(*ack));
+        model.group.writer.log.note(model.shared.now, *writes, Some(*ack));
     }
     if !may_be_promised(model.view()) {
         model.ledger.settle_promise(false);

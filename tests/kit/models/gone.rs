@@ -117,7 +117,8 @@ pub fn waiting_election() -> Lab {
     model.groups[0].heartbeat = false;
     model.groups[0].detector.auto = Some(AutoFailover::default());
     let (id, kind) = (OpId(8), Kind::Failover(Cause::Refused));
-    let mut handover = Handover::new(id, kind, Some(name("p")), at(190.0), true);
+    let mut handover =
+        Handover { op: id, kind, old: Some(name("p")), began: at(190.0), exact: true, ..Handover::default() };
     (handover.detected, handover.waits_for) = (Some(at(190.1)), vec!["s2".to_owned()]);
     model.groups[0].handovers.push(handover);
     model.shared.ops.insert(id, op(Some("failover".parse().unwrap()), Origin::Lab, 190.1));

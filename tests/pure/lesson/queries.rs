@@ -7,7 +7,7 @@ use replab::model::commands::act::Act;
 use replab::model::commands::{Origin, Power, Sql};
 use replab::model::lab::messages::{Happened, Msg};
 use replab::model::nodes::sample::{Look, NodeState, Observation};
-use replab::model::nodes::sql_result::{SqlResult, Standing};
+use replab::model::nodes::sql_result::{SessionState, SqlResult};
 
 #[test]
 fn sql_that_was_to_be_refused_and_ran_fails() {
@@ -134,7 +134,7 @@ fn a_session_runs_in_the_background_and_is_kept() {
     let refused =
         lab.model.shared.journal.entries().any(|e| e.text.contains("session a still runs its last statement"));
     assert!(refused && lab.acts.len() == 1, "one statement at a time");
-    lab.answer(SqlResult { standing: Standing::InTransaction, ..SqlResult::default() });
+    lab.answer(SqlResult { standing: SessionState::InTransaction, ..SqlResult::default() });
     lab.wait_ms(2_100);
     let (id, act) = lab.acts.pop().expect("COMMIT");
     assert!(
@@ -158,7 +158,7 @@ fn a_session_that_its_server_ends_is_closed_at_once() {
         let Some((id, Act::Sql { opens, .. })) = lab.acts.pop() else { panic!("{:?}", lab.acts) };
         (id, opens)
     };
-    let open = || Happened::Sql(SqlResult { standing: Standing::InTransaction, ..SqlResult::default() });
+    let open = || Happened::Sql(SqlResult { standing: SessionState::InTransaction, ..SqlResult::default() });
     let (id, opens) = ask(&mut lab);
     assert!(opens);
     lab.done(id, Ok(open()));
@@ -176,7 +176,7 @@ fn a_session_that_its_server_ends_is_closed_at_once() {
     assert!(!opens);
     lab.msg(ended());
     assert_eq!(word(&lab), "running");
-    lab.done(id, Ok(Happened::Sql(SqlResult { standing: Standing::Closed, ..SqlResult::default() })));
+    lab.done(id, Ok(Happened::Sql(SqlResult { standing: SessionState::Closed, ..SqlResult::default() })));
     assert_eq!((word(&lab), told(&lab)), ("closed", 1));
 }
 

@@ -16,7 +16,7 @@ const WORDS: &[(&str, &[&str])] = &[
     ("idle", YES_NO),
     ("reachable", YES_NO),
     ("writer_held", YES_NO),
-    ("level", &CommitLevel::WORDS),
+    ("level", CommitLevel::WORDS),
     ("verdict", &["sound", "unknown", "broken"]),
     ("handover", &["none", "waiting", "running", "done", "failed"]),
     ("came_back", &["straight", "rewound", "rebuilt"]),

@@ -1,7 +1,13 @@
 //! Reads and writes links and their faults as text: `p s1`, `p -> s1`, `p | s1 s2`, `80ms ±10ms`, `1MB/s`.
 
+use std::fmt;
+use std::str::FromStr;
+
+use crate::model::NodeName;
+use crate::model::basics::ids::BadNodeName;
+use crate::model::basics::text::joined;
 use crate::model::basics::units::{self, SIZES, TIMES};
-use crate::model::network::links::{End, FromStr, Harm, LinkFault, NodeName, Slow, Which, fmt};
+use crate::model::network::links::{End, Harm, LinkFault, Slow, Which};
 
 /// The text names no links.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -9,7 +15,7 @@ use crate::model::network::links::{End, FromStr, Harm, LinkFault, NodeName, Slow
 pub struct BadWhich;
 
 impl FromStr for End {
-    type Err = crate::model::basics::ids::BadNodeName;
+    type Err = BadNodeName;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if text == "client" { Ok(Self::Client) } else { text.parse().map(Self::Node) }
@@ -17,7 +23,7 @@ impl FromStr for End {
 }
 
 impl TryFrom<String> for End {
-    type Error = crate::model::basics::ids::BadNodeName;
+    type Error = BadNodeName;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
         text.parse()
@@ -48,16 +54,16 @@ impl FromStr for Which {
     fn from_str(text: &str) -> Result<Self, BadWhich> {
         let text = text.replace("->", " -> ").replace('→', " -> ").replace('|', " | ");
         let words: Vec<&str> = text.split_whitespace().collect();
-        let ends =
-            |words: &[&str]| words.iter().map(|w| w.parse()).collect::<Result<Vec<End>, _>>().map_err(|_| BadWhich);
+        let end = |word: &&str| word.parse::<End>().map_err(|_| BadWhich);
+        let ends = |words: &[&str]| words.iter().map(end).collect::<Result<Vec<End>, _>>();
         if let Some(bar) = words.iter().position(|w| *w == "|") {
             let (left, right) = (ends(&words[..bar])?, ends(&words[bar + 1..])?);
             return if left.is_empty() || right.is_empty() { Err(BadWhich) } else { Ok(Self::Across(left, right)) };
         }
-        match words[..] {
-            [a, "->", b] => Ok(Self::Toward(a.parse().map_err(|_| BadWhich)?, b.parse().map_err(|_| BadWhich)?)),
-            [a, b] => Ok(Self::Between(a.parse().map_err(|_| BadWhich)?, b.parse().map_err(|_| BadWhich)?)),
-            [a] => Ok(Self::Of(a.parse().map_err(|_| BadWhich)?)),
+        match &words[..] {
+            [a, "->", b] => Ok(Self::Toward(end(a)?, end(b)?)),
+            [a, b] => Ok(Self::Between(end(a)?, end(b)?)),
+            [a] => Ok(Self::Of(end(a)?)),
             _ => Err(BadWhich),
         }
     }
@@ -65,11 +71,10 @@ impl FromStr for Which {
 
 impl fmt::Display for Which {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let list = |ends: &[End]| ends.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         match self {
             Self::Between(a, b) => write!(f, "{a} {b}"),
             Self::Toward(a, b) => write!(f, "{a} -> {b}"),
-            Self::Across(left, right) => write!(f, "{} | {}", list(left), list(right)),
+            Self::Across(left, right) => write!(f, "{} | {}", joined(left, " "), joined(right, " ")),
             Self::Of(a) => write!(f, "{a}"),
         }
     }
@@ -78,11 +83,12 @@ impl fmt::Display for Which {
 impl Which {
     /// For a sentence: "the link between p and s1".
     pub fn in_words(&self) -> String {
-        let list = |ends: &[End]| ends.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         match self {
             Self::Between(a, b) => format!("the link between {a} and {b}"),
             Self::Toward(a, b) => format!("the way from {a} to {b}"),
-            Self::Across(left, right) => format!("every link between {} and {}", list(left), list(right)),
+            Self::Across(left, right) => {
+                format!("every link between {} and {}", joined(left, ", "), joined(right, ", "))
+            }
             Self::Of(a) => format!("every link of {a}"),
         }
     }
@@ -95,8 +101,8 @@ impl FromStr for Slow {
     fn from_str(text: &str) -> Result<Self, BadWhich> {
         let text = text.replace("+-", " ").replace('±', " ");
         let mut times = text.split_whitespace().map(|time| units::measured(time, TIMES));
-        let (delay, jitter) =
-            (times.next().flatten().ok_or(BadWhich)?, times.next().unwrap_or(Some(0)).ok_or(BadWhich)?);
+        let delay = times.next().flatten().ok_or(BadWhich)?;
+        let jitter = times.next().unwrap_or(Some(0)).ok_or(BadWhich)?;
         Self::new(delay, jitter).filter(|_| times.next().is_none()).ok_or(BadWhich)
     }
 }

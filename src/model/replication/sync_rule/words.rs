@@ -1,7 +1,7 @@
 //! What a synchronous rule means now, as sentences for a learner.
 
 use crate::model::basics::terms::CommitLevel;
-use crate::model::basics::text::{one_or, plural};
+use crate::model::basics::text::{joined, one_or, plural};
 use crate::model::replication::sync_rule::SyncRule;
 
 /// The replication status of a sync candidate, as seen from the server that has the rule.
@@ -49,11 +49,6 @@ pub struct Scene<'a> {
     pub others: &'a [&'a str],
 }
 
-/// "a, b and c"
-fn all_of(names: &[&str]) -> String {
-    names.join(", ").rsplit_once(", ").map_or_else(|| names.concat(), |(all, last)| format!("{all} and {last}"))
-}
-
 /// What a commit waits for under this rule now.
 pub fn words(rule: &SyncRule, scene: &Scene) -> String {
     let Scene { server, level, sync_candidates, followed, others } = *scene;
@@ -67,16 +62,14 @@ pub fn words(rule: &SyncRule, scene: &Scene) -> String {
         return format!("synchronous_commit = {level}: a commit returns {before}; it waits for no standby.{tail}");
     }
     if !rule.is_on() {
-        let later = format!("{} get these writes later: no commit waits for that.", all_of(others));
-        let then = match (followed, others) {
-            (true, _) => format!(
+        let later = "these writes later: no commit waits for that.";
+        let then = match others {
+            _ if followed => format!(
                 "Standbys follow later. If {server} dies and a standby is promoted, the writes it lacks are missing."
             ),
-            (false, []) => format!("No standby is connected: what is written now is on {server} alone."),
-            (false, [one]) => {
-                format!("No standby is connected. {one} gets these writes later: no commit waits for that.")
-            }
-            (false, _) => format!("No standby is connected. {later}"),
+            [] => format!("No standby is connected: what is written now is on {server} alone."),
+            [one] => format!("No standby is connected. {one} gets {later}"),
+            [all @ .., last] => format!("No standby is connected. {} and {last} get {later}", all.join(", ")),
         };
         return format!("A commit returns when {server} has flushed it. {then}");
     }
@@ -86,15 +79,12 @@ pub fn words(rule: &SyncRule, scene: &Scene) -> String {
         CommitLevel::Off | CommitLevel::Local | CommitLevel::On => "flushed",
     };
     let star = rule.names().iter().any(|n| n == "*");
-    let (apart, all): (Vec<SyncCandidate>, Vec<SyncCandidate>) =
-        sync_candidates.iter().cloned().partition(|c| c.follows.is_some());
-    let all = &all[..];
-    let none = all.is_empty() && !apart.is_empty();
+    let (apart, all): (Vec<_>, Vec<_>) = sync_candidates.iter().cloned().partition(|c| c.follows.is_some());
     let mut text = match rule {
-        _ if none => NOBODY_COUNTS.to_owned(),
-        SyncRule::Any(k, _) => any_words(*k, all, apart.len(), done, star),
-        SyncRule::First(k, _) if star => first_of_anybody(*k, all, done, server),
-        SyncRule::First(k, _) => first_words(*k, all, apart.len(), done, server),
+        _ if all.is_empty() && !apart.is_empty() => NOBODY_COUNTS.to_owned(),
+        SyncRule::Any(k, _) => any_words(*k, &all, apart.len(), done, star),
+        SyncRule::First(k, _) if star => first_of_anybody(*k, &all, done, server),
+        SyncRule::First(k, _) => first_words(*k, &all, apart.len(), done, server),
         SyncRule::Off => String::new(),
     };
     for behind in all.iter().filter(|c| c.standing == Some(Standing::Behind)) {
@@ -105,9 +95,7 @@ pub fn words(rule: &SyncRule, scene: &Scene) -> String {
         text.push_str(&format!(" No standby is called {}.", strangers.join(" or ")));
     }
     for (name, up) in apart.iter().filter_map(|c| Some((&c.name, c.follows.as_ref()?))) {
-        text.push_str(&format!(
-            " {name} follows {up}, not {server}. {server} does not see {name}, so {name} does not count."
-        ));
+        text += &format!(" {name} follows {up}, not {server}. {server} does not see {name}, so {name} does not count.");
     }
     text
 }
@@ -158,16 +146,15 @@ fn held_up(counting: &[(&str, Standing)], wait: &str, server: &str) -> Option<St
 /// With `*` several standbys may have one priority: PostgreSQL chooses which of them counts, and the manual promises no order.
 fn first_of_anybody(k: u32, all: &[SyncCandidate], done: &str, server: &str) -> String {
     let here = connected(all);
-    let who = if k == 1 {
-        "the first standby that connects".to_owned()
-    } else {
-        format!("the first {k} standbys that connect")
+    let who = match k {
+        1 => "the first standby that connects".to_owned(),
+        _ => format!("the first {k} standbys that connect"),
     };
     let lead = format!("A commit returns only after {who} {} {done} it (* matches any name).", have(k));
     if here.len() < k as usize {
         return format!("{lead} {}", too_few(k, here.len(), None));
     }
-    let list = here.iter().map(|(n, _)| *n).collect::<Vec<_>>().join(", ");
+    let list = joined(here.iter().map(|(name, _)| name), ", ");
     let wait = if here.len() == k as usize { ", so commits wait" } else { ": if it is one that counts, commits wait" };
     let held = held_up(&here, wait, server);
     let held = held.unwrap_or_else(|| " If one that counts freezes, commits wait.".to_owned());
@@ -180,20 +167,15 @@ fn first_words(k: u32, all: &[SyncCandidate], apart: usize, done: &str, server: 
         return too_few(k, here.len(), Some(all.len() + apart));
     }
     let (sync, spare) = here.split_at(k as usize);
-    let list = |part: &[(&str, Standing)]| part.iter().map(|(n, _)| *n).collect::<Vec<_>>().join(" and ");
-    let (lead, one) = (format!("A commit returns only after {} {} {done} it.", list(sync), have(k)), one_of(sync));
-    match (spare.first(), held_up(sync, ", so commits wait", server)) {
-        (Some((next, _)), Some(held)) => format!("{lead} If {one} disconnects, {next} takes over.{held}"),
-        (Some((next, _)), None) => {
-            format!("{lead} If {one} disconnects, {next} takes over. If {one} freezes, commits wait.")
-        }
-        (None, Some(held)) => format!("{lead} If {one} disconnects, commits wait.{held}"),
-        (None, None) => format!("{lead} If {one} disconnects or freezes, commits wait."),
-    }
-}
-
-fn one_of(sync: &[(&str, Standing)]) -> String {
-    if sync.len() == 1 { sync[0].0.to_owned() } else { "one of them".to_owned() }
+    let list = joined(sync.iter().map(|(name, _)| name), " and ");
+    let one = if sync.len() == 1 { &list } else { "one of them" };
+    let then = match (spare.first(), held_up(sync, ", so commits wait", server)) {
+        (Some((next, _)), Some(held)) => format!("disconnects, {next} takes over.{held}"),
+        (Some((next, _)), None) => format!("disconnects, {next} takes over. If {one} freezes, commits wait."),
+        (None, Some(held)) => format!("disconnects, commits wait.{held}"),
+        (None, None) => "disconnects or freezes, commits wait.".to_owned(),
+    };
+    format!("A commit returns only after {list} {} {done} it. If {one} {then}", have(k))
 }
 
 /// `apart`: how many listed standbys follow another server.
@@ -206,24 +188,18 @@ fn any_words(k: u32, all: &[SyncCandidate], apart: usize, done: &str, star: bool
         _ if names.len() == k as usize => names.join(" and "),
         all => format!("any {k} of {all}"),
     };
-    let mut text = format!("A commit returns when {who} {} {done} it.", have(k));
     if (k as usize) > names.len() {
-        text = too_few(k, well, Some(names.len() + apart).filter(|_| !star));
-    } else if well == 0 {
-        match names[..] {
-            [one] if !star => text.push_str(&format!(" {one} does not answer: commits wait.")),
-            _ => text.push_str(" None answers: commits wait."),
-        }
-    } else if well < k as usize {
-        text.push_str(&format!(" {} now: commits wait.", only(well, k, "answer")));
-    } else {
-        let more = if well < names.len() { " more" } else { "" };
-        text.push_str(&match well - k as usize {
-            0 => format!(" If one{more} standby fails, commits wait."),
-            spare => format!(" If {}{more} standbys fail, commits wait.", spare + 1),
-        });
+        return too_few(k, well, Some(names.len() + apart).filter(|_| !star));
     }
-    text
+    let more = if well < names.len() { " more" } else { "" };
+    let then = match (well.checked_sub(k as usize), &names[..]) {
+        (_, [one]) if well == 0 && !star => format!("{one} does not answer: commits wait."),
+        _ if well == 0 => "None answers: commits wait.".to_owned(),
+        (None, _) => format!("{} now: commits wait.", only(well, k, "answer")),
+        (Some(0), _) => format!("If one{more} standby fails, commits wait."),
+        (Some(spare), _) => format!("If {}{more} standbys fail, commits wait.", spare + 1),
+    };
+    format!("A commit returns when {who} {} {done} it. {then}", have(k))
 }
 
 #[cfg(test)]

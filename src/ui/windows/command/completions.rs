@@ -95,7 +95,7 @@ fn rules(model: Model, typed: &str) -> Vec<Completion> {
 /// Words that fit the `at`-th argument.
 fn words<'a>(model: Model<'a>, spelling: &Spelling, at: usize, typed: &str) -> Vec<(&'a str, &'static str)> {
     let fixed: &[&'static str] = match (spelling.verb, at) {
-        ("commit", 0) => &CommitLevel::WORDS,
+        ("commit", 0) => CommitLevel::WORDS,
         ("rate", 0) => &["10", "100", "1000", "max"],
         ("clients", 0) => &["1", "4", "8", "16", "64"],
         ("write", 0) => &["10", "100", "1000"],
