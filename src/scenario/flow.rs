@@ -1,4 +1,4 @@
-//! Finds steps that can't succeed, without a server: tracks the cluster from step to step. What depends on how things turn out is accepted.
+//! Finds steps that can't succeed, without a server: plays them in a dry run. What depends on how things turn out is accepted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -11,14 +11,15 @@ use crate::model::nodes::topology::Topology;
 use crate::scenario::placed::{Named, Placed};
 use crate::scenario::steps;
 use crate::scenario::tree::Reader;
-use cluster::Cluster;
+use dry_run::DryRun;
 
-mod cluster;
+mod dry_run;
+mod refusal;
 
 struct Walk<'r, 'a> {
     reader: &'r mut Reader<'a>,
     topology: &'r Topology,
-    cluster: Cluster<'r>,
+    run: DryRun,
     /// The node of each session.
     sessions: BTreeMap<NodeName, NodeName>,
     /// Sessions that the server closed, as a condition of the lesson says.
@@ -27,8 +28,8 @@ struct Walk<'r, 'a> {
 
 /// Checks the steps. A step that names only its session gets the session's node.
 pub fn check(reader: &mut Reader<'_>, topology: &Topology, steps: &mut [Placed]) {
-    let cluster = Cluster::new(topology);
-    let mut walk = Walk { reader, topology, cluster, sessions: BTreeMap::new(), closed: BTreeSet::new() };
+    let run = DryRun::new(topology);
+    let mut walk = Walk { reader, topology, run, sessions: BTreeMap::new(), closed: BTreeSet::new() };
     for placed in steps.iter_mut() {
         walk.step(placed);
     }
@@ -53,7 +54,7 @@ impl Walk<'_, '_> {
         let may_be_wrong = placed.step.refused.is_some();
         for Named { node, span, part } in placed.marks.named(&placed.step) {
             match part {
-                _ if self.cluster.known.iter().any(|known| known.as_str() == node) => {}
+                _ if self.run.ever.iter().any(|known| known.as_str() == node) => {}
                 Some(part) => {
                     let text = format!("there is no part of the screen called {node}; did you mean `{part}`?");
                     self.reader.wrong(span, text);
@@ -63,7 +64,7 @@ impl Walk<'_, '_> {
         }
         if let Some(condition) = &placed.step.holds {
             self.condition(condition, &placed.marks.holds);
-            self.cluster.learns(condition);
+            self.run.learn(condition);
         }
         match &mut placed.step.kind {
             StepKind::Do(commands) | StepKind::Together(commands) => {
@@ -85,23 +86,24 @@ impl Walk<'_, '_> {
                 }
                 if !may_be_wrong {
                     self.node(&query.sql.node, &on, false);
+                    self.run.run_sql(&query.sql);
                 }
             }
             StepKind::Wait { condition, .. } => {
                 self.condition(condition, &span);
-                self.cluster.learns(condition);
+                self.run.learn(condition);
                 if !placed.timed {
                     self.reader.doubtful(span, "a wait without a deadline: add within = \"10s\", or what it may take");
                 }
             }
             StepKind::Expect { condition, .. } => {
                 self.condition(condition, &span);
-                self.cluster.learns(condition);
+                self.run.learn(condition);
             }
             StepKind::Goal { conditions, .. } => {
                 for (condition, span) in conditions.iter().zip(&placed.spans) {
                     self.condition(condition, span);
-                    self.cluster.learns(condition);
+                    self.run.learn(condition);
                 }
             }
             StepKind::Say(_)
@@ -140,7 +142,7 @@ impl Walk<'_, '_> {
     fn stays(&mut self, node: &NodeName, session: &NodeName, span: &Range<usize>) {
         let closed = self.closed.remove(session);
         match self.sessions.get(session) {
-            Some(at) if at != node && self.cluster.runs(at) && !closed => {
+            Some(at) if at != node && self.run.runs(at) && !closed => {
                 self.reader.wrong(span.clone(), format!("session {session} is on {at}, not on {node}"));
             }
             _ => drop(self.sessions.insert(session.clone(), node.clone())),
@@ -153,7 +155,7 @@ impl Walk<'_, '_> {
         }
         let node = condition.node().map(NodeName::as_str);
         for name in node.into_iter().chain(condition.named()) {
-            if !self.cluster.known.iter().any(|known| known.as_str() == name) {
+            if !self.run.ever.iter().any(|known| known.as_str() == name) {
                 self.unknown_node(name, span);
             }
         }
@@ -187,30 +189,34 @@ impl Walk<'_, '_> {
 
     fn unknown_node(&mut self, node: &str, span: &Range<usize>) {
         let place = self.reader.part(span, node);
-        let names: Vec<&str> = self.cluster.nodes.iter().map(NodeName::as_str).collect();
+        let names: Vec<&str> = self.run.names().map(NodeName::as_str).collect();
         let near = nearest(node, names.iter().copied()).map_or(String::new(), |n| format!("; did you mean `{n}`?"));
         let node: String = node.chars().take(40).collect();
-        let gone = self.cluster.known.iter().any(|known| known.as_str() == node);
+        let gone = self.run.ever.iter().any(|known| known.as_str() == node);
         let gone = if gone { "no node any more called" } else { "no node" };
         self.reader.wrong(place, format!("there is {gone} {node}; there are {}{near}", names.join(", ")));
     }
 
     /// A command that may fail may name a node that was removed.
     fn node(&mut self, node: &NodeName, span: &Range<usize>, may_fail: bool) {
-        let gone = may_fail && self.cluster.known.contains(node);
-        if !gone && !self.cluster.nodes.contains(node) {
+        let gone = may_fail && self.run.ever.contains(node);
+        if !gone && !self.run.names().any(|name| name == node) {
             self.unknown_node(node.as_str(), span);
         }
     }
 
     fn command(&mut self, command: &Command, span: &Range<usize>, may_fail: bool) {
-        for node in command.facts().names {
-            self.node(&node, span, may_fail);
+        let names = command.facts().names;
+        for node in &names {
+            self.node(node, span, may_fail);
         }
-        if let Some(why) = self.cluster.refuses(command).filter(|_| !may_fail) {
+        if !names.iter().all(|node| self.run.names().any(|name| name == node)) {
+            return;
+        }
+        if !may_fail && let Some(why) = refusal::certain_refusal(&self.run, command) {
             return self.reader.wrong(span.clone(), why);
         }
-        if *command == Command::HEAL && self.cluster.is_whole() {
+        if *command == Command::HEAL && self.run.is_whole() {
             self.reader.doubtful(span.clone(), "there is no fault to heal here");
         }
         if let Some(Sql { node, session: Some(session), .. }) = command.sql() {
@@ -220,6 +226,6 @@ impl Walk<'_, '_> {
             self.sessions.clear();
             self.closed.clear();
         }
-        self.cluster.after(command, !may_fail);
+        self.run.play(command, may_fail);
     }
 }

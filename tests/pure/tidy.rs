@@ -229,11 +229,11 @@ fn no_files_import_each_other_in_a_circle() {
     assert!(left.is_empty(), "these files, or some of them, import each other:\n{}", left.join("\n"));
 }
 
-/// What a command is its rooms know: its facts, its words, its handler, and what it leaves behind in a lesson that is only read. Elsewhere a
-/// new command would be forgotten by a pattern that passes it over.
+/// What a command is its rooms know: its facts, its words and its handler. Elsewhere a new
+/// command would be forgotten by a pattern that passes it over.
 #[test]
 fn only_its_rooms_take_a_command_apart() {
-    let rooms = ["model/commands", "scenario/flow/cluster"];
+    let rooms = ["model/commands"];
     let families = [
         "Command::",
         "RuleCommand::",

@@ -46,10 +46,11 @@ pub(in crate::model) use worded;
 macro_rules! terms {
     ($($(#[$doc:meta])* $name:ident { $($(#[$of:meta])* $term:ident = $word:literal,)+ })+) => { $(
         $(#[$doc])*
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
         pub enum $name {
             $($(#[$of])* #[serde(rename = $word)] $term,)+
             /// A word that this version doesn't know.
+            #[default]
             #[serde(other, rename = "unknown")]
             Unknown,
         }

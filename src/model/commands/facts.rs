@@ -115,6 +115,11 @@ impl Facts {
         self.makes.is_none() && self.fate.as_ref().is_some_and(|(fate, _)| *fate == Fate::IsCopied)
     }
 
+    /// Whether the lab's primary is afterwards the one that still runs: `fence` and `rejoin`.
+    pub fn keeps_running_primary(&self) -> bool {
+        self.asks_first && self.part == Part::IsUnsettled && self.fate.is_some()
+    }
+
     /// The node that it takes out of service.
     pub fn victim(&self) -> Option<&NodeName> {
         self.fate.as_ref().filter(|(fate, _)| [Fate::Ends, Fate::Freezes].contains(fate)).map(|(_, node)| node)

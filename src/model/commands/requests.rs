@@ -36,7 +36,7 @@ pub fn request(model: &mut ModelMut, command: Command, origin: Origin) -> Result
         return Ok((vec![id], Vec::new()));
     }
     verdict?;
-    if command == Command::HEAL { heal_all(model, origin) } else { begin_command(model, None, command, origin) }
+    begin(model, None, command, origin)
 }
 
 /// A node that rejoins loses what only it has: `rejoin` never relies on an outdated sample, not even on one that allows it.
@@ -57,7 +57,7 @@ pub fn take_up(model: &mut ModelMut) -> Vec<Effect> {
             model.shared.ops.insert(id, op);
             continue;
         }
-        match verdict.and_then(|()| begin_command(model, Some(id), command.clone(), op.origin)) {
+        match verdict.and_then(|()| begin(model, Some(id), command.clone(), op.origin)) {
             Ok((_, work)) => effects.extend(work),
             Err(why) => {
                 // A lesson reports itself what became of its step.
@@ -71,13 +71,11 @@ pub fn take_up(model: &mut ModelMut) -> Vec<Effect> {
     effects
 }
 
-/// `waited`: the number under which the command waited, if it did.
-fn begin_command(
-    model: &mut ModelMut,
-    waited: Option<OpId>,
-    command: Command,
-    origin: Origin,
-) -> Result<Taken, String> {
+/// Begins a command that is admitted. `waited`: the number under which the command waited, if it did.
+pub fn begin(model: &mut ModelMut, waited: Option<OpId>, command: Command, origin: Origin) -> Result<Taken, String> {
+    if command == Command::HEAL {
+        return heal_all(model, origin);
+    }
     let handler = handler::handler_of(&command);
     let act = match handler.begin(model, origin)? {
         Begun::AtOnce(sentence, effects) => {

@@ -25,7 +25,7 @@ use crate::model::work::readers::{ReadOrders, ReadPulse};
 use crate::model::{ExactStep, Lsn, NodeName, OpId};
 
 /// What the first message says about the lab.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Opening {
     /// The lab's id.
     pub lab: String,

@@ -3,10 +3,10 @@
 use crate::model::commands::requests::{self, Taken};
 use crate::model::commands::{Command, Facts, Origin, Reach};
 use crate::model::lab::groups::addressed;
-use crate::model::lab::messages::Msg;
+use crate::model::lab::messages::{Effect, Msg};
 use crate::model::nodes::sample::Observation;
 use crate::model::nodes::topology::GroupName;
-use crate::model::{Group, Lab, NodeName, OpId};
+use crate::model::{Group, Lab, ModelMut, NodeName, OpId};
 
 /// The groups that a message concerns.
 pub fn concerned(lab: &Lab, msg: &Msg) -> Vec<usize> {
@@ -93,12 +93,25 @@ pub fn request(lab: &mut Lab, command: Command, origin: Origin) -> Result<Taken,
     if let Some(parts) = command.in_parts(&lab.shared.places).filter(|parts| !parts.is_empty()) {
         return combine_results(parts.into_iter().map(|part| request(lab, part, origin)));
     }
-    let (groups, command) = target_groups(lab, &command)?;
-    let mut ask = |group| {
-        let taken = requests::request(&mut lab.nth_mut(group), command.clone(), origin);
-        taken.map(|(ids, effects)| (ids, addressed(group, effects)))
-    };
-    combine_results(groups.into_iter().map(&mut ask))
+    in_its_groups(lab, &command, |model, command| requests::request(model, command, origin))
+}
+
+/// Begins a lesson's command without judging it, for a dry run that doesn't know the cluster well enough to judge.
+pub fn assume(lab: &mut Lab, command: &Command) -> Vec<Effect> {
+    let taken = in_its_groups(lab, command, |model, command| requests::begin(model, None, command, Origin::Script));
+    taken.map(|(_, effects)| effects).unwrap_or_default()
+}
+
+fn in_its_groups(
+    lab: &mut Lab,
+    command: &Command,
+    begin: impl Fn(&mut ModelMut, Command) -> Result<Taken, String>,
+) -> Result<Taken, String> {
+    let (groups, command) = target_groups(lab, command)?;
+    combine_results(groups.into_iter().map(|group| {
+        let (ids, effects) = begin(&mut lab.nth_mut(group), command.clone())?;
+        Ok((ids, addressed(group, effects)))
+    }))
 }
 
 /// Combines the results of several groups: an error only if all refused.

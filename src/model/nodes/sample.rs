@@ -25,16 +25,17 @@ pub enum NodeState {
 }
 
 /// Whether a server is in recovery, by `pg_is_in_recovery()`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
     /// Accepts writes.
+    #[default]
     Primary,
     /// In recovery.
     Standby,
 }
 
 /// A row of `pg_stat_replication` (manual 27.2.4): one WAL sender, and what it knows of its receiver.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SenderRow {
     /// `application_name`, which the synchronous rule matches.
     pub name: String,
@@ -157,7 +158,7 @@ pub struct NodeSettings {
 }
 
 /// A successful look at a server by SQL, in one round trip.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
     /// Primary or standby.
     pub role: Role,

@@ -19,7 +19,7 @@ pub const AT_LEAST: [&str; 5] = [
 ];
 
 /// A setting of a standby that is too low.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shortfall {
     /// Its name.
     pub setting: String,

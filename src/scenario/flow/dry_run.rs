@@ -1,0 +1,306 @@
+//! Plays a lesson's commands on the real model, with ideal answers in place of servers. What depends on how a real run turns out is erased
+//! from the model: the state of such a node is `Unknown`, and a node whose role is unknown has no sample.
+
+use std::collections::BTreeSet;
+
+use crate::model::commands::act::Act;
+use crate::model::commands::{Command, Facts, Fate, NodeScope, Part, Power, Sql};
+use crate::model::failover::lineage::{Rejoined, Road};
+use crate::model::lab::journal::Journal;
+use crate::model::lab::messages::{Effect, Happened, Msg, Opening, Outcome, Platform, Reached, Taken};
+use crate::model::lab::routing;
+use crate::model::lessons::condition::Condition;
+use crate::model::nodes::sample::{NodeState, Role, Sample};
+use crate::model::nodes::topology::Topology;
+use crate::model::work::ledger::Ids;
+use crate::model::{Fault, Group, Lab, Node, NodeName, OpId, Stamp, update};
+
+/// A lab without servers, and what is unknown of it.
+#[derive(Debug, Default)]
+pub struct DryRun {
+    pub lab: Lab,
+    /// Every node so far: a condition may name one that was removed.
+    pub ever: BTreeSet<NodeName>,
+    /// Only these may be frozen while their state is unknown.
+    pub ever_frozen: BTreeSet<NodeName>,
+    /// Nodes whose replay may be paused or not.
+    pub unknown_replay: BTreeSet<NodeName>,
+    /// Whether the model's primary is certain. If not, it is a guess that lets commands begin.
+    pub knows_primary: bool,
+    /// Whether the model's links have exactly the faults that there are.
+    pub knows_links: bool,
+    /// Whether the lesson has waited for a condition: a learner may have acted meanwhile.
+    pub has_waited: bool,
+    /// Whether something that the model doesn't show may be broken since the last `heal`.
+    may_be_broken: bool,
+}
+
+impl DryRun {
+    /// The lab at the beginning of a lesson.
+    pub fn new(topology: &Topology) -> Self {
+        let ever = topology.nodes.iter().map(|plan| plan.name.clone()).collect();
+        let mut run = Self { ever, ..Self::default() };
+        let opening = Opening { topology: topology.clone(), ..Opening::default() };
+        run.send(Msg::Open(Box::new(opening)));
+        run.nodes_mut().for_each(|node| node.state = NodeState::Running);
+        run.sample_nodes();
+        run
+    }
+
+    /// The nodes that exist now.
+    pub fn names(&self) -> impl Iterator<Item = &NodeName> {
+        self.lab.groups.iter().flat_map(Group::names)
+    }
+
+    /// Whether the node certainly runs.
+    pub fn runs(&self, name: &NodeName) -> bool {
+        self.lab.groups.iter().filter_map(|group| group.node(name)).any(|node| node.state == NodeState::Running)
+    }
+
+    /// Whether `heal` certainly has nothing to do.
+    pub fn is_whole(&self) -> bool {
+        self.knows_links && !self.may_be_broken && self.lab.iter().all(|model| model.faults().is_empty())
+    }
+
+    /// Plays a command, whatever the lab would say to it. If it `may_fail`, its effect is unknown afterwards.
+    pub fn play(&mut self, command: &Command, may_fail: bool) {
+        if let Some(parts) = command.in_parts(&self.lab.shared.places) {
+            return parts.iter().for_each(|part| self.play(part, may_fail));
+        }
+        if let Some(sql) = command.sql() {
+            return self.run_sql(sql);
+        }
+        let (facts, was_watched, links) = (command.facts(), self.is_watched(), self.lab.shared.links.clone());
+        if *command == Command::HEAL {
+            self.before_heal();
+        }
+        self.ever.extend(facts.makes.clone());
+        if facts.keeps_running_primary() {
+            self.before_choice_of_primary(&facts);
+        }
+        if !(may_fail && matches!(facts.fate, Some((Fate::IsTakenAway, _)))) {
+            let effects = routing::assume(&mut self.lab, command);
+            self.answer_all(effects);
+        }
+        self.sample_nodes();
+        if facts.shows_on == NodeScope::Everybody && (facts.repoints || facts.part == Part::Moves) {
+            // A standby that is away keeps its upstream for a while.
+            self.nodes_mut().for_each(|node| node.upstream = None);
+        }
+        let changed_links = links != self.lab.shared.links;
+        // Automatic failover kills and promotes nodes by itself.
+        let is_fault = facts.victim().is_some() || (changed_links && !self.lab.shared.links.is_healthy());
+        let may_fail_over = self.is_watched() && (is_fault || !was_watched);
+        let is_open = facts.names.is_empty() || (may_fail && command.promotes().is_none());
+        if may_fail_over || (facts.part == Part::Moves && is_open) {
+            self.forget_primary();
+        }
+        if may_fail {
+            self.knows_primary &= facts.part != Part::Moves;
+            facts.names.iter().chain(&facts.makes).for_each(|name| self.forget_node(name));
+            self.knows_links &= !changed_links;
+        }
+        let is_of_server = |fault: &Fault| matches!(fault, Fault::Down(_) | Fault::ReplayPaused(_) | Fault::Rival(_));
+        self.may_be_broken |= may_fail || self.lab.iter().any(|model| model.faults().iter().any(is_of_server));
+    }
+
+    /// SQL can promote a standby, and pause or resume its replay.
+    pub fn run_sql(&mut self, sql: &Sql) {
+        let text = sql.text.to_ascii_lowercase();
+        if text.contains("pg_promote") {
+            self.change(&sql.node, |node| (node.sample, node.upstream) = (None, None));
+        } else if !text.contains("pg_wal_replay_") {
+            return;
+        }
+        self.unknown_replay.insert(sql.node.clone());
+        self.may_be_broken = true;
+    }
+
+    /// A condition that a lesson waits for or expects holds from then on: the learner may have made it true.
+    pub fn learn(&mut self, condition: &Condition) {
+        let word = condition.is();
+        self.has_waited = true;
+        match (condition.quantity(), condition.node(), word) {
+            ("state", Some(n), Some("frozen")) => self.change(n, |node| node.state = NodeState::Frozen),
+            ("state", Some(n), Some("down")) => self.change(n, |node| node.state = NodeState::Exited(None)),
+            ("state", Some(n), Some("running")) => self.change(n, |node| node.state = NodeState::Running),
+            ("state" | "link" | "reachable" | "idle", Some(n), _) => {
+                self.forget_states(|node| node.name == *n && node.state != NodeState::Running);
+            }
+            ("role", Some(n), Some("primary")) => self.learn_role(n, Role::Primary),
+            ("role", Some(n), Some(_)) => self.learn_role(n, Role::Standby),
+            ("replay_paused", Some(n), Some(word)) => self.set_replay(n, word == "yes"),
+            ("primary", ..) => {
+                let named = self.names().find(|name| Some(name.as_str()) == word).cloned();
+                if !self.knows_primary || named.is_none() || self.lab.groups[0].primary != named {
+                    self.forget_primary();
+                }
+                if let Some((group, name)) = named.and_then(|name| Some((self.lab.home(&name)?, name))) {
+                    (self.lab.groups[group].primary, self.knows_primary) = (Some(name), true);
+                    self.sample_nodes();
+                }
+            }
+            ("primaries" | "handover" | "waits_for", ..) => self.forget_primary(),
+            ("faults" | "streaming" | "lagging", ..) => {
+                self.forget_states(|node| node.state != NodeState::Running);
+                (self.unknown_replay, self.knows_links) = (self.ever.clone(), false);
+            }
+            _ => {}
+        }
+    }
+
+    fn send(&mut self, msg: Msg) {
+        let effects = update(&mut self.lab, Stamp(0), msg);
+        self.answer_all(effects);
+    }
+
+    fn answer_all(&mut self, effects: Vec<Effect>) {
+        for effect in effects {
+            if let Effect::Run(id, act) = effect {
+                let result = Ok(self.answer(id, act));
+                self.send(Msg::Done(id, Outcome { result, steps: Vec::new() }));
+            } else if let Effect::Exam(..) = effect {
+                // A trial breaks the cluster, and may leave it with another primary.
+                self.lab.shared.exam = None;
+                self.forget_primary();
+            }
+        }
+    }
+
+    /// What ideal servers answer. They elect nobody at a failover: who wins is unknown anyway.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the model itself knows what other acts change")]
+    fn answer(&mut self, id: OpId, act: Act) -> Happened {
+        match act {
+            Act::BringUp(_) | Act::Reset(_) => {
+                (self.knows_primary, self.knows_links, self.may_be_broken) = (true, true, false);
+                self.has_waited = false;
+                self.unknown_replay.clear();
+                let (postgres, platform) = (String::new(), Platform::default());
+                return Happened::BroughtUp { ms: 0, postgres, system_identifier: 0, others: Vec::new(), platform };
+            }
+            Act::Switchover { old, node, .. } => {
+                let followed = Vec::from_iter(std::mem::replace(&mut self.knows_primary, true).then_some(old));
+                let may_step_down = |node: &&mut Node| followed.is_empty() && node.role() == Some(Role::Primary);
+                self.nodes_mut().filter(may_step_down).for_each(|node| node.sample = None);
+                self.send(Msg::Reached(id, Reached::Open(node)));
+                let names = String::new();
+                return Happened::HandedOver(Taken { timeline: 1, fork: None, names, missed: Vec::new(), followed });
+            }
+            Act::Rejoin { node, source, .. } => {
+                self.set_replay(&node, false);
+                let (road, only) = (Road::Straight, Ok(Ids::default()));
+                return Happened::Rejoined(Rejoined { source, road, only, detour: None, fork: None, end: None });
+            }
+            Act::Promote(node) => {
+                self.knows_primary = true;
+                self.set_replay(&node, false);
+            }
+            Act::Power(Power::Start | Power::Restart, node) | Act::Raise { node, .. } => self.set_replay(&node, false),
+            Act::Replay { node, pause } => self.set_replay(&node, pause),
+            _ => {}
+        }
+        Happened::Plain
+    }
+
+    /// Gives a sample to each node whose role the model tells.
+    fn sample_nodes(&mut self) {
+        for group in &mut self.lab.groups {
+            if group.primary_node().is_none() {
+                group.primary = group.nodes.first().map(|node| node.name.clone());
+            }
+            for node in &mut group.nodes {
+                if self.knows_primary && group.primary.as_ref() == Some(&node.name) {
+                    set_role(node, Role::Primary);
+                } else if node.upstream.is_some() {
+                    set_role(node, Role::Standby);
+                }
+                // The lab followed a guess.
+                node.upstream.take_if(|upstream| !self.knows_primary && group.primary.as_ref() == Some(upstream));
+                // How far a standby has come on a new timeline is unknown.
+                (node.acted, node.history) = (None, None);
+            }
+            group.fault_log.clear();
+            group.handovers.clear();
+        }
+        self.lab.shared.journal = Journal::default();
+    }
+
+    /// `heal` starts every node that is down, except a former primary.
+    fn before_heal(&mut self) {
+        let knows_primary = self.knows_primary;
+        let is_certain = |node: &Node| node.role().is_some_and(|role| role == Role::Standby || knows_primary);
+        self.forget_states(|node| matches!(node.state, NodeState::Exited(_)) && !is_certain(node));
+        self.nodes_mut().for_each(|node| set_replay_paused(node, false));
+        (self.knows_links, self.may_be_broken) = (true, false);
+    }
+
+    /// Which primary runs is unknown if a node is. If the lab's primary goes and no other is known, a learner has promoted one.
+    fn before_choice_of_primary(&mut self, facts: &Facts) {
+        let model = self.lab.first();
+        let goes = |node: &Node| facts.names.contains(&node.name) || matches!(node.state, NodeState::Exited(_));
+        if self.knows_primary && model.primary_node().is_some_and(goes) && model.rivals().next().is_none() {
+            return self.forget_primary();
+        }
+        self.knows_primary &= model.nodes.iter().all(|node| node.state != NodeState::Unknown && node.role().is_some());
+    }
+
+    fn is_watched(&self) -> bool {
+        self.lab.groups.iter().any(|group| group.detector.auto.is_some())
+    }
+
+    fn learn_role(&mut self, name: &NodeName, role: Role) {
+        if self.nodes_mut().any(|node| node.name == *name && node.role() != Some(role)) {
+            self.knows_primary = false;
+            self.nodes_mut().for_each(|node| node.upstream = None);
+            self.change(name, |node| set_role(node, role));
+        }
+    }
+
+    fn set_replay(&mut self, name: &NodeName, paused: bool) {
+        self.unknown_replay.remove(name);
+        self.change(name, |node| set_replay_paused(node, paused));
+    }
+
+    /// The primary may have changed. The new one isn't known, nor whether the old one was killed so that there is only one.
+    fn forget_primary(&mut self) {
+        let may_be_fenced = |node: &Node| node.role() != Some(Role::Standby) || node.state == NodeState::Frozen;
+        self.forget_states(|node| !matches!(node.state, NodeState::Exited(_)) && may_be_fenced(node));
+        self.nodes_mut().for_each(|node| (node.sample, node.upstream) = (None, None));
+        (self.unknown_replay, self.knows_primary, self.may_be_broken) = (self.ever.clone(), false, true);
+    }
+
+    fn forget_node(&mut self, name: &NodeName) {
+        self.unknown_replay.insert(name.clone());
+        self.ever_frozen.insert(name.clone());
+        self.change(name, |node| *node = Node { state: NodeState::Unknown, ..Node::new(name.clone(), None) });
+    }
+
+    fn forget_states(&mut self, is_unknown: impl Fn(&Node) -> bool) {
+        for node in self.lab.groups.iter_mut().flat_map(|group| &mut group.nodes).filter(|node| is_unknown(node)) {
+            self.ever_frozen.extend((node.state == NodeState::Frozen).then(|| node.name.clone()));
+            (node.state, self.may_be_broken) = (NodeState::Unknown, true);
+        }
+    }
+
+    fn nodes_mut(&mut self) -> impl Iterator<Item = &mut Node> {
+        self.lab.groups.iter_mut().flat_map(|group| &mut group.nodes)
+    }
+
+    fn change(&mut self, name: &NodeName, change: impl FnMut(&mut Node)) {
+        self.nodes_mut().filter(|node| node.name == *name).for_each(change);
+    }
+}
+
+/// Gives the node a sample with this role.
+pub fn set_role(node: &mut Node, role: Role) {
+    let replay_paused = node.paused_by_hand;
+    node.sample = Some(Sample { role, timeline: 1, replay_paused, ..Sample::default() });
+    node.seen = Some(Stamp(0));
+    node.upstream.take_if(|_| role == Role::Primary);
+}
+
+/// Pauses or resumes the node's replay, as a person does.
+pub fn set_replay_paused(node: &mut Node, paused: bool) {
+    node.paused_by_hand = paused;
+    node.sample.iter_mut().for_each(|sample| sample.replay_paused = paused);
+}
