@@ -84,23 +84,18 @@ pub struct Node {
     /// When `sample` arrived.
     pub seen: Option<Stamp>,
     /// The sample before `sample`, if the node had the same role then: time, timeline, WAL position.
-    #[serde(default)]
     pub before: Option<(Stamp, u32, Lsn)>,
     /// Bytes of WAL per second between the last three samples, the latest first.
-    #[serde(default)]
     pub grew: [u64; 2],
     /// When an operation last ended whose effect on this node, or on its links, only a new sample shows.
-    #[serde(default)]
     pub acted: Option<Stamp>,
     /// Since when it can't be sampled, and why.
     pub unreachable: Option<(Stamp, String)>,
     /// What is being done to it now, such as "pg_basebackup" or "starting".
     pub phase: Option<String>,
     /// Settings that were changed on it since it was made, with the values as the lab wrote them.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub changed: BTreeMap<String, String>,
     /// The lines of its files that differ from the defaults, and when `files` last read them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<(Stamp, sql_result::SqlResult)>,
     /// The last lines of its log.
     pub logs: VecDeque<Logged>,
@@ -115,22 +110,16 @@ pub struct Node {
     /// The status that the journal last reported for each of its slots.
     pub slots_told: BTreeMap<String, WalStatus>,
     /// The history of its data, as an index into `Group::timelines`; None if unknown.
-    #[serde(default)]
     pub history: Option<usize>,
     /// The setting that its log last reported as too low for replay, until that is mended.
-    #[serde(default)]
     pub shortfall: Option<standby_settings::Shortfall>,
     /// Whether a person paused replay, as far as the lab knows.
-    #[serde(default)]
     pub paused_by_hand: bool,
     /// Whether the journal has reported that its disk is full.
-    #[serde(default)]
     pub full_told: bool,
     /// What it receives from other groups, by the last successful sample, and when that was.
-    #[serde(default)]
     pub subscribed: Option<(Stamp, sample::Subscribed)>,
     /// The process that holds a lock which others wait for, if the journal has reported one.
-    #[serde(default)]
     pub holds_up: Option<i32>,
 }
 
@@ -212,23 +201,18 @@ pub struct Writer {
     /// Whether the target follows the primary.
     pub follows: bool,
     /// The group that they write to, while their own has no server that accepts writes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub away: Option<topology::GroupName>,
     /// Clients of other groups that write here for that reason.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guests: Option<Guests>,
     /// How many of the clients exceed the server's connection limit.
-    #[serde(default)]
     pub without_room: u32,
     /// The node whose first acknowledgement arrived last. All answers from the target before it are in the ledger by then.
-    #[serde(default)]
     pub arrived: Option<NodeName>,
     /// The latest figures.
     pub pulse: WriterPulse,
     /// When `pulse` arrived.
     pub pulse_at: Stamp,
     /// What one of the clients sent, and the answers.
-    #[serde(default)]
     pub log: client_log::ClientLog,
 }
 
@@ -262,7 +246,6 @@ pub struct Group {
     /// The clients that write.
     pub writer: Writer,
     /// The clients that read.
-    #[serde(default)]
     pub readers: readers::Readers,
     /// Whether the heartbeat is on.
     pub heartbeat: bool,

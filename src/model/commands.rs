@@ -1,19 +1,12 @@
 //! The commands: everything that a person, a script or a lesson can ask of the lab.
 //!
 //! `kill p` reads the same in a lesson, at the `:` prompt, on the command line, in the journal and in a recording. Each family of commands
-//! has a file here: syntax, [`Facts`], checks, the work that begins, and the sentence that reports the end.
+//! has a file here: its table of spellings, [`Facts`], checks, the work that begins, and the sentence that reports the end.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-
-/// Rows of a family's table: verb, usage, help, and the parser of the arguments.
-macro_rules! spellings {
-    ($($verb:literal $usage:literal => $help:literal, $parse:expr;)*) => {
-        [$(Spelling { verb: $verb, usage: $usage, help: $help, parse: $parse }),*]
-    };
-}
 
 pub mod act;
 pub mod admit;
@@ -31,12 +24,11 @@ pub(super) mod member;
 mod node;
 pub mod operations;
 pub(crate) mod outcomes;
-mod parse;
 mod region;
 pub(crate) mod requests;
 mod rule;
 mod shared_rows;
-pub(super) mod stale_view;
+mod spelling;
 pub mod steps;
 mod subscriptions;
 mod workload;
@@ -53,6 +45,7 @@ pub use node::{NodeCommand, Power, When};
 pub use region::{LONGEST_US, RegionCommand, What as RegionEvent};
 pub use rule::RuleCommand;
 pub use shared_rows::SharedRowsCommand;
+pub use spelling::Spelling;
 pub use subscriptions::SubscriptionCommand;
 pub use workload::{Rate, WorkloadCommand};
 
@@ -102,18 +95,6 @@ families! {
     Exam ExamCommand exam "Of a program that meets a trial.";
     Lab LabCommand lab "Of the lab as a whole.";
     Aimed AimedCommand for_group "For one group of several.";
-}
-
-/// One row of the table of commands.
-#[derive(Debug)]
-pub struct Spelling {
-    /// The first word.
-    pub verb: &'static str,
-    /// The arguments, as help shows them.
-    pub usage: &'static str,
-    /// What the command does, in one sentence.
-    pub help: &'static str,
-    parse: fn(&str) -> Option<Command>,
 }
 
 /// The table of all commands: parsing, help, completion and docs use it.
@@ -206,13 +187,14 @@ pub fn nearest<'a>(word: &str, among: impl Iterator<Item = &'a str>) -> Option<&
 }
 
 /// Where a command came from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Origin {
     /// The person at the keys or the prompt.
     You,
     /// A step of a lesson.
     Script,
     /// The lab itself.
+    #[default]
     Lab,
     /// Another program, through the lab's socket (`replab do`), with the number of its request.
     Outside(u64),

@@ -1,8 +1,14 @@
 //! Decides whether a command may run now, for keys, prompt, scripts and lessons alike. Each family has its own checks in `judge`.
 
+use crate::model::commands::checks::{nothing_else, streams};
 use crate::model::commands::handler::{self, Admission};
-use crate::model::commands::{Command, stale_view};
-use crate::model::{Model, Stage};
+use crate::model::commands::{Command, HandoverCommand};
+use crate::model::nodes::sample::NodeState;
+use crate::model::primaries::subscriptions::SubscriptionState;
+use crate::model::{Model, Node, Stage};
+
+/// The next sample comes within 250 ms. One that doesn't come within this time is waited for no longer.
+const PATIENCE_MS: u64 = 2_000;
 
 /// Whether a command may run now. A refusal by an outdated sample doesn't count; any other error says why not and what would help.
 pub fn admit(model: Model, command: &Command) -> Admission {
@@ -12,11 +18,6 @@ pub fn admit(model: Model, command: &Command) -> Admission {
 /// What a person should know before confirming the command.
 pub fn consequence(model: Model, command: &Command) -> String {
     handler::handler_of(command).warn(model)
-}
-
-/// Whether the samples that this command is judged by are older than the last act on those nodes: a refusal may be wrong by now.
-pub fn look_is_due(model: Model, command: &Command) -> bool {
-    stale_view::look_is_due(model, command)
 }
 
 /// Whether it may run by the latest samples.
@@ -37,4 +38,42 @@ pub fn admit_now(model: Model, command: &Command) -> Admission {
         return Err("the lab is being reset".to_owned());
     }
     handler::handler_of(command).judge(model)
+}
+
+/// Whether the next sample may change what is decided about this command: its nodes were acted on after their last sample.
+pub fn look_is_due(model: Model, command: &Command) -> bool {
+    let facts = command.facts();
+    // No sample is needed to know that another command is under way.
+    if !facts.is_return() && nothing_else(model).is_err() {
+        return false;
+    }
+    let judged_by = model.nodes_in_scope(&facts, facts.judged_by);
+    let mut concerned = judged_by.iter().filter_map(|name| model.node(name));
+    concerned.any(|node| unsettled(model, node)) || is_on_its_way(model, command) || (facts.shares && is_new(model))
+}
+
+/// Whether a subscription was just made, and no sample shows it yet.
+fn is_new(model: Model) -> bool {
+    model
+        .shared
+        .subscription_status
+        .iter()
+        .any(|flow| flow.state == SubscriptionState::Unseen && model.shared.now.ms_since(flow.since) < PATIENCE_MS)
+}
+
+/// Whether no sample shows yet what the last act on this node did.
+fn unsettled(model: Model, node: &Node) -> bool {
+    let unseen = node.acted.is_some_and(|acted| node.look_began().is_none_or(|began| began < acted));
+    unseen && node.state == NodeState::Running && just_now(model, node)
+}
+
+fn just_now(model: Model, node: &Node) -> bool {
+    node.acted.is_some_and(|acted| model.shared.now.ms_since(acted) < PATIENCE_MS)
+}
+
+/// Whether the next primary was just told to follow the present one, and doesn't stream yet.
+fn is_on_its_way(model: Model, command: &Command) -> bool {
+    let Command::Handover(HandoverCommand::Switchover(name)) = command else { return false };
+    let follows = |n: &&Node| n.state == NodeState::Running && n.upstream == model.primary && just_now(model, n);
+    model.node(name).filter(follows).is_some_and(|n| !streams(model, n))
 }

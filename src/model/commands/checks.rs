@@ -7,14 +7,18 @@ use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::replication::status::Link;
 use crate::model::{Model, Node, NodeName};
 
-pub(in crate::model) fn exists<'a>(model: Model<'a>, name: &NodeName) -> Result<&'a Node, String> {
+pub fn exists<'a>(model: Model<'a>, name: &NodeName) -> Result<&'a Node, String> {
     model.group.node(name).ok_or_else(|| {
         let names: Vec<&str> = model.nodes.iter().map(|n| n.name.as_str()).collect();
         format!("there is no node {name}; there are {}", names.join(", "))
     })
 }
 
-pub(in crate::model) fn answers(primary: Option<&Node>) -> Admission {
+pub fn all_exist(model: Model, names: &[NodeName]) -> Admission {
+    names.iter().try_for_each(|name| exists(model, name).map(drop))
+}
+
+pub fn answers(primary: Option<&Node>) -> Admission {
     let node = primary.ok_or("there is no primary; promote a standby first")?;
     match node.state {
         NodeState::Running => Ok(()),
@@ -25,7 +29,7 @@ pub(in crate::model) fn answers(primary: Option<&Node>) -> Admission {
     }
 }
 
-pub(in crate::model) fn up(model: Model, name: &NodeName) -> Admission {
+pub fn up(model: Model, name: &NodeName) -> Admission {
     match exists(model, name)?.state {
         NodeState::Exited(_) => Err(format!("{name} is down already")),
         NodeState::Created => Err(not_known(model, name)),
@@ -33,7 +37,7 @@ pub(in crate::model) fn up(model: Model, name: &NodeName) -> Admission {
     }
 }
 
-pub(in crate::model) fn running(model: Model, name: &NodeName) -> Admission {
+pub fn running(model: Model, name: &NodeName) -> Admission {
     match exists(model, name)?.state {
         NodeState::Running => Ok(()),
         NodeState::Frozen => Err(format!("{name} is frozen; `thaw {name}` first")),
@@ -43,15 +47,15 @@ pub(in crate::model) fn running(model: Model, name: &NodeName) -> Admission {
 }
 
 /// The error for a node that is neither known to run nor known to be down: it is being made, or nothing can be asked.
-pub(in crate::model) fn not_known(model: Model, name: &NodeName) -> String {
+pub fn not_known(model: Model, name: &NodeName) -> String {
     not_returning(model, name).err().unwrap_or_else(|| format!("nothing is known of {name} yet"))
 }
 
-pub(in crate::model) fn not_returning(model: Model, name: &NodeName) -> Admission {
+pub fn not_returning(model: Model, name: &NodeName) -> Admission {
     model.return_of(name).map_or(Ok(()), |already| Err(format!("`{already}` is under way")))
 }
 
-pub(in crate::model) fn down(model: Model, name: &NodeName) -> Admission {
+pub fn down(model: Model, name: &NodeName) -> Admission {
     match exists(model, name)?.state {
         NodeState::Exited(_) | NodeState::Created => not_returning(model, name),
         NodeState::Frozen => Err(format!("{name} is frozen, not down; `thaw {name}`")),
@@ -59,7 +63,7 @@ pub(in crate::model) fn down(model: Model, name: &NodeName) -> Admission {
     }
 }
 
-pub(in crate::model) fn promotable(model: Model, name: &NodeName) -> Admission {
+pub fn promotable(model: Model, name: &NodeName) -> Admission {
     running(model, name)?;
     not_returning(model, name)?;
     nobody_comes_back(model)?;
@@ -73,34 +77,34 @@ pub(in crate::model) fn promotable(model: Model, name: &NodeName) -> Admission {
 }
 
 /// Whether a standby streams from its upstream. Across a cut it doesn't, whatever the last sample says.
-pub(in crate::model) fn streams(model: Model, node: &Node) -> bool {
+pub fn streams(model: Model, node: &Node) -> bool {
     let cut = node.upstream.as_ref().is_some_and(|up| model.is_cut(up, &node.name));
     node.state == NodeState::Running && !cut && model.rung(node).link == Link::Connected(Stream::Streaming)
 }
 
 /// Fails while another command moves the primary, or brings a node back to it.
-pub(in crate::model) fn nothing_else(model: Model) -> Admission {
+pub fn nothing_else(model: Model) -> Admission {
     nobody_moves(model)?;
     nobody_comes_back(model)
 }
 
 /// Fails while a node rejoins: it needs the primary that it copies.
-pub(in crate::model) fn nobody_comes_back(model: Model) -> Admission {
+pub fn nobody_comes_back(model: Model) -> Admission {
     none_under_way(model, |c| c.facts().is_return())
 }
 
 /// Fails while a command makes another node the primary.
-pub(in crate::model) fn nobody_moves(model: Model) -> Admission {
+pub fn nobody_moves(model: Model) -> Admission {
     none_under_way(model, |c| c.facts().part == Part::Moves)
 }
 
 /// Fails while another command changes subscriptions or writes rows that they carry: these run one at a time in the whole lab.
-pub(in crate::model) fn subscriptions_are_free(model: Model) -> Admission {
+pub fn subscriptions_are_free(model: Model) -> Admission {
     let mut under_way = model.shared.ops.values().filter(|op| !op.put_off).filter_map(|op| op.command.as_ref());
     let busy = under_way.find(|command| command.facts().shares);
     busy.map_or(Ok(()), |command| Err(format!("`{command}` is under way")))
 }
 
-pub(in crate::model) fn none_under_way(model: Model, what: impl Fn(&Command) -> bool) -> Admission {
+pub fn none_under_way(model: Model, what: impl Fn(&Command) -> bool) -> Admission {
     model.begun().find(|c| what(c)).map_or(Ok(()), |c| Err(format!("`{c}` is under way")))
 }

@@ -1,12 +1,11 @@
 //! `compare`: several ways to do one thing, measured side by side.
 
-use std::fmt;
-
 use crate::model::commands::act::Act;
 use crate::model::commands::checks::{answers, nothing_else, subscriptions_are_free};
 use crate::model::commands::facts::{Facts, Reach};
 use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::{Command, Origin, Spelling};
+use crate::model::commands::spelling::spellings;
+use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, Happened};
 use crate::model::replication::status::Link;
@@ -17,11 +16,13 @@ use crate::model::{Model, ModelMut, Node, NodeName};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompareCommand(pub Subject);
 
-use CompareCommand as C;
-
-pub(super) const SPELLINGS: &[Spelling] = &spellings! {
-    "compare" "reads | statements | wal | rules | regions" => "measure side by side. reads: from one server, two and three; statements: 100 rows written and read in different ways over links of 0, 10 and 80 ms; wal: what replication sends for 1,000 rows; rules: what each rule costs and protects; regions: what clients of each region wait for", |a| a.parse().ok().map(|subject| CompareCommand(subject).into());
-};
+spellings! {
+    CompareCommand;
+    "compare" "reads | statements | wal | rules | regions" "measure side by side. reads: from one server, two and three; statements: 100 rows written and read in different ways over links of 0, 10 and 80 ms; wal: what replication sends for 1,000 rows; rules: what each rule costs and protects; regions: what clients of each region wait for" by (|a: &str| a.parse().ok().map(CompareCommand)):
+    display {
+        Self(subject) => ("compare {subject}"),
+    }
+}
 
 impl CompareCommand {
     pub(super) fn facts(self) -> Facts {
@@ -37,13 +38,7 @@ impl CompareCommand {
     }
 }
 
-impl fmt::Display for CompareCommand {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "compare {}", self.0)
-    }
-}
-
-impl Handler for C {
+impl Handler for CompareCommand {
     fn judge(&self, model: Model) -> Admission {
         nothing_else(model)?;
         // In any group: both would use the same table, and the same machine.

@@ -1,11 +1,10 @@
 //! `exam`: the shop, a script that ships with the lab, meets one trial with a connection string.
 
-use std::fmt;
-
+use crate::model::commands::Origin;
 use crate::model::commands::checks::{answers, nothing_else};
 use crate::model::commands::facts::{Facts, Reach};
 use crate::model::commands::handler::{Admission, Begun, Handler};
-use crate::model::commands::{Command, Origin, Spelling};
+use crate::model::commands::spelling::spellings;
 use crate::model::lab::messages::Effect;
 use crate::model::work::exam::{Grade, Trial};
 use crate::model::{Model, ModelMut, NodeName};
@@ -27,11 +26,15 @@ const KEYWORDS: [&str; 7] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExamCommand(pub Trial, pub Vec<(String, String)>);
 
-pub(super) const SPELLINGS: &[Spelling] = &spellings! {
-    "exam" "TRIAL host=HOST,... [KEYWORD=VALUE...]" => "the shop, a script with psql, meets a trial of `replab exam` with this connection string. A host is a node, or primary", parse;
-};
+spellings! {
+    ExamCommand;
+    "exam" "TRIAL host=HOST,... [KEYWORD=VALUE...]" "the shop, a script with psql, meets a trial of `replab exam` with this connection string. A host is a node, or primary" by parse:
+    display {
+        Self(trial, pairs) => ("exam {trial} {}", pairs.iter().map(|(k, v)| format!("{k}={v}")).collect::<Vec<_>>().join(" ")),
+    }
+}
 
-fn parse(text: &str) -> Option<Command> {
+fn parse(text: &str) -> Option<ExamCommand> {
     let mut words = text.split_whitespace();
     let trial = words.next()?.parse().ok()?;
     let is_plain =
@@ -42,7 +45,7 @@ fn parse(text: &str) -> Option<Command> {
     };
     let command = ExamCommand(trial, words.map(pair).collect::<Option<_>>()?);
     let has_host = command.hosts().next().is_some();
-    has_host.then(|| command.into())
+    has_host.then_some(command)
 }
 
 fn check(keyword: &str, value: &str) -> Admission {
@@ -64,13 +67,6 @@ impl ExamCommand {
 
     pub(super) fn facts(&self) -> Facts {
         Facts { reach: Reach::Lab, severs: self.0 == Trial::Cut, needs_engine: true, ..Facts::default() }
-    }
-}
-
-impl fmt::Display for ExamCommand {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "exam {}", self.0)?;
-        self.1.iter().try_for_each(|(keyword, value)| write!(f, " {keyword}={value}"))
     }
 }
 

@@ -1,15 +1,13 @@
 //! Promotion, switchover, failover and fencing. `failover/poll_standbys` goes on with a failover once the standbys have answered.
 
-use std::fmt;
-
 use crate::model::basics::text::size;
 use crate::model::basics::units;
 use crate::model::commands::act::Act;
 use crate::model::commands::checks::{exists, none_under_way, nothing_else, promotable, running, streams, up};
 use crate::model::commands::facts::{Facts, Fate, NodeScope, Part};
 use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::parse::of_node;
-use crate::model::commands::{Command, Origin, Power, Spelling};
+use crate::model::commands::spelling::spellings;
+use crate::model::commands::{Command, Origin, Power};
 use crate::model::failover::detector::{AutoFailover, Cause};
 use crate::model::failover::election::{Answer, Election};
 use crate::model::failover::handover::Kind;
@@ -22,7 +20,7 @@ use crate::model::{Lsn, Model, ModelMut, Node, NodeName, Op, OpId};
 
 /// A command about which node is the primary.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in SPELLINGS")]
+#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum HandoverCommand {
     Promote(NodeName),
     Switchover(NodeName),
@@ -33,13 +31,23 @@ pub enum HandoverCommand {
 
 use HandoverCommand as C;
 
-pub(super) const SPELLINGS: &[Spelling] = &spellings! {
-    "promote" "NODE" => "make a standby a primary (plain PostgreSQL: the rule doesn't move with it)", |a| of_node(a, C::Promote);
-    "switchover" "NODE" => "hand the primary's part over to a standby, planned: nothing is lost, the rule moves along", |a| of_node(a, C::Switchover);
-    "failover" "[allow-loss]" => "replace a primary that is gone by the most advanced of enough standbys; allow-loss: of those that answer", |a| ["", "allow-loss"].contains(&a).then(|| C::Failover { allow_loss: !a.is_empty() }.into());
-    "auto-failover" "on [timeout 3s] [no-fence] [allow-loss] | off" => "watch the primary, and fail over when it is gone (timeout from 100ms)", auto_failover;
-    "fence" "NODE" => "of two primaries, end this one (SIGKILL)", |a| of_node(a, C::Fence);
-};
+spellings! {
+    HandoverCommand;
+    "promote" "NODE" "make a standby a primary (plain PostgreSQL: the rule doesn't move with it)":
+        [node] => Promote(node);
+    "switchover" "NODE" "hand the primary's part over to a standby, planned: nothing is lost, the rule moves along":
+        [node] => Switchover(node);
+    "failover" "[allow-loss]" "replace a primary that is gone by the most advanced of enough standbys; allow-loss: of those that answer":
+        [] => Failover { allow_loss: false };
+        ["allow-loss"] => Failover { allow_loss: true };
+    "auto-failover" "on [timeout 3s] [no-fence] [allow-loss] | off" "watch the primary, and fail over when it is gone (timeout from 100ms)" by auto_failover:
+        ["off"] => AutoFailover(None);
+    "fence" "NODE" "of two primaries, end this one (SIGKILL)":
+        [node] => Fence(node);
+    display {
+        Self::AutoFailover(Some(auto)) => ("auto-failover on {auto}"),
+    }
+}
 
 impl C {
     pub(super) fn facts(&self) -> Facts {
@@ -73,26 +81,9 @@ impl Command {
     }
 }
 
-impl fmt::Display for C {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Promote(n) => write!(f, "promote {n}"),
-            Self::Switchover(n) => write!(f, "switchover {n}"),
-            Self::Failover { allow_loss } => write!(f, "failover{}", if *allow_loss { " allow-loss" } else { "" }),
-            Self::AutoFailover(None) => write!(f, "auto-failover off"),
-            Self::AutoFailover(Some(auto)) => write!(f, "auto-failover on {auto}"),
-            Self::Fence(n) => write!(f, "fence {n}"),
-        }
-    }
-}
-
-fn auto_failover(a: &str) -> Option<Command> {
+fn auto_failover(a: &str) -> Option<C> {
     let mut words = a.split_whitespace();
-    match words.next()? {
-        "off" => return words.next().is_none().then(|| C::AutoFailover(None).into()),
-        "on" => {}
-        _ => return None,
-    }
+    words.next().filter(|word| *word == "on")?;
     let mut auto = AutoFailover::default();
     while let Some(word) = words.next() {
         match word {
@@ -105,7 +96,7 @@ fn auto_failover(a: &str) -> Option<Command> {
             _ => return None,
         }
     }
-    Some(C::AutoFailover(Some(auto)).into())
+    Some(C::AutoFailover(Some(auto)))
 }
 
 impl Handler for C {
@@ -148,7 +139,7 @@ impl Handler for C {
             }
             Self::AutoFailover(auto) => {
                 let effect = poll_standbys::set_detector(model, auto.clone());
-                Begun::AtOnce(self.describe_detector(), vec![effect])
+                Begun::AtOnce(describe_detector(auto.as_ref()), vec![effect])
             }
             Self::Fence(node) => Begun::Work(Act::Power(Power::Kill, node.clone())),
         })
@@ -203,14 +194,12 @@ impl Handler for C {
     }
 }
 
-impl C {
-    fn describe_detector(&self) -> String {
-        let Self::AutoFailover(Some(auto)) = self else {
-            return "auto-failover off: a primary that is gone stays gone".to_owned();
-        };
-        let fence = if auto.fence { "fenced first" } else { "not fenced: it may go on as a second one" };
-        format!("{self}: the primary is probed every {} ms; if it is gone it is {fence}", auto.probe_ms())
-    }
+fn describe_detector(auto: Option<&AutoFailover>) -> String {
+    let Some(auto) = auto else {
+        return "auto-failover off: a primary that is gone stays gone".to_owned();
+    };
+    let fence = if auto.fence { "fenced first" } else { "not fenced: it may go on as a second one" };
+    format!("auto-failover on {auto}: the primary is probed every {} ms; if it is gone it is {fence}", auto.probe_ms())
 }
 
 /// A promotion by hand ends an election that waits. Any other handover forbids it: that makes a primary of its own.
@@ -303,16 +292,22 @@ fn start_or_thaw(node: &Node) -> Option<String> {
 
 fn fenceable(model: Model, name: &NodeName) -> Admission {
     up(model, name)?;
-    let others = |n: &&Node| n.state == NodeState::Running && n.role() == Some(Role::Primary) && n.name != *name;
-    let ours = |n: &&Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
     if exists(model, name)?.role() != Some(Role::Primary) {
         return Err(format!("{name} is no primary: there is nothing to fence; `kill {name}` kills it"));
     }
-    if model.nodes.iter().filter(others).any(|n| ours(&n)) {
-        Ok(())
-    } else {
-        Err(format!("{name} is the only primary; fencing ends one of two. `kill {name}` kills it"))
-    }
+    let only = || format!("{name} is the only primary; fencing ends one of two. `kill {name}` kills it");
+    other_primary(model, name).map(drop).ok_or_else(only)
+}
+
+/// Another primary of this cluster that runs.
+fn other_primary(model: Model, name: &NodeName) -> Option<NodeName> {
+    let ours = |n: &&Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
+    let others = model.nodes.iter().filter(|n| n.name != *name && runs_as_primary(n));
+    others.filter(ours).map(|n| n.name.clone()).next()
+}
+
+fn runs_as_primary(node: &Node) -> bool {
+    node.state == NodeState::Running && node.role() == Some(Role::Primary)
 }
 
 /// Why the durability promise doesn't cover a promotion by hand, if so (see `election`).
@@ -336,19 +331,9 @@ fn election_doubt(model: Model, chosen: &NodeName) -> Option<String> {
 
 /// If the fenced node was the lab's primary, the other primary takes its place.
 fn fenced(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
-    let other = model.nodes.iter().find(|n| {
-        n.name != *name
-            && n.state == NodeState::Running
-            && n.role() == Some(Role::Primary)
-            && n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier
-    });
-    match other.map(|n| n.name.clone()).filter(|_| model.primary.as_ref() == Some(name)) {
-        Some(other) => {
-            let doubt = format!("{name} was fenced, and {other} was kept");
-            promotion::become_primary(model, &other, Some(doubt))
-        }
-        None => Vec::new(),
-    }
+    let other = other_primary(model.view(), name).filter(|_| model.primary.as_ref() == Some(name));
+    let Some(other) = other else { return Vec::new() };
+    promotion::become_primary(model, &other, Some(format!("{name} was fenced, and {other} was kept")))
 }
 
 fn promoted(model: Model, node: &NodeName, timeline: u32, fork: Option<Lsn>, names: &str) -> (Tone, String) {
@@ -393,7 +378,7 @@ fn rule_before(model: Model) -> Option<String> {
 }
 
 fn only_one_left(model: Model, name: &NodeName) -> String {
-    let runs = |n: &&Node| n.state == NodeState::Running && n.role() == Some(Role::Primary) && n.name != *name;
+    let runs = |n: &&Node| n.name != *name && runs_as_primary(n);
     let primary = model.primary_node().filter(runs).into_iter();
     let left: Vec<&str> = primary.chain(model.rivals().filter(runs)).map(|n| n.name.as_str()).collect();
     match left.as_slice() {

@@ -9,8 +9,8 @@ use crate::model::commands::act::Act;
 use crate::model::commands::checks::exists;
 use crate::model::commands::facts::{Facts, NodeScope, Part, Reach};
 use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::parse::{bare, filled, node};
-use crate::model::commands::{Command, Origin, Spelling};
+use crate::model::commands::spelling::spellings;
+use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, Happened};
 use crate::model::lessons::script::in_a_line;
@@ -48,7 +48,7 @@ impl fmt::Display for Sql {
 
 /// A command for the lab as a whole.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in SPELLINGS")]
+#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum LabCommand {
     Heartbeat(bool),
     Verify,
@@ -58,12 +58,20 @@ pub enum LabCommand {
 
 use LabCommand as C;
 
-pub(super) const SPELLINGS: &[Spelling] = &spellings! {
-    "heartbeat" "on | off" => "the lab's small write every 100 ms that keeps standbys answering", |a| ["on", "off"].contains(&a).then(|| C::Heartbeat(a == "on").into());
-    "verify" "" => "read every node: which acknowledged writes are lost or stranded", |a| bare(a, C::Verify);
-    "reset" "" => "bring the lab back to its first state", |a| bare(a, C::Reset);
-    "sql" "NODE TEXT | NODE:SESSION TEXT" => "run SQL on a node; in a session of that name, which is kept", sql;
-};
+spellings! {
+    LabCommand;
+    "heartbeat" "on | off" "the lab's small write every 100 ms that keeps standbys answering":
+        ["on"] => Heartbeat(true);
+        ["off"] => Heartbeat(false);
+    "verify" "" "read every node: which acknowledged writes are lost or stranded":
+        [] => Verify;
+    "reset" "" "bring the lab back to its first state":
+        [] => Reset;
+    "sql" "NODE TEXT | NODE:SESSION TEXT" "run SQL on a node; in a session of that name, which is kept" by sql:
+    display {
+        Self::Sql(sql) => ("{sql}"),
+    }
+}
 
 impl C {
     pub(super) fn facts(&self) -> Facts {
@@ -89,22 +97,11 @@ impl Command {
     }
 }
 
-impl fmt::Display for C {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Heartbeat(on) => write!(f, "heartbeat {}", if *on { "on" } else { "off" }),
-            Self::Verify => write!(f, "verify"),
-            Self::Reset => write!(f, "reset"),
-            Self::Sql(sql) => sql.fmt(f),
-        }
-    }
-}
-
-fn sql(a: &str) -> Option<Command> {
-    let (name, text) = a.split_once(char::is_whitespace)?;
-    let (name, session) = name.split_once(':').map_or((name, None), |(name, session)| (name, Some(session)));
-    let session = session.map(|s| node(s).ok_or(())).transpose().ok()?;
-    Some(Sql { node: node(name)?, session, text: filled(text.trim())?.to_owned() }.into())
+fn sql(a: &str) -> Option<C> {
+    let (place, text) = a.split_once(char::is_whitespace)?;
+    let (node, session) = place.split_once(':').map_or((place, None), |(node, session)| (node, Some(session)));
+    let session = session.map(str::parse).transpose().ok()?;
+    Some(C::Sql(Sql { node: node.parse().ok()?, session, text: text.trim().to_owned() }))
 }
 
 impl Handler for C {

@@ -1,14 +1,13 @@
 //! Links and their faults. `begin` notes a fault at once, so that the next command adds to it; each act carries all faults.
 
-use std::fmt;
-
 use crate::model::basics::text::one_or;
 use crate::model::basics::units::{self, TIMES};
 use crate::model::commands::act::Act;
 use crate::model::commands::checks::exists;
 use crate::model::commands::facts::{Facts, NodeScope, Reach};
 use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::{Command, Origin, Spelling};
+use crate::model::commands::spelling::spellings;
+use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
 use crate::model::network::links::{self, End, Harm, Lane, Which};
 use crate::model::nodes::sample::NodeState;
@@ -16,7 +15,7 @@ use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// A command about links.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in SPELLINGS")]
+#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum LinkCommand {
     Harm(Harm, Which),
     Heal(Which),
@@ -29,15 +28,23 @@ use LinkCommand as C;
 /// A connection that lives shorter can do nothing, and each costs its server a process.
 const SHORTEST_LIFE_US: u64 = 100_000;
 
-pub(super) const SPELLINGS: &[Spelling] = &spellings! {
-    "cut" "A B | A -> B | 'A... | B...'" => "cut links silently: both ways, one way, or between two sets of nodes; an end is a node or client", |a| harm(Harm::Cut, a);
-    "isolate" "A" => "cut every link of a node, its clients' too", |a| Some(C::Harm(Harm::Cut, Which::Of(a.parse().ok()?)).into());
-    "refuse" "A B | A -> B" => "refuse connections: open ones are reset, new ones as they come", |a| harm(Harm::Refuse, a);
-    "slow" "A B TIME [±TIME] | A -> B TIME [±TIME]" => "delay every byte so much each way, give or take the jitter (80ms ±10ms)", slow;
-    "throttle" "A B RATE | A -> B RATE" => "let so many bytes a second through, each way (1MB/s)", throttle;
-    "expire" "A B TIME | A -> B TIME" => "reset each connection so long after it was opened, as some firewalls do (30s)", expire;
-    "heal" "[A | A B | A -> B]" => "undo the faults of a node's links, of one link, or every fault there is", |a| Some(if a.is_empty() { C::HealAll } else { C::Heal(a.parse().ok()?) }.into());
-};
+spellings! {
+    LinkCommand;
+    "cut" "A B | A -> B | 'A... | B...'" "cut links silently: both ways, one way, or between two sets of nodes; an end is a node or client" by (|a| harm(Harm::Cut, a)):
+    "isolate" "A" "cut every link of a node, its clients' too":
+        [(end..)] => Harm(Harm::Cut, Which::Of(end));
+    "refuse" "A B | A -> B" "refuse connections: open ones are reset, new ones as they come" by (|a| harm(Harm::Refuse, a)):
+    "slow" "A B TIME [±TIME] | A -> B TIME [±TIME]" "delay every byte so much each way, give or take the jitter (80ms ±10ms)" by slow:
+    "throttle" "A B RATE | A -> B RATE" "let so many bytes a second through, each way (1MB/s)" by throttle:
+    "expire" "A B TIME | A -> B TIME" "reset each connection so long after it was opened, as some firewalls do (30s)" by expire:
+    "heal" "[A | A B | A -> B]" "undo the faults of a node's links, of one link, or every fault there is":
+        [] => HealAll;
+        [(which..)] => Heal(which);
+    display {
+        Self::Harm(harm @ (Harm::Cut | Harm::Refuse), which) => ("{} {which}", harm.verb()),
+        Self::Harm(harm, which) => ("{} {which} {}", harm.verb(), harm.amount()),
+    }
+}
 
 impl C {
     pub(super) fn facts(&self) -> Facts {
@@ -60,22 +67,10 @@ impl Command {
     }
 }
 
-impl fmt::Display for C {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Harm(Harm::Cut, Which::Of(end)) => write!(f, "isolate {end}"),
-            Self::Harm(harm @ (Harm::Cut | Harm::Refuse), which) => write!(f, "{} {which}", harm.verb()),
-            Self::Harm(harm, which) => write!(f, "{} {which} {}", harm.verb(), harm.amount()),
-            Self::Heal(which) => write!(f, "heal {which}"),
-            Self::HealAll => write!(f, "heal"),
-        }
-    }
-}
-
 /// A single end would mean all its links: that is `isolate`.
-fn harm(harm: Harm, a: &str) -> Option<Command> {
+fn harm(harm: Harm, a: &str) -> Option<C> {
     let which = a.parse().ok().filter(|which| !matches!(which, Which::Of(_)))?;
-    Some(C::Harm(harm, which).into())
+    Some(C::Harm(harm, which))
 }
 
 /// The links, and from the first digit on the amount: names begin with a letter.
@@ -85,17 +80,17 @@ fn split_amount(a: &str) -> Option<(&str, &str)> {
     Some(a.split_at(at))
 }
 
-fn slow(a: &str) -> Option<Command> {
+fn slow(a: &str) -> Option<C> {
     let (which, time) = split_amount(a)?;
     harm(Harm::Slow(time.trim().parse().ok()?), which)
 }
 
-fn expire(a: &str) -> Option<Command> {
+fn expire(a: &str) -> Option<C> {
     let (which, time) = split_amount(a)?;
     harm(Harm::Expire(units::measured(time.trim(), TIMES).filter(|us| SHORTEST_LIFE_US <= *us)?), which)
 }
 
-fn throttle(a: &str) -> Option<Command> {
+fn throttle(a: &str) -> Option<C> {
     let (which, rate) = split_amount(a)?;
     harm(Harm::Throttle(links::rate(rate.trim())?), which)
 }
@@ -110,16 +105,9 @@ impl Handler for C {
     }
 
     fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
-        let pairs = |model: Model, which: &Which| which.pairs(model.linked().into_iter());
         match self {
-            Self::Harm(harm, which) => {
-                let pairs = pairs(model.view(), which);
-                model.shared.links.harm(pairs, *harm);
-            }
-            Self::Heal(which) => {
-                let pairs = pairs(model.view(), which);
-                model.shared.links.heal(&pairs);
-            }
+            Self::Harm(harm, which) => model.shared.links.harm(pairs(model.view(), which), *harm),
+            Self::Heal(which) => model.shared.links.heal(&pairs(model.view(), which)),
             Self::HealAll => {}
         }
         Ok(Begun::Work(Act::Links(model.shared.links.clone())))
@@ -142,11 +130,15 @@ impl Handler for C {
     }
 }
 
+/// Each direction of these links.
+fn pairs(model: Model, which: &Which) -> Vec<(End, End)> {
+    which.pairs(model.linked().into_iter())
+}
+
 fn harmable(model: Model, harm: Harm, which: &Which) -> Admission {
     check_ends(model, which)?;
-    let pairs = which.pairs(model.linked().into_iter());
-    if let (Some(why), true) = (&model.shared.platform.direct_links, which.is_between_nodes(model.linked().into_iter()))
-    {
+    let is_between_nodes = which.is_between_nodes(model.linked().into_iter());
+    if let Some(why) = model.shared.platform.direct_links.as_ref().filter(|_| is_between_nodes) {
         return Err(format!("links between nodes can't be faulted here, they are direct: {why}"));
     }
     if let (Harm::Refuse, Which::Toward(a, b)) = (harm, which)
@@ -154,7 +146,7 @@ fn harmable(model: Model, harm: Harm, which: &Which) -> Admission {
     {
         return Err(format!("{a} opens no connection to {b}; {b} connects to {a}: `refuse {b} -> {a}`"));
     }
-    if pairs.iter().all(|(a, b)| model.shared.links.lane(a, b).has(harm)) {
+    if pairs(model, which).iter().all(|(a, b)| model.shared.links.lane(a, b).has(harm)) {
         return Err(format!("{} is {} already", which.in_words(), harm.word()));
     }
     Ok(())
@@ -166,7 +158,7 @@ fn check_ends(model: Model, which: &Which) -> Admission {
         let Some(node) = end.node().filter(|node| !model.linked().contains(node)) else { continue };
         exists(model, node)?;
     }
-    match which.pairs(model.linked().into_iter()).iter().find(|(a, b)| a == b) {
+    match pairs(model, which).iter().find(|(a, b)| a == b) {
         Some((a, _)) => Err(format!("{a} has no link to itself")),
         None => Ok(()),
     }
@@ -174,7 +166,7 @@ fn check_ends(model: Model, which: &Which) -> Admission {
 
 fn healable(model: Model, which: &Which) -> Admission {
     check_ends(model, which)?;
-    if which.pairs(model.linked().into_iter()).iter().any(|(a, b)| model.shared.links.lane(a, b) != Lane::default()) {
+    if pairs(model, which).iter().any(|(a, b)| model.shared.links.lane(a, b) != Lane::default()) {
         return Ok(());
     }
     let frozen = |n: &&Node| n.state == NodeState::Frozen;
@@ -186,7 +178,7 @@ fn healable(model: Model, which: &Which) -> Admission {
 }
 
 fn describe_fault(model: Model, harm: Harm, which: &Which) -> String {
-    let what = which.in_words();
+    let (what, amount, when) = (which.in_words(), harm.amount(), once_healed(model, which));
     match (harm, which) {
         (Harm::Cut, Which::Of(end)) => format!("{end} is isolated: {what} is cut, silently; nobody is told"),
         (Harm::Cut, Which::Toward(a, b)) if model.shared.links.lane(b, a).cut => {
@@ -198,27 +190,17 @@ fn describe_fault(model: Model, harm: Harm, which: &Which) -> String {
         (Harm::Cut, Which::Toward(a, b)) => format!("{what} is cut, silently: {b} hears nothing from {a}"),
         (Harm::Cut, _) => format!("{what} is cut, silently: neither side is told"),
         (Harm::Refuse, _) => format!("connections are refused on {what}{}", describe_resets(model, which)),
-        (Harm::Slow(slow), Which::Toward(..)) => {
-            format!("everything on {what} comes {slow} later{}", once_healed(model, which))
-        }
-        (Harm::Slow(slow), _) => {
-            format!("everything on {what} comes {slow} later, each way{}", once_healed(model, which))
-        }
-        (Harm::Expire(_), _) => {
-            format!(
-                "each connection on {what} is reset {} after it was opened{}",
-                harm.amount(),
-                once_healed(model, which)
-            )
-        }
-        (Harm::Throttle(_), _) => format!("{what} carries {} and no more{}", harm.amount(), once_healed(model, which)),
+        (Harm::Slow(slow), Which::Toward(..)) => format!("everything on {what} comes {slow} later{when}"),
+        (Harm::Slow(slow), _) => format!("everything on {what} comes {slow} later, each way{when}"),
+        (Harm::Expire(_), _) => format!("each connection on {what} is reset {amount} after it was opened{when}"),
+        (Harm::Throttle(_), _) => format!("{what} carries {amount} and no more{when}"),
     }
 }
 
 /// The links that exist among these, each once, beginning with the end that connects.
 fn links(model: Model, which: &Which) -> Vec<(End, End)> {
     let mut found: Vec<(End, End)> = Vec::new();
-    for (a, b) in which.pairs(model.linked().into_iter()) {
+    for (a, b) in pairs(model, which) {
         let link = if model.connects(&a, &b) { (a, b) } else { (b, a) };
         if model.connects(&link.0, &link.1) && !found.contains(&link) {
             found.push(link);

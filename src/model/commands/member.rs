@@ -1,7 +1,5 @@
 //! Members of the cluster: a standby follows another server, rejoins, is added or removed.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::text::{one_or, plural};
@@ -9,8 +7,8 @@ use crate::model::commands::act::Act;
 use crate::model::commands::checks::{answers, exists, nobody_moves, not_returning, running, streams};
 use crate::model::commands::facts::{Facts, Fate, NodeScope, Part};
 use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::parse::{node, of_node, words};
-use crate::model::commands::{Command, Origin, Spelling};
+use crate::model::commands::spelling::spellings;
+use crate::model::commands::{Command, Origin};
 use crate::model::failover::lineage::{Rejoined, Road};
 use crate::model::failover::promotion;
 use crate::model::lab::journal::{Tone, Who};
@@ -30,7 +28,7 @@ pub enum Way {
 
 /// A command about members and their upstreams.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in SPELLINGS")]
+#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum MemberCommand {
     Follow { standby: NodeName, upstream: NodeName },
     FollowAll(NodeName),
@@ -42,16 +40,25 @@ pub enum MemberCommand {
 
 use MemberCommand as C;
 
-pub(super) const SPELLINGS: &[Spelling] = &spellings! {
-    "follow" "STANDBY NODE | all NODE" => "repoint a standby to another upstream, or every node that can", read_follow;
-    "rejoin" "NODE [rewind | rebuild]" => "bring a node back as a standby: what only it has is counted, then pg_rewind, else pg_basebackup", rejoin;
-    "add" "NAME [from NODE] | NAME fresh" => "a new standby by pg_basebackup, or a separately initialised server", add;
-    "remove" "NODE" => "take a node away with all its data", |a| of_node(a, C::Remove);
-};
+spellings! {
+    MemberCommand;
+    "follow" "STANDBY NODE | all NODE" "repoint a standby to another upstream, or every node that can":
+        ["all" node] => FollowAll(node);
+        [standby upstream] => Follow { standby, upstream };
+    "rejoin" "NODE [rewind | rebuild]" "bring a node back as a standby: what only it has is counted, then pg_rewind, else pg_basebackup":
+        [node] => Rejoin { node, way: None };
+        [node "rewind"] => Rejoin { node, way: Some(Way::Rewind) };
+        [node "rebuild"] => Rejoin { node, way: Some(Way::Rebuild) };
+    "add" "NAME [from NODE] | NAME fresh" "a new standby by pg_basebackup, or a separately initialised server":
+        [name] => Add { name, from: None };
+        [name "from" from] => Add { name, from: Some(from) };
+        [name "fresh"] => AddFresh(name);
+    "remove" "NODE" "take a node away with all its data":
+        [node] => Remove(node);
+}
 
 impl C {
     pub(super) fn facts(&self) -> Facts {
-        let repointed = Facts { repoints: true, ..Facts::default() };
         match self {
             Self::Follow { standby, upstream } => Facts {
                 judged_by: NodeScope::Named,
@@ -60,10 +67,10 @@ impl C {
                 ..Facts::about(&[standby, upstream])
             },
             Self::FollowAll(n) => Facts {
-                names: vec![n.clone()],
+                repoints: true,
                 judged_by: NodeScope::Everybody,
                 shows_on: NodeScope::Everybody,
-                ..repointed
+                ..Facts::about(&[n])
             },
             Self::Rejoin { node, .. } => Facts {
                 part: Part::IsUnsettled,
@@ -84,49 +91,6 @@ impl C {
             }
             Self::Remove(n) => Facts { asks_first: true, ..Facts::of(Fate::IsTakenAway, n) },
         }
-    }
-}
-
-impl fmt::Display for C {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Follow { standby, upstream } => write!(f, "follow {standby} {upstream}"),
-            Self::FollowAll(n) => write!(f, "follow all {n}"),
-            Self::Rejoin { node, way: None } => write!(f, "rejoin {node}"),
-            Self::Rejoin { node, way: Some(Way::Rewind) } => write!(f, "rejoin {node} rewind"),
-            Self::Rejoin { node, way: Some(Way::Rebuild) } => write!(f, "rejoin {node} rebuild"),
-            Self::Add { name, from: None } => write!(f, "add {name}"),
-            Self::Add { name, from: Some(from) } => write!(f, "add {name} from {from}"),
-            Self::AddFresh(n) => write!(f, "add {n} fresh"),
-            Self::Remove(n) => write!(f, "remove {n}"),
-        }
-    }
-}
-
-fn read_follow(a: &str) -> Option<Command> {
-    match words(a)[..] {
-        ["all", upstream] => of_node(upstream, C::FollowAll),
-        [standby, upstream] => Some(C::Follow { standby: node(standby)?, upstream: node(upstream)? }.into()),
-        _ => None,
-    }
-}
-
-fn rejoin(a: &str) -> Option<Command> {
-    let (name, way) = match words(a)[..] {
-        [name] => (name, None),
-        [name, "rewind"] => (name, Some(Way::Rewind)),
-        [name, "rebuild"] => (name, Some(Way::Rebuild)),
-        _ => return None,
-    };
-    Some(C::Rejoin { node: node(name)?, way }.into())
-}
-
-fn add(a: &str) -> Option<Command> {
-    match words(a)[..] {
-        [name] => Some(C::Add { name: node(name)?, from: None }.into()),
-        [name, "fresh"] => of_node(name, C::AddFresh),
-        [name, "from", from] => Some(C::Add { name: node(name)?, from: Some(node(from)?) }.into()),
-        _ => None,
     }
 }
 
@@ -304,10 +268,8 @@ fn removable(model: Model, name: &NodeName) -> Admission {
 
 fn followable_by_all(model: Model, upstream: &NodeName) -> Admission {
     running(model, upstream)?;
-    let can = |n: &Node| {
-        n.name != *upstream && n.upstream.as_ref() != Some(upstream) && followable(model, &n.name, upstream).is_ok()
-    };
-    if model.nodes.iter().any(can) { Ok(()) } else { Err(format!("every standby that can follow {upstream} does")) }
+    let none = all_that_can_follow(model, upstream).is_empty();
+    if none { Err(format!("every standby that can follow {upstream} does")) } else { Ok(()) }
 }
 
 /// The primary that a returning server will follow: the lab's primary. If that is down and exactly one other primary runs, the other one.
@@ -389,10 +351,7 @@ fn rejoinable(model: Model, name: &NodeName, way: Option<Way>) -> Admission {
 
 /// The standbys that `follow all` repoints: all that run, but for those that follow `upstream` already and those that it follows itself.
 fn all_that_can_follow(model: Model, upstream: &NodeName) -> Vec<NodeName> {
-    let can = |n: &&Node| {
-        let running = n.state == NodeState::Running;
-        n.upstream.as_ref() != Some(upstream) && running && followable(model, &n.name, upstream).is_ok()
-    };
+    let can = |n: &&Node| n.upstream.as_ref() != Some(upstream) && followable(model, &n.name, upstream).is_ok();
     model.nodes.iter().filter(can).map(|n| n.name.clone()).collect()
 }
 
@@ -443,8 +402,7 @@ fn has_rejoined(model: &mut ModelMut, name: &NodeName, happened: &Happened) {
         }
     }
     model.leave_waiting_behind(served.as_ref());
-    let at = model.shared.now;
-    model.rejoins.push((at, name.clone(), how.clone()));
+    model.group.rejoins.push((model.shared.now, name.clone(), how.clone()));
     drop_from_verification(model, name);
 }
 

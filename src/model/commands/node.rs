@@ -1,14 +1,12 @@
 //! Commands for one node: its processes, replay and settings. The sentence after each says which other servers notice at once.
 
-use std::fmt;
-
 use crate::model::basics::text::{one_or, plural};
 use crate::model::commands::act::Act;
-use crate::model::commands::checks::{down, exists, not_known, not_returning, running, up};
+use crate::model::commands::checks::{all_exist, down, exists, not_known, not_returning, running, up};
 use crate::model::commands::facts::{Facts, Fate, NodeScope, Part, Reach};
 use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::parse::{node, of_node, words};
-use crate::model::commands::{Command, Origin, Spelling};
+use crate::model::commands::spelling::spellings;
+use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, Happened};
 use crate::model::nodes::sample::{NodeState, Role, SenderRow};
@@ -36,26 +34,6 @@ impl Power {
     /// The command that does it to this node.
     pub fn of(self, node: NodeName) -> Command {
         NodeCommand::Power(self, node).into()
-    }
-
-    fn word(self) -> &'static str {
-        match self {
-            Self::Kill => "kill",
-            Self::Stop => "stop",
-            Self::Start => "start",
-            Self::Restart => "restart",
-            Self::Freeze => "freeze",
-            Self::Thaw => "thaw",
-        }
-    }
-
-    fn fate(self) -> Fate {
-        match self {
-            Self::Kill | Self::Stop => Fate::Ends,
-            Self::Start | Self::Restart => Fate::Starts,
-            Self::Freeze => Fate::Freezes,
-            Self::Thaw => Fate::Thaws,
-        }
     }
 }
 
@@ -85,7 +63,7 @@ impl ByHand {
 
 /// A command for one node.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in SPELLINGS")]
+#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum NodeCommand {
     Power(Power, NodeName),
     Raise(NodeName),
@@ -98,31 +76,47 @@ pub enum NodeCommand {
 
 use NodeCommand as C;
 
-pub(super) const SPELLINGS: &[Spelling] = &spellings! {
-    "kill" "NODE" => "SIGKILL everything of a node, as a crash would", |a| of_node(a, |n| Power::Kill.of(n));
-    "stop" "NODE" => "shut a node down cleanly (fast)", |a| of_node(a, |n| Power::Stop.of(n));
-    "start" "NODE" => "start a node that is down", |a| of_node(a, |n| Power::Start.of(n));
-    "restart" "NODE" => "shut a node down cleanly and start it: some settings change only so", |a| of_node(a, |n| Power::Restart.of(n));
-    "freeze" "NODE" => "freeze every process of a node: connected, but silent", |a| of_node(a, |n| Power::Freeze.of(n));
-    "thaw" "NODE" => "let a frozen node go on", |a| of_node(a, |n| Power::Thaw.of(n));
-    "raise" "NODE" => "raise the settings of a standby that must not be lower than its primary's (max_connections and four more), and restart it", |a| of_node(a, C::Raise);
-    "replay" "pause NODE | resume NODE" => "pause or resume replay on a standby (it goes on receiving)", read_replay;
-    "set" "NAME VALUE [on NODE]" => "change a setting that a reload can change, on one node or on all", set;
-    "files" "NODE" => "show which lines of a server's files differ from PostgreSQL's defaults, and what each means", |a| of_node(a, C::Files);
-    "file" "NODE postgresql.conf SETTING = VALUE | NODE pg_hba.conf LINE | NODE standby.signal" => "write a line into a server's file by hand; it is read when the server starts. In primary_conninfo {to NODE} is the way to a node", file;
-};
+spellings! {
+    NodeCommand;
+    "kill" "NODE" "SIGKILL everything of a node, as a crash would":
+        [node] => Power(Power::Kill, node);
+    "stop" "NODE" "shut a node down cleanly (fast)":
+        [node] => Power(Power::Stop, node);
+    "start" "NODE" "start a node that is down":
+        [node] => Power(Power::Start, node);
+    "restart" "NODE" "shut a node down cleanly and start it: some settings change only so":
+        [node] => Power(Power::Restart, node);
+    "freeze" "NODE" "freeze every process of a node: connected, but silent":
+        [node] => Power(Power::Freeze, node);
+    "thaw" "NODE" "let a frozen node go on":
+        [node] => Power(Power::Thaw, node);
+    "raise" "NODE" "raise the settings of a standby that must not be lower than its primary's (max_connections and four more), and restart it":
+        [node] => Raise(node);
+    "replay" "pause NODE | resume NODE" "pause or resume replay on a standby (it goes on receiving)":
+        ["pause" node] => PauseReplay(node);
+        ["resume" node] => ResumeReplay(node);
+    "set" "NAME VALUE [on NODE]" "change a setting that a reload can change, on one node or on all" by set:
+    "files" "NODE" "show which lines of a server's files differ from PostgreSQL's defaults, and what each means":
+        [node] => Files(node);
+    "file" "NODE postgresql.conf SETTING = VALUE | NODE pg_hba.conf LINE | NODE standby.signal" "write a line into a server's file by hand; it is read when the server starts. In primary_conninfo {to NODE} is the way to a node" by file:
+    display {
+        Self::Set { name, value, node: Some(node) } => ("set {name} '{value}' on {node}"),
+        Self::Set { name, value, node: None } => ("set {name} '{value}'"),
+        Self::File { node, file: file @ ByHand::Standby, .. } => ("file {node} {}", file.name()),
+        Self::File { node, file, line } => ("file {node} {} {line}", file.name()),
+    }
+}
 
 impl C {
     pub(super) fn facts(&self) -> Facts {
         let shows_on = NodeScope::ItsAndUpstreams;
         match self {
-            Self::Power(power, n) => match power {
-                Power::Kill | Power::Stop | Power::Thaw => Facts { shows_on, ..Facts::of(power.fate(), n) },
-                Power::Start | Power::Restart => {
-                    Facts { shows_on, part: Part::IsUnsettled, ..Facts::of(power.fate(), n) }
-                }
-                Power::Freeze => Facts::of(power.fate(), n),
-            },
+            Self::Power(Power::Kill | Power::Stop, n) => Facts { shows_on, ..Facts::of(Fate::Ends, n) },
+            Self::Power(Power::Start | Power::Restart, n) => {
+                Facts { shows_on, part: Part::IsUnsettled, ..Facts::of(Fate::Starts, n) }
+            }
+            Self::Power(Power::Freeze, n) => Facts::of(Fate::Freezes, n),
+            Self::Power(Power::Thaw, n) => Facts { shows_on, ..Facts::of(Fate::Thaws, n) },
             Self::Raise(n) => Facts { shows_on, ..Facts::of(Fate::Starts, n) },
             Self::PauseReplay(n) | Self::ResumeReplay(n) => {
                 Facts { judged_by: NodeScope::Named, shows_on: NodeScope::Named, ..Facts::about(&[n]) }
@@ -161,40 +155,17 @@ impl Command {
     }
 }
 
-impl fmt::Display for C {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Power(power, n) => write!(f, "{} {n}", power.word()),
-            Self::Raise(n) => write!(f, "raise {n}"),
-            Self::Files(n) => write!(f, "files {n}"),
-            Self::PauseReplay(n) => write!(f, "replay pause {n}"),
-            Self::ResumeReplay(n) => write!(f, "replay resume {n}"),
-            Self::Set { name, value, node: Some(node) } => write!(f, "set {name} '{value}' on {node}"),
-            Self::Set { name, value, node: None } => write!(f, "set {name} '{value}'"),
-            Self::File { node, file, line } if line.is_empty() => write!(f, "file {node} {}", file.name()),
-            Self::File { node, file, line } => write!(f, "file {node} {} {line}", file.name()),
-        }
-    }
-}
-
-fn read_replay(a: &str) -> Option<Command> {
-    match words(a)[..] {
-        ["pause", n] => of_node(n, C::PauseReplay),
-        ["resume", n] => of_node(n, C::ResumeReplay),
-        _ => None,
-    }
-}
-
-fn set(a: &str) -> Option<Command> {
+fn set(a: &str) -> Option<C> {
     let (name, rest) = a.split_once(|c: char| c.is_whitespace() || c == '=')?;
     let rest = rest.trim().trim_start_matches('=').trim();
-    let (value, node) = match rest.rsplit_once(" on ") {
-        Some((value, name)) if name.parse::<NodeName>().is_ok() => (value.trim(), Some(node(name)?)),
-        _ => (rest, None),
-    };
-    let value = value.strip_prefix('\'').and_then(|v| v.strip_suffix('\'')).unwrap_or(value);
+    let on_node = rest.rsplit_once(" on ").and_then(|(value, node)| Some((value.trim(), Some(node.parse().ok()?))));
+    let (value, node) = on_node.unwrap_or((rest, None));
     let shape = !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.".contains(&b));
-    shape.then(|| C::Set { name: name.to_ascii_lowercase(), value: value.to_owned(), node }.into())
+    shape.then(|| C::Set { name: name.to_ascii_lowercase(), value: unquoted(value).to_owned(), node })
+}
+
+fn unquoted(value: &str) -> &str {
+    value.strip_prefix('\'').and_then(|v| v.strip_suffix('\'')).unwrap_or(value)
 }
 
 /// The setting that says where a standby streams from (manual 19.6.3).
@@ -204,12 +175,12 @@ const CONNINFO: [&str; 5] = ["application_name", "host", "password", "port", "us
 /// Allowed ways to authenticate (manual 20.3). `trust` would let in everybody on this machine.
 const METHODS: [&str; 4] = ["md5", "peer", "reject", "scram-sha-256"];
 
-fn file(a: &str) -> Option<Command> {
+fn file(a: &str) -> Option<C> {
     let (name, rest) = a.split_once(char::is_whitespace)?;
     let (file, line) = rest.trim().split_once(char::is_whitespace).unwrap_or((rest.trim(), ""));
-    let (node, file) = (node(name)?, ByHand::ALL.into_iter().find(|known| known.name() == file)?);
+    let (node, file) = (name.parse().ok()?, ByHand::ALL.into_iter().find(|known| known.name() == file)?);
     let line = line.trim();
-    is_harmless(file, line).then(|| C::File { node, file, line: line.to_owned() }.into())
+    is_harmless(file, line).then(|| C::File { node, file, line: line.to_owned() })
 }
 
 /// Whether a stranger's lesson may write this line: it has the file's own form, reads no other file and doesn't open the server.
@@ -219,7 +190,7 @@ fn is_harmless(file: ByHand, line: &str) -> bool {
         && match file {
             ByHand::Settings => assignment(line).is_some_and(|(name, value)| name != UPSTREAM || stays_in_lab(value)),
             ByHand::Logins => {
-                let fields = words(line);
+                let fields: Vec<&str> = line.split_whitespace().collect();
                 let known = fields.last().is_some_and(|method| METHODS.contains(method));
                 known && fields.len() > 3 && ["host", "local"].contains(&fields[0]) && !line.contains('@')
             }
@@ -232,7 +203,7 @@ fn stays_in_lab(conninfo: &str) -> bool {
     let known = |(key, value): (&str, &str)| CONNINFO.contains(&key) && (key != "host" || is_bare(value));
     let rest =
         conninfo_node(conninfo).map_or(conninfo.to_owned(), |node| conninfo.replacen(&format!("{{to {node}}}"), "", 1));
-    words(&rest).iter().all(|word| word.split_once('=').is_some_and(known))
+    rest.split_whitespace().all(|word| word.split_once('=').is_some_and(known))
 }
 
 fn is_bare(host: &str) -> bool {
@@ -241,14 +212,13 @@ fn is_bare(host: &str) -> bool {
 
 /// The node whose address `{to NODE}` stands for.
 fn conninfo_node(line: &str) -> Option<NodeName> {
-    node(line.split_once("{to ")?.1.split_once('}')?.0)
+    line.split_once("{to ")?.1.split_once('}')?.0.parse().ok()
 }
 
 /// `name = 'value'`, as a line of postgresql.conf has it.
 fn assignment(line: &str) -> Option<(&str, &str)> {
     let (name, value) = line.split_once('=')?;
-    let (name, value) = (name.trim(), value.trim());
-    let value = value.strip_prefix('\'').and_then(|v| v.strip_suffix('\'')).unwrap_or(value);
+    let (name, value) = (name.trim(), unquoted(value.trim()));
     let shape =
         !name.is_empty() && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"_.".contains(&b));
     (shape && !value.contains('\'')).then_some((name, value))
@@ -257,22 +227,15 @@ fn assignment(line: &str) -> Option<(&str, &str)> {
 impl Handler for C {
     fn judge(&self, model: Model) -> Admission {
         match self {
-            Self::Power(power, n) => match power {
-                Power::Kill => up(model, n),
-                Power::Stop | Power::Restart => running(model, n),
-                Power::Start => down(model, n),
-                Power::Freeze => freezable(model, n),
-                Power::Thaw => thawable(model, n),
-            },
+            Self::Power(Power::Kill, n) => up(model, n),
+            Self::Power(Power::Stop | Power::Restart, n) | Self::Files(n) => running(model, n),
+            Self::Power(Power::Start, n) => down(model, n),
+            Self::Power(Power::Freeze, n) => freezable(model, n),
+            Self::Power(Power::Thaw, n) => thawable(model, n),
             Self::Raise(n) => raisable(model, n),
-            Self::Files(n) => running(model, n),
             Self::PauseReplay(n) => check_replay(model, n, false),
             Self::ResumeReplay(n) => check_replay(model, n, true),
-            Self::Set { node, .. } => node.as_ref().map_or(Ok(()), |n| exists(model, n).map(drop)),
-            Self::File { .. } => {
-                let names = Command::from(self.clone()).facts().names;
-                names.iter().try_for_each(|n| exists(model, n).map(drop))
-            }
+            Self::Set { .. } | Self::File { .. } => all_exist(model, &self.facts().names),
         }
     }
 
@@ -307,9 +270,8 @@ impl Handler for C {
             Self::ResumeReplay(n) => set_replay_paused(model, n, false),
             Self::Set { node, .. } => record_setting(model, node.as_ref(), &Command::from(self.clone())),
             Self::Files(n) => {
-                let now = model.shared.now;
-                if let (Some(node), Happened::Files(result)) = (model.node_mut(n), ended.happened) {
-                    node.files = Some((now, result.clone()));
+                if let (Some(node), Happened::Files(result)) = (model.group.node_mut(n), ended.happened) {
+                    node.files = Some((model.shared.now, result.clone()));
                 }
             }
             Self::File { node, .. } => record_setting(model, Some(node), &Command::from(self.clone())),
@@ -544,8 +506,9 @@ mod tests {
         for line in refused {
             assert!(file(line).is_none(), "{line} is taken");
         }
-        let setting =
-            |line| file(line).unwrap().setting().map(|(name, value, when)| format!("{name} {value} {when:?}"));
+        let setting = |line| {
+            Command::from(file(line).unwrap()).setting().map(|(name, value, when)| format!("{name} {value} {when:?}"))
+        };
         assert_eq!(setting("p postgresql.conf archive_command = 'rm'").unwrap(), "archive_command rm Start");
         let to = file("s1 postgresql.conf primary_conninfo = '{to p}'").unwrap();
         assert_eq!(to.facts().names, ["s1".parse().unwrap(), "p".parse().unwrap()]);

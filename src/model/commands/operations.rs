@@ -10,7 +10,7 @@ use crate::model::work::ledger::Ledger;
 use crate::model::{Group, Model, ModelMut, Node, NodeName, OpId, Shared, Stamp};
 
 /// An operation that has not ended.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Op {
     /// Its command; None for the lab's own bring-up.
     pub command: Option<Command>,
@@ -25,19 +25,14 @@ pub struct Op {
     /// For `follow all`: the standbys that it repoints.
     pub targets: Vec<NodeName>,
     /// Whether it hasn't begun: it waits for a sample that is younger than the last act.
-    #[serde(default)]
     pub put_off: bool,
     /// The number of its group.
-    #[serde(default)]
     pub group: usize,
     /// Whether the journal has said why it takes long.
-    #[serde(default)]
     pub told: bool,
     /// The journal entry that says it began.
-    #[serde(default)]
     pub entry: Option<usize>,
     /// Whether a lesson gives its statement once more, because the last answer was not the expected one.
-    #[serde(default)]
     pub again: bool,
 }
 
@@ -69,7 +64,7 @@ impl Shared {
 }
 
 impl Group {
-    /// The nodes that `whose` means for a command with these facts.
+    /// The nodes that `scope` means for a command with these facts.
     pub(in crate::model) fn nodes_in_scope(&self, facts: &Facts, scope: NodeScope) -> Vec<NodeName> {
         let its = facts.fate.as_ref().map(|(_, node)| node);
         let upstream = || self.node(its?)?.upstream.as_ref();
@@ -86,20 +81,7 @@ impl Group {
 impl<'a> Model<'a> {
     /// A new operation of this group, not registered yet.
     pub(in crate::model) fn op(self, command: Option<Command>, origin: Origin) -> Op {
-        let (since, group) = (self.shared.now, self.number);
-        Op {
-            command,
-            origin,
-            since,
-            ledger: None,
-            unsafe_election: None,
-            targets: Vec::new(),
-            put_off: false,
-            group,
-            told: false,
-            entry: None,
-            again: false,
-        }
+        Op { command, origin, since: self.shared.now, group: self.number, ..Op::default() }
     }
 
     /// The commands of operations that have begun and not ended, oldest first.

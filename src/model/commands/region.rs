@@ -1,13 +1,11 @@
 //! Places: a region that fails or is cut off, and the delays between places.
 
-use std::fmt;
-
 use crate::model::basics::units::{self, TIMES, exact};
 use crate::model::commands::act::Act;
 use crate::model::commands::facts::{Facts, NodeScope, Reach};
 use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::parse::{node, words};
-use crate::model::commands::{Command, Origin, Power, Spelling};
+use crate::model::commands::spelling::spellings;
+use crate::model::commands::{Command, Origin, Power};
 use crate::model::lab::journal::Tone;
 use crate::model::network::links::Harm;
 use crate::model::network::places::Places;
@@ -19,7 +17,7 @@ pub const LONGEST_US: u64 = 2_000_000;
 
 /// A command about places.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in SPELLINGS")]
+#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum RegionCommand {
     Region(What, PlaceName),
     Distance { between: [PlaceName; 2], round_trip_us: u64 },
@@ -38,14 +36,20 @@ pub enum What {
     Up,
 }
 
-const WORDS: [(&str, What); 4] = [("cut", What::Cut), ("heal", What::Heal), ("down", What::Down), ("up", What::Up)];
-
 use RegionCommand as C;
 
-pub(super) const SPELLINGS: &[Spelling] = &spellings! {
-    "region" "cut | heal | down | up PLACE" => "cut: nothing passes between the place and others. heal: remove all faults of these links. down: kill all servers there. up: start them", region;
-    "distance" "PLACE PLACE TIME" => "how long a message and its answer take between two places (80ms: 40 ms each way)", distance;
-};
+spellings! {
+    RegionCommand;
+    "region" "cut | heal | down | up PLACE" "cut: nothing passes between the place and others. heal: remove all faults of these links. down: kill all servers there. up: start them":
+        ["cut" place] => Region(What::Cut, place);
+        ["heal" place] => Region(What::Heal, place);
+        ["down" place] => Region(What::Down, place);
+        ["up" place] => Region(What::Up, place);
+    "distance" "PLACE PLACE TIME" "how long a message and its answer take between two places (80ms: 40 ms each way)" by distance:
+    display {
+        Self::Distance { between: [a, b], round_trip_us } => ("distance {a} {b} {}", exact(*round_trip_us, TIMES)),
+    }
+}
 
 impl C {
     pub(super) fn facts(&self) -> Facts {
@@ -68,30 +72,10 @@ impl Command {
     }
 }
 
-impl fmt::Display for C {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Region(what, place) => {
-                let word = WORDS.iter().find(|(_, other)| other == what).map_or("", |(word, _)| word);
-                write!(f, "region {word} {place}")
-            }
-            Self::Distance { between: [a, b], round_trip_us } => {
-                write!(f, "distance {a} {b} {}", units::exact(*round_trip_us, TIMES))
-            }
-        }
-    }
-}
-
-fn region(a: &str) -> Option<Command> {
-    let [word, place] = words(a)[..] else { return None };
-    let (_, what) = WORDS.iter().find(|(known, _)| *known == word)?;
-    Some(C::Region(*what, node(place)?).into())
-}
-
-fn distance(a: &str) -> Option<Command> {
-    let [one, other, time] = words(a)[..] else { return None };
+fn distance(a: &str) -> Option<C> {
+    let [one, other, time] = a.split_whitespace().collect::<Vec<_>>()[..] else { return None };
     let round_trip_us = units::measured(time, TIMES).filter(|us| (1..=LONGEST_US).contains(us))?;
-    Some(C::Distance { between: [node(one)?, node(other)?], round_trip_us }.into())
+    Some(C::Distance { between: [one.parse().ok()?, other.parse().ok()?], round_trip_us })
 }
 
 impl Handler for C {
@@ -123,14 +107,8 @@ impl Handler for C {
 
     fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
         match self {
-            Self::Region(What::Cut, place) => {
-                let crossing = model.shared.places.crossing(place);
-                model.shared.links.harm(crossing, Harm::Cut);
-            }
-            Self::Region(What::Heal, place) => {
-                let crossing = model.shared.places.crossing(place);
-                model.shared.links.heal(&crossing);
-            }
+            Self::Region(What::Cut, place) => model.shared.links.harm(model.shared.places.crossing(place), Harm::Cut),
+            Self::Region(What::Heal, place) => model.shared.links.heal(&model.shared.places.crossing(place)),
             Self::Region(What::Down | What::Up, place) => return Err(format!("{place} has no server")),
             Self::Distance { between, round_trip_us } => {
                 model.shared.places.move_apart(between, *round_trip_us);

@@ -1,15 +1,13 @@
 //! The synchronous rule, and commits that wait for it. These commands act on the server that the clients write to.
 
-use std::fmt;
-
 use crate::model::basics::terms::SyncState;
 use crate::model::basics::text::plural;
+use crate::model::commands::Origin;
 use crate::model::commands::act::Act;
 use crate::model::commands::checks::answers;
 use crate::model::commands::facts::Facts;
 use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::parse::{bare, filled};
-use crate::model::commands::{Origin, Spelling};
+use crate::model::commands::spelling::spellings;
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::{Effect, Happened};
 use crate::model::network::links::End;
@@ -18,41 +16,30 @@ use crate::model::{Model, ModelMut, NodeName, Op, OpId};
 
 /// A command about the synchronous rule.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in SPELLINGS")]
+#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum RuleCommand {
     Sync(SyncRule),
     Cancel,
     Terminate,
 }
 
-use RuleCommand as C;
+spellings! {
+    RuleCommand;
+    "sync" "off | first N (s1, s2) | any N (s1, s2)" "set synchronous_standby_names on the primary and reload":
+        [(rule..)] => Sync(rule);
+    "cancel" "" "cancel the commits that wait for a standby (they stay committed on the primary)":
+        [] => Cancel;
+    "terminate" "" "end the sessions whose commits wait for a standby":
+        [] => Terminate;
+}
 
-pub(super) const SPELLINGS: &[Spelling] = &spellings! {
-    "sync" "off | first N (s1, s2) | any N (s1, s2)" => "set synchronous_standby_names on the primary and reload", |a| Some(C::Sync(filled(a)?.parse().ok()?).into());
-    "cancel" "" => "cancel the commits that wait for a standby (they stay committed on the primary)", |a| bare(a, C::Cancel);
-    "terminate" "" => "end the sessions whose commits wait for a standby", |a| bare(a, C::Terminate);
-};
-
-impl C {
+impl RuleCommand {
     pub(super) fn facts(&self) -> Facts {
-        match self {
-            Self::Sync(_) => Facts { configures: true, ..Facts::default() },
-            Self::Cancel | Self::Terminate => Facts::default(),
-        }
+        Facts { configures: matches!(self, Self::Sync(_)), ..Facts::default() }
     }
 }
 
-impl fmt::Display for C {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Sync(rule) => write!(f, "sync {rule}"),
-            Self::Cancel => write!(f, "cancel"),
-            Self::Terminate => write!(f, "terminate"),
-        }
-    }
-}
-
-impl Handler for C {
+impl Handler for RuleCommand {
     fn judge(&self, model: Model) -> Admission {
         if model.is_trying_rules() {
             return Err("`compare rules` is under way, and tries rules of its own".to_owned());

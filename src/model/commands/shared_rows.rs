@@ -1,15 +1,14 @@
 //! Rows that several groups have: make a conflict, compare the copies, make them equal.
 
-use std::fmt;
-
+use crate::model::commands::Origin;
 use crate::model::commands::act::Act;
 use crate::model::commands::checks::subscriptions_are_free;
 use crate::model::commands::facts::{Facts, Reach};
 use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::parse::{node, words};
-use crate::model::commands::{Command, Origin, Spelling};
+use crate::model::commands::spelling::spellings;
+use crate::model::commands::subscriptions::sharing;
 use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::Happened;
+use crate::model::lab::messages::{Effect, Happened};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::GroupName;
 use crate::model::primaries::shared_rows::{
@@ -20,7 +19,7 @@ use crate::model::{Model, ModelMut};
 
 /// A command about the copies of two groups.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in SPELLINGS")]
+#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum SharedRowsCommand {
     Conflict(ConflictKind, [GroupName; 2]),
     Diff { sides: [GroupName; 2], table: Option<String> },
@@ -31,13 +30,21 @@ pub enum SharedRowsCommand {
 
 use SharedRowsCommand as C;
 
-pub(super) const SPELLINGS: &[Spelling] = &spellings! {
-    "conflict" "insert-insert | update-update | update-delete | delete-delete | unique | three-updates GROUP GROUP" => "let two groups write the same row without knowing of each other, and see what PostgreSQL does; three-updates: the first group writes before and after the second", conflict;
-    "diff" "GROUP GROUP [TABLE]" => "wait for writes on their way, then compare replab.items of two groups, or the table you name", diff;
-    "contend" "GROUP GROUP" => "let two groups change the same rows for two seconds, and count the changes that are lost", |a| Some(C::Contend(two(&words(a))?).into());
-    "rehearse" "GROUP GROUP" => "make every conflict under every way to settle it, and show one table of what came of them", |a| Some(C::Rehearse(two(&words(a))?).into());
-    "resolve" "GROUP GROUP keep GROUP [TABLE]" => "where rows of replab.items, or of the table you name, differ between two groups, give both those of one", resolve;
-};
+spellings! {
+    SharedRowsCommand;
+    "conflict" "insert-insert | update-update | update-delete | delete-delete | unique | three-updates GROUP GROUP" "let two groups write the same row without knowing of each other, and see what PostgreSQL does; three-updates: the first group writes before and after the second":
+        [kind a b] => Conflict(kind, [a, b]);
+    "diff" "GROUP GROUP [TABLE]" "wait for writes on their way, then compare replab.items of two groups, or the table you name":
+        [a b] => Diff { sides: [a, b], table: None };
+        [a b table] => Diff { sides: [a, b], table: Some(table) };
+    "contend" "GROUP GROUP" "let two groups change the same rows for two seconds, and count the changes that are lost":
+        [a b] => Contend([a, b]);
+    "rehearse" "GROUP GROUP" "make every conflict under every way to settle it, and show one table of what came of them":
+        [a b] => Rehearse([a, b]);
+    "resolve" "GROUP GROUP keep GROUP [TABLE]" "where rows of replab.items, or of the table you name, differ between two groups, give both those of one":
+        [a b "keep" keep] if [&a, &b].contains(&&keep) => Resolve { sides: [a, b], keep, table: None };
+        [a b "keep" keep table] if [&a, &b].contains(&&keep) => Resolve { sides: [a, b], keep, table: Some(table) };
+}
 
 impl C {
     /// The groups that it names.
@@ -80,54 +87,6 @@ impl C {
     }
 }
 
-impl fmt::Display for C {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [a, b] = self.sides();
-        match self {
-            Self::Conflict(clash, _) => write!(f, "conflict {clash} {a} {b}"),
-            Self::Contend(_) => write!(f, "contend {a} {b}"),
-            Self::Rehearse(_) => write!(f, "rehearse {a} {b}"),
-            Self::Diff { table: None, .. } => write!(f, "diff {a} {b}"),
-            Self::Diff { table: Some(table), .. } => write!(f, "diff {a} {b} {table}"),
-            Self::Resolve { keep, table: None, .. } => write!(f, "resolve {a} {b} keep {keep}"),
-            Self::Resolve { keep, table: Some(table), .. } => write!(f, "resolve {a} {b} keep {keep} {table}"),
-        }
-    }
-}
-
-fn two(words: &[&str]) -> Option<[GroupName; 2]> {
-    let [a, b] = words else { return None };
-    Some([node(a)?, node(b)?])
-}
-
-fn diff(a: &str) -> Option<Command> {
-    let words = words(a);
-    let (sides, table) = words.split_at_checked(2)?;
-    let table = match table {
-        [] => None,
-        [table] => Some((*table).to_owned()),
-        _ => return None,
-    };
-    Some(C::Diff { sides: two(sides)?, table }.into())
-}
-
-fn conflict(a: &str) -> Option<Command> {
-    let words = words(a);
-    let (kind, sides) = words.split_first()?;
-    Some(C::Conflict(kind.parse().ok()?, two(sides)?).into())
-}
-
-fn resolve(a: &str) -> Option<Command> {
-    let words = words(a);
-    let (sides, keep, table) = match &words[..] {
-        [a, b, "keep", keep] => ([*a, *b], *keep, None),
-        [a, b, "keep", keep, table] => ([*a, *b], *keep, Some((*table).to_owned())),
-        _ => return None,
-    };
-    let (sides, keep) = (two(&sides)?, node(keep)?);
-    sides.contains(&keep).then(|| C::Resolve { sides, keep, table }.into())
-}
-
 impl Handler for C {
     fn judge(&self, model: Model) -> Admission {
         subscriptions_are_free(model)?;
@@ -136,21 +95,15 @@ impl Handler for C {
         if let Some(flow) = [there, back].into_iter().find(|flow| flow.state == SubscriptionState::Unseen) {
             return Err(format!("{} does not answer", flow.subscriber));
         }
+        let leads_out = |s: &SubscriptionStatus| [a, b].contains(&&s.from) && ![a, b].contains(&&s.to);
+        let is_cut = model.is_cut(&there.publisher, &there.subscriber);
         match self {
-            Self::Rehearse(_)
-                if model
-                    .shared
-                    .subscription_status
-                    .iter()
-                    .any(|flow| [a, b].contains(&&flow.from) && ![a, b].contains(&&flow.to)) =>
-            {
+            Self::Rehearse(_) if model.shared.subscription_status.iter().any(leads_out) => {
                 Err(format!("other groups get what {a} and {b} write, and would be stuck: `leave` lets them go first"))
             }
-            Self::Resolve { .. } if is_cut(model, there) => {
-                Err(format!("the link between {a} and {b} is cut: `heal` first"))
-            }
+            Self::Resolve { .. } if is_cut => Err(format!("the link between {a} and {b} is cut: `heal` first")),
             Self::Diff { .. } | Self::Resolve { .. } => Ok(()),
-            Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) if is_cut(model, there) => Err(format!(
+            Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) if is_cut => Err(format!(
                 "the link between {a} and {b} is cut already: `heal` first, the conflict makes a cut of its own"
             )),
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => {
@@ -184,11 +137,7 @@ impl Handler for C {
             Self::Conflict(clash, _) => Act::Conflict(*clash, pair),
             Self::Diff { table, .. } => Act::Diff(pair, table.clone()),
             Self::Contend(_) => Act::Contend(pair),
-            Self::Rehearse(_) => Act::Rehearse {
-                nodes: crate::model::commands::subscriptions::sharing(model.view()),
-                pair,
-                settling: model.shared.settling,
-            },
+            Self::Rehearse(_) => Act::Rehearse { nodes: sharing(model.view()), pair, settling: model.shared.settling },
             Self::Resolve { keep, table, .. } => Act::Resolve {
                 pair,
                 keep: usize::from(keep == b),
@@ -197,19 +146,10 @@ impl Handler for C {
         }))
     }
 
-    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<crate::model::lab::messages::Effect> {
-        let mut compared = |copies: &DiffResult| {
-            (model.shared.copies, model.shared.compared_at) =
-                (Some((self.sides().clone(), copies.clone())), model.shared.now);
-        };
-        if let Happened::ConflictMade(outcome) = ended.happened {
-            compared(&outcome.copies);
-        }
-        if let Happened::Contended(contest) = ended.happened {
-            compared(&contest.copies);
-        }
-        if let Happened::Diffed(copies) = ended.happened {
-            compared(copies);
+    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
+        if let Some(copies) = compared_copies(ended.happened) {
+            model.shared.copies = Some((self.sides().clone(), copies.clone()));
+            model.shared.compared_at = model.shared.now;
         }
         if let Happened::Diffed(DiffResult { strange, .. }) = ended.happened
             && !strange.is_empty()
@@ -253,6 +193,16 @@ impl Handler for C {
     }
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "no other result compares copies")]
+fn compared_copies(happened: &Happened) -> Option<&DiffResult> {
+    match happened {
+        Happened::ConflictMade(outcome) => Some(&outcome.copies),
+        Happened::Contended(contest) => Some(&contest.copies),
+        Happened::Diffed(copies) => Some(copies),
+        _ => None,
+    }
+}
+
 /// Only counts, such as "settle off: 2 converged, 1 diverged, 2 stopped": the table has every result.
 fn describe_rehearsal(all: &[(Settling, ConflictKind, ConflictOutcome)], sides: [&GroupName; 2]) -> String {
     let summary = |settling: Settling| {
@@ -289,10 +239,6 @@ fn table(all: &[(Settling, ConflictKind, ConflictOutcome)], sides: [&GroupName; 
     let heads = std::iter::once("conflict").chain(Settling::ALL.map(Settling::word));
     let rows: Vec<_> = ConflictKind::WORDS.iter().enumerate().map(row).collect();
     SqlResult { columns: heads.map(str::to_owned).collect(), rows, ..SqlResult::default() }
-}
-
-fn is_cut(model: Model, flow: &SubscriptionStatus) -> bool {
-    model.is_cut(&flow.publisher, &flow.subscriber)
 }
 
 /// The subscriptions from `a` to `b`, and from `b` to `a`.

@@ -1,23 +1,21 @@
 //! Subscriptions between groups: create, drop and reconnect them, and skip a change.
 
-use std::fmt;
-
+use crate::model::commands::Origin;
 use crate::model::commands::act::Act;
 use crate::model::commands::checks::{answers, nothing_else, subscriptions_are_free};
 use crate::model::commands::facts::{Facts, NodeScope, Reach};
 use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::parse::{node, words};
-use crate::model::commands::{Command, Origin, Spelling};
+use crate::model::commands::spelling::spellings;
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, Happened};
 use crate::model::nodes::topology::{GroupName, Subscription};
 use crate::model::primaries::shared_rows::Settling;
 use crate::model::primaries::subscriptions::{PlacedSubscription, SubscriptionState, SubscriptionStatus};
-use crate::model::{Model, ModelMut, NodeName};
+use crate::model::{Lsn, Model, ModelMut, NodeName};
 
 /// A command about subscriptions.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in SPELLINGS")]
+#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum SubscriptionCommand {
     Reconnect,
     Skip { from: GroupName, to: GroupName },
@@ -30,15 +28,27 @@ pub enum SubscriptionCommand {
 
 use SubscriptionCommand as C;
 
-pub(super) const SPELLINGS: &[Spelling] = &spellings! {
-    "reconnect" "" => "connect a group's subscriptions to its present primary", |a| a.is_empty().then(|| C::Reconnect.into());
-    "skip" "FROM TO" => "let TO skip the whole transaction of FROM that TO can't apply", skip;
-    "join" "GROUP GROUP [one-way] [origin any]" => "let two groups get each other's new writes; one-way: only the second gets them; origin any: forwarded writes, too", join;
-    "leave" "GROUP" => "end whatever a group sends to others and gets from them", |a| Some(C::Leave(node(a)?).into());
-    "ddl" "SQL" => "run DDL on the primaries of all groups, which commit it together", |a| (!a.is_empty()).then(|| C::Ddl(a.to_owned()).into());
-    "disable-on-error" "on | off" => "on: PostgreSQL disables a subscription that can't apply a change; off: the subscription retries", |a| Some(C::DisableOnError(match a { "on" => true, "off" => false, _ => return None }).into());
-    "settle" "last-writer | first-writer | owners | off" => "let triggers settle conflicts of the shared rows; owners: only the group that made a row changes it; off: PostgreSQL's own way", |a| Some(C::Settle(a.parse().ok()?).into());
-};
+spellings! {
+    SubscriptionCommand;
+    "reconnect" "" "connect a group's subscriptions to its present primary":
+        [] => Reconnect;
+    "skip" "FROM TO" "let TO skip the whole transaction of FROM that TO can't apply":
+        [from to] => Skip { from, to };
+    "join" "GROUP GROUP [one-way] [origin any]" "let two groups get each other's new writes; one-way: only the second gets them; origin any: forwarded writes, too":
+        [a b] => Join { sides: [a, b], one_way: false, forwards: false };
+        [a b "one-way"] => Join { sides: [a, b], one_way: true, forwards: false };
+        [a b "origin" "any"] => Join { sides: [a, b], one_way: false, forwards: true };
+        [a b "one-way" "origin" "any"] => Join { sides: [a, b], one_way: true, forwards: true };
+    "leave" "GROUP" "end whatever a group sends to others and gets from them":
+        [group] => Leave(group);
+    "ddl" "SQL" "run DDL on the primaries of all groups, which commit it together":
+        [(text..)] => Ddl(text);
+    "disable-on-error" "on | off" "on: PostgreSQL disables a subscription that can't apply a change; off: the subscription retries":
+        ["on"] => DisableOnError(true);
+        ["off"] => DisableOnError(false);
+    "settle" "last-writer | first-writer | owners | off" "let triggers settle conflicts of the shared rows; owners: only the group that made a row changes it; off: PostgreSQL's own way":
+        [(settling..)] => Settle(settling);
+}
 
 impl C {
     pub(super) fn facts(&self) -> Facts {
@@ -54,83 +64,19 @@ impl C {
     }
 }
 
-impl fmt::Display for C {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Reconnect => write!(f, "reconnect"),
-            Self::Join { sides: [a, b], one_way, forwards } => {
-                let (way, origin) =
-                    (if *one_way { " one-way" } else { "" }, if *forwards { " origin any" } else { "" });
-                write!(f, "join {a} {b}{way}{origin}")
-            }
-            Self::Leave(group) => write!(f, "leave {group}"),
-            Self::Ddl(text) => write!(f, "ddl {text}"),
-            Self::DisableOnError(on) => write!(f, "disable-on-error {}", if *on { "on" } else { "off" }),
-            Self::Settle(settling) => write!(f, "settle {settling}"),
-            Self::Skip { from, to } => write!(f, "skip {from} {to}"),
-        }
-    }
-}
-
-fn skip(a: &str) -> Option<Command> {
-    let words = words(a);
-    let [from, to] = &words[..] else { return None };
-    Some(C::Skip { from: node(from)?, to: node(to)? }.into())
-}
-
-fn join(a: &str) -> Option<Command> {
-    let words = words(a);
-    let [a, b, rest @ ..] = &words[..] else { return None };
-    let (one_way, rest) =
-        rest.split_first().filter(|(word, _)| **word == "one-way").map_or((false, rest), |(_, rest)| (true, rest));
-    let forwards = match rest {
-        [] => false,
-        ["origin", "any"] => true,
-        _ => return None,
-    };
-    Some(C::Join { sides: [node(a)?, node(b)?], one_way, forwards }.into())
-}
-
 impl Handler for C {
     fn judge(&self, model: Model) -> Admission {
         subscriptions_are_free(model)?;
         match self {
-            Self::Reconnect => {
-                nothing_else(model)?;
-                if model.placed().is_empty() {
-                    return Err("this group sends nothing to others and gets nothing from them".to_owned());
-                }
-                answers(model.primary_node())
-            }
+            Self::Reconnect => reconnectable(model),
             Self::Skip { from, to } => stuck(model, from, to).map(drop),
-            Self::Join { .. } => {
-                joinable(model)?;
-                let placed = self.subscriptions_to_change(model)?;
-                let cut =
-                    placed.iter().find(|subscription| model.is_cut(&subscription.publisher, &subscription.subscriber));
-                cut.map_or(Ok(()), |subscription| {
-                    let (from, to) = (&subscription.publisher, &subscription.subscriber);
-                    Err(format!("the link between {from} and {to} is cut: `heal {from} {to}` first"))
-                })
-            }
+            Self::Join { .. } => self.joinable(model),
             Self::Leave(_) => self.subscriptions_to_change(model).map(drop),
-            Self::Ddl(_) if !model.shared.subscription_status.is_empty() => {
-                let stopped = model
-                    .shared
-                    .subscription_status
-                    .iter()
-                    .find(|flow| !flow.state.is_well() && flow.state != SubscriptionState::Unseen);
-                stopped.map_or(Ok(()), |flow| {
-                    let (from, to) = (&flow.from, &flow.to);
-                    Err(format!(
-                        "{to} does not receive the writes of {from} now. `heal` mends a fault; `skip {from} {to}` passes over a change that {to} can't apply"
-                    ))
-                })
-            }
             Self::Settle(_) | Self::Ddl(_) | Self::DisableOnError(_) if model.shared.subscription_status.is_empty() => {
                 Err("no groups share rows here; `replab up --masters 2` opens a lab with two that do".to_owned())
             }
-            Self::Settle(_) | Self::Ddl(_) | Self::DisableOnError(_) => Ok(()),
+            Self::Ddl(_) => all_receive(model),
+            Self::Settle(_) | Self::DisableOnError(_) => Ok(()),
         }
     }
 
@@ -242,12 +188,25 @@ impl Handler for C {
 }
 
 impl C {
+    fn joinable(&self, model: Model) -> Admission {
+        // `origin = none` came with PostgreSQL 16: without it two servers would send each other's changes back for ever.
+        if let Some(major @ ..16) = model.shared.postgres.split('.').next().and_then(|n| n.parse::<u32>().ok()) {
+            return Err(format!("groups of PostgreSQL {major} can't get each other's writes: that needs 16 or newer"));
+        }
+        for PlacedSubscription { publisher: from, subscriber: to, .. } in self.subscriptions_to_change(model)? {
+            if model.is_cut(&from, &to) {
+                return Err(format!("the link between {from} and {to} is cut: `heal {from} {to}` first"));
+            }
+        }
+        Ok(())
+    }
+
     /// For `join` and `leave`; an error for every other command.
     fn subscriptions_to_change(&self, model: Model) -> Result<Vec<PlacedSubscription>, String> {
         let has = |plan: &Subscription| model.shared.subscriptions.iter().any(|there| there.name() == plan.name());
         let plans: Vec<Subscription> = match self {
+            Self::Join { sides: [a, b], .. } if a == b => return Err(format!("{a} can't join itself")),
             Self::Join { sides: [a, b], one_way, forwards } => {
-                different([a, b])?;
                 let plan = |from: &GroupName, to: &GroupName| Subscription {
                     from: from.clone(),
                     to: to.clone(),
@@ -289,10 +248,6 @@ fn place_subscription(model: Model, plan: Subscription) -> Result<PlacedSubscrip
     Ok(PlacedSubscription { plan, publisher, subscriber })
 }
 
-fn different([a, b]: [&GroupName; 2]) -> Admission {
-    if a == b { Err(format!("{a} can't join itself")) } else { Ok(()) }
-}
-
 fn group_exists(model: Model, group: &GroupName) -> Admission {
     let names: Vec<&str> = model.shared.group_names.iter().map(GroupName::as_str).collect();
     match names.as_slice() {
@@ -302,15 +257,22 @@ fn group_exists(model: Model, group: &GroupName) -> Admission {
     }
 }
 
-/// `origin = none` came with PostgreSQL 16: without it two servers would send each other's changes back for ever.
-fn joinable(model: Model) -> Admission {
-    let major = model.shared.postgres.split('.').next().and_then(|major| major.parse::<u32>().ok());
-    match major {
-        Some(major @ ..16) => {
-            Err(format!("groups of PostgreSQL {major} can't get each other's writes: that needs 16 or newer"))
-        }
-        _ => Ok(()),
+fn reconnectable(model: Model) -> Admission {
+    nothing_else(model)?;
+    if model.placed().is_empty() {
+        return Err("this group sends nothing to others and gets nothing from them".to_owned());
     }
+    answers(model.primary_node())
+}
+
+fn all_receive(model: Model) -> Admission {
+    let is_stopped = |s: &&SubscriptionStatus| !s.state.is_well() && s.state != SubscriptionState::Unseen;
+    let Some(SubscriptionStatus { from, to, .. }) = model.shared.subscription_status.iter().find(is_stopped) else {
+        return Ok(());
+    };
+    Err(format!(
+        "{to} does not receive the writes of {from} now. `heal` mends a fault; `skip {from} {to}` passes over a change that {to} can't apply"
+    ))
 }
 
 fn primary_of(model: Model, group: &GroupName) -> Result<NodeName, String> {
@@ -338,11 +300,7 @@ impl Model<'_> {
 }
 
 /// The subscription that can't apply a change, and where the transaction with that change ends.
-fn stuck<'a>(
-    model: Model<'a>,
-    from: &GroupName,
-    to: &GroupName,
-) -> Result<(&'a SubscriptionStatus, crate::model::Lsn), String> {
+fn stuck<'a>(model: Model<'a>, from: &GroupName, to: &GroupName) -> Result<(&'a SubscriptionStatus, Lsn), String> {
     let flow = model.shared.subscription_status.iter().find(|flow| flow.from == *from && flow.to == *to);
     let flow = flow.ok_or_else(|| format!("{to} does not subscribe to {from}"))?;
     match (flow.state, flow.stuck_at) {
@@ -381,30 +339,20 @@ fn describe_settling(settling: Settling, servers: usize) -> &'static str {
 }
 
 fn describe_reconnect(model: Model, anew: &[GroupName], missed: &[(String, String)]) -> (Tone, String) {
-    let node = model.primary.as_ref().map_or("?", |n| n.as_str());
-    let own = model.called.as_ref().map_or("the group", |n| n.as_str());
+    let node = model.primary.as_ref().map_or("?", NodeName::as_str);
+    let own = model.called.as_ref().map_or("the group", GroupName::as_str);
     if !missed.is_empty() {
-        let each: Vec<String> = missed.iter().map(|(name, why)| format!("{name} ({why})")).collect();
-        return (
-            Tone::Bad,
-            format!(
-                "not all subscriptions of {own} lead to {node}: {}; `reconnect in {own}` tries again",
-                each.join(", ")
-            ),
-        );
+        let each = missed.iter().map(|(name, why)| format!("{name} ({why})")).collect::<Vec<_>>().join(", ");
+        let text = format!("not all subscriptions of {own} lead to {node}: {each}; `reconnect in {own}` tries again");
+        return (Tone::Bad, text);
     }
+    let moved = format!("{node} is the primary of {own} now, and the subscriptions use {node}");
     if anew.is_empty() {
-        return (
-            Tone::Good,
-            format!(
-                "{node} is the primary of {own} now, and the subscriptions use {node}; `verify` counts what has not arrived"
-            ),
-        );
+        return (Tone::Good, format!("{moved}; `verify` counts what has not arrived"));
     }
     let whom = anew.iter().map(GroupName::as_str).collect::<Vec<_>>().join(", ");
     let text = format!(
-        "{node} is the primary of {own} now, and the subscriptions use {node}. {node} had no slot for {whom}, so the lab made one. Older writes that \
-         had not arrived stay missing; `verify` counts them"
+        "{moved}. {node} had no slot for {whom}, so the lab made one. Older writes that had not arrived stay missing; `verify` counts them"
     );
     (Tone::Warn, text)
 }

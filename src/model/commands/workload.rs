@@ -1,16 +1,14 @@
 //! Clients that write and read. Their commands are done at once: clients take new orders at any time.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::CommitLevel;
 use crate::model::basics::text::{plural, size};
-use crate::model::commands::checks::exists;
+use crate::model::commands::checks::all_exist;
 use crate::model::commands::facts::Facts;
 use crate::model::commands::handler::{Admission, Begun, Handler};
-use crate::model::commands::parse::{bare, node, number};
-use crate::model::commands::{Command, Origin, Spelling, region};
+use crate::model::commands::spelling::spellings;
+use crate::model::commands::{Origin, region};
 use crate::model::lab::messages::Effect;
 use crate::model::primaries::row_changes::Mix;
 use crate::model::work::readers::{ReaderPlan, Route};
@@ -27,7 +25,7 @@ pub enum Rate {
 
 /// A command for the clients.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in SPELLINGS")]
+#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum WorkloadCommand {
     Commit(CommitLevel),
     Clients(u32),
@@ -42,82 +40,51 @@ pub enum WorkloadCommand {
 
 use WorkloadCommand as C;
 
-pub(super) const SPELLINGS: &[Spelling] = &spellings! {
-    "commit" "off | local | remote_write | on | remote_apply" => "set synchronous_commit of the writer", |a| a.parse().ok().map(|level| C::Commit(level).into());
-    "clients" "N" => "so many clients write (0 to 64)", |a| Some(C::Clients(number(a, 64)?).into());
-    "rate" "N | max" => "so many writes a second over all clients, or flat out", rate;
-    "pause" "" => "the writer stops after the writes it has under way", |a| bare(a, C::Pause);
-    "resume" "" => "the writer goes on", |a| bare(a, C::Resume);
-    "write" "[N]" => "one write now, or a burst of N", |a| Some(C::Write(if a.is_empty() { 1 } else { positive_number(a)? }).into());
-    "mix" "INSERTS/UPDATES/DELETES [over N rows] | off" => "every write inserts a row; some also change or delete a shared row. The three numbers add up to 100", |a| Some(C::Mix(if a == "off" { None } else { Some(a.parse().ok()?) }).into());
-    "readers" "N [at RATE/s] [from primary | standbys | nearest | freshest | sticky | token | NODE] [in PLACE] | off" => "N clients read; the lab counts the acknowledged writes that each read lacks. sticky: each stays on one standby; token: a read waits for the client's own last write; in PLACE: the clients are there", |a| Some(C::Readers(if a == "off" { None } else { Some(a.parse().ok()?) }).into());
-    "target" "primary | NODE" => "the writer follows the primary, or stays on one node", |a| Some(C::Target(if a == "primary" { None } else { Some(node(a)?) }).into());
-};
+/// How many writes a burst or a second may have.
+const WRITES: std::ops::RangeInclusive<u32> = 1..=1_000_000;
+
+spellings! {
+    WorkloadCommand;
+    "commit" "off | local | remote_write | on | remote_apply" "set synchronous_commit of the writer":
+        [(level..)] => Commit(level);
+    "clients" "N" "so many clients write (0 to 64)":
+        [n] if n <= 64 => Clients(n);
+    "rate" "N | max" "so many writes a second over all clients, or flat out":
+        ["max"] => Rate(Rate::Max);
+        [n] if WRITES.contains(&n) => Rate(Rate::PerSecond(n));
+    "pause" "" "the writer stops after the writes it has under way":
+        [] => Pause;
+    "resume" "" "the writer goes on":
+        [] => Resume;
+    "write" "[N]" "one write now, or a burst of N":
+        [] => Write(1);
+        [n] if WRITES.contains(&n) => Write(n);
+    "mix" "INSERTS/UPDATES/DELETES [over N rows] | off" "every write inserts a row; some also change or delete a shared row. The three numbers add up to 100":
+        ["off"] => Mix(None);
+        [(mix..)] => Mix(Some(mix));
+    "readers" "N [at RATE/s] [from primary | standbys | nearest | freshest | sticky | token | NODE] [in PLACE] | off" "N clients read; the lab counts the acknowledged writes that each read lacks. sticky: each stays on one standby; token: a read waits for the client's own last write; in PLACE: the clients are there":
+        ["off"] => Readers(None);
+        [(plan..)] => Readers(Some(plan));
+    "target" "primary | NODE" "the writer follows the primary, or stays on one node":
+        ["primary"] => Target(None);
+        [node] => Target(Some(node));
+}
 
 impl C {
     pub(super) fn facts(&self) -> Facts {
-        match self {
-            Self::Target(Some(n)) | Self::Readers(Some(ReaderPlan { route: Route::Node(n), .. })) => Facts::about(&[n]),
-            Self::Commit(_)
-            | Self::Clients(_)
-            | Self::Rate(_)
-            | Self::Pause
-            | Self::Resume
-            | Self::Write(_)
-            | Self::Mix(_)
-            | Self::Readers(_)
-            | Self::Target(None) => Facts::default(),
-        }
+        let (Self::Target(Some(node)) | Self::Readers(Some(ReaderPlan { route: Route::Node(node), .. }))) = self else {
+            return Facts::default();
+        };
+        Facts::about(&[node])
     }
-}
-
-impl fmt::Display for C {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Commit(level) => write!(f, "commit {level}"),
-            Self::Clients(n) => write!(f, "clients {n}"),
-            Self::Rate(Rate::Max) => write!(f, "rate max"),
-            Self::Rate(Rate::PerSecond(n)) => write!(f, "rate {n}"),
-            Self::Pause => write!(f, "pause"),
-            Self::Resume => write!(f, "resume"),
-            Self::Write(1) => write!(f, "write"),
-            Self::Write(n) => write!(f, "write {n}"),
-            Self::Mix(None) => write!(f, "mix off"),
-            Self::Mix(Some(mix)) => write!(f, "mix {mix}"),
-            Self::Readers(None) => write!(f, "readers off"),
-            Self::Readers(Some(plan)) => write!(f, "readers {plan}"),
-            Self::Target(None) => write!(f, "target primary"),
-            Self::Target(Some(n)) => write!(f, "target {n}"),
-        }
-    }
-}
-
-fn positive_number(a: &str) -> Option<u32> {
-    number(a, 1_000_000).filter(|n| *n > 0)
-}
-
-fn rate(a: &str) -> Option<Command> {
-    Some(C::Rate(if a == "max" { Rate::Max } else { Rate::PerSecond(positive_number(a)?) }).into())
 }
 
 impl Handler for C {
     fn judge(&self, model: Model) -> Admission {
-        match self {
-            Self::Target(Some(n)) => exists(model, n).map(drop),
-            Self::Readers(Some(ReaderPlan { route, place, .. })) => {
-                place.as_ref().map_or(Ok(()), |place| region::there_is(model, place))?;
-                if let Route::Node(n) = route { exists(model, n).map(drop) } else { Ok(()) }
-            }
-            Self::Write(_) => room_to_write(model),
-            Self::Commit(_)
-            | Self::Clients(_)
-            | Self::Rate(_)
-            | Self::Pause
-            | Self::Resume
-            | Self::Mix(_)
-            | Self::Readers(_)
-            | Self::Target(None) => Ok(()),
+        if let Self::Readers(Some(ReaderPlan { place: Some(place), .. })) = self {
+            region::there_is(model, place)?;
         }
+        if let Self::Write(_) = self { room_to_write(model) } else { all_exist(model, &self.facts().names) }
     }
 
     fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {

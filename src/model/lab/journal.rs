@@ -69,7 +69,6 @@ pub struct Journal {
     /// How many old entries were dropped: readers refer to entries by number.
     gone: usize,
     /// For the entry of a command, the number of the entry with its result.
-    #[serde(default)]
     results: BTreeMap<usize, usize>,
 }
 

@@ -29,7 +29,6 @@ pub struct Shared {
     /// The lab's id.
     pub lab: String,
     /// The names of the groups; empty in a lab of one group.
-    #[serde(rename = "groups")]
     pub group_names: Vec<GroupName>,
     /// "docker" or "process".
     pub runtime: String,
@@ -58,43 +57,32 @@ pub struct Shared {
     /// The faults of all links, also of links that don't exist yet.
     pub links: Links,
     /// Where nodes and clients are. Faults come on top of the distances.
-    #[serde(default)]
     pub places: Places,
     /// The primary of each named group.
-    #[serde(default)]
     pub heads: BTreeMap<GroupName, NodeName>,
     /// Which group subscribes to which now; `topology` says how that began.
-    #[serde(default)]
     pub subscriptions: Vec<Subscription>,
     /// The status of each subscription.
-    #[serde(default)]
     pub subscription_status: Vec<SubscriptionStatus>,
     /// Two groups, and the last comparison of their copies.
-    #[serde(default)]
     pub copies: Option<([GroupName; 2], DiffResult)>,
     /// When that was.
-    #[serde(default)]
     pub compared_at: Stamp,
     /// How the groups settle conflicts.
-    #[serde(default)]
     pub settling: Settling,
     /// The last measurements of `compare`, one table for each subject.
-    #[serde(default)]
     pub measured: Vec<Comparison>,
     /// The last trial of an exam, how it stands, and why.
-    #[serde(default)]
     pub exam: Option<(Trial, Grade, String)>,
     /// The traffic of the links.
     pub traffic: Vec<Traffic>,
     /// Whether programs other than the lab's own have connected to its servers.
-    #[serde(default)]
     pub has_programs: bool,
     /// When replab last went on after it had stood still: no server is to blame for silence before that.
     pub stood_still: Option<Stamp>,
     /// The result of the last `sql`, and its node.
     pub sql: Option<(NodeName, SqlResult)>,
     /// The same for the last one that a person gave: a lesson may run its own right after it.
-    #[serde(default)]
     pub own_sql: Option<(NodeName, SqlResult)>,
     /// The results of the last operations that ran SQL.
     pub answers: BTreeMap<OpId, SqlResult>,

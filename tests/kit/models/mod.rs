@@ -347,19 +347,7 @@ pub fn busy() -> Lab {
 }
 
 fn op(command: Option<replab::model::commands::Command>, origin: Origin, since: f64) -> Op {
-    Op {
-        command,
-        origin,
-        since: at(since),
-        ledger: None,
-        unsafe_election: None,
-        targets: Vec::new(),
-        put_off: false,
-        group: 0,
-        told: false,
-        entry: None,
-        again: false,
-    }
+    Op { command, origin, since: at(since), ..Op::default() }
 }
 
 /// s1 slow both ways and throttled one way, s2 cut one way, the clients' link slow; counted.
