@@ -13,8 +13,7 @@ pub const EJECT: &str = "eject";
 
 /// The folder in `eject FOLDER`; None for any other text.
 pub fn ejected(text: &str) -> Option<&str> {
-    let folder = text.trim().strip_prefix(EJECT)?.strip_prefix(' ')?.trim();
-    (!folder.is_empty()).then_some(folder)
+    argument_of(EJECT, text).filter(|folder| !folder.is_empty())
 }
 
 /// The prompt's word that lets browsers see the lab. No [`Command`]: a lesson opens no port.
@@ -22,7 +21,11 @@ pub const SHARE: &str = "share";
 
 /// What follows `share`, which may be nothing; None for any other text.
 pub fn shared(text: &str) -> Option<&str> {
-    text.trim().strip_prefix(SHARE).filter(|rest| rest.is_empty() || rest.starts_with(' ')).map(str::trim)
+    argument_of(SHARE, text)
+}
+
+fn argument_of<'a>(word: &str, text: &'a str) -> Option<&'a str> {
+    text.trim().strip_prefix(word).filter(|rest| rest.is_empty() || rest.starts_with(' ')).map(str::trim)
 }
 
 /// A key without the terminal's peculiarities.
@@ -49,30 +52,30 @@ pub enum Key {
     Other,
 }
 
-/// The names of the keys that aren't characters.
-const NAMES: [(Key, &str); 15] = [
-    (Key::Char(' '), "Space"),
-    (Key::Enter, "Enter"),
-    (Key::Esc, "Esc"),
-    (Key::Tab, "Tab"),
-    (Key::BackTab, "Shift-Tab"),
-    (Key::Backspace, "Backspace"),
-    (Key::Delete, "Delete"),
-    (Key::Left, "←"),
-    (Key::Right, "→"),
-    (Key::Up, "↑"),
-    (Key::Down, "↓"),
-    (Key::Home, "Home"),
-    (Key::End, "End"),
-    (Key::PageUp, "PgUp"),
-    (Key::PageDown, "PgDn"),
+/// The keys that print nothing, each with its name and its code in the terminal.
+const NAMED: [(Key, &str, KeyCode); 15] = [
+    (Key::Char(' '), "Space", KeyCode::Char(' ')),
+    (Key::Enter, "Enter", KeyCode::Enter),
+    (Key::Esc, "Esc", KeyCode::Esc),
+    (Key::Tab, "Tab", KeyCode::Tab),
+    (Key::BackTab, "Shift-Tab", KeyCode::BackTab),
+    (Key::Backspace, "Backspace", KeyCode::Backspace),
+    (Key::Delete, "Delete", KeyCode::Delete),
+    (Key::Left, "←", KeyCode::Left),
+    (Key::Right, "→", KeyCode::Right),
+    (Key::Up, "↑", KeyCode::Up),
+    (Key::Down, "↓", KeyCode::Down),
+    (Key::Home, "Home", KeyCode::Home),
+    (Key::End, "End", KeyCode::End),
+    (Key::PageUp, "PgUp", KeyCode::PageUp),
+    (Key::PageDown, "PgDn", KeyCode::PageDown),
 ];
 
 impl fmt::Display for Key {
     /// Writes it as the screen and docs/keys.md do.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (NAMES.iter().find(|(key, _)| key == self), self) {
-            (Some((_, name)), _) => f.write_str(name),
+        match (NAMED.iter().find(|(key, ..)| key == self), self) {
+            (Some((_, name, _)), _) => f.write_str(name),
             (None, Self::Char(c)) => write!(f, "{c}"),
             (None, Self::Ctrl(c)) => write!(f, "Ctrl-{}", c.to_ascii_uppercase()),
             (None, _) => f.write_str("another key"),
@@ -86,8 +89,8 @@ impl FromStr for Key {
     /// Reads what [`Key`] writes, but no key with Ctrl.
     fn from_str(text: &str) -> Result<Self, String> {
         let mut letters = text.chars();
-        match (NAMES.iter().find(|(_, name)| *name == text), letters.next(), letters.next()) {
-            (Some((key, _)), ..) => Ok(*key),
+        match (NAMED.iter().find(|(_, name, _)| *name == text), letters.next(), letters.next()) {
+            (Some((key, ..)), ..) => Ok(*key),
             (None, Some(letter), None) if !letter.is_control() => Ok(Self::Char(letter)),
             _ => Err(format!("there is no key {text:?}")),
         }
@@ -193,31 +196,16 @@ pub fn from_event(event: &Event) -> Option<KeyInput> {
 
 fn of_key(event: &KeyEvent) -> Option<Key> {
     let ctrl = event.modifiers.contains(KeyModifiers::CONTROL);
+    let shift = event.modifiers.contains(KeyModifiers::SHIFT);
     let other = KeyModifiers::ALT | KeyModifiers::SUPER | KeyModifiers::HYPER | KeyModifiers::META;
     Some(match event.code {
         _ if event.modifiers.intersects(other) => Key::Other,
         code if ctrl && !matches!(code, KeyCode::Char(_)) => Key::Other,
         KeyCode::Char(c) if ctrl => Key::Ctrl(c.to_ascii_lowercase()),
-        KeyCode::Char(c) if event.modifiers.contains(KeyModifiers::SHIFT) && c.is_ascii_lowercase() => {
-            Key::Char(c.to_ascii_uppercase())
-        }
+        KeyCode::Char(c) if shift => Key::Char(c.to_ascii_uppercase()),
         KeyCode::Char(c) => Key::Char(c),
-        KeyCode::Enter => Key::Enter,
-        KeyCode::Esc => Key::Esc,
-        KeyCode::Tab if event.modifiers.contains(KeyModifiers::SHIFT) => Key::BackTab,
-        KeyCode::Tab => Key::Tab,
-        KeyCode::BackTab => Key::BackTab,
-        KeyCode::Backspace => Key::Backspace,
-        KeyCode::Delete => Key::Delete,
-        KeyCode::Left => Key::Left,
-        KeyCode::Right => Key::Right,
-        KeyCode::Up => Key::Up,
-        KeyCode::Down => Key::Down,
-        KeyCode::Home => Key::Home,
-        KeyCode::End => Key::End,
-        KeyCode::PageUp => Key::PageUp,
-        KeyCode::PageDown => Key::PageDown,
-        _ => return None,
+        KeyCode::Tab if shift => Key::BackTab,
+        code => NAMED.iter().find(|(.., named)| *named == code)?.0,
     })
 }
 

@@ -98,9 +98,9 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
     let model = lab.nth(view.group);
     let screen = layout::screen(buf.area, model, view);
     let marked = highlight::areas(&screen, lab, view);
-    header::first(buf, screen.header, model, view);
+    header::title_line(buf, screen.header, model, view);
     if model.shared.stage == Stage::Live {
-        header::second(buf, &screen, model, view);
+        header::status(buf, &screen, model, view);
         if view.large {
             large_text::render(buf, screen.large, model, view);
         }
@@ -124,7 +124,7 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
     for window in &view.windows {
         window.draw(buf, model, view);
     }
-    header::whole(buf, &screen, model, view, &marked);
+    header::long_message(buf, &screen, model, view, &marked);
 }
 
 fn panel(buf: &mut Buffer, place: &Place, lab: &Lab, view: &View) {

@@ -189,10 +189,10 @@ fn view(common: &Common) -> View {
     let colours = if common.no_color || !set("NO_COLOR").is_empty() {
         ColourMode::None
     } else {
-        ColourMode::told(&set("TERM"), &set("COLORTERM"))
+        ColourMode::of_terminal(&set("TERM"), &set("COLORTERM"))
     };
     let locale = ["LC_ALL", "LC_CTYPE", "LANG"].map(set).into_iter().find(|v| !v.is_empty()).unwrap_or_default();
     let utf8 = locale.to_ascii_lowercase().replace('-', "").contains("utf8");
-    let shade = common.theme.shade(Shade::told(&set("COLORFGBG")));
-    View { glyphs: Glyphs::told(&set("TERM"), utf8 && !common.ascii), ..View::new(colours, shade) }
+    let shade = common.theme.shade(Shade::of_terminal(&set("COLORFGBG")));
+    View { glyphs: Glyphs::of_terminal(&set("TERM"), utf8 && !common.ascii), ..View::new(colours, shade) }
 }

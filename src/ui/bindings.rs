@@ -10,8 +10,8 @@ use crate::ui::windows::{
     writer::pause,
 };
 use acts::{
-    add, auto, back, cancel, copy, cut, details, freeze, heal_all, hint, leave, mouse, name, next_group, next_lesson,
-    next_rule, next_step, on_off, page, past, replay, reread, script, step, stuck, turn,
+    add, auto, back, cancel, copy, cut, details, freeze, heal_all, hint, leave, mouse, move_cursor, move_focus, name,
+    next_group, next_lesson, next_rule, next_step, page, past, replay, reread, script, stop_or_start, stuck,
 };
 use row::{Does, Group, Row};
 
@@ -35,7 +35,7 @@ pub const TABLE: &[Row] = &[
     Node.row(&[C('p')], "promote", Act(|m, v| Ok(HandoverCommand::Promote(name(m, v)?).into())))
         .hint(5)
         .help("make this standby a primary; the rule doesn't move with it"),
-    Node.row(&[C('o')], "stop", Act(on_off)).hint(11).help("off and on: shut it down cleanly, or start it"),
+    Node.row(&[C('o')], "stop", Act(stop_or_start)).hint(11).help("off and on: shut it down cleanly, or start it"),
     Node.row(&[C('z')], "replay", Act(replay))
         .help("pause replay on this standby (it goes on receiving), or resume it"),
     Node.row(&[C('n')], "link", Open(|m, v| Ok(Box::new(LinkWindow::new(name(m, v)?)))))
@@ -112,18 +112,22 @@ pub const TABLE: &[Row] = &[
         .row(&[C('N')], "next lesson", Send(next_lesson))
         .help("after the end: close this lab and open the next lesson"),
     Lesson.row(&[C('X')], "leave", Send(leave)).help("leave the lesson (the lab stays), or come back to it"),
-    Looking.row(&[Key::Up, Key::Left], "up", Look(|m, v| step(m, v, -1))).help("the node, entry or line before"),
-    Looking.row(&[Key::Down, Key::Right], "down", Look(|m, v| step(m, v, 1))).help("the node, entry or line after"),
+    Looking.row(&[Key::Up, Key::Left], "up", Look(|m, v| move_cursor(m, v, -1))).help("the node, entry or line before"),
+    Looking
+        .row(&[Key::Down, Key::Right], "down", Look(|m, v| move_cursor(m, v, 1)))
+        .help("the node, entry or line after"),
     Looking.row(&[Key::PageUp], "page up", Look(|m, v| page(m, v, -1))).help("a page up; during a lesson, in its text"),
     Looking
         .row(&[Key::PageDown], "page down", Look(|m, v| page(m, v, 1)))
         .help("a page down; during a lesson, in its text"),
-    Looking.row(&[Key::Home], "first", Look(|m, v| step(m, v, -10_000))).help("the first one"),
-    Looking.row(&[Key::End], "last", Look(|m, v| step(m, v, 10_000))).help("the last one, and follow what comes"),
+    Looking.row(&[Key::Home], "first", Look(|m, v| move_cursor(m, v, -10_000))).help("the first one"),
     Looking
-        .row(&[Key::Tab], "next panel", Look(|m, v| turn(m, v, 1)))
+        .row(&[Key::End], "last", Look(|m, v| move_cursor(m, v, 10_000)))
+        .help("the last one, and follow what comes"),
+    Looking
+        .row(&[Key::Tab], "next panel", Look(|m, v| move_focus(m, v, 1)))
         .help("focus the next panel; where panels share a place, bring it to the front"),
-    Looking.row(&[Key::BackTab], "panel before", Look(|m, v| turn(m, v, -1))).help("focus the panel before"),
+    Looking.row(&[Key::BackTab], "panel before", Look(|m, v| move_focus(m, v, -1))).help("focus the panel before"),
     Looking
         .row(&[C('+'), C('='), C('-')], "zoom", Look(|_, v| v.zoom = !v.zoom))
         .hint(16)

@@ -11,7 +11,7 @@ use crate::model::nodes::sample::NodeState;
 use crate::model::replication::sync_rule::{Standing, SyncCandidate, SyncRule};
 use crate::model::replication::waiting_commits::Wait;
 use crate::model::{Model, Node};
-use crate::ui::rows::{self, Spoken};
+use crate::ui::rows::{self, Mentions};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{self, Cell};
@@ -33,7 +33,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let whom = model.needs().in_words();
     if list.height < 2 && waits.len() > 1 {
         let longest = span!(theme.warn; "longest {}", figures::lasted(oldest.age_us / 1_000));
-        widgets::line(buf, list, line![longest, ", ", why(oldest, &whom, model, false)]);
+        widgets::line(buf, list, line![longest, ", ", reason(oldest, &whom, model, false)]);
     } else {
         table(buf, list, &waits, &whom, model, view);
     }
@@ -46,15 +46,15 @@ fn table(buf: &mut Buffer, area: Rect, waits: &[Wait], whom: &str, model: Model,
     let (who, age, local) = (11, 6, if wide { 18 } else { 7 });
     let end = if area.width >= 92 { 14 } else { 0 };
     let rest = area.width.saturating_sub(who + age + local + end + 4);
-    let spoken = Spoken::of(model);
-    let shown = rows::fit(buf, area, waits, (1, view.scrolled(Panel::Commits)), |wait| spoken.has(&wait.who), theme);
+    let mentions = Mentions::of(model);
+    let shown = rows::fit(buf, area, waits, (1, view.scrolled(Panel::Commits)), |wait| mentions.has(&wait.who), theme);
     for (wait, row) in shown {
         let what = wait.seq.map_or_else(|| wait.query.clone(), |seq| format!("write {}", figures::count(seq)));
         let cells = [
             Cell::new(who, &wait.who, theme.strong),
             Cell::right(age, figures::lasted(wait.age_us / 1_000), theme.warn),
             Cell::new(local, local_flush(wait, wide), if wait.listed { theme.good } else { theme.dim }),
-            Cell::new(rest, why(wait, whom, model, wide), Style::new()),
+            Cell::new(rest, reason(wait, whom, model, wide), Style::new()),
             Cell::new(end, what, theme.dim),
         ];
         widgets::row(buf, row, &cells);
@@ -71,16 +71,16 @@ fn local_flush(wait: &Wait, wide: bool) -> &'static str {
 }
 
 /// `whom`: the standbys whose answers commits need.
-fn why(wait: &Wait, whom: &str, model: Model, wide: bool) -> String {
+fn reason(wait: &Wait, whom: &str, model: Model, wide: bool) -> String {
     match (whom.is_empty(), wide) {
-        _ if !wait.listed => format!("waits for an answer from {}", server(model)),
+        _ if !wait.listed => format!("waits for an answer from {}", server_name(model)),
         (true, _) => "no rule holds it any more".to_owned(),
         (false, true) => format!("waits for {whom} to {}", confirms(model.writer.plan.level, false)),
         (false, false) => format!("waits for {whom}"),
     }
 }
 
-fn server(model: Model<'_>) -> &str {
+fn server_name(model: Model<'_>) -> &str {
     model.group.serving().map_or("the primary", |p| p.as_str())
 }
 
@@ -103,7 +103,7 @@ fn idle(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) {
 }
 
 fn commit_steps(model: Model) -> Vec<String> {
-    let (flush, answer) = (format!("{} flushes it", server(model)), "answer to the client".to_owned());
+    let (flush, answer) = (format!("{} flushes it", server_name(model)), "answer to the client".to_owned());
     let level = model.writer.plan.level;
     let rule = model.serving_rule().unwrap_or_default();
     let asked = || match model.sync_candidates(&rule).as_slice() {
@@ -113,10 +113,9 @@ fn commit_steps(model: Model) -> Vec<String> {
     let commit = "COMMIT".to_owned();
     match (level, &rule) {
         (CommitLevel::Off, _) => vec![commit, answer, format!("{flush} a moment later")],
-        (CommitLevel::Local, _) | (_, SyncRule::Off) if model.is_followed() => {
-            vec![commit, flush, answer, "standbys follow".to_owned()]
+        (CommitLevel::Local, _) | (_, SyncRule::Off) => {
+            [commit, flush, answer].into_iter().chain(model.is_followed().then(|| "standbys follow".into())).collect()
         }
-        (CommitLevel::Local, _) | (_, SyncRule::Off) => vec![commit, flush, answer],
         (_, SyncRule::Any(k, _)) => {
             vec![commit, flush, format!("{k} of {} {}", asked(), confirms(level, *k == 1)), answer]
         }
@@ -155,12 +154,13 @@ fn none_waiting(model: Model) -> String {
     }
 }
 
+/// How long commits will wait, or until what.
 fn foot(model: Model, width: u16, theme: &Theme) -> Vec<Line<'static>> {
     let Some((drop, ms)) = model.gives_up_in().and_then(|c| c.left_ms().map(|ms| (c, ms))) else {
         return why_held(model).map_or_else(Vec::new, |text| prose::wrap(&text, theme.warn, usize::from(width)));
     };
     let wide = width >= 60;
-    let text = format!("{}, {}", detection::words(&drop, wide), after_drop(model, drop.on.as_str()));
+    let text = format!("{}, {}", detection::in_words(&drop, wide), after_drop(model, drop.on.as_str()));
     let mut lines = prose::wrap(&text, theme.warn, usize::from(width));
     if wide {
         let full = usize::from(width.saturating_sub(2));

@@ -25,7 +25,7 @@ pub(super) fn title(model: Model) -> String {
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let Some(table) = model.shared.measured.last() else {
-        return widgets::hollow(
+        return widgets::placeholder(
             buf,
             inner,
             "Nothing was compared yet. `compare statements` is one way to begin.",
@@ -34,7 +34,7 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     };
     let inner = widgets::inset(inner, 1);
     if inner.height == 0 || table.cases.is_empty() {
-        return widgets::hollow(buf, inner, "Measuring …", theme);
+        return widgets::placeholder(buf, inner, "Measuring …", theme);
     }
     let widths = Widths::of(table, inner.width);
     let heads = widths.columns.iter().map(|(column, width)| Cell::right(*width, column.head(), theme.dim));

@@ -33,7 +33,7 @@ const RULE_FIRST: usize = 40;
 /// With fewer columns for its text, a fault's badge gives way to the number of faults.
 const LEAST_BADGE: usize = 12;
 
-pub(super) fn first(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+pub(super) fn title_line(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     buf.set_style(area, theme.badge);
     let has_keys = view.medium == Medium::Terminal;
@@ -96,7 +96,7 @@ fn rule(model: Model, theme: &Theme) -> (String, &'static str, Style) {
     }
 }
 
-pub(super) fn second(buf: &mut Buffer, screen: &Screen, model: Model, view: &View) {
+pub(super) fn status(buf: &mut Buffer, screen: &Screen, model: Model, view: &View) {
     let (theme, area, width) = (&view.theme, screen.status, usize::from(screen.status.width));
     if let Some((since, why)) = &model.shared.engine_down {
         let engine = if model.shared.runtime.is_empty() { "The engine" } else { &model.shared.runtime };
@@ -119,8 +119,8 @@ pub(super) fn second(buf: &mut Buffer, screen: &Screen, model: Model, view: &Vie
     widgets::line(buf, area, spans);
 }
 
-/// The message has a row of its own, behind what the first one has no room for. One that must be whole goes before the heartbeat and running
-/// commands; where that isn't enough, it goes on behind the state.
+/// The state fills the first row; its rest and the message share the second. A message that must be whole displaces the heartbeat and running
+/// commands from there. Where that isn't enough, state and message are wrapped as one text.
 fn in_rows(state: &[Span<'static>], message: Option<&Message>, width: usize) -> Vec<Line<'static>> {
     let Some(message) = message else { return prose::wrap_spans(state, width, 1) };
     let fits = |shown: &usize| prose::wrap_spans(&state[..*shown], width, 1).len() == 1;
@@ -165,21 +165,21 @@ fn message(screen: &Screen, model: Model, view: &View) -> Option<Message> {
     let last =
         model.shared.journal.entries().next_back().filter(|_| hidden.is_none_or(|hidden| !hidden.has(newest)))?;
     // The lesson itself tells why one of its commands was refused, and what goes wrong in its lab.
-    let is_told =
+    let is_the_lessons =
         last.who == Who::Script || (last.who == Who::Lab && model.shared.script.as_ref().is_some_and(|s| !s.over()));
-    let whole = last.tone == Tone::Bad && !is_told && model.shared.now.ms_since(last.at) < WHOLE_MS;
+    let whole = last.tone == Tone::Bad && !is_the_lessons && model.shared.now.ms_since(last.at) < WHOLE_MS;
     if screen.place(Panel::Journal).is_some_and(|place| !whole || super::journal::has_room(place.area, last)) {
         return None;
     }
-    if !whole && is_told_elsewhere(&last.text, screen, model) {
+    if !whole && is_shown_elsewhere(&last.text, screen, model) {
         return None;
     }
     Some(Message { text: without_answer(model, &last.text).into_owned(), style: tone(&view.theme, last.tone), whole })
 }
 
-/// Whether the line above says the same, or the panel of the commits that wait.
-fn is_told_elsewhere(text: &str, screen: &Screen, model: Model) -> bool {
-    let same = |fault: &Fault| node_badge::fault(fault).split_once(' ').is_some_and(|(_, told)| told == text);
+/// Whether the state says the same, or the panel of the waiting commits does.
+fn is_shown_elsewhere(text: &str, screen: &Screen, model: Model) -> bool {
+    let same = |fault: &Fault| node_badge::fault(fault).split_once(' ').is_some_and(|(_, words)| words == text);
     let waits = ["commit waits", "commits wait"].iter().any(|words| text.contains(words));
     let mut running = model.shared.ops.values().filter_map(|op| op.command.as_ref());
     let runs = running.any(|command| text.ends_with(&command.to_string()));
@@ -187,8 +187,8 @@ fn is_told_elsewhere(text: &str, screen: &Screen, model: Model) -> bool {
         || (waits && model.anybody_waits() && screen.place(Panel::Commits).is_some())
 }
 
-/// An answer or a refusal that the second line has no room for, over the panels; but not over what the lesson's text points at.
-pub(super) fn whole(buf: &mut Buffer, screen: &Screen, model: Model, view: &View, marked: &[Rect]) {
+/// An answer or a refusal that the status has no room for, over the panels; but not over what the lesson's text points at.
+pub(super) fn long_message(buf: &mut Buffer, screen: &Screen, model: Model, view: &View, marked: &[Rect]) {
     let is_live = model.shared.stage == Stage::Live;
     let Some(message) = message(screen, model, view).filter(|message| message.whole && is_live) else { return };
     // A journal entry must not cover what is being typed.
@@ -205,7 +205,7 @@ pub(super) fn whole(buf: &mut Buffer, screen: &Screen, model: Model, view: &View
         // A window may lie over the second row.
         if !view.windows.is_empty() {
             widgets::blank(buf, screen.status, &view.theme);
-            second(buf, screen, model, view);
+            status(buf, screen, model, view);
         }
         return;
     }

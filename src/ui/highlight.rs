@@ -15,13 +15,13 @@ use crate::ui::{prose, topology, widgets};
 const DOUBLE: [(&str, &str); 8] =
     [("─━═", "═"), ("│┃║", "║"), ("╭┏╔", "╔"), ("╮┓╗", "╗"), ("╰┗╚", "╚"), ("╯┛╝", "╝"), ("├", "╠"), ("┤", "╣")];
 
-/// Where that is on the screen.
+/// The areas on the screen that the text points at.
 pub(super) fn areas(screen: &Screen, lab: &Lab, view: &View) -> Vec<Rect> {
     let cluster = screen.place(Panel::Cluster).map(|place| place.area);
     let spots = lab.shared.script.as_ref().map_or(&[][..], Script::looks_at);
     let area = |spot: &Spot| match spot {
         Spot::Node(name) => cluster.and_then(|area| topology::area_of(area, lab, view, name)),
-        Spot::Part(part) => screen.place((*part).into()).map(|place| place.area),
+        Spot::Part(_) => screen.place(Panel::of_spot(spot)?).map(|place| place.area),
     };
     spots.iter().filter_map(area).collect()
 }
@@ -31,11 +31,11 @@ pub(super) fn mark(buf: &mut Buffer, areas: &[Rect], theme: &Theme) {
     let screen = buf.area;
     for area in areas.iter().map(|area| area.intersection(screen)).filter(|area| !area.is_empty()) {
         // A node in the list has no frame.
-        if area.height > 2 { frame(buf, area, style) } else { row(buf, area, style) }
+        if area.height > 2 { mark_frame(buf, area, style) } else { mark_row(buf, area, style) }
     }
 }
 
-fn frame(buf: &mut Buffer, area: Rect, style: Style) {
+fn mark_frame(buf: &mut Buffer, area: Rect, style: Style) {
     let inside = widgets::inside(area);
     for at in area.positions().filter(|at| !inside.contains(*at)) {
         let cell = &mut buf[at];
@@ -45,15 +45,15 @@ fn frame(buf: &mut Buffer, area: Rect, style: Style) {
     }
     let (below, above) = (area.bottom() - 1, area.y);
     let labels = [(below, " ▲ look here "), (above, " ▼ look here "), (below, " ▲ here "), (above, " ▼ here ")];
-    let found = labels.into_iter().find_map(|(y, text)| Some((free(buf, inside, y, text, "═")?, text)));
+    let found = labels.into_iter().find_map(|(y, text)| Some((label_place(buf, inside, y, text, "═")?, text)));
     if let Some((at, text)) = found {
         widgets::line(buf, at, Line::styled(text, style));
     }
 }
 
-fn row(buf: &mut Buffer, area: Rect, style: Style) {
+fn mark_row(buf: &mut Buffer, area: Rect, style: Style) {
     let text = " ◀ here ";
-    if let Some(at) = area.rows().rev().find_map(|row| free(buf, area, row.y, text, " ")) {
+    if let Some(at) = area.rows().rev().find_map(|row| label_place(buf, area, row.y, text, " ")) {
         widgets::line(buf, at, Line::styled(text, style));
     } else {
         // The first column is for marks.
@@ -62,7 +62,7 @@ fn row(buf: &mut Buffer, area: Rect, style: Style) {
 }
 
 /// The last place in a row, within the columns of `area`, where a text covers only cells with this symbol.
-fn free(buf: &Buffer, area: Rect, y: u16, text: &str, symbol: &str) -> Option<Rect> {
+fn label_place(buf: &Buffer, area: Rect, y: u16, text: &str, symbol: &str) -> Option<Rect> {
     let width = prose::width(text) as u16;
     let mut places = (area.x..=area.right().checked_sub(width)?).rev().map(|x| Rect::new(x, y, width, 1));
     places.find(|place| place.positions().all(|at| buf[at].symbol() == symbol))

@@ -36,7 +36,7 @@ impl View {
             KeyInput::Click(..) => {}
             KeyInput::Wheel(up, x, y) if self.windows.is_empty() => {
                 self.focus_at(lab, x, y)?;
-                acts::step(lab, self, if up { -1 } else { 1 });
+                acts::move_cursor(lab, self, if up { -1 } else { 1 });
             }
             KeyInput::Wheel(up, ..) => return self.pressed(lab, if up { Key::Up } else { Key::Down }),
             KeyInput::Paste(text) | KeyInput::Burst(text) => {

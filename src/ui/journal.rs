@@ -21,7 +21,7 @@ type Shown<'a> = (usize, &'a Entry, Vec<String>);
 
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     if model.shared.journal.written() == 0 {
-        return widgets::hollow(buf, inner, "Nothing has happened yet.", &view.theme);
+        return widgets::placeholder(buf, inner, "Nothing has happened yet.", &view.theme);
     }
     let cursor = cursor(model, view).filter(|_| view.focus == Panel::Journal);
     let mut rest = inner;

@@ -39,12 +39,12 @@ pub(super) fn first_fitting<T: AsRef<str>>(texts: impl IntoIterator<Item = T>, m
 pub(super) fn keep_lines(lines: &mut Vec<Line<'static>>, most: usize, width: usize) {
     if lines.len() > most {
         lines.truncate(most);
-        goes_on(&mut lines[most - 1], width);
+        end_in_ellipsis(&mut lines[most - 1], width);
     }
 }
 
 /// Ends a line in `…`: there is no room for the lines after it.
-pub(crate) fn goes_on(line: &mut Line<'static>, width: usize) {
+pub(crate) fn end_in_ellipsis(line: &mut Line<'static>, width: usize) {
     let all = line.width();
     if let Some(last) = line.spans.last_mut() {
         let room = (width + last.width()).saturating_sub(all);

@@ -21,7 +21,7 @@ pub(super) fn title(model: Model) -> String {
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let Some(plan) = &model.readers.plan else {
-        return widgets::hollow(buf, inner, "No client reads. `readers 4 from standbys` starts four.", theme);
+        return widgets::placeholder(buf, inner, "No client reads. `readers 4 from standbys` starts four.", theme);
     };
     let inner = widgets::inset(inner, 1);
     let width = usize::from(inner.width);

@@ -11,7 +11,7 @@ use crate::model::nodes::slots::Slot;
 use crate::model::replication::status::{Link, Rung};
 use crate::model::{Lsn, Model, NodeName};
 use crate::ui::place::Place;
-use crate::ui::rows::{self, Spoken};
+use crate::ui::rows::{self, Mentions};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::{detection, figures, node_badge, prose, subscriptions, widgets};
@@ -35,30 +35,26 @@ pub(super) fn render(buf: &mut Buffer, place: &Place, model: Model, view: &View)
     // Below the standbys, the subscriptions between groups.
     let ladder = if rungs.is_empty() { 0 } else { 1 + 2 * rungs.len() as u16 };
     let table = subscriptions::lines(model).min(inner.height.saturating_sub(ladder));
-    let at = Rect { y: inner.y + ladder.min(inner.height - table), height: table, ..inner };
-    let inner = Rect { height: at.y - inner.y, ..inner };
+    let (inner, at) = (widgets::top(inner, ladder), widgets::top(widgets::below(inner, ladder), table));
     if table > 1 {
         subscriptions::table(buf, at, model, theme);
     }
     if rungs.is_empty() {
         if table <= 1 {
-            widgets::hollow(buf, inner, "No standby follows anything. Press a to add one.", theme);
+            widgets::placeholder(buf, inner, "No standby follows anything. Press a to add one.", theme);
         }
         return;
     }
     let columns = Columns::of(inner.width, &rungs, model);
-    if place.area.width >= 80 {
-        widgets::corner(buf, place.area, legend(theme, &[0, 1, 2, 3, 4]));
-    }
     columns.head(buf, inner, theme);
     let body = widgets::below(inner, 1);
     let deep = rungs.len() * 2 <= usize::from(body.height);
     let whole = view.zoom && body.height >= WHOLE;
     let each = if whole { usize::from(WHOLE) } else { 1 + usize::from(deep) };
-    let spoken = Spoken::of(model);
-    let is_spoken_of = |rung: &Rung| spoken.has(rung.name.as_str());
+    let mentions = Mentions::of(model);
+    let is_mentioned = |rung: &Rung| mentions.has(rung.name.as_str());
     let span = span(&rungs);
-    for (rung, row) in rows::fit(buf, body, &rungs, (each, view.scrolled(Panel::Replication)), is_spoken_of, theme) {
+    for (rung, row) in rows::fit(buf, body, &rungs, (each, view.scrolled(Panel::Replication)), is_mentioned, theme) {
         columns.rung(buf, row, rung, span, model, theme);
         let under = |indent, margin| Rect::new(row.x + indent, row.y + 1, row.width.saturating_sub(margin), 1);
         if whole {
@@ -72,22 +68,20 @@ pub(super) fn render(buf: &mut Buffer, place: &Place, model: Model, view: &View)
             widgets::line(buf, at, line.unwrap_or_else(|| steps_line(rung, at.width, theme)));
         }
     }
-    if place.area.width < 80 {
-        // On the frame, so that it is there however many standbys there are.
-        let bars = columns.bar > 0 || deep;
-        if bars && place.deck.is_empty() {
-            let pieces: &[usize] = if place.area.width < 52 { &[0, 1, 2, 3] } else { &[0, 1, 2, 3, 4] };
-            widgets::corner_below(buf, place.area, legend(theme, pieces));
-        } else if bars {
-            widgets::corner(buf, place.area, legend(theme, &[0, 3]));
-        }
-        if rungs.len() * each < usize::from(body.height) {
-            let free = widgets::last_row(body);
-            let countdowns = detection::line(&model.countdowns(), usize::from(free.width));
-            let silent = (!countdowns.is_empty()).then(|| Line::styled(countdowns, theme.warn));
-            let danger = || model.slots().iter().filter(|s| s.fresh).find_map(|s| slot_line(s, free.width, theme));
-            widgets::lines(buf, free, silent.or_else(danger));
-        }
+    // On the frame, so that it is there however many standbys there are.
+    let (area, has_bars) = (place.area, columns.bar > 0 || deep);
+    match area.width {
+        80.. => widgets::corner(buf, area, legend(theme, &[0, 1, 2, 3, 4])),
+        _ if !has_bars => {}
+        _ if !place.deck.is_empty() => widgets::corner(buf, area, legend(theme, &[0, 3])),
+        52.. => widgets::corner_below(buf, area, legend(theme, &[0, 1, 2, 3, 4])),
+        _ => widgets::corner_below(buf, area, legend(theme, &[0, 1, 2, 3])),
+    }
+    if area.width < 80 && rungs.len() * each < usize::from(body.height) {
+        let countdowns = detection::line(&model.countdowns(), usize::from(body.width));
+        let silent = (!countdowns.is_empty()).then(|| Line::styled(countdowns, theme.warn));
+        let danger = || model.slots().iter().filter(|s| s.fresh).find_map(|s| slot_line(s, body.width, theme));
+        widgets::lines(buf, widgets::last_row(body), silent.or_else(danger));
     }
 }
 

@@ -12,9 +12,9 @@ use crate::ui::theme::Theme;
 use crate::ui::widgets;
 
 /// The words of the present text, and what it points at.
-pub(super) struct Spoken(BTreeSet<String>);
+pub(super) struct Mentions(BTreeSet<String>);
 
-impl Spoken {
+impl Mentions {
     /// What the lesson speaks of now.
     pub fn of(model: Model) -> Self {
         let Some(script) = &model.shared.script else { return Self(BTreeSet::new()) };
@@ -45,14 +45,14 @@ pub(super) fn fit<'a, T>(
     area: Rect,
     items: &'a [T],
     (each, scrolled): (usize, usize),
-    is_spoken_of: impl Fn(&T) -> bool,
+    is_mentioned: impl Fn(&T) -> bool,
     theme: &Theme,
 ) -> Vec<(&'a T, Rect)> {
     let (rows, all) = (area.rows().step_by(each), usize::from(area.height) / each);
     if items.len() <= all {
         return items.iter().zip(rows).collect();
     }
-    let (spoken, others): (Vec<&T>, Vec<&T>) = items.iter().partition(|item| is_spoken_of(item));
+    let (mentioned, others): (Vec<&T>, Vec<&T>) = items.iter().partition(|item| is_mentioned(item));
     let first = scrolled.min(items.len() - all);
     let last_page = first + all >= items.len();
     // The line that says how many are left takes the place of a row, unless there is only one.
@@ -61,5 +61,5 @@ pub(super) fn fit<'a, T>(
     if left > 0 && area.height > 1 {
         widgets::line(buf, widgets::last_row(area), Line::styled(format!("▼ {left} more"), theme.key));
     }
-    spoken.into_iter().chain(others).skip(first).take(room).zip(rows).collect()
+    mentioned.into_iter().chain(others).skip(first).take(room).zip(rows).collect()
 }

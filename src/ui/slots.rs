@@ -8,7 +8,7 @@ use ratatui::text::{Line, Span};
 use crate::model::Model;
 use crate::model::basics::terms::WalStatus;
 use crate::model::nodes::slots::Slot;
-use crate::ui::rows::{self, Spoken};
+use crate::ui::rows::{self, Mentions};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{self, Cell};
@@ -24,9 +24,9 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
         widgets::line(buf, inner, Line::styled("No slot keeps any WAL.", theme.dim));
     }
     let columns = Columns::of(inner.width, &slots, model);
-    let spoken = Spoken::of(model);
-    let is_spoken_of = |slot: &Slot| spoken.has(&slot.row.name);
-    for (slot, row) in rows::fit(buf, list, &slots, (1, view.scrolled(Panel::Slots)), is_spoken_of, theme) {
+    let mentions = Mentions::of(model);
+    let is_mentioned = |slot: &Slot| mentions.has(&slot.row.name);
+    for (slot, row) in rows::fit(buf, list, &slots, (1, view.scrolled(Panel::Slots)), is_mentioned, theme) {
         columns.row(buf, row, slot, model, theme);
     }
     widgets::line(buf, widgets::last_row(inner), disk(model, usize::from(inner.width), theme));

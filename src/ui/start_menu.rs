@@ -98,7 +98,7 @@ impl StartMenu {
             }
             KeyInput::Wheel(up, ..) => self.move_by(if *up { -1 } else { 1 }),
             KeyInput::Key(key) => match key {
-                Key::Char(digit @ '0'..='9') => self.type_digit(typed, *digit),
+                Key::Char(digit @ '0'..='9') => self.type_digits(typed, [*digit]),
                 Key::Up | Key::BackTab | Key::Char('k') => self.move_by(-1),
                 Key::Down | Key::Tab | Key::Char('j') => self.move_by(1),
                 Key::PageUp => self.move_by(-10),
@@ -113,13 +113,7 @@ impl StartMenu {
                 _ => {}
             },
             // Digits typed so quickly that they came at once.
-            KeyInput::Burst(text) => {
-                let mut typed = typed;
-                for digit in text.chars().filter(char::is_ascii_digit) {
-                    self.type_digit(std::mem::take(&mut typed), digit);
-                    typed.clone_from(&self.typed);
-                }
-            }
+            KeyInput::Burst(text) => self.type_digits(typed, text.chars().filter(char::is_ascii_digit)),
             KeyInput::Paste(_) | KeyInput::Resized(..) => {}
         }
         None
@@ -130,12 +124,14 @@ impl StartMenu {
     }
 
     /// "08" goes to lesson 8, and so does "8"; to its recording where that comes first.
-    fn type_digit(&mut self, typed: String, digit: char) {
+    fn type_digits(&mut self, mut typed: String, digits: impl IntoIterator<Item = char>) {
         let lesson = |text: &str| text.parse().ok().and_then(|n| self.entries.iter().position(|e| e.number == Some(n)));
-        let both = format!("{typed}{digit}");
-        let found = lesson(&both).or_else(|| lesson(&digit.to_string()));
-        self.picked = found.unwrap_or(self.picked);
-        self.typed = if both.len() < 2 { both } else { String::new() };
+        for digit in digits {
+            let both = format!("{typed}{digit}");
+            self.picked = lesson(&both).or_else(|| lesson(&digit.to_string())).unwrap_or(self.picked);
+            typed = if both.len() < 2 { both } else { String::new() };
+            self.typed.clone_from(&typed);
+        }
     }
 
     fn open(&self) -> Option<StartIntent> {

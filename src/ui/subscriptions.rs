@@ -9,7 +9,7 @@ use ratatui::text::Span;
 use crate::model::network::links::End;
 use crate::model::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
 use crate::model::{Model, Shared};
-use crate::ui::rows::{self, Spoken};
+use crate::ui::rows::{self, Mentions};
 use crate::ui::theme::Theme;
 use crate::ui::{figures, widgets};
 
@@ -73,9 +73,9 @@ pub(super) fn table(buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
     // Those of the group shown come first.
     let mut all: Vec<&SubscriptionStatus> = model.shared.subscription_status.iter().collect();
     all.sort_by_key(|flow| ![Some(&flow.from), Some(&flow.to)].contains(&model.called.as_ref()));
-    let spoken = Spoken::of(model);
-    let is_spoken_of = |flow: &&SubscriptionStatus| spoken.has(flow.from.as_str()) && spoken.has(flow.to.as_str());
-    for (flow, row) in rows::fit(buf, widgets::below(area, 1), &all, (1, 0), is_spoken_of, theme) {
+    let mentions = Mentions::of(model);
+    let is_mentioned = |flow: &&SubscriptionStatus| mentions.has(flow.from.as_str()) && mentions.has(flow.to.as_str());
+    for (flow, row) in rows::fit(buf, widgets::below(area, 1), &all, (1, 0), is_mentioned, theme) {
         let arrow = Arrow::of(model.shared, flow, theme);
         let marked = |n: u64, style: Style| Span::styled(n.to_string(), if n > 0 { style } else { Style::new() });
         let counted = |n: Option<u64>, style| n.map_or(Span::raw("–"), |n| marked(n, style));

@@ -16,7 +16,7 @@ pub enum ColourMode {
 
 impl ColourMode {
     /// By the terminal's kind (`TERM`). `COLORTERM` is often inherited from another terminal: it counts only for kinds that may have 24 bits.
-    pub fn told(term: &str, colorterm: &str) -> Self {
+    pub fn of_terminal(term: &str, colorterm: &str) -> Self {
         let is_one_of = |kinds: &[&str]| kinds.iter().any(|kind| term.starts_with(kind));
         if is_one_of(&["dumb", "vt", "xterm-mono", "wy", "adm"]) || term.ends_with("-m") {
             return Self::None;
@@ -41,7 +41,7 @@ pub enum Glyphs {
 
 impl Glyphs {
     /// The characters of a terminal of this kind (`TERM`); `utf8` is whether its text is in UTF-8.
-    pub fn told(term: &str, utf8: bool) -> Self {
+    pub fn of_terminal(term: &str, utf8: bool) -> Self {
         match term {
             _ if !utf8 || term.starts_with("vt") => Self::Ascii,
             _ if term.starts_with("linux") => Self::Console,
@@ -66,7 +66,7 @@ pub enum Shade {
 
 impl Shade {
     /// By the terminal's "text;background" (`COLORFGBG`): of its sixteen colours, the two whites are a light background. Else dark.
-    pub fn told(colours: &str) -> Self {
+    pub fn of_terminal(colours: &str) -> Self {
         match colours.rsplit_once(';') {
             Some((_, "7" | "15")) => Self::Light,
             _ => Self::Dark,
@@ -323,7 +323,7 @@ mod tests {
             ("xterm-mono", "truecolor", None),
             ("dumb", "truecolor", None),
         ] {
-            assert_eq!(ColourMode::told(term, colorterm), mode, "{term} {colorterm}");
+            assert_eq!(ColourMode::of_terminal(term, colorterm), mode, "{term} {colorterm}");
         }
     }
 
@@ -337,7 +337,7 @@ mod tests {
             ("linux", false, Glyphs::Ascii),
             ("vt100", true, Glyphs::Ascii),
         ] {
-            assert_eq!(Glyphs::told(term, utf8), glyphs, "{term} {utf8}");
+            assert_eq!(Glyphs::of_terminal(term, utf8), glyphs, "{term} {utf8}");
         }
     }
 
@@ -380,7 +380,7 @@ mod tests {
             (";", Shade::Dark),
             ("", Shade::Dark),
         ] {
-            assert_eq!(Shade::told(said), shade, "{said:?}");
+            assert_eq!(Shade::of_terminal(said), shade, "{said:?}");
         }
     }
 }

@@ -74,11 +74,11 @@ impl Drawing {
 /// The last timelines that fit, with where each forked off: "tl 1→2 at 0/3000060 · "; where two histories parted: "1→2 at ..., 1→2 at ...".
 fn lineage(model: Model, room: usize) -> String {
     let forks: Vec<&Timeline> = model.timelines.iter().filter(|t| t.parent.is_some()).collect();
-    let texts = (0..forks.len()).map(|first| format!("tl {} · ", branches(model, &forks[first..])));
+    let texts = (0..forks.len()).map(|first| format!("tl {} · ", forks_in_words(model, &forks[first..])));
     prose::first_fitting(texts, room).unwrap_or_default()
 }
 
-fn branches(model: Model, forks: &[&Timeline]) -> String {
+fn forks_in_words(model: Model, forks: &[&Timeline]) -> String {
     let mut text = String::new();
     let mut last: Option<&Timeline> = None;
     for fork in forks {
@@ -118,7 +118,7 @@ pub(super) fn node_at(area: Rect, lab: &Lab, view: &View, x: u16, y: u16) -> Opt
 }
 
 pub(super) fn area_of(area: Rect, lab: &Lab, view: &View, name: &NodeName) -> Option<Rect> {
-    places(area, lab, view).into_iter().find(|(_, found, _)| *found == name).map(|(_, _, at)| at)
+    places(area, lab, view).into_iter().find(|(_, found, _)| *found == name).map(|(.., at)| at)
 }
 
 /// Every node that is drawn, with the number of its group.
@@ -167,7 +167,7 @@ impl<'a> Tree<'a> {
     fn of(model: Model<'a>) -> Self {
         let nodes = &model.group.nodes;
         let mut tree = Self { model, branches: Vec::with_capacity(nodes.len()), rungs: OnceCell::new() };
-        let roots = nodes.iter().filter(|node| upstream(model, node).is_none());
+        let roots = nodes.iter().filter(|node| upstream(node).is_none_or(|up| model.node(up).is_none()));
         // The nodes that are left in the end follow each other in circles, which shouldn't be.
         for root in model.group.primary_node().into_iter().chain(roots).chain(nodes) {
             tree.grow(root, None);
@@ -182,7 +182,7 @@ impl<'a> Tree<'a> {
         let (model, me) = (self.model, self.branches.len());
         let depth = parent.map_or(0, |p| self.branches[p].depth + 1);
         self.branches.push(Branch { node, parent, depth, last: false });
-        for child in model.group.nodes.iter().filter(|child| upstream(model, child) == Some(&node.name)) {
+        for child in model.group.nodes.iter().filter(|child| upstream(child) == Some(&node.name)) {
             self.grow(child, Some(me));
         }
         if let Some(last) = self.children(me).last() {
@@ -256,9 +256,9 @@ impl<'a> Tree<'a> {
     }
 }
 
-/// The node that this one follows, if it is a standby and that node is there.
-fn upstream<'a>(model: Model, node: &'a Node) -> Option<&'a NodeName> {
-    node.upstream.as_ref().filter(|up| node.role() != Some(Role::Primary) && model.node(up).is_some())
+/// The node that this one follows, unless it is a primary.
+pub(super) fn upstream(node: &Node) -> Option<&NodeName> {
+    node.upstream.as_ref().filter(|_| node.role() != Some(Role::Primary))
 }
 
 /// The state of a replication link.
@@ -371,19 +371,20 @@ fn activity(model: Model, node: &Node, rung: Option<&Rung>, waits: usize) -> Str
         node.sample.as_ref().is_some_and(|s| model.system_identifier.is_some_and(|id| id != s.system_identifier));
     match (node.role(), rung) {
         (Some(Role::Primary), _) if stranger => "another cluster".to_owned(),
-        // Only the lab's own writes are counted: "0 writes/s" would be untrue beside a program that writes.
-        (Some(Role::Primary), _) if model.shared.has_programs && model.writer.plan.paused && waits == 0 => {
-            String::new()
-        }
-        (Some(Role::Primary), _) if model.writer.writes_to(&node.name) => {
-            // "0 writes/s" alone would not say why.
-            if waits > 0 && writes::rate(model) < 1.0 {
-                return format!("{} {}", figures::plural(waits, "commit"), one_or(waits as u64, "waits", "wait"));
-            }
-            writes::rate_in_words(model)
-        }
+        (Some(Role::Primary), _) if model.writer.writes_to(&node.name) => load(model, waits),
         (Some(Role::Standby), Some(rung)) => behind(rung),
         _ => String::new(),
+    }
+}
+
+/// Of the primary that the clients write to.
+fn load(model: Model, waits: usize) -> String {
+    match waits {
+        // Only the lab's own writes are counted: "0 writes/s" would be untrue beside a program that writes.
+        0 if model.shared.has_programs && model.writer.plan.paused => String::new(),
+        // "0 writes/s" alone would not say why.
+        1.. if writes::rate(model) < 1.0 => figures::plural(waits, "commit") + one_or(waits as u64, " waits", " wait"),
+        _ => writes::rate_in_words(model),
     }
 }
 

@@ -81,7 +81,20 @@ impl Panel {
 
     /// The panel that a lesson points at, unless it points at a node.
     pub(super) fn of_spot(spot: &Spot) -> Option<Self> {
-        if let Spot::Part(part) = spot { Some((*part).into()) } else { None }
+        let Spot::Part(part) = spot else { return None };
+        Some(match part {
+            Part::Cluster => Self::Cluster,
+            Part::Replication => Self::Replication,
+            Part::Waiting => Self::Commits,
+            Part::Rule => Self::Words,
+            Part::Writes => Self::Writes,
+            Part::Reads => Self::Reads,
+            Part::Compared => Self::Compared,
+            Part::Latency => Self::Latency,
+            Part::Rate => Self::Throughput,
+            Part::Slots => Self::Slots,
+            Part::Journal => Self::Journal,
+        })
     }
 
     /// Its name on a tab.
@@ -111,24 +124,6 @@ impl Panel {
             Self::Slots => "Slots and disk",
             Self::Journal => "Journal",
             Self::Lesson => "Lesson",
-        }
-    }
-}
-
-impl From<Part> for Panel {
-    fn from(part: Part) -> Self {
-        match part {
-            Part::Cluster => Self::Cluster,
-            Part::Replication => Self::Replication,
-            Part::Waiting => Self::Commits,
-            Part::Rule => Self::Words,
-            Part::Writes => Self::Writes,
-            Part::Reads => Self::Reads,
-            Part::Compared => Self::Compared,
-            Part::Latency => Self::Latency,
-            Part::Rate => Self::Throughput,
-            Part::Slots => Self::Slots,
-            Part::Journal => Self::Journal,
         }
     }
 }
@@ -306,12 +301,12 @@ impl View {
     }
 
     /// Which of these was in focus last; else the first.
-    pub fn latest(&self, among: &[Panel]) -> Option<Panel> {
+    pub(super) fn latest(&self, among: &[Panel]) -> Option<Panel> {
         self.recent.iter().copied().find(|p| among.contains(p)).or_else(|| among.first().copied())
     }
 
     /// First line shown of a panel.
-    pub fn scrolled(&self, panel: Panel) -> usize {
+    pub(super) fn scrolled(&self, panel: Panel) -> usize {
         self.scroll.get(&panel).copied().unwrap_or(0)
     }
 
@@ -325,12 +320,12 @@ impl View {
         let text = model.shared.script.as_ref().and_then(Script::text_at);
         if std::mem::replace(&mut self.text, text) != text {
             self.scroll.remove(&Panel::Lesson);
-            self.look_where_the_text_does(lab);
+            self.follow_text(lab);
         }
     }
 
     /// Shows the group that a new text speaks of, and the part that it points at, whatever was looked at before.
-    fn look_where_the_text_does(&mut self, lab: &Lab) {
+    fn follow_text(&mut self, lab: &Lab) {
         let Some(script) = &lab.shared.script else { return };
         let marked = script.looks_at();
         let pointed = marked.iter().find_map(|spot| if let Spot::Node(name) = spot { lab.home(name) } else { None });
@@ -346,8 +341,8 @@ impl View {
             (self.group, self.node) = (group, None);
         }
         let mut parts = marked.iter().filter_map(Panel::of_spot);
-        let is_a_place_of_its_own = matches!(self.focus, Panel::Cluster | Panel::Lesson);
-        if let Some(part) = parts.next().filter(|_| !is_a_place_of_its_own && !parts.any(|part| part == self.focus)) {
+        let has_own_place = matches!(self.focus, Panel::Cluster | Panel::Lesson);
+        if let Some(part) = parts.next().filter(|_| !has_own_place && !parts.any(|part| part == self.focus)) {
             self.focus_on(part);
         }
     }

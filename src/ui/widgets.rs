@@ -228,6 +228,6 @@ pub(super) fn middle(area: Rect, (width, height): (u16, u16)) -> Rect {
 }
 
 /// A sentence in the middle of an empty panel.
-pub(super) fn hollow(buf: &mut Buffer, area: Rect, text: &str, theme: &Theme) {
+pub(super) fn placeholder(buf: &mut Buffer, area: Rect, text: &str, theme: &Theme) {
     centred(buf, area, prose::wrap(text, theme.dim, usize::from(area.width)));
 }

@@ -38,7 +38,7 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let inner = widgets::inset(inner, 1);
     let width = usize::from(inner.width);
-    let mut top = prose::wrap_spans(&orders(model, width, theme), width, 0);
+    let mut top = prose::wrap_spans(&plan_in_words(model, width, theme), width, 0);
     if let Some(why) = trouble(model) {
         top.push(prose::clipped(&format!("▲ {why}"), theme.warn, width));
     }
@@ -54,10 +54,9 @@ fn programs(model: Model) -> Option<String> {
     let here = |t: &&Traffic| t.programs && t.open > 0 && t.to.node().is_some_and(|node| model.node(node).is_some());
     let all: Vec<&Traffic> = model.shared.traffic.iter().filter(here).collect();
     let sum = |of: fn(&Traffic) -> u64| all.iter().map(|t| of(t)).sum::<u64>();
-    let (open, waiting, trips) = (sum(|t| t.open), sum(|t| t.waiting), sum(|t| t.round_trips));
-    let connections = figures::plural(open as usize, "connection");
-    (open > 0)
-        .then(|| format!("your programs: {connections}, {waiting} waiting, {} round trips", figures::count(trips)))
+    let connections = figures::plural(sum(|t| t.open) as usize, "connection");
+    let (waiting, trips) = (sum(|t| t.waiting), figures::count(sum(|t| t.round_trips)));
+    (!all.is_empty()).then(|| format!("your programs: {connections}, {waiting} waiting, {trips} round trips"))
 }
 
 /// What holds the clients up: in our words first, then in the system's or the server's.
@@ -78,7 +77,7 @@ pub(super) fn title(model: Model) -> String {
     format!("Writes · {}", figures::plural(here as usize, "client"))
 }
 
-fn orders(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>> {
+fn plan_in_words(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>> {
     let plan = &model.writer.plan;
     let wanted = match plan.rate {
         _ if model.shared.disk_low => "held: the disk is low".to_owned(),
@@ -136,7 +135,7 @@ fn verdict(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<L
     let (aside, losses): (Vec<_>, Vec<_>) =
         v.parts().into_iter().filter(|_| v.judged).partition(|(weight, _)| *weight == Weight::Aside);
     // The end may be cut off: where the verdict is out of date, its time comes first.
-    let (clock, before) = (v.at.clock(), before(model, v));
+    let (clock, before) = (v.at.clock(), outdated_by(model, v));
     // With two primaries, too: what only one of them has grows with every write.
     let first = match &before {
         Some(before) => format!("Read at {clock}, {before}: "),
@@ -165,7 +164,7 @@ fn verdict(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<L
 }
 
 /// What has made the verdict a matter of the past, if anything has.
-fn before(model: Model, v: &Verification) -> Option<String> {
+fn outdated_by(model: Model, v: &Verification) -> Option<String> {
     let later = model.timelines.last().filter(|timeline| timeline.at > v.at);
     let fenced = !v.sides.is_empty() && model.rivals().next().is_none();
     let failover = later.map(|timeline| format!("before {} took over", timeline.node));

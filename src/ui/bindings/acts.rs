@@ -6,7 +6,7 @@ use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::Playback;
 use crate::model::lessons::script::{Progress, Script, Step};
 use crate::model::network::links::{Harm, Which};
-use crate::model::nodes::sample::{NodeState, Role};
+use crate::model::nodes::sample::NodeState;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Lab, Model, NodeName, Stage};
 use crate::ui::lesson::sql_answers;
@@ -29,7 +29,7 @@ pub fn freeze(model: Model, view: &View) -> Made<Command> {
     Ok(if node.state == NodeState::Frozen { Power::Thaw } else { Power::Freeze }.of(node.name.clone()))
 }
 
-pub fn on_off(model: Model, view: &View) -> Made<Command> {
+pub fn stop_or_start(model: Model, view: &View) -> Made<Command> {
     let node = view.needs_node(model)?;
     let down = matches!(node.state, NodeState::Exited(_) | NodeState::Created);
     Ok(if down { Power::Start } else { Power::Stop }.of(node.name.clone()))
@@ -38,13 +38,12 @@ pub fn on_off(model: Model, view: &View) -> Made<Command> {
 pub fn cut(model: Model, view: &View) -> Made<Command> {
     let node = view.needs_node(model)?;
     let me = node.name.clone();
-    let upstream = node.upstream.clone().filter(|_| node.role() != Some(Role::Primary));
-    let Some(up) = upstream else {
+    let Some(up) = topology::upstream(node).cloned() else {
         return Err(format!("{me} follows nobody: select a standby, x cuts its link to its upstream"));
     };
     let cut = model.is_cut(&up, &me);
     let link = Which::Between(up.into(), me.into());
-    Ok(if cut { LinkCommand::Heal(link).into() } else { LinkCommand::Harm(Harm::Cut, link).into() })
+    Ok(if cut { LinkCommand::Heal(link) } else { LinkCommand::Harm(Harm::Cut, link) }.into())
 }
 
 pub fn replay(model: Model, view: &View) -> Made<Command> {
@@ -123,7 +122,7 @@ pub fn why_no_next(model: Model) -> Option<String> {
     Some(why.to_owned())
 }
 
-/// Keys that move the lesson in another way than on; None for other keys, and where no lesson plays.
+/// The keys that answer, change the pace or go to a chapter; None for other keys, and where no lesson plays.
 pub fn in_lesson(model: Model, key: Key) -> Option<Playback> {
     let script = model.shared.script.as_ref()?;
     let chapter = |step: usize| script.chapters().position(|(at, _)| at == step);
@@ -228,10 +227,10 @@ pub fn next_group(lab: &Lab, view: &mut View) {
     view.node = None;
 }
 
-pub fn step(lab: &Lab, view: &mut View, by: isize) {
+pub fn move_cursor(lab: &Lab, view: &mut View, by: isize) {
     let model = lab.nth(view.group);
     match view.focus {
-        Panel::Cluster => choose(lab, view, by),
+        Panel::Cluster => choose_node(lab, view, by),
         Panel::Journal => {
             // Below the newest entry, the cursor follows new ones.
             let end = model.shared.journal.written();
@@ -252,11 +251,11 @@ pub fn page(lab: &Lab, view: &mut View, by: isize) {
         let line = view.scroll.entry(Panel::Lesson).or_default();
         *line = line.saturating_add_signed(by * 5).min(1_000);
     } else {
-        step(lab, view, by * 10);
+        move_cursor(lab, view, by * 10);
     }
 }
 
-fn choose(lab: &Lab, view: &mut View, by: isize) {
+fn choose_node(lab: &Lab, view: &mut View, by: isize) {
     let (order, selected) = (topology::order(lab), view.selected(lab.nth(view.group)).map(|node| &node.name));
     let now = order.iter().position(|(_, name)| Some(*name) == selected).unwrap_or(0);
     // From the last node the arrow leads to the first; Home and End stay at the ends.
@@ -266,7 +265,7 @@ fn choose(lab: &Lab, view: &mut View, by: isize) {
     }
 }
 
-pub fn turn(lab: &Lab, view: &mut View, by: isize) {
+pub fn move_focus(lab: &Lab, view: &mut View, by: isize) {
     let panels = Panel::all_of(lab.first());
     let now = panels.iter().position(|p| *p == view.focus).unwrap_or(0);
     view.focus_on(panels[round(now, by, panels.len())]);

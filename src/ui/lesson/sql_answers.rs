@@ -40,8 +40,8 @@ pub(super) fn ran(script: &Script, model: Model) -> Vec<Ran> {
     rows(script, model).into_iter().map(ran).collect()
 }
 
-/// The same statement on several servers is one row, and what was asked twice with the same answer, too. What a reset has made void is left
-/// out.
+/// The same statement on several servers is one row, and so is one that got the same answer twice. Answers that a reset has dropped are
+/// left out.
 fn rows<'a>(script: &'a Script, model: Model) -> Vec<Row<'a>> {
     let mut rows: Vec<Row<'a>> = Vec::new();
     for one in script.statements_of_text() {
@@ -70,8 +70,8 @@ fn rows<'a>(script: &'a Script, model: Model) -> Vec<Row<'a>> {
     rows
 }
 
-/// The statements with their answers, in so many lines at most. Where room is short, a statement gives way to its answer, and one that has
-/// no rows to the others.
+/// The statements with their answers, in so many lines at most. Where room is short, statements are clipped before their answers, and
+/// statements without rows go first.
 pub(super) fn lines(script: &Script, model: Model, (width, most): (usize, usize), theme: &Theme) -> Vec<Line<'static>> {
     let mut rows = rows(script, model);
     let whole: Vec<Line<'static>> = rows.iter().flat_map(|row| row.whole(width, theme)).collect();
@@ -104,8 +104,7 @@ impl Row<'_> {
     fn whole(&self, width: usize, theme: &Theme) -> Vec<Line<'static>> {
         let (mut all, after) = self.spans(theme);
         all.push(Span::styled(in_one_line(self.statement), theme.code));
-        let taken: usize = all.iter().chain(&after).map(Span::width).sum();
-        if taken < width {
+        if prose::width_of(&all) + prose::width_of(&after) < width {
             all.push(Span::raw(" "));
             all.extend(after);
             return vec![Line::from(all)];
@@ -119,14 +118,14 @@ impl Row<'_> {
     /// In one line, cut short. Of an error the code is enough.
     fn short(&self, width: usize, theme: &Theme) -> Line<'static> {
         let (mut all, after) = self.spans(theme);
-        let taken: usize = all.iter().chain(&after).map(Span::width).sum();
+        let taken = prose::width_of(&all) + prose::width_of(&after);
         let least = if self.answers.iter().any(|answer| answer.is_error) { width / 2 } else { width / 5 };
         let statement = prose::clip(&in_one_line(self.statement), width.saturating_sub(taken + 1).max(least));
         all.push(Span::styled(statement + " ", theme.code));
         all.extend(after);
         let mut line = Line::from(all);
         if line.width() > width {
-            prose::goes_on(&mut line, width);
+            prose::end_in_ellipsis(&mut line, width);
         }
         line
     }

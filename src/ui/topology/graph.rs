@@ -109,7 +109,7 @@ fn draw_box(buf: &mut Buffer, rect: Rect, card: &Card, selected: bool, theme: &T
     let full = format!("{}{}", card.timeline, card.began_by);
     let fits = prose::width(&card.lsn) + 1 + prose::width(&full) <= room;
     let timeline = if fits { &full } else { &card.timeline };
-    // Cut without a mark, a position would be another one.
+    // Clipped without a mark, a position would read as another one.
     let lsn = prose::clip(&card.lsn, room.saturating_sub(prose::width(timeline) + 1));
     put(buf, inner, x, inner.y + 1, &lsn, card.value);
     put(buf, inner, at_right(timeline), inner.y + 1, timeline, theme.dim);

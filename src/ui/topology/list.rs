@@ -64,7 +64,7 @@ fn note(tree: &Tree, at: usize, own: &str, room: usize) -> String {
 fn fitted(note: &str, room: usize, width: u16) -> String {
     let firsts = [", ", ": ", " · "].into_iter().filter_map(|end| note.split_once(end).map(|(first, _)| first));
     let fits = prose::first_fitting(std::iter::once(note).chain(firsts), room);
-    // Of half a word nothing is learnt.
+    // Half a word tells nothing.
     let note = fits.map_or_else(|| if room < 8 { String::new() } else { prose::clip(note, room) }, str::to_owned);
     // "idle, up to date" is "idle" where there is no room for both.
     if width < 44 { note.split(',').next().unwrap_or_default().to_owned() } else { note }
@@ -99,7 +99,7 @@ fn head(card: &Card, rect: Rect, depth: usize, theme: &Theme) -> Vec<Span<'stati
     if rect.height > 1 || rect.width >= 44 {
         spans.push(Span::styled(card.lsn.clone(), card.value));
         let full = format!(" {}{} ", card.timeline, card.began_by);
-        // The mark, the stems and the arrow are before it. Cut short, a timeline would be another one.
+        // The mark, the stems and the arrow are before it. A clipped timeline would read as another one.
         let room = usize::from(rect.width).saturating_sub(prose::width_of(&spans) + 1 + 4 * depth);
         let short = format!(" {} ", card.timeline);
         let timeline = [full, short].into_iter().find(|text| prose::width(text.trim_end()) <= room);

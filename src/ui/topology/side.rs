@@ -51,7 +51,7 @@ pub(super) fn place(tree: &Tree, area: Rect) -> Option<Vec<Rect>> {
         }
         let span = standbys.saturating_sub(1) * step + height;
         let tall = span.min(TALLEST);
-        // One that nobody follows has the room of its links.
+        // A primary without standbys has the room of its links.
         let width = if standbys == 0 { right.min(left + gap) } else { left };
         Rect { x, y: y + (span - tall) / 2, width, height: tall }
     };
@@ -88,7 +88,7 @@ fn remark(tree: &Tree, at: usize, room: usize, theme: &Theme) -> Option<(String,
     tree.clients_remark(at, room).map(|remark| (prose::clip(&format!("clients {remark}"), room), theme.warn))
 }
 
-/// As much as fits: half a figure would be another one.
+/// As much as fits: a clipped figure would read as another one.
 fn whole_words(text: &str, room: usize) -> String {
     let ends = text.match_indices(' ').map(|(at, _)| at).chain([text.len()]);
     let fits = prose::first_fitting(ends.rev().map(|end| text[..end].trim_end_matches(" +")), room);
@@ -161,7 +161,7 @@ fn inside(card: &Card, room: usize, height: usize, theme: &Theme) -> Vec<Line<'s
     lines
 }
 
-/// The note in so many lines; where it doesn't fit, its first part, which matters most. Half a figure would be another one.
+/// The note in so many lines; where it doesn't fit, its first part, which matters most. A clipped figure would read as another one.
 fn note(note: &str, room: usize, lines: usize) -> Vec<String> {
     let wrapped = |parts: &[&str]| parts.iter().flat_map(|part| prose::wrap_plain(part, room)).collect::<Vec<_>>();
     let parts: Vec<&str> = note.split(", ").collect();

@@ -35,7 +35,7 @@ impl Window for ClientWindow {
         let inner = window(buf, size, &title, "↑↓ scroll   Esc closes", theme);
         let count = log.exchanges().len();
         if count == 0 {
-            return widgets::hollow(buf, inner, "It has sent nothing yet.", theme);
+            return widgets::placeholder(buf, inner, "It has sent nothing yet.", theme);
         }
         let last = count - self.up.min(count - 1);
         let lines = log.exchanges().take(last).flat_map(|exchange| entry(exchange, usize::from(inner.width), theme));

@@ -45,7 +45,7 @@ impl FilesWindow {
     }
 
     /// Goes to another node, which is asked for its files then.
-    fn turn(&mut self, by: isize, model: Model, view: &mut View) -> Option<Intent> {
+    fn show_next(&mut self, by: isize, model: Model, view: &mut View) -> Option<Intent> {
         *self = Self { node: next_node(model, &self.node, by), scroll: 0 };
         view.run(model, NodeCommand::Files(self.node.clone()).into())
     }
@@ -62,7 +62,7 @@ impl Window for FilesWindow {
         let title = format!("Files of {node}: what differs from the defaults");
         let inner = window(buf, (100, buf.area.height.saturating_sub(4)), &title, foot, theme);
         let Some((at, files)) = model.node(node).and_then(|node| node.files.as_ref()) else {
-            return widgets::hollow(buf, inner, &format!("{node} was not asked yet, or doesn't answer."), theme);
+            return widgets::placeholder(buf, inner, &format!("{node} was not asked yet, or doesn't answer."), theme);
         };
         widgets::line(buf, inner, Line::styled(format!("as they were at {}", at.clock()), theme.dim));
         widgets::page(buf, widgets::below(inner, 2), lines(files, usize::from(inner.width), theme), self.scroll);
@@ -71,8 +71,8 @@ impl Window for FilesWindow {
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
         Outcome::Stay(match key {
             Key::Enter | Key::Char('q' | 'e') => return Outcome::Close(None),
-            Key::Left => self.turn(-1, model, view),
-            Key::Right | Key::Tab => self.turn(1, model, view),
+            Key::Left => self.show_next(-1, model, view),
+            Key::Right | Key::Tab => self.show_next(1, model, view),
             Key::Char('y') => Some(view.copy(self.text(model), "")),
             _ => {
                 scroll(&mut self.scroll, key);

@@ -57,7 +57,7 @@ impl Window for LogsWindow {
         let total = node.logs.iter().filter(holds).count();
         if total == 0 {
             let text = if node.logs.is_empty() { "It has logged nothing yet." } else { "No line holds that." };
-            return widgets::hollow(buf, body, text, theme);
+            return widgets::placeholder(buf, body, text, theme);
         }
         // From the newest back until the window is full: a long line takes several rows.
         let newest = node.logs.iter().rev().filter(holds).skip(self.up.min(total - 1));

@@ -63,7 +63,7 @@ impl Window for SqlWindow {
         let body = widgets::below(inner, 2);
         let Some((from, result)) = model.shared.own_sql.as_ref().or(model.shared.sql.as_ref()) else {
             let example = "For example: SELECT pg_is_in_recovery(), or TABLE pg_stat_replication";
-            return widgets::hollow(buf, body, example, theme);
+            return widgets::placeholder(buf, body, example, theme);
         };
         let rest = widgets::lines(buf, body, head(from, result, usize::from(body.width), theme));
         table(buf, rest, result, self.scroll, theme);

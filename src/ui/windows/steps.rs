@@ -51,7 +51,7 @@ impl Window for StepsWindow {
         let foot = "↑↓ scroll   ←→ other entries   y copies   Esc closes";
         let inner = window(buf, (100, buf.area.height.saturating_sub(6)), "What was done", foot, theme);
         let Some((n, entry)) = model.entry(self.entry) else {
-            return widgets::hollow(buf, inner, "Nothing has happened yet.", theme);
+            return widgets::placeholder(buf, inner, "Nothing has happened yet.", theme);
         };
         let width = usize::from(inner.width);
         let head = format!("{}  {}", figures::moment(entry.at), entry.who.word());

@@ -41,7 +41,7 @@ impl Window for VerdictWindow {
         let theme = &view.theme;
         let Some(v) = &model.verification else {
             let inner = window(buf, (60, 5), "Verdict", "Esc closes", theme);
-            return widgets::hollow(buf, inner, "No node was read yet. v reads them.", theme);
+            return widgets::placeholder(buf, inner, "No node was read yet. v reads them.", theme);
         };
         let style = match v.verdict {
             Verdict::Sound if v.is_well() => theme.good,
