@@ -2,14 +2,10 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::macros::span;
-use ratatui::text::{Line, Span};
 
-use crate::keys::Key;
 use crate::model::{Model, Stage};
 use crate::ui::bindings::TABLE;
 use crate::ui::bindings::row::Row;
-use crate::ui::theme::Theme;
 use crate::ui::view::View;
 use crate::ui::{prose, widgets};
 
@@ -20,31 +16,16 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let mut rows: Vec<(u8, &Row)> = placed.filter(|(place, _)| *place > 0).collect();
     rows.sort_by_key(|(place, _)| *place);
     let Some((_, quit)) = rows.pop() else { return };
-    let quit = hint(quit.keys[0], quit.label, theme);
+    let quit = widgets::hint(quit.keys[0], quit.label, theme);
     let shown = rows.into_iter().filter(|_| model.shared.stage == Stage::Live).filter_map(|(_, row)| {
         let can_act = row.why_not(model, view).is_none();
         if (row.goes_on() && model.shared.script.is_none()) || (!can_act && area.width < 120) {
             return None;
         }
-        let hint = hint(row.keys[0], row.label(model, view), theme);
+        let hint = widgets::hint(row.keys[0], row.label(model, view), theme);
         Some(if can_act { hint } else { hint.map(|span| span.style(theme.dim.dim())) })
     });
-    let mut line = fitting(shown, usize::from(area.width).saturating_sub(prose::width_of(&quit)));
+    let mut line = widgets::hint_line(shown, usize::from(area.width).saturating_sub(prose::width_of(&quit)));
     line.extend(quit);
     widgets::line(buf, area, line);
-}
-
-/// A key with its label.
-pub(super) fn hint(key: Key, label: &str, theme: &Theme) -> [Span<'static>; 2] {
-    [span!(theme.key; "{key}"), span!(" {label}  ")]
-}
-
-/// The first hints, as many as fit.
-pub(super) fn fitting(hints: impl Iterator<Item = [Span<'static>; 2]>, room: usize) -> Line<'static> {
-    let mut used = 1;
-    let fit = hints.take_while(|hint| {
-        used += prose::width_of(hint);
-        used <= room
-    });
-    std::iter::once(Span::raw(" ")).chain(fit.flatten()).collect()
 }

@@ -11,7 +11,7 @@ use crate::model::Stamp;
 use crate::ui::bindings::row::{Does, Group, Row};
 use crate::ui::theme::Theme;
 use crate::ui::view::Past;
-use crate::ui::{hints, prose, widgets};
+use crate::ui::{prose, widgets};
 
 /// Speeds, as multiples of the recorded one.
 pub const SPEEDS: [f64; 9] = [0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0];
@@ -56,11 +56,11 @@ pub(super) fn timeline(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme)
 
 pub(super) fn hints(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme) {
     let all = PAST.iter().map(|row| match row.wind {
-        Wind::Play if past.playing => hints::hint(row.keys[0], "pause", theme),
-        Wind::Leave if !past.live => hints::hint(row.keys[0], "leave", theme),
-        _ => hints::hint(row.keys[0], row.label, theme),
+        Wind::Play if past.playing => widgets::hint(row.keys[0], "pause", theme),
+        Wind::Leave if !past.live => widgets::hint(row.keys[0], "leave", theme),
+        _ => widgets::hint(row.keys[0], row.label, theme),
     });
-    widgets::line(buf, area, hints::fitting(all, usize::from(area.width)));
+    widgets::line(buf, area, widgets::hint_line(all, usize::from(area.width)));
 }
 
 /// Keys that make the same move.

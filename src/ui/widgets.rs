@@ -9,6 +9,7 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, BorderType, Widget};
 
+use crate::keys::Key;
 use crate::model::Stamp;
 use crate::model::lab::journal::Tone;
 use crate::ui::prose;
@@ -109,6 +110,21 @@ fn in_frame(buf: &mut Buffer, area: Rect, y: u16, note: Line<'_>) {
 
 pub(super) fn badge(text: &str, style: Style) -> Span<'static> {
     span!(style; " {text} ")
+}
+
+/// A key with its label.
+pub(super) fn hint(key: Key, label: &str, theme: &Theme) -> [Span<'static>; 2] {
+    [span!(theme.key; "{key}"), span!(" {label}  ")]
+}
+
+/// A line of the first hints, as many as fit.
+pub(super) fn hint_line(hints: impl Iterator<Item = [Span<'static>; 2]>, room: usize) -> Line<'static> {
+    let mut used = 1;
+    let fit = hints.take_while(|hint| {
+        used += prose::width_of(hint);
+        used <= room
+    });
+    std::iter::once(Span::raw(" ")).chain(fit.flatten()).collect()
 }
 
 /// A column's part of a row.
