@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use crate::app::locked;
 use crate::cli::Common;
 use crate::model::commands::Command;
-use crate::model::{Lab, locked};
+use crate::model::Lab;
 use crate::pg::secret::Secret;
 use crate::recording::keyframes::Mark;
 use crate::ui::View;
