@@ -3,7 +3,6 @@
 use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use clap::Parser;
 use color_eyre::eyre::{Result, eyre};
@@ -170,11 +169,6 @@ async fn run(cli: Cli) -> Result<u8> {
 /// The cluster of a file, else a primary with so many standbys.
 fn topology_of(file: Option<&Path>, standbys: u32) -> Result<Topology, LoadError> {
     file.map_or_else(|| Ok(Topology::primary_with(standbys)), scenario::load_topology)
-}
-
-/// The lock is held for short reads and changes only, so after a panic elsewhere the value is still valid.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn on_terminal() -> bool {

@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::app::locked;
+use crate::model::locked;
 
 /// The reading thread is ready long before this, unless the terminal is gone.
 const READY_LIMIT: Duration = Duration::from_secs(1);

@@ -11,11 +11,11 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use crate::app::files::ignoring;
-use crate::app::locked;
 use crate::app::tty::Tty;
 use crate::cli::{EarlyExit, exit};
 use crate::model::basics::text::safe_prose;
 use crate::model::lab::journal::{Entry, Who};
+use crate::model::locked;
 
 /// The terminal, while a lab prints there.
 static TERMINAL: Mutex<Option<Tty>> = Mutex::new(None);

@@ -3,7 +3,6 @@
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::sync::{Arc, Mutex};
 
-use crate::app::locked;
 use crate::cli::Common;
 use crate::model::commands::Command;
 use crate::model::Lab;

@@ -15,7 +15,7 @@ use rustix::fs::OFlags;
 use rustix::termios::{QueueSelector, tcflush, tcgetpgrp, ttyname};
 use tokio::sync::Notify;
 
-use crate::app::locked;
+use crate::model::locked;
 
 /// Time for a terminal to take the last output.
 const PATIENCE: Duration = Duration::from_secs(1);

@@ -26,8 +26,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::audience::Audience;
 use super::events::Events;
 use super::own_address;
-use crate::app::locked;
 use crate::app::page::html;
+use crate::model::locked;
 use crate::pg::secret::random_bytes;
 use crate::ui::class::Room;
 
