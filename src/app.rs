@@ -11,6 +11,7 @@ use tokio_util::task::TaskTracker;
 use crate::cli::{CleanArgs, Cli, Common, EarlyExit, ImageVerb, UsageError, Verb, exit};
 use crate::keys::{self, QuitHow};
 use crate::model::lab::journal::Tone;
+use crate::model::locked;
 use crate::model::nodes::topology::Topology;
 use crate::model::{POSTGRES, Stage};
 use crate::relay::helper;
