@@ -92,9 +92,9 @@ impl Election<'_> {
 
     /// The most advanced; of equals one that the rule lists, then the first shown.
     fn best(&self) -> Option<&NodeName> {
-        let place = |a: &Answer| std::cmp::Reverse(self.standbys.iter().position(|n| *n == a.node));
+        let order = |a: &Answer| std::cmp::Reverse(self.standbys.iter().position(|n| *n == a.node));
         let is_listed = |a: &Answer| self.rule.is_some_and(|rule| rule.lists(a.node.as_str()));
-        self.answers.iter().max_by_key(|a| (a.timeline, a.wal, is_listed(a), place(a))).map(|a| &a.node)
+        self.answers.iter().max_by_key(|a| (a.timeline, a.wal, is_listed(a), order(a))).map(|a| &a.node)
     }
 
     /// The names that count: those of the rule, or every standby for `*`.

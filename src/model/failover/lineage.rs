@@ -108,7 +108,7 @@ fn check_end(line: &[Era], timeline: u32) -> Result<(), String> {
 impl Group {
     /// The history of a node's data, from the first timeline on; empty if the lab doesn't know it.
     pub fn line_of(&self, node: &Node) -> Vec<Era> {
-        let line = node.history.map(|at| self.line(at)).unwrap_or_default();
+        let line = node.history.map(|at| self.ancestry(at)).unwrap_or_default();
         let era = |no: usize| {
             let timeline = self.timelines.get(no)?;
             Some(Era { no, id: timeline.id, by: timeline.node.clone(), fork: timeline.fork })
@@ -117,7 +117,7 @@ impl Group {
     }
 
     /// The timelines that led to this one, and itself.
-    fn line(&self, at: usize) -> Vec<usize> {
+    fn ancestry(&self, at: usize) -> Vec<usize> {
         let before = |at: &usize| self.timelines.get(*at).and_then(|t| t.off).filter(|off| off < at);
         let mut line: Vec<usize> = successors(Some(at), before).collect();
         line.reverse();
@@ -146,7 +146,7 @@ impl Group {
     /// unknown. A node that only has more of a timeline than `from` had when leaving it doesn't count: no number hides that.
     pub fn has_parted(&self, node: &Node, from: &Node) -> bool {
         let (Some(own), Some(theirs)) = (node.history, from.history) else { return false };
-        let (own, theirs) = (self.line(own), self.line(theirs));
+        let (own, theirs) = (self.ancestry(own), self.ancestry(theirs));
         // A standby's history may be newer than what is known of its upstream; a primary's own is known.
         let ahead = own.starts_with(&theirs) && !from.is_primary();
         !theirs.starts_with(&own) && !ahead
@@ -155,7 +155,7 @@ impl Group {
     /// Whether WAL positions of two nodes can be compared: one history is the other's, or leads to it. True if unknown.
     pub fn comparable(&self, a: &Node, b: &Node) -> bool {
         let (Some(a), Some(b)) = (a.history, b.history) else { return true };
-        let (a, b) = (self.line(a), self.line(b));
+        let (a, b) = (self.ancestry(a), self.ancestry(b));
         a.starts_with(&b) || b.starts_with(&a)
     }
 
@@ -174,12 +174,12 @@ impl Group {
     /// it. On a number that it had already it stays with its own history, whichever other history has that number.
     pub(in crate::model) fn seen_on(&mut self, name: &NodeName, timeline: u32) {
         if self.node(name).is_some_and(Node::is_standby) {
-            self.came_to(name, timeline);
+            self.advance_history(name, timeline);
         }
     }
 
-    /// A node was on a timeline while it still was a standby of its upstream.
-    pub(in crate::model) fn came_to(&mut self, name: &NodeName, timeline: u32) {
+    /// Moves a node's history on to a timeline that it was on while it still was a standby of its upstream.
+    pub(in crate::model) fn advance_history(&mut self, name: &NodeName, timeline: u32) {
         let Some(node) = self.node(name) else { return };
         let Some(own) = node.history else { return };
         if self.timelines.get(own).is_none_or(|t| t.id >= timeline) {
@@ -207,7 +207,7 @@ impl Group {
 
     /// The timeline of this number between `own` and `of`.
     fn timeline_between(&self, own: usize, timeline: u32, of: usize) -> Option<usize> {
-        let line = self.line(of);
+        let line = self.ancestry(of);
         let after = line.iter().position(|at| *at == own)?;
         line[after..].iter().copied().find(|at| self.timelines[*at].id == timeline)
     }

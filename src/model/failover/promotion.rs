@@ -99,12 +99,12 @@ pub fn begin_timeline(model: &mut ModelMut, name: &NodeName, timeline: u32, befo
     }
     // A standby whose log says that it can't follow has stayed on the timeline that it had.
     if model.node(name).is_some_and(|n| !n.forked_told) {
-        model.came_to(name, timeline.saturating_sub(1));
+        model.advance_history(name, timeline.saturating_sub(1));
     }
     let (at, off) = (model.shared.now, history(model.view()));
-    let of_off = off.and_then(|at| model.timelines.get(at)).map(|t| t.id);
+    let forked_off = off.and_then(|at| model.timelines.get(at)).map(|t| t.id);
     let older = || model.timelines.iter().map(|t| t.id).filter(|id| *id < timeline).max();
-    let parent = of_off.or(before).filter(|id| *id < timeline).or_else(older);
+    let parent = forked_off.or(before).filter(|id| *id < timeline).or_else(older);
     model.timelines.push(Timeline { id: timeline, parent, fork, node: name.clone(), at, off });
     model.group.set_history(name, Some(model.group.timelines.len() - 1));
 }

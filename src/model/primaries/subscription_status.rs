@@ -4,7 +4,7 @@ use crate::model::basics::text::plural;
 use crate::model::commands::{SubscriptionCommand, requests};
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::Effect;
-use crate::model::nodes::sample::{LogLine, SubscriptionRow};
+use crate::model::nodes::sample::LogLine;
 use crate::model::nodes::topology::{GroupName, Subscription};
 use crate::model::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
 use crate::model::replication::status::HEART_WARM_MS;
@@ -117,16 +117,21 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let failed_at = old.and_then(|old| if errors > old.errors { Some(now) } else { old.failed_at });
     // What arrived last was sent then: nothing has come through since.
     let sent = Stamp(now.0.saturating_sub(age_us.unwrap_or(AGAIN_US)));
-    let failure = failed_at.and_then(|at| failure(node, row.map_or("", |row| &row.origin), at));
+    let failure = failed_at.and_then(|at| logged_failure(node, row.map_or("", |row| &row.origin), at));
     // PostgreSQL counts an unreachable publisher as an error, too.
-    let is_connection_error = failure.as_ref().is_some_and(|(why, at)| at.is_none() && is_connection_error(why));
-    let fails = failed_at > Some(sent) && !is_connection_error;
-    let state = match (seen, row) {
-        (None, _) => State::Unseen,
-        (Some(_), None) => State::Missing,
-        (Some(_), Some(row)) => {
-            state(row, age_us, LATE_US + lab.shared.places.between_us(publisher, subscriber), fails)
-        }
+    let is_connection_error = |why: &str| CONNECTION_ERRORS.iter().any(|words| why.contains(words));
+    let is_unreachable = failure.as_ref().is_some_and(|(why, at)| at.is_none() && is_connection_error(why));
+    let fails = failed_at > Some(sent) && !is_unreachable;
+    let late_us = LATE_US + lab.shared.places.between_us(publisher, subscriber);
+    let state = match (row, age_us) {
+        _ if seen.is_none() => State::Unseen,
+        (None, _) => State::Missing,
+        (Some(row), _) if !row.enabled => State::Disabled,
+        _ if fails => State::Fails,
+        (_, Some(age)) if age < late_us => State::Flows,
+        (Some(row), _) if !row.running => State::Idle,
+        (_, None) => State::Connected,
+        (_, Some(_)) => State::Silent,
     };
     Some(SubscriptionStatus {
         from: plan.from.clone(),
@@ -140,7 +145,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         conflicts: counted.map(|row| row.conflicts.values().sum()),
         no_row: counted.map(|row| row.counted(&NO_ROW)),
         origin_differs: counted.map(|row| row.counted(&ORIGIN_DIFFERS)),
-        missing: missing(source, target, old.and_then(|old| old.missing)),
+        missing: missing_writes(source, target, old.and_then(|old| old.missing)),
         trouble: failure.as_ref().filter(|_| state == State::Fails).map(|(why, _)| why.clone()),
         since: old.filter(|old| old.state == state).map_or(now, |old| old.since),
         stuck_at: failure.and_then(|(_, at)| at),
@@ -149,32 +154,17 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     })
 }
 
-fn state(row: &SubscriptionRow, age_us: Option<u64>, late_us: u64, failed: bool) -> State {
-    match age_us {
-        _ if !row.enabled => State::Disabled,
-        _ if failed => State::Fails,
-        Some(age) if age < late_us => State::Flows,
-        _ if !row.running => State::Idle,
-        None => State::Connected,
-        Some(_) => State::Silent,
-    }
-}
-
-/// Counted again only after another reading.
-fn missing(from: Model, to: Model, known: Option<(Stamp, u64)>) -> Option<(Stamp, u64)> {
+/// How many acknowledged writes had not arrived at the last reading. They are counted again only after another reading.
+fn missing_writes(from: Model, to: Model, known: Option<(Stamp, u64)>) -> Option<(Stamp, u64)> {
     let sent = from.verification.as_ref()?;
     let came = to.verification.as_ref().filter(|v| v.judged && v.asked == sent.asked)?;
     let counted = || (sent.asked, count(&minus(&sent.acked, &came.foreign)));
     Some(known.filter(|(asked, _)| *asked == sent.asked).unwrap_or_else(counted))
 }
 
-fn is_connection_error(why: &str) -> bool {
-    CONNECTION_ERRORS.iter().any(|words| why.contains(words))
-}
-
 /// What the node's log says of that failure: the error, and where the transaction ends ("processing remote data for replication origin
 /// "pg_16412" ... in transaction 742, finished at 0/14F3EE8", manual 29.7). If no error has the subscription's origin: the last one.
-fn failure(node: &Node, origin: &str, failed_at: Stamp) -> Option<(String, Option<Lsn>)> {
+fn logged_failure(node: &Node, origin: &str, failed_at: Stamp) -> Option<(String, Option<Lsn>)> {
     let recent = |logged: &&Logged| failed_at.ms_since(logged.at) <= SEEN_AFTER_MS;
     let lines: Vec<&LogLine> = node.logs.iter().rev().filter(recent).map(|logged| &logged.line).collect();
     let is_detail = |line: &LogLine| DETAILS.contains(&line.severity.as_str());
@@ -195,7 +185,7 @@ fn failure(node: &Node, origin: &str, failed_at: Stamp) -> Option<(String, Optio
 }
 
 /// Why a subscription is late if the servers send each other's changes on for ever, and what ends that; None if they don't.
-fn circle(subscriptions: &[Subscription], status: &SubscriptionStatus) -> Option<String> {
+fn forwarding_circle(subscriptions: &[Subscription], status: &SubscriptionStatus) -> Option<String> {
     let mut reached = vec![&status.to];
     let own = forwards(subscriptions, &status.from).find(|plan| plan.to == status.to)?;
     let mut next = 0;
@@ -247,7 +237,7 @@ fn state_sentence(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, S
             let then = format!("PostgreSQL tries it again and again, and no later change of {from} reaches {to}");
             (Tone::Bad, format!("{to} can't apply a change of {from}{why}: {then}"))
         }
-        State::Silent if let Some(why) = circle(&lab.shared.subscriptions, status) => (Tone::Warn, why),
+        State::Silent if let Some(why) = forwarding_circle(&lab.shared.subscriptions, status) => (Tone::Warn, why),
         State::Silent => (Tone::Warn, format!("nothing that {from} writes reaches {to} any more")),
         State::Idle => (Tone::Warn, format!("{to} has no worker for what {from} writes: its log says why")),
         State::Disabled => (Tone::Warn, format!("{to} has switched off its subscription to {from}")),

@@ -2,11 +2,9 @@
 //! unreachable are different things, idle isn't lag, and old figures carry their age.
 
 use crate::model::basics::terms::{Stream, SyncState};
-use crate::model::basics::text::joined;
 use crate::model::network::links::Lane;
 use crate::model::nodes::sample::{ReceiverRow, SenderRow};
-use crate::model::replication::sync_rule::{self, Scene, Standing, SyncRule};
-use crate::model::replication::wal_senders::{Feed, is_called, streams};
+use crate::model::replication::wal_senders::{Feed, is_called};
 use crate::model::{Lsn, Model, Node, NodeName, Stage};
 
 /// A standby that hasn't replied for this long, while the heartbeat makes it reply every 100 ms, is silent.
@@ -40,13 +38,6 @@ pub enum Link {
     Forked,
     /// The upstream has never answered.
     Unseen,
-}
-
-impl Link {
-    /// Whether a synchronous rule may count it.
-    pub fn counts(&self) -> bool {
-        matches!(self, Self::Connected(state) if streams(*state))
-    }
 }
 
 /// One row of the replication ladder.
@@ -111,7 +102,7 @@ impl Model<'_> {
             sync_state: listed.map(|r| r.sync_state),
             wal,
             steps,
-            lag_us: lag(behind, row, fresh, node),
+            lag_us: replay_lag_us(behind, row, fresh, node),
             lags_us: [(1, row.and_then(|r| r.write_lag_us)), (2, row.and_then(|r| r.flush_lag_us))]
                 .map(|(step, lag)| if wal.is_some() && wal == steps[step] { Some(0) } else { lag }.filter(|_| fresh)),
             idle: fresh && behind == Some(0) && self.only_heartbeat(upstream),
@@ -237,96 +228,6 @@ impl Model<'_> {
         false
     }
 
-    /// The replication status of a node on the server that the clients write to.
-    pub(in crate::model) fn standing(self, server: &Node, node: &Node) -> Standing {
-        if !node.follows(&server.name) {
-            // It may stream from there all the same: repointed outside the lab, or not disconnected yet.
-            let cut = self.is_cut(&server.name, &node.name);
-            let by_row = |row| if cut { Standing::Silent } else { self.sender_standing(server, row) };
-            return self.feed(server, node).row().map_or(Standing::Away, by_row);
-        }
-        match self.rung(node).link {
-            link @ Link::Connected(_) if !link.counts() => Standing::Behind,
-            // No sample shows it yet, but the lab knows that nothing gets through.
-            Link::Connected(_) if self.is_cut(&server.name, &node.name) => Standing::Silent,
-            Link::Connected(_) => Standing::Well,
-            Link::LastKnown { .. } => Standing::Silent,
-            Link::Disconnected | Link::Forked | Link::Unseen => Standing::Away,
-        }
-    }
-
-    /// Whether any standby is connected to the server that the clients write to.
-    pub fn is_followed(self) -> bool {
-        let Some(server) = self.serving_node() else { return false };
-        let mut others = self.nodes.iter().filter(|n| n.name != server.name);
-        others.any(|n| self.standing(server, n) != Standing::Away)
-    }
-
-    /// What a commit waits for now where the clients write; if several primaries run, that comes first.
-    pub fn commits_in_words(self) -> String {
-        let rule = self.rule_in_words();
-        let (Some(split), Some(serving)) = (self.split_brain_in_words(), self.serving()) else { return rule };
-        match rule.strip_prefix("A commit") {
-            Some(rest) if self.writer.plan.paused => format!("{split} On {serving}, a commit{rest}"),
-            Some(rest) => format!("{split} There, a commit{rest}"),
-            None => format!("{split} On {serving}: {rule}"),
-        }
-    }
-
-    /// Which primaries run, and where the writer writes; None unless there are several.
-    pub fn split_brain_in_words(self) -> Option<String> {
-        let primaries = self.split_brain()?;
-        let writer = match &self.writer.plan.target {
-            Some(node) if !self.writer.plan.paused => format!("The writer writes to {node}."),
-            _ => "The writer is paused.".to_owned(),
-        };
-        let count = if primaries.len() == 2 { "Two".to_owned() } else { primaries.len().to_string() };
-        Some(format!("{count} primaries: {}. {writer}", joined(primaries, " and ")))
-    }
-
-    /// The rule there and what it means now, in plain words.
-    pub fn rule_in_words(self) -> String {
-        let Some(server) = self.serving_node() else { return "There is no primary.".to_owned() };
-        let name = &server.name;
-        let Some(rule) = server.rule_text() else { return format!("Nothing is known of {name} yet.") };
-        let others = if self.primary.as_ref() == Some(name) {
-            "or a standby is promoted"
-        } else {
-            "or the clients go to another server (`target primary`)"
-        };
-        if server.is_down() {
-            format!("{name} is down: no commit returns until {name} is started {others}.")
-        } else if server.is_frozen() {
-            format!("{name} is frozen: connections stay open, and no commit returns until {name} is thawed {others}.")
-        } else if !server.answers() {
-            let seen = match rule {
-                "" => "At the last look no rule was set.".to_owned(),
-                rule => format!("The rule seen last: {rule}."),
-            };
-            format!("{name} does not answer, so it is not known what a commit waits for now. {seen}")
-        } else if let Some(rule) = SyncRule::from_setting(rule) {
-            joined(std::iter::once(self.meaning_of(&rule)).chain(self.impostors_in_words()), " ")
-        } else {
-            "The rule is one that the lab can't put into words.".to_owned()
-        }
-    }
-
-    /// What a rule would mean there now.
-    pub fn meaning_of(self, rule: &SyncRule) -> String {
-        let server = self.serving().map_or("", NodeName::as_str);
-        let (effective, sync_candidates) = (self.effective_rule(rule), self.sync_candidates(rule));
-        let outflows = self.shared.subscription_status.iter().filter(|out| Some(&out.from) == self.called.as_ref());
-        let others: Vec<&str> = outflows.filter(|out| out.state.is_well()).map(|out| out.to.as_str()).collect();
-        let (level, followed) = (self.writer.plan.level, self.is_followed());
-        let scene = Scene { server, level, sync_candidates: &sync_candidates, followed, others: &others };
-        let mut text = sync_rule::words(&effective, &scene);
-        if effective.names().len() < rule.names().len() {
-            text +=
-                &format!(" The rule names {server} too. A server is no standby of its own, so {server} never counts.");
-        }
-        text
-    }
-
     /// Age in milliseconds of what is known of a node; None if it is fresh.
     pub fn stale_ms(self, node: &Node) -> Option<u64> {
         (!node.answers()).then(|| self.shared.now.ms_since(node.seen.unwrap_or(node.state_since)))
@@ -358,7 +259,7 @@ fn has_lost_upstream(node: &Node, upstream: &Node) -> bool {
 
 /// `replay_lag` keeps its last value once idle (`docs/facts.md`), so it counts only while bytes are behind. If the standby
 /// doesn't answer its upstream, the lag in time isn't known; if it isn't connected, the age of its last replayed commit counts.
-fn lag(behind: Option<u64>, row: Option<&SenderRow>, fresh: bool, node: &Node) -> Option<i64> {
+fn replay_lag_us(behind: Option<u64>, row: Option<&SenderRow>, fresh: bool, node: &Node) -> Option<i64> {
     let own = || node.sample.as_ref().filter(|_| node.answers()).and_then(|s| s.replay_age_us);
     match (behind?, row) {
         (0, Some(_)) if fresh => Some(0),

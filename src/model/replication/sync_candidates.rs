@@ -3,6 +3,7 @@
 
 use crate::model::basics::terms::{CommitLevel, SyncState};
 use crate::model::nodes::sample::SenderRow;
+use crate::model::replication::status::Link;
 use crate::model::replication::sync_rule::{Standing, SyncCandidate, SyncRule};
 use crate::model::replication::wal_senders::{Feed, is_called, is_candidate, may_count, streams};
 use crate::model::{Group, Model, Node, NodeName};
@@ -13,10 +14,6 @@ impl Group {
         let Some(server) = self.serving_node() else { return rule.clone() };
         let own = server.name.as_str();
         if server.senders().any(|row| is_called(row, own)) { rule.clone() } else { rule.on(own) }
-    }
-
-    fn waits_for_replay(&self) -> bool {
-        self.writer.plan.level == CommitLevel::RemoteApply
     }
 }
 
@@ -73,6 +70,31 @@ impl Model<'_> {
         found.into_iter().map(|(_, candidate)| candidate).collect()
     }
 
+    /// The replication status of a node on the server that the clients write to.
+    fn standing(self, server: &Node, node: &Node) -> Standing {
+        if !node.follows(&server.name) {
+            // It may stream from there all the same: repointed outside the lab, or not disconnected yet.
+            let cut = self.is_cut(&server.name, &node.name);
+            let by_row = |row| if cut { Standing::Silent } else { self.sender_standing(server, row) };
+            return self.feed(server, node).row().map_or(Standing::Away, by_row);
+        }
+        match self.rung(node).link {
+            Link::Connected(state) if !streams(state) => Standing::Behind,
+            // No sample shows it yet, but the lab knows that nothing gets through.
+            Link::Connected(_) if self.is_cut(&server.name, &node.name) => Standing::Silent,
+            Link::Connected(_) => Standing::Well,
+            Link::LastKnown { .. } => Standing::Silent,
+            Link::Disconnected | Link::Forked | Link::Unseen => Standing::Away,
+        }
+    }
+
+    /// Whether any standby is connected to the server that the clients write to.
+    pub fn is_followed(self) -> bool {
+        let Some(server) = self.serving_node() else { return false };
+        let mut others = self.nodes.iter().filter(|n| n.name != server.name);
+        others.any(|n| self.standing(server, n) != Standing::Away)
+    }
+
     /// Like `standing`, but paused replay matters if the writer's commits wait for replay.
     fn standing_for_commits(self, server: &Node, node: &Node) -> Standing {
         let paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
@@ -81,7 +103,7 @@ impl Model<'_> {
     }
 
     /// The replication status of any connection, by its WAL sender's row alone.
-    pub(in crate::model) fn sender_standing(self, server: &Node, row: &SenderRow) -> Standing {
+    fn sender_standing(self, server: &Node, row: &SenderRow) -> Standing {
         if !streams(row.state) {
             Standing::Behind
         } else if !server.answers() || self.is_silent(server, row) {
@@ -91,6 +113,10 @@ impl Model<'_> {
         } else {
             Standing::Well
         }
+    }
+
+    fn waits_for_replay(self) -> bool {
+        self.writer.plan.level == CommitLevel::RemoteApply
     }
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::Stamp;
 use crate::model::work::ledger::{Ack, IdRange};
 
-const KEPT: usize = 100;
+const EXCHANGES: usize = 100;
 
 /// Writes that were sent, or answered, together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub struct Exchange {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientLog {
     client: Option<u32>,
-    kept: VecDeque<Exchange>,
+    exchanges: VecDeque<Exchange>,
 }
 
 impl ClientLog {
@@ -35,19 +35,19 @@ impl ClientLog {
 
     /// The last exchanges, oldest first.
     pub fn exchanges(&self) -> impl DoubleEndedIterator<Item = &Exchange> + ExactSizeIterator {
-        self.kept.iter()
+        self.exchanges.iter()
     }
 
     /// Adds an exchange; those of other clients are left out.
     pub(in crate::model) fn note(&mut self, at: Stamp, writes: IdRange, answer: Option<Ack>) {
         if self.client.is_none_or(|client| writes.client < client) {
-            (self.client, self.kept) = (Some(writes.client), VecDeque::new());
+            (self.client, self.exchanges) = (Some(writes.client), VecDeque::new());
         }
         if self.client == Some(writes.client) {
-            if self.kept.len() == KEPT {
-                self.kept.pop_front();
+            if self.exchanges.len() == EXCHANGES {
+                self.exchanges.pop_front();
             }
-            self.kept.push_back(Exchange { at, writes, answer });
+            self.exchanges.push_back(Exchange { at, writes, answer });
         }
     }
 }
@@ -65,6 +65,6 @@ mod tests {
         let kept: Vec<_> = log.exchanges().map(|e| (e.writes.client, e.answer)).collect();
         assert_eq!((log.client(), kept), (Some(1), vec![(1, None), (1, Some(Ack::AckedWithWarning))]));
         (0..1_000).for_each(|n| log.note(Stamp(n), IdRange { client: 1, first: n, last: n }, None));
-        assert_eq!(log.exchanges().len(), KEPT);
+        assert_eq!(log.exchanges().len(), EXCHANGES);
     }
 }
