@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::sync::{Arc, Mutex};
 
 use crate::cli::Common;
-use crate::model::Lab;
 use crate::model::commands::Command;
+use crate::model::{Lab, locked};
 use crate::pg::secret::Secret;
 use crate::recording::keyframes::Mark;
 use crate::ui::View;
