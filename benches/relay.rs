@@ -15,7 +15,7 @@ use replab::pg::conf::{self, PASSFILE, Upstream};
 use replab::relay::Dialled;
 use replab::runtime::docker::{DockerRuntime, Engine, Image, Relays};
 use replab::runtime::process::{ProcessRuntime, Programs};
-use replab::runtime::{Dirs, Nodes as _, Place, Runtime, owner};
+use replab::runtime::{Dirs, NodePath, Nodes as _, Runtime, owner};
 use replab::workload::{WriterEvent, WriterPlan, Writers};
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -262,7 +262,7 @@ fn hand_on(mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
 
 /// Takes the relay out of the way of a standby: it streams from this address.
 async fn straighten<R: Runtime>(lab: &Context<R>, standby: &NodeName, (host, port): &(String, u16)) -> Run<()> {
-    let passfile = lab.runtime.path(standby, &Place::Private(PASSFILE.to_owned()));
+    let passfile = lab.runtime.path(standby, &NodePath::Private(PASSFILE.to_owned()));
     let from = Upstream::with_slot(host.clone(), *port, standby);
     let conninfo = conf::primary_conninfo(standby, &from, &passfile);
     let control = lab.control(standby)?;

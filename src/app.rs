@@ -11,7 +11,6 @@ use tokio_util::task::TaskTracker;
 use crate::cli::{CleanArgs, Cli, Common, EarlyExit, ImageVerb, UsageError, Verb, exit};
 use crate::keys::{self, QuitHow};
 use crate::model::lab::journal::Tone;
-use crate::model::locked;
 use crate::model::nodes::topology::Topology;
 use crate::model::{POSTGRES, Stage};
 use crate::relay::helper;
@@ -266,6 +265,7 @@ async fn open_one(common: &Common, mut spec: LabSpec, mode: &RunMode) -> Result<
         // Boxed: the futures of a lab are nested too deeply for the compiler.
         Box::pin(runtime.host(Launch { common, mode, spec, info, ended })).await
     };
+    // A signal, a lost terminal or a closed pipe ends the lab with its own exit code, and is no error.
     shown.await.or_else(|why| why.downcast().map(|EarlyExit(code)| (code, After::Nothing)))
 }
 

@@ -41,7 +41,7 @@ pub fn watch(node: NodeName, control: Control, subscribes: bool, out: mpsc::Send
         while tick(&mut clock, &stop).await {
             turn += 1;
             let looks = stop.run_until_cancelled(look(&control, subscribes, turn % LOCKS_EVERY == 0)).await;
-            for look in looks.into_iter().flatten() {
+            for look in looks.filter(|_| !stop.is_cancelled()).into_iter().flatten() {
                 if out.send(Msg::Observed(Observation::Node(node.clone(), look))).await.is_err() {
                     return;
                 }

@@ -106,7 +106,7 @@ fn digest(member: &[u8]) -> String {
 
 /// Where a part is in the file, and what time it covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct PartIndex {
     /// The time of its first message.
     pub from: Stamp,
     /// The time of its last message.
@@ -144,12 +144,12 @@ impl Part {
     }
 
     /// Packs the part, to be written at `offset` as the next member of `chain`; None where it is empty.
-    pub fn seal(&mut self, offset: u64, chain: &Chain) -> Option<(Place, Vec<u8>)> {
+    pub fn seal(&mut self, offset: u64, chain: &Chain) -> Option<(PartIndex, Vec<u8>)> {
         let (from, to) = self.span.take()?;
         let mut text = json_line(chain);
         text.append(&mut self.text);
         let bytes = pack(&text, Compression::default());
-        Some((Place { from, to, offset, len: bytes.len() }, bytes))
+        Some((PartIndex { from, to, offset, len: bytes.len() }, bytes))
     }
 }
 

@@ -36,7 +36,7 @@ pub mod versions;
 
 pub use nodes::{Nodes, RuntimeEvent};
 pub use power::Power;
-pub use provision::{Job, JobOutput, NodeFile, Origin, Place, Provision, Template};
+pub use provision::{Job, JobOutput, NodeFile, NodePath, Origin, Provision, Template};
 
 /// An error of a runtime: the operation and its node, the cause, and the next step for a person.
 #[derive(Clone, Debug, thiserror::Error)]

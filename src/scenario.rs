@@ -235,8 +235,8 @@ fn read(path: &Path) -> Result<String, LoadError> {
     let whole = regular_file::open(path).and_then(|file| file.take(SIZE_MAX + 1).read_to_end(&mut bytes));
     whole.map_err(|e| LoadError::Unreadable { path: name.clone(), why: e.to_string() })?;
     let invalid = |text: &str, span, why| {
-        let told = vec![Complaint::new(Weight::Mistake, &name, text, span, why)];
-        LoadError::Invalid(Complaints { told, more: 0 })
+        let shown = vec![Complaint::new(Weight::Mistake, &name, text, span, why)];
+        LoadError::Invalid(Complaints { shown, more: 0 })
     };
     if bytes.len() as u64 > SIZE_MAX {
         return Err(invalid("", 0..0, "this is more than a lesson may have (1 MiB)"));

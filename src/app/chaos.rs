@@ -199,8 +199,8 @@ impl<'a, R: Runtime> Run<'a, R> {
         for number in 1.. {
             let held = self.round(number).await;
             if let Some(round) = self.report.rounds.last_mut() {
-                let books = &self.session.model.groups[0].ledger;
-                (round.acked, round.promised) = (books.counts().acked, ledger::count(&books.promised));
+                let ledger = &self.session.model.groups[0].ledger;
+                (round.acked, round.promised) = (ledger.counts().acked, ledger::count(&ledger.promised));
                 let line = round.line();
                 if self.orders.args.journal {
                     self.say(&journal(&self.session.model.shared, self.first_entry))?;
@@ -351,7 +351,7 @@ impl<'a, R: Runtime> Run<'a, R> {
     async fn judge(&mut self) -> Held {
         self.command(&WorkloadCommand::Pause.into()).await?;
         let (since, within) = (self.session.now(), self.orders.args.within);
-        self.until(within, |m| m.writer.has_told(since) && mend::level(m, since).is_ok()).await;
+        self.until(within, |m| m.writer.has_booked(since) && mend::level(m, since).is_ok()).await;
         self.diary.must_be_level(within.as_millis() as u64);
         mend::level(self.model(), since)
             .map_err(|why| format!("{} s after the writer rested {why}", within.as_secs()))?;

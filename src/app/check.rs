@@ -28,7 +28,7 @@ pub fn run(common: &Common, files: &[String]) -> Result<u8> {
         if complaints.refuse() {
             code = exit::SCENARIO;
         }
-        for complaint in &complaints.told {
+        for complaint in &complaints.shown {
             if common.json {
                 rows.push(json!({
                     "file": complaint.file, "line": complaint.line, "column": complaint.column, "severity": complaint.weight.word(),
@@ -50,10 +50,10 @@ pub fn run(common: &Common, files: &[String]) -> Result<u8> {
 
 /// Prints why a file isn't played, in the same words as `check`.
 pub fn refuse(complaints: &Complaints) -> std::io::Result<()> {
-    for complaint in &complaints.told {
+    for complaint in &complaints.shown {
         complain(&format!("{complaint}\n"))?;
     }
-    let file = complaints.told.first().map_or("", |complaint| &complaint.file);
+    let file = complaints.shown.first().map_or("", |complaint| &complaint.file);
     complain(&format!("{file}: {}", complaints.count().unwrap_or_default()))
 }
 

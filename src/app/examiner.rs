@@ -116,12 +116,12 @@ impl<'a> Examiner<'a> {
     }
 
     async fn try_out(&mut self, trial: Trial, pause: Duration) -> Result<TrialReport, Stop> {
-        let wire = self.addresses.wire.clone();
-        let since = wire.now();
+        let taps = self.addresses.taps.clone();
+        let since = taps.now();
         self.next_commit().await?;
         // Those of a migration at its start don't count.
-        wire.evidence().has_transactions = false;
-        wire.evidence().inserts = false;
+        taps.evidence().has_transactions = false;
+        taps.evidence().inserts = false;
         sleep(pause).await;
         if trial == Trial::Promotion {
             self.until_seen(|seen| !seen.uses_standby || standby_read(&self.cluster.lab(), seen, since).is_some())
@@ -129,20 +129,20 @@ impl<'a> Examiner<'a> {
         }
         let primary = self.next_commit().await?;
         let lab = self.cluster.lab();
-        let read = standby_read(&lab, &wire.evidence(), since);
-        self.has_reader |= read.is_some() || wire.evidence().uses_standby;
+        let read = standby_read(&lab, &taps.evidence(), since);
+        self.has_reader |= read.is_some() || taps.evidence().uses_standby;
         let cast = match Cast::of(trial, &lab, primary, read.as_ref()) {
             Ok(cast) => cast,
             Err(why) => return Ok(TrialReport::skipped(trial, why)),
         };
         self.cluster.report_grade(trial, Grade::Running, trial.description()).await;
-        wire.evidence().begin(wire.now(), &cast.old, read.as_ref());
+        taps.evidence().begin(taps.now(), &cast.old, read.as_ref());
         self.strike(trial, &cast).await?;
-        wire.evidence().ready(wire.now(), &cast.new);
+        taps.evidence().ready(taps.now(), &cast.new);
         let limit_ms = self.limits.recover.as_millis() as u64;
         loop {
             let ended = self.program.ended().await;
-            let verdict = wire.evidence().verdict(trial, wire.now(), limit_ms, ended.as_deref());
+            let verdict = taps.evidence().verdict(trial, taps.now(), limit_ms, ended.as_deref());
             match verdict {
                 // It may have done all its work: that says nothing of the trial.
                 Some(report) if report.figures.recovered_ms.is_some() && self.program.has_succeeded() => {
@@ -157,26 +157,26 @@ impl<'a> Examiner<'a> {
     /// Waits until the program has shown this, but no longer than it may take to start.
     async fn until_seen(&self, holds: impl Fn(&Evidence) -> bool) {
         let end = Instant::now() + self.limits.start;
-        while Instant::now() < end && !holds(&self.addresses.wire.evidence()) {
+        while Instant::now() < end && !holds(&self.addresses.taps.evidence()) {
             sleep(LOOK).await;
         }
     }
 
     /// Waits for the program's next commit, and returns its node. The error says what the program does instead.
     async fn next_commit(&mut self) -> Result<NodeName, Stop> {
-        let wire = &self.addresses.wire;
-        let (since, limit_ms) = (wire.now(), self.limits.start.as_millis() as u64);
+        let taps = &self.addresses.taps;
+        let (since, limit_ms) = (taps.now(), self.limits.start.as_millis() as u64);
         let mut elsewhere = None;
         loop {
             sleep(LOOK).await;
             let ended = self.program.ended().await;
-            if wire.evidence().opened == 0 && elsewhere.is_none() {
+            if taps.evidence().opened == 0 && elsewhere.is_none() {
                 elsewhere = self.program.peers().into_iter().find(|peer| !self.addresses.has(*peer));
             }
-            let seen = wire.evidence();
+            let seen = taps.evidence();
             let hint = "It must use DATABASE_URL, or PGHOST and PGPORT.";
             let limit = format!("within {} (--start)", micros(limit_ms * 1_000));
-            let is_late = wire.now() >= since + limit_ms;
+            let is_late = taps.now() >= since + limit_ms;
             let from = since.max(seen.altered.filter(|_| !is_late).map_or(0, |at| at + MIGRATION_MS));
             let why = match (&seen.committed, &ended, elsewhere) {
                 (Some((at, node)), None, _) if *at >= from => return Ok(node.clone()),

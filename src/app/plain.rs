@@ -125,7 +125,8 @@ async fn judge<R: Runtime>(session: &mut Session<R>, lines: &mut Lines<'_>) -> R
     if session.model.iter().any(|model| !model.faults().is_empty()) {
         session.ask(Command::HEAL, Origin::Lab);
     }
-    let has_all_answers = |m: Model| m.writer.has_told(asked) && m.ledger.counts().pending == 0 && has_looked(m, asked);
+    let has_all_answers =
+        |m: Model| m.writer.has_booked(asked) && m.ledger.counts().pending == 0 && has_looked(m, asked);
     lines.follow(session, Some(SETTLE), |lab| lab.shared.ops.is_empty() && lab.iter().all(has_all_answers)).await?;
     // Heartbeats go on, and over a long distance one is always under way: wait only for the WAL written until now.
     let written: Vec<_> = session.model.iter().map(|group| Some(group.primary_node()?.sample.as_ref()?.wal)).collect();

@@ -166,7 +166,7 @@ mod tests {
 
     fn script(name: &str) -> Script {
         let steps = vec![Step::new("say", StepKind::Say("Hello".into()))];
-        let result = StepResult { ok: true, ms: 1, detail: String::new(), told: String::new(), after: 0 };
+        let result = StepResult { ok: true, ms: 1, detail: String::new(), wording: String::new(), after: 0 };
         Script { at: 1, results: vec![result], by_hand: true, ..Script::new(name, "T", "S", steps) }
     }
 

@@ -12,7 +12,7 @@ use crate::cli::Common;
 use crate::model::lab::messages::{Msg, Opening};
 use crate::model::{Lab, Stamp};
 use crate::recording::keyframes::Film;
-use crate::recording::{Chain, FORMAT, Header, Part, Place, Reel, head, read_head};
+use crate::recording::{Chain, FORMAT, Header, Part, PartIndex, Reel, head, read_head};
 
 /// The file name extension of recordings.
 pub const ENDING: &str = "replab";
@@ -175,7 +175,7 @@ impl Drop for Recorder {
 }
 
 impl Film for File {
-    fn part(&self, place: &Place) -> io::Result<Vec<u8>> {
+    fn part(&self, place: &PartIndex) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; place.len];
         self.read_exact_at(&mut bytes, place.offset)?;
         Ok(bytes)

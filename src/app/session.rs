@@ -21,7 +21,6 @@ use crate::model::basics::text::plural;
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, Msg, Opening, WriterPlan};
-use crate::model::nodes::sample::Role;
 use crate::model::work::readers::ReadOrders;
 use crate::model::{Lab, NodeName, Stage, Stamp, update};
 use crate::observe;
@@ -398,7 +397,7 @@ impl<R: Runtime> Session<R> {
 fn parts_of(lab: &Lab) -> Parts {
     let group = lab.first();
     // A primary that is frozen or cut off keeps its clients waiting, as it would without a lab.
-    let standby = group.nodes.iter().find(|node| node.answers() && node.role() == Some(Role::Standby));
+    let standby = group.nodes.iter().find(|node| node.answers() && node.is_standby());
     Parts { primary: group.primary.clone(), standby: standby.map(|node| node.name.clone()) }
 }
 

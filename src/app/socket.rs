@@ -413,7 +413,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_requests_of_this_version_are_parse_request() {
+    fn only_requests_of_this_version_are_understood() {
         let request = |version: u64, ask| Request { replab_socket: version, replab: "9.9".into(), ask };
         let heard = |request: &Request| parse_request(line(request).as_bytes());
         assert_eq!(heard(&request(VERSION, Ask::Notes)), Ok(Ask::Notes));

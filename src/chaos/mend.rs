@@ -2,7 +2,7 @@
 
 use crate::model::basics::terms::Stream;
 use crate::model::commands::{Command, Fate, HandoverCommand, MemberCommand, Part};
-use crate::model::nodes::sample::{NodeState, Role};
+use crate::model::nodes::sample::Role;
 use crate::model::replication::status::Link;
 use crate::model::{Fault, Model, Node, NodeName, Op, Stage, Stamp};
 
@@ -51,7 +51,7 @@ fn heals(model: Model, fault: &Fault) -> bool {
 }
 
 fn is_standby(node: &Node) -> bool {
-    node.role() == Some(Role::Standby)
+    node.is_standby()
 }
 
 fn bring_back(model: Model, node: &Node, primary: &NodeName, still_ms: u64) -> Option<Command> {
@@ -61,8 +61,8 @@ fn bring_back(model: Model, node: &Node, primary: &NodeName, still_ms: u64) -> O
             Some(HandoverCommand::Fence(node.name.clone()).into())
         }
         // It was a primary, or an earlier return failed.
-        _ if !is_standby(node) || node.forked_told || model.has_diverged(node) => rejoin(),
-        _ if node.state != NodeState::Running => rejoin(),
+        _ if !is_standby(node) || node.reported.forked || model.has_diverged(node) => rejoin(),
+        _ if !node.runs() => rejoin(),
         Some(up) if up == primary && still_ms >= STUCK_MS && !streams(model, node) => rejoin(),
         Some(up) if up == primary => None,
         _ => Some(MemberCommand::Follow { standby: node.name.clone(), upstream: primary.clone() }.into()),
@@ -93,7 +93,7 @@ pub fn whole(model: Model, since: Stamp) -> Result<(), String> {
         match (sample.role, name == &primary.name) {
             (Role::Primary, false) => return Err(format!("{name} is a primary too")),
             (Role::Standby, true) => return Err(format!("{name} is a standby, and should be the primary")),
-            (Role::Standby, false) if node.upstream.as_ref() != Some(&primary.name) => {
+            (Role::Standby, false) if !node.follows(&primary.name) => {
                 return Err(format!("{name} doesn't follow {}", primary.name));
             }
             (Role::Standby, false) if !streams(model, node) => {

@@ -50,10 +50,10 @@ impl<R: Power> Comparing<'_, R> {
     }
 
     /// Adds a result and shows it. What could not be measured has no figure.
-    async fn add(&mut self, name: &str, told: &str, mut figures: Vec<(Column, f64)>) -> Result<()> {
+    async fn add(&mut self, name: &str, label: &str, mut figures: Vec<(Column, f64)>) -> Result<()> {
         figures.retain(|(_, value)| value.is_finite());
         let name = name.parse().map_err(|error| Failure(format!("{name}: {error}")))?;
-        self.found.cases.push(Case { name, told: told.to_owned(), figures });
+        self.found.cases.push(Case { name, label: label.to_owned(), figures });
         self.op.reached(Reached::Compared(self.found.clone())).await;
         Ok(())
     }
@@ -98,7 +98,7 @@ impl<R: Power> Comparing<'_, R> {
 pub async fn measure(op: &Operation<impl Power>, subject: Subject, bench: &Bench) -> Done {
     let (lab, found) = (&op.lab, Comparison { subject, cases: Vec::new(), notes: Vec::new() });
     let mut comparing = Comparing { op, lab, bench, found };
-    if subject == Subject::Rules && lab.runtime.beside().is_some() {
+    if subject == Subject::Rules && lab.runtime.relays_beside().is_some() {
         comparing.note("a container carries the links, and hears of a cut a moment later: a few more writes may be lost than the table says");
     }
     op.reached(Reached::Compared(comparing.found.clone())).await;

@@ -22,7 +22,7 @@ use crate::pg::console::Rights;
 use crate::pg::control::{Control, ControlError};
 use crate::pg::secret::{Passwords, Secret, TemplateKey};
 use crate::runtime::versions::major_of;
-use crate::runtime::{Nodes, Place, RuntimeError};
+use crate::runtime::{NodePath, Nodes, RuntimeError};
 
 /// What the lab keeps of each node.
 #[derive(Clone, Debug)]
@@ -133,7 +133,7 @@ impl<R: Nodes> Context<R> {
 
     /// The path of a node's password file, as its server sees it.
     pub(super) fn passfile(&self, node: &NodeName) -> String {
-        self.runtime.path(node, &Place::Private(PASSFILE.to_owned()))
+        self.runtime.path(node, &NodePath::Private(PASSFILE.to_owned()))
     }
 
     /// Whether standbys keep copies of the slots of other groups' subscriptions: from 17 on (facts, "Logical replication").

@@ -75,7 +75,11 @@ async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> Don
         postgres: lab.runtime.postgres(),
         system_identifier: *first,
         others: others.to_vec(),
-        platform: Platform { direct_links, relays_beside: lab.runtime.beside(), no_freezer: lab.runtime.no_freezer() },
+        platform: Platform {
+            direct_links,
+            relays_beside: lab.runtime.relays_beside(),
+            no_freezer: lab.runtime.no_freezer(),
+        },
     })
 }
 

@@ -124,7 +124,7 @@ pub async fn avoid_firewall(
         return Ok(false);
     }
     let host = lab.runtime.relay_host().await.map_or_else(|why| why.to_string(), |(_, host)| host);
-    let allow = lab.runtime.allow().map_or(String::new(), |command| format!(" ({command})"));
+    let allow = lab.runtime.firewall_command().map_or(String::new(), |command| format!(" ({command})"));
     let why = format!("no connection of {standby} reaches this host at {host} port {port}");
     if let Err(refusal) = lab.runtime.move_relays(&why).await {
         *lab.direct() = Some(format!(
@@ -141,7 +141,7 @@ pub async fn avoid_firewall(
 
 /// How often a standby has connected to its relay; None where their link has a fault, or where no firewall can be in the way.
 pub fn arrivals(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Option<u64> {
-    lab.runtime.allow()?;
+    lab.runtime.firewall_command()?;
     let (from, to) = pair(standby, upstream);
     let has_fault = lab.conditions().faults.touches(&from, &to);
     Some(between(lab, standby, upstream).filter(|_| !has_fault)?.relay.reading().opened)
@@ -155,7 +155,7 @@ pub fn blocked(
     then: Option<u64>,
 ) -> Option<Failure> {
     let came = arrivals(lab, standby, upstream)? > then?;
-    let command = lab.runtime.allow()?;
+    let command = lab.runtime.firewall_command()?;
     (!came).then(|| Failure(firewall_hint(standby, upstream, command)))
 }
 

@@ -15,7 +15,7 @@ use crate::pg::console::{Limits, Rights};
 use crate::pg::control::Control;
 use crate::pg::sql;
 use crate::pg::sql::files::FILES;
-use crate::runtime::{NodeFile, Nodes, Place, Power, Runtime};
+use crate::runtime::{NodeFile, NodePath, Nodes, Power, Runtime};
 
 /// Longer than wal_sender_timeout (60 s), which a fast stop with a frozen standby takes: else it becomes a crash (facts, "Stop, freeze, kill").
 const STOP_LIMIT: Duration = Duration::from_secs(90);
@@ -147,7 +147,7 @@ pub async fn raise(op: &Operation<impl Runtime>, node: &NodeName, settings: &[(S
     if runtime.is_up(node).await? {
         stop(op, node).await?;
     }
-    let found = runtime.read(node, &Place::Data(conf::AUTO_CONF.to_owned())).await?;
+    let found = runtime.read(node, &NodePath::Data(conf::AUTO_CONF.to_owned())).await?;
     let text = found.ok_or_else(|| Failure(format!("there is no database in {node}")))?;
     let raised = settings.iter().map(|(name, value)| Setting::new(name, &value.to_string()));
     let file = [conf::raised_file(&text, &raised.collect::<Result<Vec<_>, _>>()?)];
@@ -159,7 +159,7 @@ pub async fn raise(op: &Operation<impl Runtime>, node: &NodeName, settings: &[(S
 
 /// Appends a line to one of a server's files: the last line of a setting wins.
 pub async fn append_line(op: &Operation<impl Runtime>, node: &NodeName, file: &str, line: &str) -> Done {
-    let (lab, place) = (&op.lab, Place::Data(file.to_owned()));
+    let (lab, place) = (&op.lab, NodePath::Data(file.to_owned()));
     let before = lab.runtime.read(node, &place).await?.unwrap_or_default();
     let mut line = line.to_owned();
     for upstream in lab.node_names() {

@@ -7,7 +7,7 @@ use crate::drive::{Context, Result};
 use crate::model::lab::messages::{Msg, Reached};
 use crate::model::{ExactStep, NodeName, OpId, locked};
 use crate::pg::sql;
-use crate::runtime::{Job, NodeFile, Nodes, Place};
+use crate::runtime::{Job, NodeFile, NodePath, Nodes};
 
 /// One act under way.
 pub struct Operation<R: Nodes> {
@@ -18,7 +18,7 @@ pub struct Operation<R: Nodes> {
 
 impl<R: Nodes> Operation<R> {
     pub fn new(lab: &Arc<Context<R>>, id: OpId) -> Self {
-        let steps = Steps { containers: lab.runtime.containers(), all: Mutex::default() };
+        let steps = Steps { command_line: lab.runtime.command_line(), all: Mutex::default() };
         Self { lab: Arc::clone(lab), id, steps }
     }
 
@@ -42,8 +42,8 @@ impl<R: Nodes> Operation<R> {
 
 /// The steps so far.
 pub struct Steps {
-    /// What the names of the nodes' containers begin with, if nodes are containers.
-    containers: Option<String>,
+    /// See `Nodes::command_line`.
+    command_line: Option<(&'static str, String)>,
     all: Mutex<Vec<ExactStep>>,
 }
 
@@ -66,7 +66,7 @@ impl Steps {
     /// Files in a node's data directory. Private files are left out, because they hold passwords.
     pub fn files(&self, node: &NodeName, files: &[NodeFile]) {
         for file in files {
-            let Place::Data(path) = &file.place else { continue };
+            let NodePath::Data(path) = &file.place else { continue };
             let lines = file.text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
             let lines = lines.map(str::to_owned).collect();
             self.push(ExactStep::File { node: node.clone(), path: path.clone(), lines });
@@ -84,11 +84,11 @@ impl Steps {
         self.push(ExactStep::Note(text.to_string()));
     }
 
-    /// A verb of the engine ("kill", "pause") on a node, and what the lab does instead where nodes are processes.
-    pub fn node(&self, node: &NodeName, docker: &str, process: &str) {
-        self.push(match &self.containers {
-            Some(names) => ExactStep::Engine(format!("docker {docker} {names}{node}")),
-            None => ExactStep::Note(format!("{node}: {process}")),
+    /// A verb of the engine ("kill", "pause") on a node, and what the lab does instead where the engine has no program.
+    pub fn node(&self, node: &NodeName, verb: &str, instead: &str) {
+        self.push(match &self.command_line {
+            Some((program, names)) => ExactStep::Engine(format!("{program} {verb} {names}{node}")),
+            None => ExactStep::Note(format!("{node}: {instead}")),
         });
     }
 

@@ -27,7 +27,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(2);
 /// The clients of all groups.
 #[derive(Debug, Default)]
 pub struct Clients {
-    /// None while the lab is reset.
+    /// Empty while the lab is reset.
     running: Mutex<Vec<Running>>,
     /// By group. Locked while their routing changes.
     pub orders: tokio::sync::Mutex<BTreeMap<usize, Orders>>,

@@ -40,7 +40,7 @@ pub use for_group::AimedCommand;
 pub use handover::HandoverCommand;
 pub use lab::{LabCommand, Sql};
 pub use link::LinkCommand;
-pub use member::{MemberCommand, Way};
+pub use member::{MemberCommand, RejoinMethod};
 pub use node::{NodeCommand, Power, When};
 pub use region::{LONGEST_US, RegionCommand, What as RegionEvent};
 pub use rule::RuleCommand;

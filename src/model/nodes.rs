@@ -3,11 +3,11 @@
 pub(crate) mod clean_stop;
 pub(crate) mod disk;
 pub mod limits;
+pub(super) mod node;
 pub mod sample;
 pub mod slots;
 pub mod snapshot;
 pub mod sql_result;
 pub mod sql_sessions;
 pub mod standby_settings;
-mod state;
 pub mod topology;

@@ -14,3 +14,4 @@ pub(crate) mod read_routing;
 pub mod readers;
 pub mod verdict;
 pub(crate) mod write_results;
+pub(super) mod writer;

@@ -7,7 +7,7 @@ use crate::model::{Lsn, NodeName};
 use crate::pg::quote::{conninfo_value, is_setting_name, passfile_field};
 use crate::pg::secret::{Passwords, Secret, TemplateKey};
 use crate::pg::sql;
-use crate::runtime::{Job, NodeFile, Place, Template};
+use crate::runtime::{Job, NodeFile, NodePath, Template};
 
 /// The name of the [`passfile`] in a node's private place.
 pub const PASSFILE: &str = "passfile";
@@ -291,11 +291,11 @@ fn passfile_line(role: &str, password: &Secret) -> String {
 }
 
 fn data(name: &str, text: impl Into<String>) -> NodeFile {
-    NodeFile { place: Place::Data(name.to_owned()), text: text.into() }
+    NodeFile { place: NodePath::Data(name.to_owned()), text: text.into() }
 }
 
 fn private(name: &str, text: String) -> NodeFile {
-    NodeFile { place: Place::Private(name.to_owned()), text }
+    NodeFile { place: NodePath::Private(name.to_owned()), text }
 }
 
 /// Fills an empty data directory from a running server (manual, `pg_basebackup`): WAL streamed, checkpoint at once, no manifest. The slot, if any,
@@ -357,7 +357,7 @@ mod tests {
     }
 
     fn file<'a>(files: &'a [NodeFile], name: &str) -> &'a str {
-        let is = |f: &&NodeFile| matches!(&f.place, Place::Data(n) | Place::Private(n) if n == name);
+        let is = |f: &&NodeFile| matches!(&f.place, NodePath::Data(n) | NodePath::Private(n) if n == name);
         &files.iter().find(is).unwrap().text
     }
 

@@ -21,8 +21,8 @@ pub struct Driver(Connection);
 
 /// Ways to write or read 100 rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each is told in WAYS")]
-pub enum Way {
+#[expect(missing_docs, reason = "each is told in TECHNIQUES")]
+pub enum Technique {
     Single,
     Transaction,
     Prepared,
@@ -34,15 +34,15 @@ pub enum Way {
 }
 
 /// Each way with its name in conditions and its name on the screen.
-pub const WAYS: [(Way, &str, &str); 8] = [
-    (Way::Single, "inserts", "100 INSERTs"),
-    (Way::Transaction, "one_transaction", "in 1 transaction"),
-    (Way::Prepared, "prepared_inserts", "prepared"),
-    (Way::Pipelined, "pipelined_inserts", "pipelined"),
-    (Way::MultiRow, "one_insert", "1 INSERT"),
-    (Way::Copy, "copy", "COPY"),
-    (Way::NPlusOne, "many_selects", "101 SELECTs"),
-    (Way::Join, "one_join", "1 join"),
+pub const TECHNIQUES: [(Technique, &str, &str); 8] = [
+    (Technique::Single, "inserts", "100 INSERTs"),
+    (Technique::Transaction, "one_transaction", "in 1 transaction"),
+    (Technique::Prepared, "prepared_inserts", "prepared"),
+    (Technique::Pipelined, "pipelined_inserts", "pipelined"),
+    (Technique::MultiRow, "one_insert", "1 INSERT"),
+    (Technique::Copy, "copy", "COPY"),
+    (Technique::NPlusOne, "many_selects", "101 SELECTs"),
+    (Technique::Join, "one_join", "1 join"),
 ];
 
 impl Driver {
@@ -71,28 +71,28 @@ impl Driver {
     }
 
     /// Writes or reads 100 rows this way. Returns the statement that it prepared, if any: dropping it sends one more message.
-    pub async fn go(&self, way: Way) -> Result<Option<Statement>, ControlError> {
+    pub async fn go(&self, way: Technique) -> Result<Option<Statement>, ControlError> {
         match way {
-            Way::Single => self.each(compare::insert).await?,
-            Way::Transaction => {
+            Technique::Single => self.each(compare::insert).await?,
+            Technique::Transaction => {
                 self.run("BEGIN").await?;
                 self.each(compare::insert).await?;
                 self.run("COMMIT").await?;
             }
-            Way::Prepared => {
+            Technique::Prepared => {
                 let insert = self.prepare(compare::INSERT).await?;
                 for row in 0..compare::ROWS {
                     self.execute(&insert, [0, row]).await?;
                 }
                 return Ok(Some(insert));
             }
-            Way::Pipelined => {
+            Technique::Pipelined => {
                 let insert = self.prepare(compare::INSERT).await?;
                 try_join_all((0..compare::ROWS).map(|row| self.execute(&insert, [0, row]))).await?;
                 return Ok(Some(insert));
             }
-            Way::MultiRow => self.run(&compare::insert_all()).await?,
-            Way::Copy => {
+            Technique::MultiRow => self.run(&compare::insert_all()).await?,
+            Technique::Copy => {
                 let copy = self.prepare(compare::COPY).await?;
                 let sink = self.0.copy_in(&copy).await?;
                 pin_mut!(sink);
@@ -100,11 +100,11 @@ impl Driver {
                 sink.finish().await?;
                 return Ok(Some(copy));
             }
-            Way::NPlusOne => {
+            Technique::NPlusOne => {
                 self.run(compare::PARENTS).await?;
                 self.each(compare::child).await?;
             }
-            Way::Join => self.run(compare::JOIN).await?,
+            Technique::Join => self.run(compare::JOIN).await?,
         }
         Ok(None)
     }

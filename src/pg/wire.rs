@@ -161,9 +161,9 @@ impl Wire {
     }
 
     async fn flush(&mut self) -> Result<(), WireError> {
-        self.stream.write_all(&self.outbox).await?;
-        self.outbox.clear();
-        Ok(())
+        // Taken first: a send that is cancelled leaves nothing to be sent with the next.
+        let bytes = self.outbox.split();
+        Ok(self.stream.write_all(&bytes).await?)
     }
 
     /// Waits for the next message.

@@ -6,7 +6,7 @@ use flate2::Compression;
 use crate::model::lab::journal::Who;
 use crate::model::lab::messages::Msg;
 use crate::model::{Lab, Shared, Stage, Stamp, update};
-use crate::recording::{Chain, Header, NotReadable, Place, Read, pack, read_head, read_part, unpack};
+use crate::recording::{Chain, Header, NotReadable, PartIndex, Read, pack, read_head, read_part, unpack};
 
 /// The most keyframes: each takes some ten thousand bytes, and more of them make jumps shorter.
 const KEYFRAMES: usize = 256;
@@ -20,11 +20,11 @@ const NO_END: &str = "it has no end: the lab still runs, or replab was killed, o
 /// The bytes of a recording, in memory or in a file.
 pub trait Film {
     /// The bytes of one part.
-    fn part(&self, place: &Place) -> std::io::Result<Vec<u8>>;
+    fn part(&self, place: &PartIndex) -> std::io::Result<Vec<u8>>;
 }
 
 impl Film for Vec<u8> {
-    fn part(&self, place: &Place) -> std::io::Result<Vec<u8>> {
+    fn part(&self, place: &PartIndex) -> std::io::Result<Vec<u8>> {
         let from = usize::try_from(place.offset).unwrap_or(usize::MAX);
         let end = from.saturating_add(place.len);
         self.get(from..end).map(<[u8]>::to_vec).ok_or_else(|| std::io::Error::other("the recording has become shorter"))
@@ -60,7 +60,7 @@ pub struct Reel {
     pub whole: usize,
     /// Moments to jump to, oldest first.
     pub marks: Vec<Mark>,
-    pub(super) places: Vec<Place>,
+    pub(super) places: Vec<PartIndex>,
     keyframes: Vec<Keyframe>,
     /// How often every other keyframe was dropped.
     thinned: u32,
@@ -97,7 +97,7 @@ impl Reel {
             ended = span.is_none();
             if let Some((from, to)) = span {
                 reel.begin(&model);
-                reel.push(Place { from, to, offset: offset as u64, len });
+                reel.push(PartIndex { from, to, offset: offset as u64, len });
             }
             model = after;
             reel.note(&model.shared);
@@ -135,7 +135,7 @@ impl Reel {
     }
 
     /// Adds the part that was begun, with its place in the file.
-    pub fn push(&mut self, place: Place) {
+    pub fn push(&mut self, place: PartIndex) {
         self.places.push(place);
     }
 

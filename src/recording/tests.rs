@@ -154,7 +154,7 @@ fn a_day_keeps_few_keyframes() {
     for part in 0..43_200_u64 {
         reel.begin(&model);
         let (from, to) = (Stamp(part * 2_000_000), Stamp(part * 2_000_000 + 1_999_999));
-        reel.push(Place { from, to, offset: part * 100, len: 100 });
+        reel.push(PartIndex { from, to, offset: part * 100, len: 100 });
     }
     assert!(reel.kept_bytes() <= 256 * one, "{} bytes", reel.kept_bytes());
     assert!(reel.kept_bytes() >= 128 * one, "{} bytes", reel.kept_bytes());
@@ -172,7 +172,7 @@ fn foreign_and_newer_files_are_refused() {
 #[test]
 fn a_film_that_became_shorter_is_an_error() {
     let short: Vec<u8> = vec![0; 10];
-    let place = Place { from: Stamp(0), to: Stamp(1), offset: 8, len: 4 };
+    let place = PartIndex { from: Stamp(0), to: Stamp(1), offset: 8, len: 4 };
     assert!(short.part(&place).is_err());
 }
 

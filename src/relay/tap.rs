@@ -65,7 +65,7 @@ pub enum Trap {
 
 /// What all taps of an exam share.
 #[derive(Debug)]
-pub struct Wire {
+pub struct Taps {
     /// Changes hold at once.
     pub network: watch::Sender<Network>,
     evidence: Mutex<Evidence>,
@@ -76,7 +76,7 @@ pub struct Wire {
     sockets: Mutex<Option<(Instant, Vec<Socket>)>>,
 }
 
-impl Wire {
+impl Taps {
     /// A query that calls one of these functions counts as a write.
     pub fn new(functions: Vec<String>) -> Self {
         let (network, evidence, connections, sockets) = Default::default();
@@ -149,28 +149,28 @@ fn drop_packets(socket: &SockRef<'_>, drops: bool) {
 fn drop_packets(_: &SockRef<'_>, _: bool) {}
 
 struct Connection {
-    wire: Arc<Wire>,
+    taps: Arc<Taps>,
     number: u64,
     node: NodeName,
     talk: Mutex<Conversation>,
 }
 
 impl Connection {
-    fn new(wire: &Arc<Wire>, node: &NodeName) -> Self {
-        let number = wire.connections.fetch_add(1, Ordering::Relaxed);
-        let talk = Mutex::new(Conversation::new(&wire.functions));
-        Self { wire: Arc::clone(wire), number, node: node.clone(), talk }
+    fn new(taps: &Arc<Taps>, node: &NodeName) -> Self {
+        let number = taps.connections.fetch_add(1, Ordering::Relaxed);
+        let talk = Mutex::new(Conversation::new(&taps.functions));
+        Self { taps: Arc::clone(taps), number, node: node.clone(), talk }
     }
 
     fn note(&self, seen: Vec<Seen>) {
-        let mut evidence = self.wire.evidence();
+        let mut evidence = self.taps.evidence();
         for seen in seen {
-            evidence.note(self.wire.now(), self.number, &self.node, seen);
+            evidence.note(self.taps.now(), self.number, &self.node, seen);
         }
     }
 
     async fn until(&self, holds: impl Fn(&Network) -> bool) {
-        drop(self.wire.network.subscribe().wait_for(holds).await);
+        drop(self.taps.network.subscribe().wait_for(holds).await);
     }
 
     async fn carry(self, mut near: TcpStream) {
@@ -182,7 +182,7 @@ impl Connection {
         }
         let ended = locked(&self.talk).end();
         self.note(ended);
-        if is_cut(&self.wire.network.borrow()) {
+        if is_cut(&self.taps.network.borrow()) {
             drop_packets(&(&near).into(), true);
             tokio::select! {
                 () = self.watch_program(&near) => {}
@@ -198,7 +198,7 @@ impl Connection {
     async fn watch_program(&self, near: &TcpStream) {
         let mut missed = 0;
         while missed < 3 {
-            let socket = self.wire.other_end(near);
+            let socket = self.taps.other_end(near);
             missed = if socket.is_some() { 0 } else { missed + 1 };
             if socket.is_some_and(|socket| socket.unacknowledged > 0) {
                 self.note(vec![Seen::Asked]);
@@ -208,7 +208,7 @@ impl Connection {
     }
 
     async fn both_ways(&self, near: &mut TcpStream) -> io::Result<()> {
-        let address = self.wire.network.borrow().nodes.get(&self.node).copied().ok_or(io::ErrorKind::NotFound)?;
+        let address = self.taps.network.borrow().nodes.get(&self.node).copied().ok_or(io::ErrorKind::NotFound)?;
         let mut far = TcpStream::connect(address).await?;
         near.set_nodelay(true).and(far.set_nodelay(true))?;
         let ((mut questions, mut to_program), (mut answers, mut to_server)) = (near.split(), far.split());
@@ -255,7 +255,7 @@ impl Connection {
             Trap::LoseCommit | Trap::CutAfterCommit => commit.is_some(),
         };
         let mut sprung = None;
-        self.wire.network.send_if_modified(|network| {
+        self.taps.network.send_if_modified(|network| {
             sprung = network.trap.take_if(fits).map(|(_, trap)| trap);
             match sprung {
                 Some(Trap::CutAfterCommit) => network.cut = Some(self.node.clone()),

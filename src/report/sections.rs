@@ -229,7 +229,8 @@ fn reads(model: Model) -> Section {
 /// A table of `compare`. Notes on how to read the figures come last.
 fn compared(table: &Comparison) -> Section {
     let columns = table.columns();
-    let row = |case: &Case| Row::plain(once(case.told.clone()).chain(columns.iter().map(|column| case.shown(*column))));
+    let row =
+        |case: &Case| Row::plain(once(case.label.clone()).chain(columns.iter().map(|column| case.shown(*column))));
     let note = |note: &String| Row::plain(once(note.as_str()).chain(repeat_n("", columns.len())));
     let rows = table.cases.iter().map(row).chain(table.notes.iter().map(note));
     let head: Vec<&str> = once("").chain(columns.iter().map(|column| column.description())).collect();

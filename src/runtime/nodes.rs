@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use tokio::sync::mpsc;
 
-use super::{Place, Result, RuntimeError};
+use super::{NodePath, Result, RuntimeError};
 use crate::model::NodeName;
 use crate::model::nodes::sample::{LogLine, NodeState};
 use crate::relay::{Dialled, Site};
@@ -38,8 +38,8 @@ pub trait Nodes: Debug + Send + Sync + 'static {
     fn is_up(&self, node: &NodeName) -> impl Future<Output = Result<bool>> + Send;
     /// Where the lab's own connections go: a port of 127.0.0.1 that may change after a restart.
     fn control_address(&self, node: &NodeName) -> impl Future<Output = Result<SocketAddr>> + Send;
-    /// What the names of the nodes' containers begin with, for commands that a person could type; None where nodes are processes.
-    fn containers(&self) -> Option<String> {
+    /// For commands that a person could type: the engine's program, and what the names of its nodes begin with. None if it has no program.
+    fn command_line(&self) -> Option<(&'static str, String)> {
         None
     }
     /// The command that opens psql on a node whose local address ends with this program; None if the address stays valid.
@@ -60,15 +60,15 @@ pub trait Nodes: Debug + Send + Sync + 'static {
         async { Err(refusal) }
     }
     /// Why relays run in a container and not in this process, if they do.
-    fn beside(&self) -> Option<String> {
+    fn relays_beside(&self) -> Option<String> {
         None
     }
     /// The command that lets nodes reach this host through its firewall, if one may block them.
-    fn allow(&self) -> Option<&'static str> {
+    fn firewall_command(&self) -> Option<&'static str> {
         None
     }
     /// The real path of a place as the server sees it (for `passfile=` in primary_conninfo).
-    fn path(&self, node: &NodeName, place: &Place) -> String;
+    fn path(&self, node: &NodeName, place: &NodePath) -> String;
     /// Bytes free where the nodes' data is; None if that can't be found out.
     fn free_bytes(&self) -> impl Future<Output = Option<u64>> + Send;
     /// The stream of events; None from the second call on.

@@ -18,21 +18,21 @@ pub(super) fn is_own_failure(code: i64) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFile {
     /// Where it goes.
-    pub place: Place,
+    pub place: NodePath,
     /// Its whole text.
     pub text: String,
 }
 
 /// Where a node's file goes; `Nodes::path` gives the real path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum NodePath {
     /// In the data directory, e.g. `standby.signal`.
     Data(String),
     /// Next to the data directory, readable by the server's user only (mode 0600), e.g. `passfile`.
     Private(String),
 }
 
-impl Place {
+impl NodePath {
     /// The file's name below its folder.
     pub(super) fn name(&self) -> &str {
         let (Self::Data(name) | Self::Private(name)) = self;
@@ -107,7 +107,7 @@ pub trait Provision: Nodes {
     /// Adds or replaces files; the node may be running or not.
     fn put(&self, node: &NodeName, files: &[NodeFile]) -> impl Future<Output = Result<()>> + Send;
     /// Reads a file of a node; None when it isn't there.
-    fn read(&self, node: &NodeName, place: &Place) -> impl Future<Output = Result<Option<String>>> + Send;
+    fn read(&self, node: &NodeName, place: &NodePath) -> impl Future<Output = Result<Option<String>>> + Send;
     /// Runs a PostgreSQL program once while the node is not running.
     fn run(&self, node: &NodeName, job: &Job) -> impl Future<Output = Result<JobOutput>> + Send;
     /// Writes these files and starts the server for a moment: it will soon be stopped, worked on by `run`
@@ -121,5 +121,5 @@ pub trait Provision: Nodes {
     /// Removes everything of this lab: nodes, network, folders. Templates and images stay.
     fn destroy_all(&self) -> impl Future<Output = Result<()>> + Send;
     /// Lets the nodes outlive this program: dropping the runtime no longer kills them.
-    fn keep(&self) {}
+    fn keep_running(&self) {}
 }

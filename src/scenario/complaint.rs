@@ -93,7 +93,7 @@ impl fmt::Display for Complaint {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Complaints {
     /// The complaints that are shown.
-    pub told: Vec<Complaint>,
+    pub shown: Vec<Complaint>,
     /// How many more were only counted.
     pub more: usize,
 }
@@ -101,26 +101,26 @@ pub struct Complaints {
 impl Complaints {
     /// Whether one of them is a mistake, so that the file can't be played.
     pub fn refuse(&self) -> bool {
-        self.told.iter().any(|complaint| complaint.weight == Weight::Mistake)
+        self.shown.iter().any(|complaint| complaint.weight == Weight::Mistake)
     }
 
     /// How many there are of each kind, in words; None if there are none.
     pub fn count(&self) -> Option<String> {
-        let count = |weight| self.told.iter().filter(|complaint| complaint.weight == weight).count();
+        let count = |weight| self.shown.iter().filter(|complaint| complaint.weight == weight).count();
         let some = |n: usize, word: &str| (n > 0).then(|| plural(n as u64, word));
-        let told = [some(count(Weight::Mistake), "mistake"), some(count(Weight::Doubt), "warning")];
+        let shown = [some(count(Weight::Mistake), "mistake"), some(count(Weight::Doubt), "warning")];
         let untold = (self.more > 0).then(|| format!("{} more not told", self.more));
-        let all: Vec<String> = told.into_iter().chain([untold]).flatten().collect();
+        let all: Vec<String> = shown.into_iter().chain([untold]).flatten().collect();
         (!all.is_empty()).then(|| all.join(", "))
     }
 }
 
 impl fmt::Display for Complaints {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for complaint in &self.told {
+        for complaint in &self.shown {
             write!(f, "{complaint}\n\n")?;
         }
-        let file = self.told.first().map_or("", |complaint| &complaint.file);
+        let file = self.shown.first().map_or("", |complaint| &complaint.file);
         write!(f, "{file}: {}", self.count().unwrap_or_else(|| "no mistakes".to_owned()))
     }
 }

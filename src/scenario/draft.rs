@@ -63,7 +63,7 @@ impl Draft {
         let mut left_out = BTreeMap::new();
         loop {
             let (text, lines) = self.text_without(&left_out);
-            let complaints = check("export", &text).told;
+            let complaints = check("export", &text).shown;
             let Some(mistake) = complaints.iter().find(|c| c.weight == Weight::Mistake) else {
                 let reasons = left_out.iter().map(|(n, why)| format!("{}: {why}", in_words(&self.entries[*n])));
                 return Ok((text, reasons.collect()));

@@ -1,6 +1,7 @@
 //! Reads a file as a tree of values, and checks its shape. Complaints are collected, so that all of them can be reported at once.
 
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::str::FromStr;
 
 use toml::de::{DeTable, DeValue};
@@ -21,7 +22,7 @@ pub struct Reader<'a> {
     text: &'a str,
     complaints: Complaints,
     /// Position and message of each complaint: the repetitions and editions of a step would repeat it.
-    seen: BTreeSet<(usize, String)>,
+    seen: BTreeSet<(usize, u64)>,
 }
 
 impl<'a> Reader<'a> {
@@ -50,18 +51,19 @@ impl<'a> Reader<'a> {
 
     /// Adds a complaint, unless it is there already.
     pub fn complain(&mut self, span: Span, message: String, weight: Weight) {
-        if !self.seen.insert((span.start, message.clone())) {
+        // A damaged file may have very many long messages.
+        if !self.seen.insert((span.start, BuildHasherDefault::<DefaultHasher>::new().hash_one(&message))) {
             return;
         }
-        if self.complaints.told.len() >= SHOWN_MAX {
+        if self.complaints.shown.len() >= SHOWN_MAX {
             self.count_unshown();
             // The first mistake is shown in any case.
             if weight == Weight::Doubt || self.has_mistakes() {
                 return;
             }
-            self.complaints.told.pop();
+            self.complaints.shown.pop();
         }
-        self.complaints.told.push(Complaint::new(weight, self.name, self.text, span, &message));
+        self.complaints.shown.push(Complaint::new(weight, self.name, self.text, span, &message));
     }
 
     pub fn has_mistakes(&self) -> bool {
@@ -70,7 +72,7 @@ impl<'a> Reader<'a> {
 
     /// Whether further mistakes are only counted. They then need no message: the search for a similar name takes time.
     pub fn only_counts(&self) -> bool {
-        self.complaints.told.len() >= SHOWN_MAX && self.has_mistakes()
+        self.complaints.shown.len() >= SHOWN_MAX && self.has_mistakes()
     }
 
     pub fn count_unshown(&mut self) {
@@ -79,7 +81,7 @@ impl<'a> Reader<'a> {
 
     /// What was read, unless the file has a mistake; and all complaints, in the order of the file.
     pub fn finish<T>(mut self, read: Option<T>) -> (Option<T>, Complaints) {
-        self.complaints.told.sort_by_key(|c| (c.line, c.column));
+        self.complaints.shown.sort_by_key(|c| (c.line, c.column));
         (read.filter(|_| !self.has_mistakes()), self.complaints)
     }
 

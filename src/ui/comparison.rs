@@ -48,7 +48,7 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
         let values = widths.columns.iter().enumerate().map(|(at, (column, width))| {
             Cell::right(*width, case.shown(*column), if at == 0 { theme.strong } else { theme.dim })
         });
-        widgets::row(buf, row, &widths.cells(&case.told, values, Span::styled("█".repeat(bar), theme.strong)));
+        widgets::row(buf, row, &widths.cells(&case.label, values, Span::styled("█".repeat(bar), theme.strong)));
     }
     let notes = prose::wrap(&table.notes.join(" "), theme.dim, usize::from(inner.width));
     widgets::lines(buf, widgets::below(body, table.cases.len() as u16 + 1), notes);
@@ -63,7 +63,7 @@ struct Widths {
 impl Widths {
     fn of(table: &Comparison, width: u16) -> Self {
         let widest = |texts: &mut dyn Iterator<Item = usize>| texts.max().unwrap_or(0) as u16;
-        let name = widest(&mut table.cases.iter().map(|case| prose::width(&case.told).min(NAME)));
+        let name = widest(&mut table.cases.iter().map(|case| prose::width(&case.label).min(NAME)));
         let need = |column: Column| {
             let values = table.cases.iter().filter_map(|case| case.get(column));
             widest(&mut values.map(|value| prose::width(&column.shown(value))).chain([prose::width(column.head())]))

@@ -37,7 +37,7 @@ pub(super) struct Screen {
     /// The panels' area.
     pub body: Rect,
     pub hints: Rect,
-    /// The timeline above the keys, while the past is shown.
+    /// The row above the keys. It has the timeline while the past is shown, and is a part of the body otherwise.
     pub timeline: Rect,
 }
 
@@ -62,7 +62,7 @@ pub(super) fn screen(area: Rect, model: Model, view: &View) -> Screen {
         // The lesson's text, choices and hints belong to the large sentence.
         (_, 22..) if view.large && lesson => all.projector(body),
         _ if view.large && lesson => all.put(Panel::Lesson, body),
-        _ if (view.zoom || view.large) && view.focus == Panel::Lesson => all.put(Panel::Cluster, body),
+        _ if (view.zoom || view.large) && !lesson && view.focus == Panel::Lesson => all.put(Panel::Cluster, body),
         _ if view.zoom || view.large => all.put(view.focus, body),
         (110.., 30..) => all.wide(body),
         (78.., 20..) if lesson => all.medium_with_lesson(body),

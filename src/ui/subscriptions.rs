@@ -36,21 +36,22 @@ pub(super) struct Arrow {
 
 impl Arrow {
     /// A subscription as it is now.
-    pub fn of(lab: &Shared, flow: &SubscriptionStatus, theme: &Theme) -> Self {
-        let cut = lab.links.is_cut(&End::Node(flow.publisher.clone()), &End::Node(flow.subscriber.clone()));
-        let (line, ends, style) = match flow.state {
+    pub fn of(lab: &Shared, subscription: &SubscriptionStatus, theme: &Theme) -> Self {
+        let cut =
+            lab.links.is_cut(&End::Node(subscription.publisher.clone()), &End::Node(subscription.subscriber.clone()));
+        let (line, ends, style) = match subscription.state {
             _ if cut => ("━", ["╳"; 2], theme.bad),
             State::Flows => ("━", ["▶", "◀"], theme.good),
             State::Fails => ("━", ["✖"; 2], theme.bad),
             State::Connected | State::Unseen => ("╍", ["▷", "◁"], theme.dim),
             State::Silent | State::Idle | State::Disabled | State::Missing => ("╍", ["▷", "◁"], theme.warn),
         };
-        let word = match (flow.state, flow.age_us) {
+        let word = match (subscription.state, subscription.age_us) {
             _ if cut => "cut".to_owned(),
             (State::Silent, Some(age)) => format!("silent {}", figures::micros(age)),
             (state, _) => state.word().to_owned(),
         };
-        Self { word, line, ends, style, is_well: flow.state.is_well() && !cut }
+        Self { word, line, ends, style, is_well: subscription.state.is_well() && !cut }
     }
 }
 
@@ -72,26 +73,30 @@ pub(super) fn table(buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
     widgets::row(buf, area, &widgets::cells(&widths, 2, heads.map(|head| Span::styled(head, theme.dim))));
     // Those of the group shown come first.
     let mut all: Vec<&SubscriptionStatus> = model.shared.subscription_status.iter().collect();
-    all.sort_by_key(|flow| ![Some(&flow.from), Some(&flow.to)].contains(&model.called.as_ref()));
+    all.sort_by_key(|subscription| {
+        ![Some(&subscription.from), Some(&subscription.to)].contains(&model.called.as_ref())
+    });
     let mentions = Mentions::of(model);
-    let is_mentioned = |flow: &&SubscriptionStatus| mentions.has(flow.from.as_str()) && mentions.has(flow.to.as_str());
-    for (flow, row) in rows::fit(buf, widgets::below(area, 1), &all, (1, 0), is_mentioned, theme) {
-        let arrow = Arrow::of(model.shared, flow, theme);
+    let is_mentioned = |subscription: &&SubscriptionStatus| {
+        mentions.has(subscription.from.as_str()) && mentions.has(subscription.to.as_str())
+    };
+    for (subscription, row) in rows::fit(buf, widgets::below(area, 1), &all, (1, 0), is_mentioned, theme) {
+        let arrow = Arrow::of(model.shared, subscription, theme);
         let marked = |n: u64, style: Style| Span::styled(n.to_string(), if n > 0 { style } else { Style::new() });
         let counted = |n: Option<u64>, style| n.map_or(Span::raw("–"), |n| marked(n, style));
         let texts = [
-            span!("{} → {}", flow.from, flow.to),
+            span!("{} → {}", subscription.from, subscription.to),
             Span::styled(arrow.word, arrow.style),
-            flow.age_us.map_or(Span::raw("?"), |age| figures::micros(age).into()),
-            match flow.missing {
+            subscription.age_us.map_or(Span::raw("?"), |age| figures::micros(age).into()),
+            match subscription.missing {
                 Some((at, n)) if model.shared.now.ms_since(at) < LIVE_MS => marked(n, theme.warn),
                 Some((at, n)) if area.width >= ROOMY => span!(theme.dim; "{n} at {}", at.clock()),
                 _ => Span::raw("?"),
             },
-            marked(flow.errors, theme.bad),
-            counted(flow.no_row, theme.warn),
+            marked(subscription.errors, theme.bad),
+            counted(subscription.no_row, theme.warn),
             // No warning: a client that has seen a row may change it, whichever server wrote it last.
-            counted(flow.origin_differs, Style::new()),
+            counted(subscription.origin_differs, Style::new()),
         ];
         widgets::row(buf, row, &widgets::cells(&widths, 2, texts));
     }

@@ -220,7 +220,7 @@ impl<'a> Tree<'a> {
     }
 
     /// The state of a node's link to its upstream.
-    fn flow(&self, at: usize) -> Flow {
+    fn subscription(&self, at: usize) -> Flow {
         let (model, node) = (self.model, self.node(at));
         let Some(rung) = self.rung(at) else { return Flow::Gone };
         match (&rung.link, &node.upstream) {
@@ -235,7 +235,7 @@ impl<'a> Tree<'a> {
     fn link_remark(&self, at: usize, room: usize) -> Option<String> {
         let node = self.node(at);
         let (up, own) = (End::Node(node.upstream.clone()?), End::Node(node.name.clone()));
-        remark(self.model, &up, &own, room, matches!(self.flow(at), Flow::Live(_)))
+        remark(self.model, &up, &own, room, matches!(self.subscription(at), Flow::Live(_)))
     }
 
     /// What is wrong between the clients and a node; else the distance, where they write there.
@@ -258,7 +258,7 @@ impl<'a> Tree<'a> {
 
 /// The node that this one follows, unless it is a primary.
 pub(super) fn upstream(node: &Node) -> Option<&NodeName> {
-    node.upstream.as_ref().filter(|_| node.role() != Some(Role::Primary))
+    node.upstream.as_ref().filter(|_| !node.is_primary())
 }
 
 /// The state of a replication link.

@@ -349,7 +349,7 @@ impl View {
 
     /// What a figure says now, also one of a group that isn't shown.
     pub(super) fn figure(&self, figure: &Figure, model: Model) -> String {
-        self.elsewhere.get(&figure.to_string()).cloned().unwrap_or_else(|| figure.told(model))
+        self.elsewhere.get(&figure.to_string()).cloned().unwrap_or_else(|| figure.value_in_words(model))
     }
 
     /// What is to be reached of a goal, and how it stands.

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use replab::pg::conf::{self, PASSFILE, Upstream};
 use replab::pg::{Control, ControlError, Passwords, Secret, TemplateKey};
-use replab::runtime::{Job, NodeFile, Place};
+use replab::runtime::{Job, NodeFile, NodePath};
 use tempfile::TempDir;
 
 /// How long a server may take to answer on a busy machine.
@@ -187,8 +187,8 @@ impl Lab {
     fn lay(&self, name: &str, files: &[NodeFile]) {
         for file in files {
             let path = match &file.place {
-                Place::Data(file) => self.node(name).join("data").join(file),
-                Place::Private(file) => self.node(name).join("private").join(file),
+                NodePath::Data(file) => self.node(name).join("data").join(file),
+                NodePath::Private(file) => self.node(name).join("private").join(file),
             };
             fs::write(&path, &file.text).unwrap();
             own(&path, 0o600);

@@ -26,7 +26,7 @@ use replab::pg::TemplateKey;
 use replab::recording::{FORMAT, Header};
 use replab::runtime::docker::{DockerRuntime, Engine, Image, Relays};
 use replab::runtime::process::{ProcessRuntime, Programs};
-use replab::runtime::{Job, Place, Runtime, owner};
+use replab::runtime::{Job, NodePath, Runtime, owner};
 use rustix::process::{Pid, Signal};
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -144,7 +144,7 @@ impl<R: Runtime> Stage<R> {
         house.remember(&lab);
         let key = TemplateKey::load_or_create(&house.dirs().cache).unwrap();
         let opening = Opening {
-            runtime: if runtime.containers().is_some() { "docker" } else { "process" }.to_owned(),
+            runtime: if runtime.command_line().is_some() { "docker" } else { "process" }.to_owned(),
             lab,
             source: String::new(),
             topology,
@@ -357,7 +357,7 @@ impl<R: Runtime> Stage<R> {
         let runtime = &self.session.lab.runtime;
         let args = |data: &str| [data, "-mindepth", "1", "-delete"].map(str::to_owned);
         if self.house.ground == Ground::Process {
-            let version = runtime.path(&name(node), &Place::Data("PG_VERSION".to_owned()));
+            let version = runtime.path(&name(node), &NodePath::Data("PG_VERSION".to_owned()));
             let data = Path::new(&version).parent().unwrap().to_str().unwrap();
             assert!(std::process::Command::new("find").args(args(data)).status().unwrap().success());
             return;

@@ -19,7 +19,7 @@ fn step(name: &str, kind: StepKind) -> Step {
 }
 
 fn result(ok: bool, ms: u64, detail: &str) -> StepResult {
-    StepResult { ok, ms, detail: detail.into(), told: String::new(), after: 1 }
+    StepResult { ok, ms, detail: detail.into(), wording: String::new(), after: 1 }
 }
 
 /// A lesson that ended badly, with charts, a fault and logs; `text` stands wherever a server, a file or a person may put one.

@@ -28,7 +28,7 @@ fn files() -> Vec<PathBuf> {
 fn told(name: &str, text: &str) -> String {
     let complaints = check(name, text);
     assert_eq!(complaints.more, 0, "{name}");
-    complaints.told.iter().map(|m| format!("{m}\n\n")).collect()
+    complaints.shown.iter().map(|m| format!("{m}\n\n")).collect()
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn damaged_files_never_make_it_fall_over() {
     let (mut good, mut bad) = (0, 0);
     for round in 0..3_000 {
         let text = damaged(&bases, &mut chance);
-        let mistakes = check("damaged", &text).told;
+        let mistakes = check("damaged", &text).shown;
         *(if mistakes.is_empty() { &mut good } else { &mut bad }) += 1;
         for mistake in &mistakes {
             let raw = mistake.to_string().chars().any(|c| c.is_control() && c != '\n' && c != '\t');
@@ -95,23 +95,23 @@ fn damaged_files_never_make_it_fall_over() {
 #[test]
 fn large_files_are_told_in_few_words() {
     let many = format!("title = \"T\"\nsummary = \"S\"\n{}", "[[step]]\ndo = \"frezze s1\"\n".repeat(2_000));
-    let Complaints { told: mistakes, more } = check("many", &many);
+    let Complaints { shown: mistakes, more } = check("many", &many);
     assert!(mistakes.len() <= 51 && more > 900, "{} and {more}", mistakes.len());
     let long = format!("title = \"{}", "x".repeat(1 << 20));
-    let mistakes = check("long", &long).told;
+    let mistakes = check("long", &long).shown;
     assert_eq!(mistakes.len(), 1, "the text that doesn't end: {mistakes:?}");
     assert!(mistakes.iter().all(|m| m.to_string().len() < 2_000), "a picture of a long line is cut");
     // What is doubtful fills the room here, and what is wrong keeps the file from being played all the same.
     let doubts = "[[step]]\nrepeat = 60\ndo = \"set wal_compression word${n}\"\n[[step]]\ndo = \"frezze s1\"\n";
     let complaints = check("doubts", &format!("title = \"T\"\nsummary = \"S\"\n{doubts}"));
-    assert_eq!((complaints.told.len(), complaints.more), (50, 11));
+    assert_eq!((complaints.shown.len(), complaints.more), (50, 11));
     let refused = parse("doubts", &format!("title = \"T\"\nsummary = \"S\"\n{doubts}")).unwrap_err();
     assert!(refused.to_string().contains("did you mean `freeze`"), "{refused}");
     let few = doubts.replace("frezze", "freeze");
     let lesson = parse("few", &format!("title = \"T\"\nsummary = \"S\"\n{few}")).unwrap();
     assert_eq!(lesson.script.steps.len(), 61, "doubts drop no step");
     let repeated = "title = \"T\"\nsummary = \"S\"\n[[step]]\nrepeat = 1000\nsay = \"a\"\n[[step]]\nsay = \"b\"\n";
-    let mistakes = check("repeated", repeated).told;
+    let mistakes = check("repeated", repeated).shown;
     assert!(mistakes.len() == 1 && mistakes[0].message.contains("at most 1000 steps"), "{mistakes:?}");
 }
 

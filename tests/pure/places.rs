@@ -106,7 +106,7 @@ fn ways_are_compared_on_screen() {
     look(&mut lab, 50);
     let case = |name: &str, told: &str, figures: [f64; 3]| Case {
         name: name.parse().unwrap(),
-        told: told.to_owned(),
+        label: told.to_owned(),
         figures: [Column::Far, Column::Trips, Column::Near].into_iter().zip(figures).collect(),
     };
     let cases = vec![case("inserts", "100 INSERTs", [8_312.0, 100.0, 120.0]), case("copy", "COPY", [243.0, 3.0, 3.0])];

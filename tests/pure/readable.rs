@@ -20,7 +20,7 @@ fn reads(script: &Script, at: usize) -> Lab {
     let asks = matches!(script.steps[at].kind, StepKind::Ask(_));
     let progress = if asks { Progress::Asking(model.shared.now) } else { Progress::Reading(model.shared.now) };
     let told = "commits that wait: 4, after 1255 ms".to_owned();
-    let result = StepResult { ok: true, ms: 1_255, detail: told.clone(), told, after: 0 };
+    let result = StepResult { ok: true, ms: 1_255, detail: told.clone(), wording: told, after: 0 };
     let results = vec![result; at];
     // The longer verdict.
     let wrong = |of: usize| (of, usize::from(script.question(of).unwrap().answer == 0));

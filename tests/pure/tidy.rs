@@ -125,6 +125,39 @@ fn a_subject_has_one_room_and_a_command_few_files() {
     assert!((3..=9).contains(&found.len()), "a change of `freeze` would touch {found:#?}");
 }
 
+/// Names that had to be decoded, and the field's terms that stand in their place.
+#[test]
+fn files_types_and_functions_have_the_names_of_the_field() {
+    let dictionary = [
+        ("refuge", "client failover"),
+        ("canvass", "poll standbys"),
+        ("laggard", "promotion check"),
+        ("deeds", "steps"),
+        ("booking", "write results"),
+        ("stragglers", "late standbys"),
+        ("confirmers", "sync candidates"),
+        ("succession", "subscription failover"),
+        ("climb", "startup"),
+        ("telling", "progress"),
+        ("walls", "firewall check"),
+        ("books", "ledger"),
+        ("desk", "shared"),
+        ("wish", "requirements"),
+        ("flows", "subscriptions"),
+        ("whose", "routing"),
+        ("told", "what is said, and of what"),
+    ];
+    for path in sources() {
+        let code = code(&path).to_lowercase();
+        let words: Vec<&str> = code.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
+        let declared = words.windows(2).filter(|two| ["fn", "struct", "enum", "mod", "trait"].contains(&two[0]));
+        for name in declared.map(|two| two[1]) {
+            let better = dictionary.iter().find(|(word, _)| name.split('_').any(|part| part == *word));
+            assert!(better.is_none(), "{}: {name}: {better:?}", path.display());
+        }
+    }
+}
+
 /// Which files a file takes names from, by its imports and by the paths in its code. What a module's own parent hands on isn't followed.
 fn graph() -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>> {
     let place = |path: &Path| -> Vec<String> {
@@ -343,7 +376,7 @@ fn the_documents_name_every_word_of_the_tables() {
     assert!(read("docs/keys.md").contains(&keys), "docs/keys.md lacks the present table of keys:\n{keys}");
 }
 
-/// A file or folder in backticks, by the end of its path: `relay/cut.rs`, `model/commands/`.
+/// A file or folder in backticks, by the end of its path: `relay/faults.rs`, `model/commands/`.
 #[test]
 fn the_documents_name_files_that_there_are() {
     let root = Path::new(ROOT);

@@ -14,7 +14,7 @@ use replab::model::nodes::sample::NodeState;
 use replab::relay::{Dialled, Site};
 use replab::runtime::docker::{self, DockerRuntime, Engine};
 use replab::runtime::{
-    Job, Leftover, NodeFile, Nodes as _, Origin, Owner, Place, Power as _, Provision as _, RuntimeEvent, Template,
+    Job, Leftover, NodeFile, NodePath, Nodes as _, Origin, Owner, Power as _, Provision as _, RuntimeEvent, Template,
     owner,
 };
 
@@ -352,7 +352,7 @@ async fn jobs_run(lab: &mut Lab) {
 /// An empty node, filled by a base backup over the direct address.
 async fn fresh_node(lab: &Lab) {
     let b = name("b");
-    let private = NodeFile { place: Place::Private("passfile".into()), text: "x\n".into() };
+    let private = NodeFile { place: NodePath::Private("passfile".into()), text: "x\n".into() };
     lab.runtime.create(&b, Origin::Empty, &[private]).await.expect("created");
     let (host, port) = lab.runtime.direct_address(&name("p")).await.expect("an address");
     let from = format!("host={host} port={port} user=postgres");

@@ -14,7 +14,7 @@ use replab::model::NodeName;
 use replab::model::nodes::sample::NodeState;
 use replab::runtime::process::{ProcessRuntime, Programs, clean};
 use replab::runtime::{
-    Dirs, Job, Leftover, NodeFile, Nodes as _, Origin, Owner, Place, Power as _, Progress, Provision as _,
+    Dirs, Job, Leftover, NodeFile, NodePath, Nodes as _, Origin, Owner, Power as _, Progress, Provision as _,
     RuntimeEvent, Template, owner,
 };
 use tempfile::TempDir;
@@ -53,7 +53,7 @@ impl Lab {
     }
 
     fn data(&self, node: &NodeName) -> PathBuf {
-        let version = self.runtime.path(node, &Place::Data("PG_VERSION".to_owned()));
+        let version = self.runtime.path(node, &NodePath::Data("PG_VERSION".to_owned()));
         Path::new(&version).parent().expect("a folder").to_owned()
     }
 
@@ -348,16 +348,16 @@ async fn a_fast_stop_is_clean_and_its_log_is_told() {
 async fn files_are_put_and_read_where_the_server_finds_them() {
     let Some(lab) = lab().await else { return };
     let node = name("n1");
-    let private = Place::Private("passfile".to_owned());
+    let private = NodePath::Private("passfile".to_owned());
     let file = NodeFile { place: private.clone(), text: "*:*:*:*:x\n".to_owned() };
     lab.runtime.create(&node, Origin::Template(0), &[file]).await.expect("created");
     assert_eq!(lab.runtime.read(&node, &private).await.expect("read").as_deref(), Some("*:*:*:*:x\n"));
     let mode = fs::metadata(lab.runtime.path(&node, &private)).expect("there").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
-    assert_eq!(lab.runtime.read(&node, &Place::Data("standby.signal".to_owned())).await.expect("read"), None);
-    let outside = NodeFile { place: Place::Data("../../../lab.json".to_owned()), text: String::new() };
+    assert_eq!(lab.runtime.read(&node, &NodePath::Data("standby.signal".to_owned())).await.expect("read"), None);
+    let outside = NodeFile { place: NodePath::Data("../../../lab.json".to_owned()), text: String::new() };
     assert!(lab.runtime.put(&node, &[outside]).await.is_err());
-    let link = Place::Data("link".to_owned());
+    let link = NodePath::Data("link".to_owned());
     std::os::unix::fs::symlink("/etc/passwd", lab.runtime.path(&node, &link)).expect("linked");
     assert!(lab.runtime.read(&node, &link).await.is_err(), "links are not followed");
     lab.all_gone().await;
@@ -430,7 +430,7 @@ async fn a_dropped_runtime_leaves_no_server_unless_it_is_kept() {
         let (id, data) = (lab.id(), lab.data(&node));
         let Lab { runtime, dirs, _folder } = lab;
         if keep {
-            runtime.keep();
+            runtime.keep_running();
         }
         drop(runtime);
         assert_eq!(pids(&data).is_empty(), !keep);

@@ -7,16 +7,16 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::cluster::{Cluster, followers_of, nodes};
 use crate::app::client_programs::{add_password, of_node, value_of, variables_and_journal};
-use crate::model::nodes::sample::NodeState;
 use crate::model::{Lab, Node, NodeName, Stage};
 use crate::pg::sql::{DATABASE, LESSON_ROLE};
-use crate::relay::tap::{PRIMARY, STANDBY, Wire};
+use crate::relay::tap::{PRIMARY, STANDBY, Taps};
 
 pub(super) struct Addresses {
-    pub wire: Arc<Wire>,
+    pub taps: Arc<Taps>,
     /// The program's environment. It has none of libpq's options: the program's own settings are examined.
     pub variables: Vec<(String, String)>,
-    taps: Vec<(String, SocketAddr)>,
+    /// The name and address of each tap.
+    listening: Vec<(String, SocketAddr)>,
     tasks: Vec<AbortOnDropHandle<()>>,
 }
 
@@ -26,17 +26,17 @@ impl Addresses {
         let (mut variables, _) =
             variables_and_journal(Some(&cluster.lab().shared.lab)).await.map_err(|why| why.to_string())?;
         cluster.until("its servers", |lab| lab.shared.stage == Stage::Live && nodes(lab).all(Node::answers)).await?;
-        let (lab, wire) = (cluster.lab(), Arc::new(Wire::new(functions.to_vec())));
+        let (lab, taps) = (cluster.lab(), Arc::new(Taps::new(functions.to_vec())));
         let routes: Vec<_> = nodes(&lab).map(|node| (of_node(node.name.as_str()), node.name.clone())).collect();
         let address = |variable: &str| value_of(&variables, variable)?.parse().ok();
-        wire.network.send_modify(|network| {
+        taps.network.send_modify(|network| {
             network.nodes =
                 routes.iter().filter_map(|(variable, name)| Some((name.clone(), address(variable)?))).collect();
             network.routes = routes.iter().cloned().collect();
         });
         variables.retain(|(name, _)| ["PGUSER", "PGDATABASE", "PGPASSFILE"].contains(&name.as_str()));
-        let tasks = vec![AbortOnDropHandle::new(tokio::spawn(refuse_while_down(cluster.clone(), Arc::clone(&wire))))];
-        let mut addresses = Self { wire, variables, taps: Vec::new(), tasks };
+        let tasks = vec![AbortOnDropHandle::new(tokio::spawn(refuse_while_down(cluster.clone(), Arc::clone(&taps))))];
+        let mut addresses = Self { taps, variables, listening: Vec::new(), tasks };
         addresses.point_to(&lab, lab.first().primary.as_ref().ok_or("there is no primary")?);
         for name in [PRIMARY, STANDBY].into_iter().chain(routes.iter().map(|(variable, _)| variable.as_str())) {
             addresses.tap(name).map_err(|why| format!("can't open an address for the program: {why}"))?;
@@ -47,18 +47,20 @@ impl Addresses {
 
     /// All taps have one port where the machine has several loopback addresses: some drivers take a list of hosts, but not of ports.
     fn tap(&mut self, name: &str) -> std::io::Result<()> {
-        let own =
-            (Ipv4Addr::new(127, 0, 1, self.taps.len() as u8 + 1), self.taps.first().map_or(0, |(_, at)| at.port()));
+        let own = (
+            Ipv4Addr::new(127, 0, 1, self.listening.len() as u8 + 1),
+            self.listening.first().map_or(0, |(_, at)| at.port()),
+        );
         let (at, task) =
-            self.wire.tap(name, own.into()).or_else(|_| self.wire.tap(name, (Ipv4Addr::LOCALHOST, 0).into()))?;
-        self.taps.push((name.to_owned(), at));
+            self.taps.tap(name, own.into()).or_else(|_| self.taps.tap(name, (Ipv4Addr::LOCALHOST, 0).into()))?;
+        self.listening.push((name.to_owned(), at));
         self.tasks.push(task);
         Ok(())
     }
 
     fn publish(&mut self) {
-        let primary = self.taps[0].1;
-        let hosts: Vec<String> = self.taps[2..].iter().map(|(_, at)| at.to_string()).collect();
+        let primary = self.listening[0].1;
+        let hosts: Vec<String> = self.listening[2..].iter().map(|(_, at)| at.to_string()).collect();
         let more = [
             ("PGHOST", primary.ip().to_string()),
             ("PGPORT", primary.port().to_string()),
@@ -66,7 +68,7 @@ impl Addresses {
             ("REPLAB_HOSTS", hosts.join(",")),
         ];
         self.variables.extend(more.map(|(name, value)| (name.to_owned(), value)));
-        self.variables.extend(self.taps.iter().map(|(name, at)| (name.clone(), at.to_string())));
+        self.variables.extend(self.listening.iter().map(|(name, at)| (name.clone(), at.to_string())));
         add_password(&mut self.variables);
     }
 
@@ -75,23 +77,23 @@ impl Addresses {
         let standby = followers_of(lab, primary).into_iter().find(|node| node.answers());
         let routes = [(PRIMARY, primary), (STANDBY, standby.map_or(primary, |node| &node.name))];
         let routes = routes.map(|(tap, node)| (tap.to_owned(), node.clone()));
-        self.wire.network.send_modify(|network| network.routes.extend(routes));
+        self.taps.network.send_modify(|network| network.routes.extend(routes));
     }
 
     pub(super) fn of(&self, tap: &str) -> Option<SocketAddr> {
-        self.taps.iter().find(|(name, _)| name == tap).map(|(_, at)| *at)
+        self.listening.iter().find(|(name, _)| name == tap).map(|(_, at)| *at)
     }
 
     pub(super) fn has(&self, address: SocketAddr) -> bool {
-        self.taps.iter().any(|(_, at)| *at == address)
+        self.listening.iter().any(|(_, at)| *at == address)
     }
 }
 
-async fn refuse_while_down(mut cluster: Cluster, wire: Arc<Wire>) {
+async fn refuse_while_down(mut cluster: Cluster, taps: Arc<Taps>) {
     while cluster.states.changed().await.is_ok() {
         let lab = cluster.lab();
-        let down = nodes(&lab).filter(|node| matches!(node.state, NodeState::Exited(_)));
+        let down = nodes(&lab).filter(|node| node.is_down());
         let down = down.map(|node| node.name.clone()).collect();
-        wire.network.send_if_modified(|network| std::mem::replace(&mut network.down, down) != network.down);
+        taps.network.send_if_modified(|network| std::mem::replace(&mut network.down, down) != network.down);
     }
 }

@@ -27,8 +27,7 @@ const LIMITS: ExamLimits = ExamLimits {
 /// Runs the trial, and tells the lab its result without the advice: that is the exercise. A `reset` ends it.
 pub async fn examine(cluster: Cluster, trial: Trial, conninfo: Vec<(String, String)>) {
     let mut states = cluster.states.clone();
-    let is_reset =
-        async { drop(states.wait_for(|lab| lab.shared.exam.is_none() || lab.first().shared.is_resetting()).await) };
+    let is_reset = async { drop(states.wait_for(|lab| lab.shared.exam.is_none() || lab.shared.is_resetting()).await) };
     let (grade, why) = tokio::select! {
         () = is_reset => return,
         tried = try_out(&cluster, trial, &conninfo) => match tried {

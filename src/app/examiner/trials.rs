@@ -9,7 +9,6 @@ use super::cluster::{followers_of, node, sql_on};
 use crate::model::basics::terms::Stream;
 use crate::model::commands::{Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, Power};
 use crate::model::network::links::{End, Harm, Which};
-use crate::model::nodes::sample::NodeState;
 use crate::model::replication::status::Link;
 use crate::model::work::exam::Trial;
 use crate::model::{Lab, Model, Node, NodeName};
@@ -57,7 +56,7 @@ impl Examiner<'_> {
         let (cluster, Cast { old, new, .. }) = (self.cluster, cast);
         match trial {
             Trial::Crash => {
-                let inserts = self.addresses.wire.evidence().inserts;
+                let inserts = self.addresses.taps.evidence().inserts;
                 if !inserts || self.spring(old, Trap::LoseInsert).await.is_err() {
                     self.spring(old, Trap::LoseCommit).await?;
                 }
@@ -77,14 +76,14 @@ impl Examiner<'_> {
             Trial::Switchover => {
                 cluster.order(HandoverCommand::Switchover(new.clone())).await?;
                 cluster.until("the old primary to follow", is_whole).await?;
-                let opened = self.addresses.wire.evidence().opened;
+                let opened = self.addresses.taps.evidence().opened;
                 sleep(self.limits.ttl).await;
                 // A program that writes seldom must not pass by luck.
                 self.until_seen(|seen| seen.opened > opened || seen.has_tried(new)).await;
             }
             Trial::Full => self.fill(old).await?,
             Trial::Restart => {
-                if self.addresses.wire.evidence().has_transactions {
+                if self.addresses.taps.evidence().has_transactions {
                     // If no further one comes, the restart meets single statements.
                     drop(self.spring(old, Trap::HoldTransaction).await);
                 }
@@ -116,7 +115,7 @@ impl Examiner<'_> {
 
     /// Sets a trap, and waits until the program has run into it.
     async fn spring(&self, node: &NodeName, trap: Trap) -> Result<(), String> {
-        let network = &self.addresses.wire.network;
+        let network = &self.addresses.taps.network;
         network.send_modify(|network| network.trap = Some((node.clone(), trap)));
         let sprung =
             timeout(self.limits.start, network.subscribe().wait_for(|network| network.trap.is_none())).await.is_ok();
@@ -126,7 +125,7 @@ impl Examiner<'_> {
 
     async fn end_service(&self, fault: Command, lasts: Duration) -> Result<(), String> {
         self.cluster.order(fault).await?;
-        self.addresses.wire.network.send_modify(|network| network.holds = false);
+        self.addresses.taps.network.send_modify(|network| network.holds = false);
         sleep(lasts).await;
         Ok(())
     }
@@ -147,8 +146,8 @@ impl Examiner<'_> {
 
     /// Ends all faults, and lets every other node follow its primary.
     pub(super) async fn mend(&self) -> Result<(), String> {
-        let (cluster, network) = (self.cluster, &self.addresses.wire.network);
-        let is_up = |node: &Node| !matches!(node.state, NodeState::Exited(_));
+        let (cluster, network) = (self.cluster, &self.addresses.taps.network);
+        let is_up = |node: &Node| !node.is_down();
         for name in standbys(&cluster.lab(), |_, node| node.upstream.is_none() && is_up(node)) {
             cluster.order(Power::Kill.of(name)).await?;
         }

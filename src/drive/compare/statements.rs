@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use crate::drive::Result;
 use crate::drive::compare::Comparing;
 use crate::model::work::comparison::Column;
-use crate::pg::driver::{Driver, WAYS, Way};
+use crate::pg::driver::{Driver, TECHNIQUES, Technique};
 use crate::relay::Reading;
 use crate::runtime::Power;
 
@@ -30,7 +30,7 @@ pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<()> {
     // Over the longer links they mostly wait, so they can run at once without disturbing each other.
     let (mid, far) = tokio::try_join!(
         one_by_one(comparing, mid),
-        try_join_all(WAYS.map(|(way, ..)| measure_way(comparing, way, far)))
+        try_join_all(TECHNIQUES.map(|(way, ..)| measure_way(comparing, way, far)))
     )?;
     all.extend([mid, far]);
     show_ways(comparing, &all).await
@@ -38,7 +38,7 @@ pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<()> {
 
 async fn one_by_one(comparing: &Comparing<'_, impl Power>, round_trip_us: u64) -> Result<Vec<Taken>> {
     let mut taken = Vec::new();
-    for (way, ..) in WAYS {
+    for (way, ..) in TECHNIQUES {
         taken.push(measure_way(comparing, way, round_trip_us).await?);
     }
     Ok(taken)
@@ -46,7 +46,7 @@ async fn one_by_one(comparing: &Comparing<'_, impl Power>, round_trip_us: u64) -
 
 async fn show_ways(comparing: &mut Comparing<'_, impl Power>, all: &[Vec<Taken>]) -> Result<()> {
     comparing.found.cases.clear();
-    for (n, (_, name, label)) in WAYS.into_iter().enumerate() {
+    for (n, (_, name, label)) in TECHNIQUES.into_iter().enumerate() {
         comparing.add(name, label, figures(all, n)).await?;
     }
     Ok(())
@@ -68,7 +68,7 @@ fn figures(all: &[Vec<Taken>], way: usize) -> Vec<(Column, f64)> {
     figures
 }
 
-async fn measure_way(comparing: &Comparing<'_, impl Power>, way: Way, round_trip_us: u64) -> Result<Taken> {
+async fn measure_way(comparing: &Comparing<'_, impl Power>, way: Technique, round_trip_us: u64) -> Result<Taken> {
     let link = comparing.link_to(&comparing.bench.primary).await?;
     let driver = Driver::connect(link.relay.address(), &comparing.lab.passwords.lesson, "local").await?;
     link.set_round_trip(round_trip_us);

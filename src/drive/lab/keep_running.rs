@@ -51,7 +51,7 @@ pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, folder: &Path) -> R
         }
     }
     lines.push(format!("remove it with: replab clean {}", lab.id));
-    lab.runtime.keep();
+    lab.runtime.keep_running();
     Ok(lines)
 }
 

@@ -35,7 +35,7 @@ struct Seen {
 /// Reports firewalls until the lab ends.
 pub fn watch<R: Nodes>(lab: &Arc<Context<R>>) {
     // Between processes of one machine there is no firewall.
-    if lab.runtime.allow().is_none() {
+    if lab.runtime.firewall_command().is_none() {
         return;
     }
     let lab = Arc::clone(lab);
@@ -74,7 +74,7 @@ async fn look(lab: &Context<impl Nodes>, all: &mut BTreeMap<Pair, Seen>) {
             // firewall. So does an open one without traffic: it has reached this host, and its upstream may be frozen.
             let connects = connects(lab, standby, port).await;
             seen.is_reported = connects && lab.links().get(&pair).is_some_and(|link| link.relay.reading() == reading);
-            if let Some(command) = lab.runtime.allow().filter(|_| seen.is_reported) {
+            if let Some(command) = lab.runtime.firewall_command().filter(|_| seen.is_reported) {
                 lab.observed(standby, Look::KeptAway(Some(firewall_hint(standby, upstream, command)))).await;
             }
         }

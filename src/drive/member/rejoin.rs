@@ -17,7 +17,7 @@ use crate::drive::polling::poll;
 use crate::drive::subscriptions::failover;
 use crate::drive::{Context, Done, Failure, Operation, Result, link, node};
 use crate::model::basics::terms::Stream;
-use crate::model::commands::Way;
+use crate::model::commands::RejoinMethod;
 use crate::model::failover::lineage::{Pair, Parting, Rejoined, Road};
 use crate::model::lab::messages::{Happened, Reached};
 use crate::model::nodes::sample::Sample;
@@ -27,7 +27,7 @@ use crate::model::{Lsn, NodeName};
 use crate::pg::conf::{self, Setting, Upstream};
 use crate::pg::control::Control;
 use crate::pg::sql;
-use crate::runtime::{Job, NodeFile, Place, Runtime};
+use crate::runtime::{Job, NodeFile, NodePath, Runtime};
 
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 /// A rewound node that doesn't stream after this won't: its source lacks the WAL.
@@ -42,7 +42,7 @@ pub struct Rejoin<'a> {
     /// The node that it will follow.
     pub source: &'a NodeName,
     /// Rewind or rebuild, if the command says which.
-    pub way: Option<Way>,
+    pub way: Option<RejoinMethod>,
     /// Their histories, as far as the lab saw them.
     pub histories: &'a Pair,
     /// The clients whose rows are counted: rows of others come from other groups, which still have them.
@@ -131,7 +131,7 @@ async fn bring_back(op: &Operation<impl Runtime>, asked: Rejoin<'_>) -> Result<R
     let back = Return::new(op, node, source, histories, settings).await.map_err(is_down)?;
     let found = match back.count(clients).await {
         Ok(found) => found,
-        Err(Failure(why)) if way == Some(Way::Rebuild) => Err(why),
+        Err(Failure(why)) if way == Some(RejoinMethod::Rebuild) => Err(why),
         // The rows may be fine though they could not be counted: only `rejoin NODE rebuild` may throw them away.
         Err(why) => {
             // If a person starts the node, it is a normal standby.
@@ -175,7 +175,7 @@ async fn parting(source: &Control, histories: &Pair, found: &Counted) -> Result<
 
 /// The file in the node's private folder that names the program at work in its data directory; empty: none.
 fn job_marker(program: &str) -> NodeFile {
-    NodeFile { place: Place::Private("half-way".to_owned()), text: program.to_owned() }
+    NodeFile { place: NodePath::Private("half-way".to_owned()), text: program.to_owned() }
 }
 
 async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> {
@@ -193,7 +193,7 @@ async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> 
 
 /// The node's own settings, from its files, and why its rows can't be read, if so.
 async fn read_settings(lab: &Context<impl Runtime>, node: &NodeName) -> Result<(Vec<Setting>, Option<String>)> {
-    let (settings, marker) = (Place::Data(conf::AUTO_CONF.to_owned()), job_marker("").place);
+    let (settings, marker) = (NodePath::Data(conf::AUTO_CONF.to_owned()), job_marker("").place);
     let (text, program) = try_join(lab.runtime.read(node, &settings), lab.runtime.read(node, &marker)).await?;
     let own = |text: &str| failover::before_holding(lab, node, conf::own_settings(text));
     let damage = match (&text, program.filter(|program| !program.is_empty())) {
@@ -290,15 +290,15 @@ impl<'a, R: Runtime> Return<'a, R> {
         found: &Counted,
         parting: Result<Parting, String>,
         source_end: Lsn,
-        way: Option<Way>,
+        way: Option<RejoinMethod>,
     ) -> Result<(Road, Option<String>)> {
         let had = if self.damage.is_none() { Has::All } else { Has::Nothing };
         let (detour, has) = match (found, parting, way) {
-            (_, _, Some(Way::Rebuild)) => (None, had),
-            // Neither streaming nor pg_rewind can be trusted here.
-            (Err(why), _, Some(Way::Rewind)) => return Err(self.stays_down(why)),
-            (_, Err(why), Some(Way::Rewind)) => return Err(self.stays_down(&why)),
+            (_, _, Some(RejoinMethod::Rebuild)) => (None, had),
+            (Err(why), _, Some(RejoinMethod::Rewind)) => return Err(self.stays_down(why)),
             (Err(why), _, None) => (Some(why.clone()), had),
+            // Where the histories parted is unknown: neither streaming nor pg_rewind can be trusted.
+            (_, Err(why), Some(RejoinMethod::Rewind)) => return Err(self.stays_down(&why)),
             (_, Err(why), None) => (Some(why), had),
             (Ok(found), Ok(parting), way) => {
                 let parted = match parting {
@@ -309,7 +309,7 @@ impl<'a, R: Runtime> Return<'a, R> {
                 let road = if parted { Road::Rewound } else { Road::Straight };
                 match self.rewind_and_follow(road).await {
                     Ok(()) => return Ok((road, None)),
-                    Err(why) if way == Some(Way::Rewind) => {
+                    Err(why) if way == Some(RejoinMethod::Rewind) => {
                         let rows = ledger::count(&found.only);
                         return Err(self.stays_down(&format!("{rows} rows were only there; {why}")));
                     }
@@ -371,7 +371,7 @@ impl<'a, R: Runtime> Return<'a, R> {
         let job = Job { before, after, anew: true, ..conf::base_backup_job(&self.from) };
         if let Err(why) = standby::run_job(self.op, node, &job).await {
             // The job may have failed while the copy replaced the old data directory.
-            let gone = lab.runtime.read(node, &Place::Data(conf::AUTO_CONF.to_owned())).await?.is_none();
+            let gone = lab.runtime.read(node, &NodePath::Data(conf::AUTO_CONF.to_owned())).await?.is_none();
             let has = if gone { Has::Nothing } else { has };
             if has != Has::Nothing {
                 // Its files let only the lab in: if a person starts it, it must be a normal standby.

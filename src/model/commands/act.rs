@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::model::commands::{Power, Sql, Way};
+use crate::model::commands::{Power, RejoinMethod, Sql};
 use crate::model::failover::lineage;
 use crate::model::network::links::Links;
 use crate::model::network::places::Places;
@@ -70,7 +70,7 @@ pub enum Act {
     Rejoin {
         node: NodeName,
         source: NodeName,
-        way: Option<Way>,
+        way: Option<RejoinMethod>,
         histories: lineage::Pair,
         /// The clients of this group: only their rows are counted.
         clients: RangeInclusive<u32>,

@@ -3,7 +3,6 @@
 use crate::model::commands::checks::{nothing_else, streams};
 use crate::model::commands::handler::{self, Admission};
 use crate::model::commands::{Command, HandoverCommand};
-use crate::model::nodes::sample::NodeState;
 use crate::model::primaries::subscriptions::SubscriptionState;
 use crate::model::{Model, Node, Stage};
 
@@ -54,17 +53,15 @@ pub fn look_is_due(model: Model, command: &Command) -> bool {
 
 /// Whether a subscription was just made, and no sample shows it yet.
 fn is_new(model: Model) -> bool {
-    model
-        .shared
-        .subscription_status
-        .iter()
-        .any(|flow| flow.state == SubscriptionState::Unseen && model.shared.now.ms_since(flow.since) < PATIENCE_MS)
+    model.shared.subscription_status.iter().any(|subscription| {
+        subscription.state == SubscriptionState::Unseen && model.shared.now.ms_since(subscription.since) < PATIENCE_MS
+    })
 }
 
 /// Whether no sample shows yet what the last act on this node did.
 fn unsettled(model: Model, node: &Node) -> bool {
     let unseen = node.acted.is_some_and(|acted| node.look_began().is_none_or(|began| began < acted));
-    unseen && node.state == NodeState::Running && just_now(model, node)
+    unseen && node.runs() && just_now(model, node)
 }
 
 fn just_now(model: Model, node: &Node) -> bool {
@@ -74,6 +71,6 @@ fn just_now(model: Model, node: &Node) -> bool {
 /// Whether the next primary was just told to follow the present one, and doesn't stream yet.
 fn is_on_its_way(model: Model, command: &Command) -> bool {
     let Command::Handover(HandoverCommand::Switchover(name)) = command else { return false };
-    let follows = |n: &&Node| n.state == NodeState::Running && n.upstream == model.primary && just_now(model, n);
+    let follows = |n: &&Node| n.runs() && n.upstream == model.primary && just_now(model, n);
     model.node(name).filter(follows).is_some_and(|n| !streams(model, n))
 }

@@ -79,7 +79,7 @@ pub fn promotable(model: Model, name: &NodeName) -> Admission {
 /// Whether a standby streams from its upstream. Across a cut it doesn't, whatever the last sample says.
 pub fn streams(model: Model, node: &Node) -> bool {
     let cut = node.upstream.as_ref().is_some_and(|up| model.is_cut(up, &node.name));
-    node.state == NodeState::Running && !cut && model.rung(node).link == Link::Connected(Stream::Streaming)
+    node.runs() && !cut && model.rung(node).link == Link::Connected(Stream::Streaming)
 }
 
 /// Fails while another command moves the primary, or brings a node back to it.

@@ -114,5 +114,5 @@ fn in_short(table: &Comparison) -> String {
         return table.subject.description().to_owned();
     };
     let (high, low) = (column.shown(*high), column.shown(*low));
-    format!("{}: {high} ({}), {low} ({})", column.description(), most.told, least.told)
+    format!("{}: {high} ({}), {low} ({})", column.description(), most.label, least.label)
 }

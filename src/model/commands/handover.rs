@@ -216,7 +216,7 @@ fn switchable(model: Model, name: &NodeName) -> Admission {
     let primary = model.primary_node().ok_or("there is no primary to hand over; `promote` makes one")?;
     running(model, &primary.name).map_err(|why| format!("{why}; a primary that is gone is replaced by `failover`"))?;
     let node = exists(model, name)?;
-    if node.upstream.as_ref() != Some(&primary.name) {
+    if !node.follows(&primary.name) {
         return Err(format!("{name} doesn't follow {0} itself; `follow {name} {0}` first", primary.name));
     }
     if !streams(model, node) {
@@ -260,7 +260,7 @@ fn failable(model: Model, allow_loss: bool) -> Admission {
     }
     nothing_else(model)?;
     let primary = model.primary_node().ok_or("there is no primary to replace; `promote` a standby")?;
-    let standby = |n: &&Node| n.role() == Some(Role::Standby) && !model.has_diverged(n);
+    let standby = |n: &&Node| n.is_standby() && !model.has_diverged(n);
     let standbys: Vec<&Node> = model.nodes.iter().filter(standby).collect();
     if standbys.is_empty() {
         let first = start_or_thaw(primary).map_or(String::new(), |cure| cure + " first, then ");
@@ -271,7 +271,7 @@ fn failable(model: Model, allow_loss: bool) -> Admission {
         let cures = if cures.is_empty() { "their logs say why".to_owned() } else { cures.join(" or ") + " first" };
         return Err(format!("no standby answers, so there is nobody to fail over to: {cures}"));
     }
-    let follows = |n: &&&Node| n.upstream.as_ref() == Some(&primary.name) && streams(model, n);
+    let follows = |n: &&&Node| n.follows(&primary.name) && streams(model, n);
     match standbys.iter().find(follows).filter(|_| primary.answers()) {
         Some(n) => Err(format!(
             "{p} answers and {n} streams from it; `switchover {n}` is the planned way, `kill {p}` the other",
@@ -307,7 +307,7 @@ fn other_primary(model: Model, name: &NodeName) -> Option<NodeName> {
 }
 
 fn runs_as_primary(node: &Node) -> bool {
-    node.state == NodeState::Running && node.role() == Some(Role::Primary)
+    node.runs() && node.is_primary()
 }
 
 /// Why the durability promise doesn't cover a promotion by hand, if so (see `election`).
@@ -316,7 +316,7 @@ fn election_doubt(model: Model, chosen: &NodeName) -> Option<String> {
     if let (Some(node), Some(primary)) = (model.node(chosen).filter(|n| model.has_diverged(n)), &model.primary) {
         return Some(format!("{} is on another history than {primary}", node.name));
     }
-    let asked = |n: &&Node| n.role() == Some(Role::Standby) && n.answers() && !model.has_diverged(n);
+    let asked = |n: &&Node| n.is_standby() && n.answers() && !model.has_diverged(n);
     let standbys: Vec<&Node> = model.nodes.iter().filter(asked).collect();
     let answers: Vec<Answer> = standbys
         .iter()

@@ -19,7 +19,7 @@ use crate::model::nodes::topology::marker;
 use crate::model::primaries::row_changes;
 use crate::model::work::ledger::{Ids, count, listed, or};
 use crate::model::work::node_rows::Reading;
-use crate::model::work::verdict::{self, Case, Side, Verdict as Judgment, Verification};
+use crate::model::work::verdict::{self, Case, Side, Verdict, Verification};
 use crate::model::{Model, ModelMut, NodeName, Op, OpId, Stage};
 
 /// SQL for a node.
@@ -223,7 +223,7 @@ fn verified(model: &mut ModelMut, reading: &Reading, op: &Op) {
     if model.view().is_promoting() || model.view().handover().is_some() {
         let why = "a promotion is under way".to_owned();
         verification =
-            Verification { judged: false, lost: 0, stranded: 0, verdict: Judgment::Unknown(why), ..verification };
+            Verification { judged: false, lost: 0, stranded: 0, verdict: Verdict::Unknown(why), ..verification };
     }
     model.verification = Some(verification);
 }
@@ -237,9 +237,9 @@ fn answer(result: &SqlResult) -> String {
 fn verdict_in_words(model: Model) -> (Tone, String) {
     let Some(v) = &model.verification else { return (Tone::Bad, "nothing was read".to_owned()) };
     let tone = match v.verdict {
-        Judgment::Sound if v.is_well() => Tone::Good,
-        Judgment::Sound => Tone::Warn,
-        Judgment::Unknown(_) | Judgment::Broken(_) => Tone::Bad,
+        Verdict::Sound if v.is_well() => Tone::Good,
+        Verdict::Sound => Tone::Warn,
+        Verdict::Unknown(_) | Verdict::Broken(_) => Tone::Bad,
     };
     let own = |(n, s): (&NodeName, &Side)| match count(&s.only) {
         0 => format!("{n} has no row of the writer to itself"),

@@ -169,7 +169,7 @@ fn healable(model: Model, which: &Which) -> Admission {
     if pairs(model, which).iter().any(|(a, b)| model.shared.links.lane(a, b) != Lane::default()) {
         return Ok(());
     }
-    let frozen = |n: &&Node| n.state == NodeState::Frozen;
+    let frozen = |n: &&Node| n.is_frozen();
     let alone = if let Which::Of(end) = which { Some(end) } else { None };
     let hint = alone.and_then(|end| model.node(end.node()?)).filter(frozen);
     let hint = hint.map_or(String::new(), |n| format!("; {0} is frozen: `thaw {0}`", n.name));
@@ -270,7 +270,7 @@ fn describe_future_fault(harm: Harm, which: &Which) -> String {
 }
 
 fn is_frozen(model: Model, end: &End) -> bool {
-    end.node().and_then(|n| model.node(n)).is_some_and(|n| n.state == NodeState::Frozen)
+    end.node().and_then(|n| model.node(n)).is_some_and(Node::is_frozen)
 }
 
 fn is_down(model: Model, end: &End) -> bool {
@@ -278,5 +278,5 @@ fn is_down(model: Model, end: &End) -> bool {
 }
 
 fn can_receive(model: Model, end: &End) -> bool {
-    end.node().is_none_or(|n| model.node(n).is_some_and(|n| n.state == NodeState::Running))
+    end.node().is_none_or(|n| model.node(n).is_some_and(Node::runs))
 }

@@ -19,7 +19,7 @@ use crate::model::{Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
 
 /// How a node that has left the cluster's history comes back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Way {
+pub enum RejoinMethod {
     /// By pg_rewind, and not otherwise.
     Rewind,
     /// By a fresh base backup.
@@ -32,7 +32,7 @@ pub enum Way {
 pub enum MemberCommand {
     Follow { standby: NodeName, upstream: NodeName },
     FollowAll(NodeName),
-    Rejoin { node: NodeName, way: Option<Way> },
+    Rejoin { node: NodeName, way: Option<RejoinMethod> },
     Add { name: NodeName, from: Option<NodeName> },
     AddFresh(NodeName),
     Remove(NodeName),
@@ -47,8 +47,8 @@ spellings! {
         [standby upstream] => Follow { standby, upstream };
     "rejoin" "NODE [rewind | rebuild]" "bring a node back as a standby: what only it has is counted, then pg_rewind, else pg_basebackup":
         [node] => Rejoin { node, way: None };
-        [node "rewind"] => Rejoin { node, way: Some(Way::Rewind) };
-        [node "rebuild"] => Rejoin { node, way: Some(Way::Rebuild) };
+        [node "rewind"] => Rejoin { node, way: Some(RejoinMethod::Rewind) };
+        [node "rebuild"] => Rejoin { node, way: Some(RejoinMethod::Rebuild) };
     "add" "NAME [from NODE] | NAME fresh" "a new standby by pg_basebackup, or a separately initialised server":
         [name] => Add { name, from: None };
         [name "from" from] => Add { name, from: Some(from) };
@@ -235,7 +235,7 @@ fn parted(model: Model, node: &NodeName, from: &NodeName) -> bool {
 fn follows_already(model: Model, node: &NodeName, other: &NodeName) -> bool {
     let mut at = model.node(node);
     for _ in 0..model.nodes.len() {
-        match at.filter(|n| n.role() != Some(Role::Primary)).and_then(|n| n.upstream.as_ref()) {
+        match at.filter(|n| !n.is_primary()).and_then(|n| n.upstream.as_ref()) {
             Some(up) if up == other => return true,
             Some(up) => at = model.node(up),
             None => return false,
@@ -275,7 +275,7 @@ fn followable_by_all(model: Model, upstream: &NodeName) -> Admission {
 /// The primary that a returning server will follow: the lab's primary. If that is down and exactly one other primary runs, the other one.
 fn primary_to_follow(model: Model<'_>) -> Option<&Node> {
     let primary = model.group.primary_node();
-    let is_down = |node: &Node| matches!(node.state, NodeState::Exited(_)) && model.return_of(&node.name).is_none();
+    let is_down = |node: &Node| node.is_down() && model.return_of(&node.name).is_none();
     let mut others = model.group.rivals();
     match (others.next(), others.next()) {
         (Some(other), None) if primary.is_some_and(is_down) => Some(other),
@@ -296,7 +296,7 @@ fn adopt_running_primary(model: &mut ModelMut) -> Vec<Effect> {
 }
 
 /// Several nodes may rejoin at once, each on its own, to the same primary.
-fn rejoinable(model: Model, name: &NodeName, way: Option<Way>) -> Admission {
+fn rejoinable(model: Model, name: &NodeName, way: Option<RejoinMethod>) -> Admission {
     nobody_moves(model)?;
     let node = exists(model, name)?;
     not_returning(model, name)?;
@@ -322,7 +322,7 @@ fn rejoinable(model: Model, name: &NodeName, way: Option<Way>) -> Admission {
             primary.name
         ));
     }
-    if node.state == NodeState::Frozen {
+    if node.is_frozen() {
         return Err(format!("{name} is frozen; `thaw {name}` or `kill {name}` first"));
     }
     if node.sample.as_ref().is_some_and(|s| Some(s.system_identifier) != model.system_identifier) {
@@ -333,10 +333,10 @@ fn rejoinable(model: Model, name: &NodeName, way: Option<Way>) -> Admission {
     if model.is_cut(name, &primary.name) {
         return Err(format!("the link between {name} and {0} is cut; `heal {name} {0}` first", primary.name));
     }
-    if let Some(why) = model.pair(name, &primary.name).one_number().filter(|_| way == Some(Way::Rewind)) {
+    if let Some(why) = model.pair(name, &primary.name).one_number().filter(|_| way == Some(RejoinMethod::Rewind)) {
         return Err(format!("pg_rewind would take one for the other: {why}; `rejoin {name}` makes it anew"));
     }
-    let healthy = node.role() == Some(Role::Standby) && streams(model, node) && !model.has_diverged(node);
+    let healthy = node.is_standby() && streams(model, node) && !model.has_diverged(node);
     if healthy {
         let upstream = node.upstream.as_ref().unwrap_or(&primary.name);
         let follow = if *upstream == primary.name {
@@ -351,7 +351,7 @@ fn rejoinable(model: Model, name: &NodeName, way: Option<Way>) -> Admission {
 
 /// The standbys that `follow all` repoints: all that run, but for those that follow `upstream` already and those that it follows itself.
 fn all_that_can_follow(model: Model, upstream: &NodeName) -> Vec<NodeName> {
-    let can = |n: &&Node| n.upstream.as_ref() != Some(upstream) && followable(model, &n.name, upstream).is_ok();
+    let can = |n: &&Node| !n.follows(upstream) && followable(model, &n.name, upstream).is_ok();
     model.nodes.iter().filter(can).map(|n| n.name.clone()).collect()
 }
 
@@ -414,7 +414,7 @@ fn drop_from_verification(model: &mut ModelMut, name: &NodeName) {
 
 fn follow(model: &mut ModelMut, standby: &NodeName, upstream: &NodeName) {
     if let Some(node) = model.node_mut(standby) {
-        node.forked_told = false;
+        node.reported.forked = false;
         node.upstream = Some(upstream.clone());
     }
 }
@@ -422,7 +422,7 @@ fn follow(model: &mut ModelMut, standby: &NodeName, upstream: &NodeName) {
 fn removed(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
     if model.serving() == Some(name) {
         // The commits that waited there went with it.
-        model.waiting_told = 0;
+        model.reported_waiting = 0;
     }
     model.nodes.retain(|n| n.name != *name);
     model.shared.links.forget(name);

@@ -9,7 +9,7 @@ use crate::model::commands::spelling::spellings;
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, Happened};
-use crate::model::nodes::sample::{NodeState, Role, SenderRow};
+use crate::model::nodes::sample::{NodeState, SenderRow};
 use crate::model::replication::wal_senders::{Feed, is_called};
 use crate::model::{Model, ModelMut, Node, NodeName};
 
@@ -335,7 +335,7 @@ fn thawable(model: Model, name: &NodeName) -> Admission {
 fn check_replay(model: Model, name: &NodeName, paused: bool) -> Admission {
     running(model, name)?;
     let node = exists(model, name)?;
-    if node.role() == Some(Role::Primary) {
+    if node.is_primary() {
         return Err(format!("{name} is a primary: it replays nothing"));
     }
     if let Some(why) = model.stopped_by(name) {
@@ -383,7 +383,7 @@ fn killed(model: Model, name: &NodeName) -> String {
             Some(group) if model.shared.group_names.len() > 1 => format!("no server of group {group} accepts writes"),
             _ => "no server accepts writes".to_owned(),
         };
-        return match (others.as_slice(), model.nodes.iter().any(|n| n.role() == Some(Role::Standby))) {
+        return match (others.as_slice(), model.nodes.iter().any(Node::is_standby)) {
             ([], true) => format!("{name} is killed: {none} until {name} is started or a standby is promoted"),
             ([], false) => format!("{name} is killed: {none} until {name} is started"),
             (others, _) => {
@@ -400,12 +400,12 @@ fn killed(model: Model, name: &NodeName) -> String {
 
 /// By the server's last sample. A connection that only bears the standby's name doesn't count; a server that is down has none.
 fn has_standby(model: Model, server: &Node, standby: &Node) -> bool {
-    !matches!(server.state, NodeState::Exited(_)) && model.feed(server, standby) != Feed::None
+    !server.is_down() && model.feed(server, standby) != Feed::None
 }
 
 /// The upstream learns of the closed connection over the link from the standby: a cut, delay or limit there holds that back.
 fn whether_its_upstream_knows(model: Model, node: &Node) -> String {
-    let Some(upstream) = node.upstream.as_ref().and_then(|up| model.node(up)) else { return String::new() };
+    let Some(upstream) = model.upstream_of(node) else { return String::new() };
     let up = &upstream.name;
     let connected = has_standby(model, upstream, node);
     let back = model.shared.links.between(&node.name, up);
@@ -434,10 +434,10 @@ fn whether_its_upstream_knows(model: Model, node: &Node) -> String {
 /// A primary that shuts down waits for each connected standby; on one behind a cut it gives up at last.
 fn stopped(model: Model, name: &NodeName) -> String {
     let is = format!("{name} is shut down cleanly");
-    let Some(node) = model.node(name).filter(|n| n.role() == Some(Role::Primary)) else { return is };
+    let Some(node) = model.node(name).filter(|n| n.is_primary()) else { return is };
     // It is down by now: its last sample tells which standbys were connected.
     let connected = model.nodes.iter().filter(|n| n.name != *name && model.feed(node, n) != Feed::None);
-    let reached = |n: &&Node| n.state == NodeState::Running && !model.is_cut(name, &n.name);
+    let reached = |n: &&Node| n.runs() && !model.is_cut(name, &n.name);
     let (have, lack): (Vec<&Node>, Vec<&Node>) = connected.partition(reached);
     let list = |nodes: &[&Node]| nodes.iter().map(|n| n.name.as_str()).collect::<Vec<_>>().join(", ");
     match (have.as_slice(), lack.as_slice()) {
@@ -452,10 +452,10 @@ fn stopped(model: Model, name: &NodeName) -> String {
 
 fn frozen(model: Model, name: &NodeName) -> String {
     let Some(node) = model.node(name) else { return format!("{name} is frozen") };
-    let upstream = node.upstream.as_ref().and_then(|up| model.node(up));
+    let upstream = model.upstream_of(node);
     let gone = |row: &SenderRow| {
         let standby = model.nodes.iter().find(|n| is_called(row, n.name.as_str()));
-        standby.is_some_and(|n| matches!(n.state, NodeState::Exited(_)))
+        standby.is_some_and(Node::is_down)
     };
     let followed = node.senders().any(|row| !gone(row));
     let follows = upstream.is_some_and(|up| has_standby(model, up, node));

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::commands::{Command, Facts, NodeScope, Origin, Part};
 use crate::model::failover::handover::Handover;
-use crate::model::nodes::sample::NodeState;
 use crate::model::work::ledger::Ledger;
 use crate::model::{Group, Model, ModelMut, Node, NodeName, OpId, Shared, Stamp};
 
@@ -29,7 +28,7 @@ pub struct Op {
     /// The number of its group.
     pub group: usize,
     /// Whether the journal has said why it takes long.
-    pub told: bool,
+    pub explained: bool,
     /// The journal entry that says it began.
     pub entry: Option<usize>,
     /// Whether a lesson gives its statement once more, because the last answer was not the expected one.
@@ -102,7 +101,7 @@ impl<'a> Model<'a> {
 
     /// Whether a server that doesn't answer is only starting: it was started a moment ago, or a command under way starts it.
     pub fn is_starting(self, node: &Node) -> bool {
-        let Some((_, why)) = node.unreachable.as_ref().filter(|_| node.state == NodeState::Running) else {
+        let Some((_, why)) = node.unreachable.as_ref().filter(|_| node.runs()) else {
             return false;
         };
         let lately = node.seen < Some(node.state_since) && self.shared.now.ms_since(node.state_since) < STARTS_MS;

@@ -4,10 +4,9 @@ use crate::model::basics::text::{one_or, plural};
 use crate::model::commands::handler::{self, Ended};
 use crate::model::commands::operations::ENDED;
 use crate::model::failover::{poll_standbys, promotion};
-use crate::model::lab::first_state;
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::{Effect, Happened, Outcome};
-use crate::model::nodes::sample::NodeState;
+use crate::model::lab::{first_state, wording};
 use crate::model::{ExactStep, Model, ModelMut, NodeName, Op, OpId, Stage};
 
 /// Handles the end of an operation.
@@ -76,7 +75,7 @@ fn sql_answered(model: &mut ModelMut, id: OpId, outcome: &Outcome) {
 /// Reports that an idle session ended. If its server is down, that is reported already.
 pub fn session_lost(model: &mut ModelMut, name: &NodeName, said: &str) -> Vec<Effect> {
     if let Some(node) = model.shared.session_lost(name) {
-        let text = crate::model::lab::wording::session_lost(model.view(), name, &node, said);
+        let text = wording::session_lost(model.view(), name, &node, said);
         model.say(Who::Lab, Tone::Warn, text);
     }
     Vec::new()
@@ -89,8 +88,8 @@ fn failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
     }
     let what = op.command.as_ref().map_or_else(|| "bring-up".to_owned(), ToString::to_string);
     let why = &last_error(model.view(), op).map_or_else(|| why.to_owned(), |last| format!("{why} ({last})"));
-    if let Stage::Failed(told) = &mut model.shared.stage {
-        told.clone_from(why);
+    if let Stage::Failed(reason) = &mut model.shared.stage {
+        reason.clone_from(why);
     }
     let text = format!("{what} failed: {why}");
     match &op.command {
@@ -101,7 +100,7 @@ fn failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
 
 /// The FATAL or PANIC of a server that ended during the operation, and what mends it.
 fn last_error(model: Model, op: &Op) -> Option<String> {
-    let dead = model.nodes.iter().filter(|n| matches!(n.state, NodeState::Exited(_)) && n.state_since >= op.since);
+    let dead = model.nodes.iter().filter(|n| n.is_down() && n.state_since >= op.since);
     let mut said = dead.flat_map(|n| n.logs.iter().rev().map(move |l| (&n.name, l)));
     let (name, last) = said.find(|(_, l)| {
         let line = &l.line;

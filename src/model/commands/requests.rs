@@ -9,8 +9,7 @@ use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::Effect;
 use crate::model::lessons::script::Script;
 use crate::model::network::links::Links;
-use crate::model::nodes::sample::NodeState;
-use crate::model::{Fault, Group, Model, ModelMut, NodeName, Op, OpId};
+use crate::model::{Fault, Group, Model, ModelMut, Node, NodeName, Op, OpId};
 
 /// What a command began: the operations to wait for (none if it is done already), and the effects.
 pub type Taken = (Vec<OpId>, Vec<Effect>);
@@ -96,8 +95,7 @@ pub fn begin(model: &mut ModelMut, waited: Option<OpId>, command: Command, origi
     };
     // Of several faults that take a node out of service the first counts, until it is well again (see `downtime`).
     if let Some(node) = command.facts().victim() {
-        let now = model.shared.now;
-        model.fault_at.entry(node.clone()).or_insert(now);
+        model.group.fault_at.entry(node.clone()).or_insert(model.shared.now);
     }
     let mut op = Op { entry, again, ..model.view().op(Some(command.clone()), origin) };
     let mut effects = handler.book(model, id, &mut op);
@@ -186,19 +184,17 @@ fn call_out_orphans(model: &mut ModelMut) {
     let fallen = |name: &NodeName| {
         *name != primary
             && model.view().return_of(name).is_none()
-            && model
-                .node(name)
-                .is_some_and(|n| matches!(n.state, NodeState::Exited(_)) && !model.rejoins_by_itself(name))
+            && model.node(name).is_some_and(|n| n.is_down() && !model.rejoins_by_itself(name))
     };
     let comes_back = |name: &NodeName| model.view().return_of(name).is_some();
     let orphans =
         model.nodes.iter().filter(|n| n.answers() && !comes_back(&n.name) && n.upstream.as_ref().is_some_and(fallen));
-    let told: Vec<String> = orphans
+    let texts: Vec<String> = orphans
         .filter_map(|n| {
             Some(format!("{0} still follows {1}, which is down: `follow {0} {primary}`", n.name, n.upstream.as_ref()?))
         })
         .collect();
-    for text in told {
+    for text in texts {
         model.say(Who::Lab, Tone::Warn, text);
     }
 }
@@ -210,6 +206,6 @@ impl Group {
 
     /// Whether a node that is down comes back as a standby when started: it was one at its last sample.
     fn rejoins_by_itself(&self, name: &NodeName) -> bool {
-        self.node(name).is_some_and(|n| n.role() == Some(crate::model::nodes::sample::Role::Standby))
+        self.node(name).is_some_and(Node::is_standby)
     }
 }

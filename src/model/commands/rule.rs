@@ -110,8 +110,8 @@ fn warn_of_unknown_names(model: &mut ModelMut, rule: &SyncRule) {
             format!("no standby is called {name}: PostgreSQL accepts such a rule, and commits wait for {whom}"),
         )
     });
-    let told: Vec<(Tone, String)> = own.into_iter().chain(strangers).collect();
-    for (tone, text) in told {
+    let texts: Vec<(Tone, String)> = own.into_iter().chain(strangers).collect();
+    for (tone, text) in texts {
         model.say(Who::Lab, tone, text);
     }
 }

@@ -92,8 +92,10 @@ impl Handler for C {
         subscriptions_are_free(model)?;
         let [a, b] = self.sides();
         let (there, back) = subscriptions_between(model, a, b)?;
-        if let Some(flow) = [there, back].into_iter().find(|flow| flow.state == SubscriptionState::Unseen) {
-            return Err(format!("{} does not answer", flow.subscriber));
+        if let Some(subscription) =
+            [there, back].into_iter().find(|subscription| subscription.state == SubscriptionState::Unseen)
+        {
+            return Err(format!("{} does not answer", subscription.subscriber));
         }
         let leads_out = |s: &SubscriptionStatus| [a, b].contains(&&s.from) && ![a, b].contains(&&s.to);
         let is_cut = model.is_cut(&there.publisher, &there.subscriber);
@@ -111,9 +113,9 @@ impl Handler for C {
                     (Some(why), _) => {
                         Err(format!("a conflict needs a moment without a link, and links are direct here: {why}"))
                     }
-                    (None, Some(flow)) => Err(format!(
+                    (None, Some(subscription)) => Err(format!(
                         "{} gets nothing of {} now, so nothing would come of it; `resolve {a} {b} keep {a}` mends an earlier conflict",
-                        flow.to, flow.from
+                        subscription.to, subscription.from
                     )),
                     (None, None) => Ok(()),
                 }
@@ -258,11 +260,15 @@ fn subscriptions_between<'a>(
     if a == b {
         return Err(format!("{a} has one copy; name two groups"));
     }
-    let flow = |from: &GroupName, to: &GroupName| {
-        let found = model.shared.subscription_status.iter().find(|flow| flow.from == *from && flow.to == *to);
+    let subscription = |from: &GroupName, to: &GroupName| {
+        let found = model
+            .shared
+            .subscription_status
+            .iter()
+            .find(|subscription| subscription.from == *from && subscription.to == *to);
         found.ok_or_else(|| {
             format!("{to} does not subscribe to {from}: only groups that get each other's writes share rows")
         })
     };
-    Ok((flow(a, b)?, flow(b, a)?))
+    Ok((subscription(a, b)?, subscription(b, a)?))
 }

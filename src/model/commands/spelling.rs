@@ -22,7 +22,7 @@ pub struct Spelling {
 /// ```text
 /// "rejoin" "NODE [rewind]" "bring a node back":
 ///     [node] => Rejoin { node, way: None };
-///     [node "rewind"] => Rejoin { node, way: Some(Way::Rewind) };
+///     [node "rewind"] => Rejoin { node, way: Some(RejoinMethod::Rewind) };
 /// ```
 ///
 /// The table reads a form from left to right, and writes it from right to left: a variant without a form doesn't compile. In a form a

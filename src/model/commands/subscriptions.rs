@@ -113,8 +113,8 @@ impl Handler for C {
             },
             Self::Settle(settling) => Act::Settle { nodes: sharing(model.view()), settling: *settling },
             Self::Skip { from, to } => {
-                let (flow, end) = stuck(model.view(), from, to)?;
-                Act::Skip { subscription: flow.name(), node: flow.subscriber.clone(), end }
+                let (status, end) = stuck(model.view(), from, to)?;
+                Act::Skip { subscription: status.name(), node: status.subscriber.clone(), end }
             }
         }))
     }
@@ -131,16 +131,16 @@ impl Handler for C {
             if let Self::Join { .. } = self {
                 model.shared.subscriptions.extend(placed.into_iter().map(|subscription| subscription.plan));
             } else {
-                model.shared.subscription_status.retain(|flow| !names.contains(&flow.name()));
+                model.shared.subscription_status.retain(|status| !names.contains(&status.name()));
             }
         }
         let Happened::Reconnected { led, .. } = ended.happened else { return Vec::new() };
         for subscription in led {
-            if let Some(flow) =
-                model.shared.subscription_status.iter_mut().find(|flow| flow.name() == subscription.plan.name())
+            if let Some(status) =
+                model.shared.subscription_status.iter_mut().find(|status| status.name() == subscription.plan.name())
             {
-                flow.publisher.clone_from(&subscription.publisher);
-                flow.subscriber.clone_from(&subscription.subscriber);
+                status.publisher.clone_from(&subscription.publisher);
+                status.subscriber.clone_from(&subscription.subscriber);
             }
         }
         Vec::new()
@@ -238,7 +238,7 @@ impl C {
 
 fn all_subscriptions(model: Model) -> Result<Vec<PlacedSubscription>, String> {
     let is_there =
-        |plan: &&Subscription| model.shared.subscription_status.iter().any(|flow| flow.name() == plan.name());
+        |plan: &&Subscription| model.shared.subscription_status.iter().any(|status| status.name() == plan.name());
     model.shared.subscriptions.iter().filter(is_there).map(|plan| place_subscription(model, plan.clone())).collect()
 }
 
@@ -284,8 +284,8 @@ impl Model<'_> {
     /// The subscriptions from and to this group, between the servers that are primaries now.
     pub(in crate::model) fn placed(self) -> Vec<PlacedSubscription> {
         let Some(own) = self.called.as_ref() else { return Vec::new() };
-        let subscription = |flow: &SubscriptionStatus| {
-            let plan = self.shared.subscriptions.iter().find(|plan| plan.name() == flow.name())?.clone();
+        let subscription = |status: &SubscriptionStatus| {
+            let plan = self.shared.subscriptions.iter().find(|plan| plan.name() == status.name())?.clone();
             let (publisher, subscriber) =
                 (self.shared.heads.get(&plan.from)?.clone(), self.shared.heads.get(&plan.to)?.clone());
             Some(PlacedSubscription { plan, publisher, subscriber })
@@ -293,7 +293,7 @@ impl Model<'_> {
         self.shared
             .subscription_status
             .iter()
-            .filter(|flow| [&flow.from, &flow.to].contains(&own))
+            .filter(|status| [&status.from, &status.to].contains(&own))
             .filter_map(subscription)
             .collect()
     }
@@ -301,12 +301,12 @@ impl Model<'_> {
 
 /// The subscription that can't apply a change, and where the transaction with that change ends.
 fn stuck<'a>(model: Model<'a>, from: &GroupName, to: &GroupName) -> Result<(&'a SubscriptionStatus, Lsn), String> {
-    let flow = model.shared.subscription_status.iter().find(|flow| flow.from == *from && flow.to == *to);
-    let flow = flow.ok_or_else(|| format!("{to} does not subscribe to {from}"))?;
-    match (flow.state, flow.stuck_at) {
-        (SubscriptionState::Fails | SubscriptionState::Disabled, Some(end)) => Ok((flow, end)),
+    let status = model.shared.subscription_status.iter().find(|status| status.from == *from && status.to == *to);
+    let status = status.ok_or_else(|| format!("{to} does not subscribe to {from}"))?;
+    match (status.state, status.stuck_at) {
+        (SubscriptionState::Fails | SubscriptionState::Disabled, Some(end)) => Ok((status, end)),
         (SubscriptionState::Fails | SubscriptionState::Disabled, None) => {
-            Err(format!("the log of {} has not said yet which transaction it can't apply", flow.subscriber))
+            Err(format!("the log of {} has not said yet which transaction it can't apply", status.subscriber))
         }
         _ => Err(format!("{to} applies what {from} writes: there is nothing to pass over")),
     }
@@ -314,8 +314,9 @@ fn stuck<'a>(model: Model<'a>, from: &GroupName, to: &GroupName) -> Result<(&'a 
 
 /// The primaries of all groups that subscribe to others or are subscribed to.
 pub(super) fn sharing(model: Model) -> Vec<NodeName> {
-    let shares =
-        |group: &GroupName| model.shared.subscription_status.iter().any(|flow| [&flow.from, &flow.to].contains(&group));
+    let shares = |group: &GroupName| {
+        model.shared.subscription_status.iter().any(|status| [&status.from, &status.to].contains(&group))
+    };
     model.shared.heads.iter().filter(|(group, _)| shares(group)).map(|(_, node)| node.clone()).collect()
 }
 

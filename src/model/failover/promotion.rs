@@ -67,7 +67,7 @@ pub fn become_primary(model: &mut ModelMut, name: &NodeName, doubt: Option<Strin
     model.primary = Some(name.clone());
     if let Some(node) = model.node_mut(name) {
         node.upstream = None;
-        node.forked_told = false;
+        node.reported.forked = false;
         if let Some(sample) = &mut node.sample {
             sample.role = Role::Primary;
             sample.receiver = None;
@@ -98,7 +98,7 @@ pub fn begin_timeline(model: &mut ModelMut, name: &NodeName, timeline: u32, befo
         return;
     }
     // A standby whose log says that it can't follow has stayed on the timeline that it had.
-    if model.node(name).is_some_and(|n| !n.forked_told) {
+    if model.node(name).is_some_and(|n| !n.reported.forked) {
         model.advance_history(name, timeline.saturating_sub(1));
     }
     let (at, off) = (model.shared.now, history(model.view()));
@@ -129,7 +129,7 @@ pub fn handed_over(model: &mut ModelMut, id: OpId, taken: &Taken) {
     let history = model.node(&new).and_then(|n| n.history);
     for node in model.nodes.iter_mut().filter(|node| taken.followed.contains(&node.name)) {
         node.upstream = Some(new.clone());
-        node.forked_told = false;
+        node.reported.forked = false;
         node.history = history;
         if let Some(sample) = &mut node.sample {
             sample.role = Role::Standby;

@@ -1,7 +1,7 @@
 //! The faults of a group now: of its nodes, of its links, and a second primary.
 
 use crate::model::network::links::{End, Harm, LinkFault};
-use crate::model::nodes::sample::{NodeState, Role};
+use crate::model::nodes::sample::NodeState;
 use crate::model::nodes::standby_settings::Pause;
 use crate::model::nodes::topology::PlaceName;
 use crate::model::{Group, Model, Node, NodeName};
@@ -35,12 +35,12 @@ impl Group {
 
     /// Other primaries of this cluster that run besides the lab's: a split brain.
     pub fn rivals(&self) -> impl Iterator<Item = &Node> {
-        self.nodes.iter().filter(|n| n.state == NodeState::Running && self.is_rival(n))
+        self.nodes.iter().filter(|n| n.runs() && self.is_rival(n))
     }
 
     /// All running primaries of this cluster, the lab's first; None if there is only one. One that is down or frozen accepts no writes.
     pub fn split_brain(&self) -> Option<Vec<&NodeName>> {
-        let runs = |n: &&Node| n.state == NodeState::Running && n.role() == Some(Role::Primary);
+        let runs = |n: &&Node| n.runs() && n.is_primary();
         let all: Vec<&NodeName> =
             self.primary_node().filter(runs).into_iter().chain(self.rivals()).map(|n| &n.name).collect();
         (all.len() > 1).then_some(all)

@@ -8,6 +8,7 @@ use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::{Effect, Happened, Opening};
 use crate::model::network::links::Links;
 use crate::model::network::places::Places;
+use crate::model::nodes::sample::NodeState;
 use crate::model::nodes::topology::NodePlan;
 use crate::model::primaries::shared_rows::Settling;
 use crate::model::work::client_log::ClientLog;
@@ -54,7 +55,7 @@ impl ModelMut<'_> {
         self.group.writer.plan.clone_from(&self.group.writer.first);
         self.readers.ask(None);
         self.heartbeat = true;
-        self.waiting_told = 0;
+        self.reported_waiting = 0;
         self.handovers.clear();
         self.late_standbys.clear();
         self.timelines.clear();
@@ -65,7 +66,7 @@ impl ModelMut<'_> {
         self.shared.subscription_status.clear();
         self.shared.settling = Settling::Off;
         for node in &mut self.nodes {
-            node.state = crate::model::nodes::sample::NodeState::Running;
+            node.state = NodeState::Running;
         }
         go_live(self, happened)
     }
@@ -77,7 +78,7 @@ pub fn go_live(model: &mut ModelMut, happened: &Happened) -> Vec<Effect> {
     model.shared.stage = Stage::Live;
     model.shared.bring_up_ms = Some(*ms);
     let now = model.shared.now;
-    model.shared.subscription_status.iter_mut().for_each(|flow| flow.since = now);
+    model.shared.subscription_status.iter_mut().for_each(|subscription| subscription.since = now);
     model.shared.postgres.clone_from(postgres);
     let identifiers: Vec<u64> = std::iter::once(*system_identifier).chain(others.iter().copied()).collect();
     model.system_identifier = identifiers.get(model.number).copied();
@@ -113,10 +114,7 @@ pub fn go_live(model: &mut ModelMut, happened: &Happened) -> Vec<Effect> {
     // No earlier target has writes left to answer.
     model.group.writer.arrived.clone_from(&model.group.primary);
     for node in &mut model.nodes {
-        node.phase = None;
-    }
-    for node in &mut model.nodes {
-        node.history = Some(0);
+        (node.phase, node.history) = (None, Some(0));
     }
     if let Some(node) = model.primary.clone() {
         model.timelines = vec![Timeline { id: 1, parent: None, fork: None, node, at: model.shared.now, off: None }];

@@ -133,7 +133,7 @@ impl Lab {
         let watched = script.and_then(Script::step).map_or(&[][..], Step::conditions).iter().map(Condition::figure);
         let value_of = |figure: &Figure| {
             let home = self.iter().find(|group| figure.is_of(*group)).unwrap_or(self.first());
-            (figure.to_string(), figure.told(home))
+            (figure.to_string(), figure.value_in_words(home))
         };
         shown.iter().chain(watched).map(value_of).collect()
     }

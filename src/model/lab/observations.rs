@@ -2,11 +2,14 @@
 
 use crate::model::basics::terms::{Stream, WalStatus};
 use crate::model::basics::text::{one_or, plural};
+use crate::model::commands::requests;
 use crate::model::failover::{downtime, late_standbys, poll_standbys, promotion};
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::Effect;
+use crate::model::lab::{fault_log, wording};
 use crate::model::nodes::sample::{Locked, LogLine, Look, NodeState, Observation, Role, Sample, SlotRow};
 use crate::model::nodes::standby_settings::Shortfall;
+use crate::model::nodes::{clean_stop, disk};
 use crate::model::replication::status::Link;
 use crate::model::work::write_results;
 use crate::model::{Logged, Model, ModelMut, Node, NodeName, Stage, Stamp};
@@ -46,9 +49,8 @@ pub fn observed(model: &mut ModelMut, observation: Observation) -> Vec<Effect> {
             model.say(Who::Lab, Tone::Good, format!("connections of {name} reach this host again"));
         }
         Observation::Node(name, Look::Subscriptions(found)) => {
-            let now = model.shared.now;
-            if let Some(node) = model.node_mut(&name) {
-                node.subscribed = Some((now, found));
+            if let Some(node) = model.group.node_mut(&name) {
+                node.subscribed = Some((model.shared.now, found));
             }
         }
         Observation::Node(name, Look::Locked(locked)) => tell_locked(model, &name, locked),
@@ -56,7 +58,7 @@ pub fn observed(model: &mut ModelMut, observation: Observation) -> Vec<Effect> {
             tell_fork(model, &name, &lines);
             tell_crash(model, &name, &lines);
             tell_shortfall(model, &name, &lines);
-            crate::model::nodes::disk::report_full_disk(model, &name, &lines);
+            disk::report_full_disk(model, &name, &lines);
             let at = model.shared.now;
             if let Some(node) = model.node_mut(&name) {
                 node.logs.extend(lines.into_iter().map(|line| Logged { at, line }));
@@ -71,22 +73,22 @@ pub fn observed(model: &mut ModelMut, observation: Observation) -> Vec<Effect> {
 /// A standby that is ahead of its upstream's fork only repeats a line in its log (facts, "Electing safely").
 fn tell_fork(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     let forked = |l: &LogLine| l.text.contains("forked off current database system timeline");
-    let Some(node) = model.node_mut(name).filter(|n| !n.forked_told && lines.iter().any(forked)) else { return };
-    node.forked_told = true;
-    let text = crate::model::lab::wording::too_far_ahead(model.view(), name);
+    let Some(node) = model.node_mut(name).filter(|n| !n.reported.forked && lines.iter().any(forked)) else { return };
+    node.reported.forked = true;
+    let text = wording::too_far_ahead(model.view(), name);
     model.say(Who::Lab, Tone::Bad, text);
 }
 
 /// The standby's log may say nothing: with equal timeline numbers PostgreSQL may stream for good, though the standby is no copy.
 fn tell_parted(model: &mut ModelMut, name: &NodeName) {
-    let Some(node) = model.node(name).filter(|n| !n.forked_told && n.role() == Some(Role::Standby)) else { return };
-    let Some(upstream) = node.upstream.as_ref().and_then(|u| model.node(u)) else { return };
+    let Some(node) = model.node(name).filter(|n| !n.reported.forked && n.is_standby()) else { return };
+    let Some(upstream) = model.upstream_of(node) else { return };
     if model.view().return_of(name).is_some() || !model.has_parted(node, upstream) {
         return;
     }
-    let text = crate::model::lab::wording::parted(model.view(), name, &upstream.name);
+    let text = wording::parted(model.view(), name, &upstream.name);
     if let Some(node) = model.node_mut(name) {
-        node.forked_told = true;
+        node.reported.forked = true;
     }
     model.say(Who::Lab, Tone::Bad, text);
 }
@@ -102,7 +104,7 @@ fn tell_crash(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
          expect a rollback, but what was flushed is committed"
     );
     model.say(Who::Lab, Tone::Bad, text);
-    crate::model::lab::fault_log::crashed(model, name);
+    fault_log::crashed(model, name);
 }
 
 /// PostgreSQL finds a setting lower than the primary's: it pauses replay, or ends. The severity of the log line before shows which.
@@ -150,7 +152,7 @@ fn note_pause(model: &mut ModelMut, name: &NodeName, before: bool) {
     let paused = sample.replay_paused;
     // The primary may have restarted, or be restarting, with settings that no look has shown yet.
     let since = node.before.map(|(at, ..)| at);
-    let shown = |source: &Node| source.state != NodeState::Running || (source.answers() && source.seen > since);
+    let shown = |source: &Node| !source.runs() || (source.answers() && source.seen > since);
     let known = model.source_of(node).is_none_or(shown);
     let by_hand = paused && (node.paused_by_hand || (before && known && model.shortfalls(node).is_empty()));
     let Some(node) = model.node_mut(name) else { return };
@@ -205,7 +207,7 @@ fn sampled(model: &mut ModelMut, name: &NodeName, sample: Sample) {
     node.before = node.seen.zip(last).map(|(at, s)| (at, s.timeline, s.wal));
     node.seen = Some(now);
     node.sample = Some(sample);
-    let was_reported = std::mem::take(&mut node.unreachable_told);
+    let was_reported = std::mem::take(&mut node.reported.unreachable);
     note_pause(model, name, was_paused);
     if model.shared.is_resetting() {
         return;
@@ -263,7 +265,7 @@ fn tell_rival(model: &mut ModelMut, name: &NodeName) {
     let moving = model.view().is_unsettled();
     let rival = model.split_brain().is_some_and(|all| all.contains(&name) && model.primary.as_ref() != Some(name));
     let Some(node) = model.node_mut(name).filter(|_| !moving) else { return };
-    if std::mem::replace(&mut node.rival_told, rival) || !rival {
+    if std::mem::replace(&mut node.reported.rival, rival) || !rival {
         return;
     }
     let beside = model.primary.as_ref().map_or("nobody", NodeName::as_str);
@@ -278,9 +280,9 @@ fn tell_slots(model: &mut ModelMut, name: &NodeName) {
     let rows: Vec<SlotRow> = model.slots().into_iter().filter(|s| s.on == *name).map(|s| s.row).collect();
     for row in rows {
         let (Some(node), Some(status)) = (model.node_mut(name), row.wal_status) else { continue };
-        let before = node.slots_told.insert(row.name.clone(), status);
+        let before = node.reported.slots.insert(row.name.clone(), status);
         if before.is_some_and(|b| b != status) || (before.is_none() && status != WalStatus::Reserved) {
-            let (tone, text) = crate::model::lab::wording::slot(model.view(), name, &row);
+            let (tone, text) = wording::slot(model.view(), name, &row);
             model.say(Who::Lab, tone, text);
         }
     }
@@ -289,7 +291,7 @@ fn tell_slots(model: &mut ModelMut, name: &NodeName) {
 /// Reports once which connections the rule counts though they are not, or may not be, standbys of the lab.
 fn tell_impostors(model: &mut ModelMut) {
     let now = model.view().impostors_in_words();
-    let before = std::mem::replace(&mut model.impostors_told, now.clone());
+    let before = std::mem::replace(&mut model.reported_impostors, now.clone());
     for text in now.iter().filter(|text| !before.contains(text)) {
         model.say(Who::Lab, Tone::Warn, text.clone());
     }
@@ -318,7 +320,7 @@ fn tell_waiting(model: &mut ModelMut) {
     // Without a rule PostgreSQL is just releasing them.
     let ruled = model.serving_rule_text().is_some_and(|text| !text.trim().is_empty());
     let own = model.view().just_stood_still() || model.view().is_trying_rules();
-    match (model.waiting_told, waiting) {
+    match (model.reported_waiting, waiting) {
         (0, 1..) if ruled && !own => {
             let whom = model.view().needs().in_words();
             let server = model.serving().map_or("the primary", NodeName::as_str);
@@ -326,11 +328,11 @@ fn tell_waiting(model: &mut ModelMut) {
             let text =
                 format!("{commits} {wait} for a synchronous standby ({whom}): done on {server}, not acknowledged");
             model.say(Who::Lab, Tone::Warn, text);
-            model.waiting_told = waiting;
+            model.reported_waiting = waiting;
         }
         (1.., 0) => {
             model.say(Who::Lab, Tone::Good, "no commit waits any more");
-            model.waiting_told = 0;
+            model.reported_waiting = 0;
         }
         _ => {}
     }
@@ -338,10 +340,10 @@ fn tell_waiting(model: &mut ModelMut) {
 
 fn tell_locked(model: &mut ModelMut, name: &NodeName, locked: Option<Locked>) {
     let Some(node) = model.node_mut(name) else { return };
-    let before = std::mem::replace(&mut node.holds_up, locked.as_ref().map(|locked| locked.pid));
+    let before = std::mem::replace(&mut node.reported.lock_holder, locked.as_ref().map(|locked| locked.pid));
     match locked {
         Some(locked) if before != Some(locked.pid) => {
-            let text = crate::model::lab::wording::locked(name, &locked);
+            let text = wording::locked(name, &locked);
             model.say(Who::Lab, Tone::Warn, text);
         }
         None if before.is_some() => {
@@ -356,7 +358,7 @@ fn tell_links(model: &mut ModelMut, seen: Option<&NodeName>) {
     if model.shared.is_resetting() || model.view().is_trying_rules() {
         return;
     }
-    let concerns = |n: &Node| seen.is_none_or(|seen| n.name == *seen || n.upstream.as_ref() == Some(seen));
+    let concerns = |n: &Node| seen.is_none_or(|seen| n.name == *seen || n.follows(seen));
     for rung in model.view().ladder_of(concerns) {
         let word = match &rung.link {
             Link::Connected(state) => state.to_string(),
@@ -373,14 +375,14 @@ fn tell_links(model: &mut ModelMut, seen: Option<&NodeName>) {
         let own = lost && model.view().just_stood_still();
         let cut = rung.upstream.as_ref().is_some_and(|up| model.shared.links.between(up, &rung.name).cut);
         let Some(node) = model.node_mut(&rung.name) else { continue };
-        let frozen = node.state == NodeState::Frozen;
+        let frozen = node.is_frozen();
         let receives =
             node.sample.as_ref().is_some_and(|s| s.receiver.as_ref().is_some_and(|r| r.status == Stream::Streaming));
         let takes_itself_for_connected = cut && receives && node.answers();
-        if own && node.state == NodeState::Running {
+        if own && node.runs() {
             continue;
         }
-        let before = std::mem::replace(&mut node.link_told, word.clone());
+        let before = std::mem::replace(&mut node.reported.link, word.clone());
         if before == word || before.is_empty() {
             continue;
         }
@@ -416,11 +418,11 @@ fn unreachable(model: &mut ModelMut, name: &NodeName, why: String) {
     let since = node.unreachable.as_ref().map_or(now, |(since, _)| *since);
     node.unreachable = Some((since, why.clone()));
     // One missed look only means a busy machine, and a node that is down or frozen was reported already.
-    let new = !node.unreachable_told && node.sample.is_some() && node.state == NodeState::Running;
+    let new = !node.reported.unreachable && node.sample.is_some() && node.runs();
     let lasts = now.ms_since(since) >= REPORT_UNREACHABLE_AFTER_MS;
     if new && lasts && !resetting && !model.node(name).is_some_and(|node| model.view().is_starting(node)) {
-        model.node_mut(name).iter_mut().for_each(|node| node.unreachable_told = true);
-        model.say(Who::Lab, Tone::Warn, crate::model::lab::wording::unreachable(name, &why));
+        model.node_mut(name).iter_mut().for_each(|node| node.reported.unreachable = true);
+        model.say(Who::Lab, Tone::Warn, wording::unreachable(name, &why));
     }
     tell_links(model, Some(name));
 }
@@ -472,10 +474,10 @@ pub fn stood_still(model: &mut ModelMut, ms: u64) -> Vec<Effect> {
 pub fn tick(model: &mut ModelMut) -> Vec<Effect> {
     if model.shared.stage == Stage::Live {
         tell_links(model, None);
-        crate::model::nodes::clean_stop::explain_slow_stops(model);
+        clean_stop::explain_slow_stops(model);
         let mut effects = poll_standbys::watch_primary(model);
         for order in late_standbys::repoint_returned(model) {
-            effects.extend(crate::model::commands::requests::order(model, order));
+            effects.extend(requests::order(model, order));
         }
         return effects;
     }

@@ -63,7 +63,9 @@ fn group_of_nodes(lab: &Lab, facts: &Facts) -> Result<Option<usize>, String> {
         })?;
         match found {
             Some((other, first)) if other != home => {
-                if facts.crosses && lab.shared.subscription_status.iter().any(|flow| flow.links(first, name)) {
+                if facts.crosses
+                    && lab.shared.subscription_status.iter().any(|subscription| subscription.links(first, name))
+                {
                     continue;
                 }
                 return Err(format!("{first} and {name} are in different groups, and nothing links them"));

@@ -1,10 +1,10 @@
 //! The only place where the model changes: it passes each message to the module that handles it.
 
 use crate::model::commands::{Command, Origin, member, outcomes, requests};
-use crate::model::failover::{client_failover, poll_standbys, promotion};
+use crate::model::failover::{client_failover, downtime, poll_standbys, promotion};
 use crate::model::lab::journal::{Tone, Who};
 use crate::model::lab::messages::{Effect, Happened, Msg, Outcome, Reached};
-use crate::model::lab::{first_state, observations, routing, wording};
+use crate::model::lab::{fault_log, first_state, observations, routing, wording};
 use crate::model::lessons::playing;
 use crate::model::nodes::disk;
 use crate::model::nodes::sample::Observation;
@@ -61,8 +61,8 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
     effects.extend(lab.each(requests::take_up));
     effects.extend(playing::advance(lab));
     lab.each(|model| {
-        crate::model::lab::fault_log::record_faults(model);
-        crate::model::failover::downtime::update_downtime(model);
+        fault_log::record_faults(model);
+        downtime::update_downtime(model);
         Vec::new()
     });
     client_failover::adapt_writer_plans(lab, &mut effects);

@@ -81,11 +81,15 @@ pub fn session_lost(model: Model, session: &NodeName, node: &NodeName, said: &st
 /// A slot that no standby of this node uses may belong to a former standby, another program or a person.
 pub fn slot(model: Model, on: &NodeName, row: &SlotRow) -> (Tone, String) {
     let (slot, status) = (&row.name, row.wal_status.unwrap_or(WalStatus::Unknown));
-    let is_its = |n: &Node| n.name.as_str() == slot && n.upstream.as_ref() == Some(on);
+    let is_its = |n: &Node| n.name.as_str() == slot && n.follows(on);
     let is_a_standbys = !row.logical && model.nodes.iter().any(is_its);
-    let flow = model.shared.subscription_status.iter().find(|flow| flow.publisher == *on && flow.name() == *slot);
-    let who = match flow {
-        Some(flow) => flow.to.as_str(),
+    let subscription = model
+        .shared
+        .subscription_status
+        .iter()
+        .find(|subscription| subscription.publisher == *on && subscription.name() == *slot);
+    let who = match subscription {
+        Some(subscription) => subscription.to.as_str(),
         None if is_a_standbys => slot,
         None => "whoever uses it",
     };
@@ -98,7 +102,7 @@ pub fn slot(model: Model, on: &NodeName, row: &SlotRow) -> (Tone, String) {
             Tone::Warn,
             format!("{is}: beyond max_slot_wal_keep_size; at the next checkpoint it is lost unless {who} catches up"),
         ),
-        WalStatus::Lost if let Some(SubscriptionStatus { from, to, .. }) = flow => (
+        WalStatus::Lost if let Some(SubscriptionStatus { from, to, .. }) = subscription => (
             Tone::Bad,
             format!(
                 "{is}: {to} gets nothing more of what {from} writes. `leave {to}`, then `join {from} {to}` begins anew; \

@@ -123,7 +123,7 @@ impl<'a> Playing<'a> {
     }
 
     /// The same; `told` is the result for a person.
-    fn finish_in_words(&mut self, ok: bool, detail: String, told: String) -> bool {
+    fn finish_in_words(&mut self, ok: bool, detail: String, wording: String) -> bool {
         let (ms, after) = (self.now().ms_since(self.step_began()), self.lab.shared.journal.written());
         if !ok {
             let name = &self.step().name;
@@ -131,7 +131,7 @@ impl<'a> Playing<'a> {
             self.say(Tone::Bad, text);
         }
         let script = self.script_mut();
-        script.results.push(StepResult { ok, ms, detail, told, after });
+        script.results.push(StepResult { ok, ms, detail, wording, after });
         script.go_to(script.at + 1);
         script.furthest = script.furthest.max(script.at);
         if !script.skims() {

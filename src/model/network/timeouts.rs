@@ -33,7 +33,7 @@ impl Countdown {
 impl Group {
     /// The standbys that can show whether this primary is cut off. With a forked history or a lost slot one gets nothing anyway.
     pub fn witnesses(&self, primary: &NodeName) -> Vec<NodeName> {
-        let can_show = |n: &&Node| !n.forked_told && !self.slot_of(n).is_some_and(|s| s.is_lost());
+        let can_show = |n: &&Node| !n.reported.forked && !self.slot_of(n).is_some_and(|s| s.is_lost());
         self.followers_of(primary).filter(can_show).map(|n| n.name.clone()).collect()
     }
 }

@@ -15,7 +15,7 @@ pub fn explain_slow_stops(model: &mut ModelMut) {
     let slow = model.shared.ops.iter().find_map(|(id, op)| Some((*id, slow_shutdown(model.view(), op)?)));
     let Some((id, node)) = slow else { return };
     let reasons = slow_receivers(model.view(), &node);
-    model.shared.ops.entry(id).and_modify(|op| op.told = true);
+    model.shared.ops.entry(id).and_modify(|op| op.explained = true);
     if reasons.is_empty() {
         return;
     }
@@ -29,7 +29,7 @@ pub fn explain_slow_stops(model: &mut ModelMut) {
 }
 
 fn slow_shutdown(model: Model, op: &Op) -> Option<NodeName> {
-    let command = op.command.as_ref().filter(|_| !op.put_off && !op.told && op.group == model.number)?;
+    let command = op.command.as_ref().filter(|_| !op.put_off && !op.explained && op.group == model.number)?;
     let is_clean = |n: &Node| [Power::Stop, Power::Restart].map(|power| power.of(n.name.clone())).contains(command);
     let moves = command.facts().part == Part::Moves;
     let node = model.nodes.iter().find(|n| is_clean(n) || (moves && model.primary.as_ref() == Some(&n.name)))?;

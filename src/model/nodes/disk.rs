@@ -17,7 +17,7 @@ const ROOM_TO_WRITE: u64 = 64 * 1024 * 1024;
 pub fn note_free_space(lab: &mut Lab, free: Option<u64>) -> Vec<Effect> {
     lab.shared.disk_free = free;
     if free.is_some_and(|free| free >= ROOM_TO_WRITE) {
-        lab.groups.iter_mut().flat_map(|group| &mut group.nodes).for_each(|node| node.full_told = false);
+        lab.groups.iter_mut().flat_map(|group| &mut group.nodes).for_each(|node| node.reported.disk_full = false);
     }
     // Free space that can't be seen changes nothing.
     let Some(free) = free.filter(|_| lab.shared.disk_floor > 0) else { return Vec::new() };
@@ -53,8 +53,10 @@ pub fn report_full_disk(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]
         model.say(Who::Lab, Tone::Warn, text);
     }
     let full = |line: &LogLine| full(line) && !is_memory(line);
-    let Some(node) = model.node_mut(name).filter(|node| !node.full_told && lines.iter().any(full)) else { return };
-    node.full_told = true;
+    let Some(node) = model.node_mut(name).filter(|node| !node.reported.disk_full && lines.iter().any(full)) else {
+        return;
+    };
+    node.reported.disk_full = true;
     let text = format!(
         "the disk of {name}'s data is full (No space left on device): {name} can write nothing more, and that is why writes fail \
          there. Make room, or remove slots and nodes that keep WAL"

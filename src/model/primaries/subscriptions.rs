@@ -103,7 +103,7 @@ impl SubscriptionStatus {
 
 impl<'a> Model<'a> {
     /// The subscriptions of this group to others.
-    pub fn inflows(self) -> impl Iterator<Item = &'a SubscriptionStatus> {
+    pub fn incoming(self) -> impl Iterator<Item = &'a SubscriptionStatus> {
         self.shared.subscription_status.iter().filter(move |status| Some(&status.to) == self.called.as_ref())
     }
 

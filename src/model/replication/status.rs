@@ -83,11 +83,13 @@ impl Model<'_> {
         let feed = upstream.map_or(Feed::None, |u| self.feed(u, node));
         let row = feed.row();
         let link = match (upstream, node.receiver()) {
-            (Some(up), Some(own)) if feed == Feed::Unclear && !node.forked_told => self.link_by_receiver(node, up, own),
+            (Some(up), Some(own)) if feed == Feed::Unclear && !node.reported.forked => {
+                self.link_by_receiver(node, up, own)
+            }
             _ => self.link(node, upstream, row),
         };
         // Positions in two histories can't be compared, whether the node runs or not.
-        let one_history = |up: &Node| !node.forked_told && self.comparable(node, up);
+        let one_history = |up: &Node| !node.reported.forked && self.comparable(node, up);
         let compared = upstream.filter(|up| one_history(up) && can_be_compared(up, &link));
         let wal = compared.and_then(|up| up.sample.as_ref()).map(|s| s.wal);
         let listed = row.filter(|_| matches!(link, Link::Connected(_) | Link::LastKnown { .. }));
@@ -123,7 +125,7 @@ impl Model<'_> {
         let Some(seen) = upstream.seen else { return Link::Unseen };
         let last_known = |row: &SenderRow, ms: u64| Link::LastKnown { state: row.state, ms };
         match row {
-            _ if node.forked_told && node.runs() => Link::Forked,
+            _ if node.reported.forked && node.runs() => Link::Forked,
             Some(_) if !upstream.answers() && has_lost_upstream(node, upstream) => Link::Disconnected,
             Some(row) if !upstream.answers() => last_known(row, self.shared.now.ms_since(seen)),
             Some(row) if node.is_frozen() => last_known(row, self.shared.now.ms_since(node.state_since)),

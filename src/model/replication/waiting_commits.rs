@@ -185,7 +185,7 @@ impl ModelMut<'_> {
         if self.serving() == before {
             return;
         }
-        let reported = std::mem::take(&mut self.waiting_told);
+        let reported = std::mem::take(&mut self.reported_waiting);
         let Some(old) = before.and_then(|n| self.node(n)).filter(|n| n.answers()) else { return };
         let (name, waiting) = (&old.name, still_waiting(old).len() as u64);
         if reported > 0 && waiting > 0 {

@@ -137,7 +137,8 @@ pub struct Case {
     /// Its name in conditions.
     pub name: NodeName,
     /// Its name on the screen.
-    pub told: String,
+    #[serde(rename = "told")]
+    pub label: String,
     /// The figures. The first is the one that bars show.
     #[serde(with = "by_column")]
     pub figures: Vec<(Column, f64)>,
@@ -218,7 +219,7 @@ impl Comparison {
     pub fn lines(&self) -> Vec<String> {
         let columns = self.columns();
         let heads = once(String::new()).chain(columns.iter().map(|column| column.head().to_owned()));
-        let row = |case: &Case| once(case.told.clone()).chain(columns.iter().map(|c| case.shown(*c))).collect();
+        let row = |case: &Case| once(case.label.clone()).chain(columns.iter().map(|c| case.shown(*c))).collect();
         let rows: Vec<Vec<String>> = once(heads.collect()).chain(self.cases.iter().map(row)).collect();
         let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
         let widths: Vec<usize> = (0..=columns.len()).map(width).collect();
@@ -246,9 +247,9 @@ mod tests {
     use super::*;
 
     fn table() -> Comparison {
-        let case = |name: &str, told: &str, far: f64, trips: f64| Case {
+        let case = |name: &str, label: &str, far: f64, trips: f64| Case {
             name: name.parse().unwrap(),
-            told: told.to_owned(),
+            label: label.to_owned(),
             figures: vec![(C::Far, far), (C::Trips, trips)],
         };
         let cases = vec![case("single", "one by one", 8_012.0, 100.0), case("copy", "COPY", 243.0, 3.0)];

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::Deserialize;
 
 use crate::model::NodeName;
-use crate::model::commands::{Rate, Way};
+use crate::model::commands::{Rate, RejoinMethod};
 use crate::model::failover::detector::AutoFailover;
 use crate::model::network::links::{Harm, Which};
 use crate::model::replication::sync_rule::SyncRule;
@@ -35,7 +35,7 @@ pub(super) enum Command {
     Failover { allow_loss: bool },
     AutoFailover(Option<AutoFailover>),
     Fence(NodeName),
-    Rejoin { node: NodeName, way: Option<Way> },
+    Rejoin { node: NodeName, way: Option<RejoinMethod> },
     Add { name: NodeName, from: Option<NodeName> },
     AddFresh(NodeName),
     Remove(NodeName),
@@ -81,8 +81,8 @@ impl fmt::Display for Command {
             Self::AutoFailover(Some(auto)) => write!(f, "auto-failover on {auto}"),
             Self::Fence(node) => write!(f, "fence {node}"),
             Self::Rejoin { node, way: None } => write!(f, "rejoin {node}"),
-            Self::Rejoin { node, way: Some(Way::Rewind) } => write!(f, "rejoin {node} rewind"),
-            Self::Rejoin { node, way: Some(Way::Rebuild) } => write!(f, "rejoin {node} rebuild"),
+            Self::Rejoin { node, way: Some(RejoinMethod::Rewind) } => write!(f, "rejoin {node} rewind"),
+            Self::Rejoin { node, way: Some(RejoinMethod::Rebuild) } => write!(f, "rejoin {node} rebuild"),
             Self::Add { name, from: None } => write!(f, "add {name}"),
             Self::Add { name, from: Some(from) } => write!(f, "add {name} from {from}"),
             Self::AddFresh(name) => write!(f, "add {name} fresh"),

@@ -11,7 +11,7 @@ use futures_util::TryStreamExt;
 use super::container::Container;
 use super::failure::{Failed as _, plain, unless_missing};
 use super::text::quoted;
-use crate::runtime::{NodeFile, Place, Result};
+use crate::runtime::{NodeFile, NodePath, Result};
 
 /// The first process of a node's container.
 pub(super) const ENTRYPOINT: [&str; 2] = ["/bin/sh", "/replab/node.sh"];
@@ -35,15 +35,15 @@ pub(super) struct Account {
     pub(super) gid: u32,
 }
 
-pub(super) fn path(place: &Place) -> String {
+pub(super) fn path(place: &NodePath) -> String {
     match place {
-        Place::Data(name) => format!("{DATA}/{name}"),
-        Place::Private(name) => format!("{PRIVATE}/{name}"),
+        NodePath::Data(name) => format!("{DATA}/{name}"),
+        NodePath::Private(name) => format!("{PRIVATE}/{name}"),
     }
 }
 
 /// The path of a place, unless its name leads out of its folder.
-fn checked_path(place: &Place) -> Result<String> {
+fn checked_path(place: &NodePath) -> Result<String> {
     if !place.is_inside() || place.name().contains('\0') {
         return Err(plain("place a file", format!("`{}` leaves the node's folder", place.name())));
     }
@@ -194,13 +194,13 @@ mod tests {
     use super::super::scripted::Scripted;
     use super::*;
 
-    fn file(place: Place) -> NodeFile {
+    fn file(place: NodePath) -> NodeFile {
         NodeFile { place, text: "x".into() }
     }
 
     #[test]
     fn files_belong_to_the_server_alone() {
-        let files = [file(Place::Data("conf.d/a.conf".into())), file(Place::Private("passfile".into()))];
+        let files = [file(NodePath::Data("conf.d/a.conf".into())), file(NodePath::Private("passfile".into()))];
         let pack = Pack::new(Account { uid: 70, gid: 71 }).node_files(&files).expect("good names");
         let bytes = pack.tar.into_inner().expect("in memory");
         let mut archive = tar::Archive::new(bytes.as_slice());
@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn a_script_lays_files_and_says_so_last() {
         let text = "it's $HOME\nand `more`\n".to_owned();
-        let file = NodeFile { place: Place::Data("conf.d/a.conf".into()), text };
+        let file = NodeFile { place: NodePath::Data("conf.d/a.conf".into()), text };
         let laid = script(&[file]).expect("a script");
         assert!(
             laid.starts_with("mkdir -p '/replab/data/conf.d' || exit 125\nprintf %s 'it'\\''s $HOME\nand `more`\n' >")
@@ -259,7 +259,7 @@ mod tests {
     #[test]
     fn no_name_leads_out_of_the_node() {
         for name in ["", "../x", "/etc/passwd", "a/../../b", "a//b", "."] {
-            assert!(checked_path(&Place::Data(name.into())).is_err(), "{name}");
+            assert!(checked_path(&NodePath::Data(name.into())).is_err(), "{name}");
         }
     }
 }

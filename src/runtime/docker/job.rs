@@ -136,7 +136,7 @@ fn end_of(output_text: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::{NodeFile, Place};
+    use crate::runtime::{NodeFile, NodePath};
 
     #[test]
     fn placeholders_and_quotes_are_filled_in() {
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn files_that_come_after_are_laid_only_where_it_succeeds() {
-        let file = NodeFile { place: Place::Data("standby.signal".into()), text: String::new() };
+        let file = NodeFile { place: NodePath::Data("standby.signal".into()), text: String::new() };
         let job = Job { program: "pg_rewind".into(), after: vec![file], ..Job::default() };
         let script = script(&job).unwrap();
         let at = |part: &str| script.find(part).unwrap_or_else(|| panic!("{part} is not in {script}"));

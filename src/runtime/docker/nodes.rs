@@ -10,7 +10,7 @@ use super::relay_container::{self, Carries};
 use super::{DockerRuntime, archive, reachability};
 use crate::model::NodeName;
 use crate::relay::{Dialled, Site};
-use crate::runtime::{self, Nodes, Place, Result, RuntimeEvent, locked};
+use crate::runtime::{self, NodePath, Nodes, Result, RuntimeEvent, locked};
 
 impl Nodes for DockerRuntime {
     fn postgres(&self) -> String {
@@ -29,13 +29,14 @@ impl Nodes for DockerRuntime {
         Ok(SocketAddr::from((Ipv4Addr::LOCALHOST, found.port)))
     }
 
-    fn containers(&self) -> Option<String> {
-        Some(format!("replab-{}-", self.owner.lab))
+    fn command_line(&self) -> Option<(&'static str, String)> {
+        Some(("docker", format!("replab-{}-", self.owner.lab)))
     }
 
     fn console(&self, node: &NodeName) -> Option<String> {
         self.nodes.get(node)?.tunnel?;
-        Some(format!("docker exec -it {}{node} psql -h {} -U postgres", self.containers()?, archive::PRIVATE))
+        let (program, names) = self.command_line()?;
+        Some(format!("{program} exec -it {names}{node} psql -h {} -U postgres", archive::PRIVATE))
     }
 
     async fn peer_address(&self, node: &NodeName) -> Result<Dialled> {
@@ -78,11 +79,11 @@ impl Nodes for DockerRuntime {
         self.until_relay_container_runs().await.inspect_err(|_| *locked(&self.relay_container) = None)
     }
 
-    fn beside(&self) -> Option<String> {
+    fn relays_beside(&self) -> Option<String> {
         locked(&self.relay_container).as_ref().map(|container| container.why.clone())
     }
 
-    fn allow(&self) -> Option<&'static str> {
+    fn firewall_command(&self) -> Option<&'static str> {
         if self.helper().is_some() {
             return None;
         }
@@ -91,7 +92,7 @@ impl Nodes for DockerRuntime {
         Some(reachability::firewall_command(network.is_none_or(|network| network.shared)))
     }
 
-    fn path(&self, _node: &NodeName, place: &Place) -> String {
+    fn path(&self, _node: &NodeName, place: &NodePath) -> String {
         archive::path(place)
     }
 

@@ -11,7 +11,7 @@ use super::table::Node;
 use super::{DockerRuntime, Prepared, leftovers, template};
 use crate::model::NodeName;
 use crate::runtime::provision::is_own_failure;
-use crate::runtime::{Job, JobOutput, NodeFile, Origin, Place, Progress, Provision, Result, Template, locked};
+use crate::runtime::{Job, JobOutput, NodeFile, NodePath, Origin, Progress, Provision, Result, Template, locked};
 
 /// Time for the engine to answer the requests that are still under way.
 const TASKS_LIMIT: Duration = Duration::from_secs(20);
@@ -69,7 +69,7 @@ impl Provision for DockerRuntime {
         self.pack(&container.what)?.node_files(files)?.upload(&container).await
     }
 
-    async fn read(&self, node: &NodeName, place: &Place) -> Result<Option<String>> {
+    async fn read(&self, node: &NodeName, place: &NodePath) -> Result<Option<String>> {
         let path = archive::path(place);
         let (_, container) = self.with_first_files(node, &format!("read {path} of {node}")).await?;
         archive::read(&container, &path).await

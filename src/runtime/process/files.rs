@@ -11,7 +11,7 @@ use rustix::fs::OFlags;
 use super::folders::write_whole;
 use super::node::Node;
 use super::{Failed, blocking, failed};
-use crate::runtime::{NodeFile, Place, Result};
+use crate::runtime::{NodeFile, NodePath, Result};
 
 /// Larger files are cut.
 const READ_BYTES: u64 = 4 * 1024 * 1024;
@@ -33,7 +33,7 @@ impl Node {
     }
 
     /// Reads a file; None if it doesn't exist.
-    pub async fn read(&self, place: &Place) -> Result<Option<String>> {
+    pub async fn read(&self, place: &NodePath) -> Result<Option<String>> {
         let path = self.path(place)?;
         let what = format!("read {}", path.display());
         match blocking(&format!("read a file of {}", self.name), move || read_plain(&path)).await? {
@@ -42,7 +42,7 @@ impl Node {
         }
     }
 
-    fn path(&self, place: &Place) -> Result<PathBuf> {
+    fn path(&self, place: &NodePath) -> Result<PathBuf> {
         let outside = || failed(format!("find {place:?} of {}", self.name), "not a name inside it");
         self.folders.place(place).ok_or_else(outside)
     }

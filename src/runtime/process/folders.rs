@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::os_user::Account;
 use super::{Failed, failed};
 use crate::model::NodeName;
-use crate::runtime::{Dirs, Leftover, Owner, Place, Result, is_own_folder, owner};
+use crate::runtime::{Dirs, Leftover, NodePath, Owner, Result, is_own_folder, owner};
 
 /// The file that marks a folder as replab's. Nothing without it is ever removed.
 pub const LAB_FILE: &str = "lab.json";
@@ -80,8 +80,8 @@ impl NodeFolders {
     }
 
     /// The real path of a place; None if the name would lead out of the folder.
-    pub fn place(&self, place: &Place) -> Option<PathBuf> {
-        let folder = if matches!(place, Place::Data(_)) { &self.data } else { &self.private };
+    pub fn place(&self, place: &NodePath) -> Option<PathBuf> {
+        let folder = if matches!(place, NodePath::Data(_)) { &self.data } else { &self.private };
         place.is_inside().then(|| folder.join(place.name()))
     }
 
@@ -287,7 +287,7 @@ mod tests {
     #[test]
     fn a_place_never_leads_out_of_its_folder() {
         let node = NodeFolders::below(Path::new("/lab"), &"s1".parse().expect("a name"));
-        let data = |name: &str| node.place(&Place::Data(name.to_owned()));
+        let data = |name: &str| node.place(&NodePath::Data(name.to_owned()));
         assert_eq!(data("conf.d/a.conf"), Some(PathBuf::from("/lab/nodes/s1/data/conf.d/a.conf")));
         for name in ["", "/etc/passwd", "../private/passfile", "a//b", "."] {
             assert_eq!(data(name), None, "{name}");

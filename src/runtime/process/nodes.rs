@@ -8,7 +8,7 @@ use super::folders::NodeFolders;
 use super::{ProcessRuntime, failed};
 use crate::model::NodeName;
 use crate::relay::{Dialled, Door, Site};
-use crate::runtime::{Nodes, Place, Result, RuntimeEvent, free_bytes, locked};
+use crate::runtime::{NodePath, Nodes, Result, RuntimeEvent, free_bytes, locked};
 
 impl Nodes for ProcessRuntime {
     fn postgres(&self) -> String {
@@ -41,7 +41,7 @@ impl Nodes for ProcessRuntime {
         Ok((Door::at((Ipv4Addr::LOCALHOST, 0).into()).into(), Ipv4Addr::LOCALHOST.to_string()))
     }
 
-    fn path(&self, node: &NodeName, place: &Place) -> String {
+    fn path(&self, node: &NodeName, place: &NodePath) -> String {
         let folders = NodeFolders::below(&self.lab, node);
         folders.place(place).unwrap_or(folders.root).to_string_lossy().into_owned()
     }

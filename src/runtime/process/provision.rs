@@ -10,7 +10,9 @@ use super::node::Node;
 use super::{Failed, ProcessRuntime, blocking, clean, copy, failed, template};
 use crate::model::NodeName;
 use crate::runtime::provision::is_own_failure;
-use crate::runtime::{Job, JobOutput, NodeFile, Origin, Place, Power, Progress, Provision, Result, Template, locked};
+use crate::runtime::{
+    Job, JobOutput, NodeFile, NodePath, Origin, Power, Progress, Provision, Result, Template, locked,
+};
 
 /// This many destroyed nodes stay until the end of the lab, because deleting files slows down making new ones for minutes.
 const TRASH_COUNT: usize = 10;
@@ -41,7 +43,7 @@ impl Provision for ProcessRuntime {
         self.node(node)?.put(files).await
     }
 
-    async fn read(&self, node: &NodeName, place: &Place) -> Result<Option<String>> {
+    async fn read(&self, node: &NodeName, place: &NodePath) -> Result<Option<String>> {
         self.node(node)?.read(place).await
     }
 
@@ -82,7 +84,7 @@ impl Provision for ProcessRuntime {
         blocking("remove the lab's folder", move || clean::remove_lab_folder(&lab)).await?
     }
 
-    fn keep(&self) {
+    fn keep_running(&self) {
         self.kept.store(true, Ordering::Relaxed);
     }
 }

@@ -54,7 +54,7 @@ impl DryRun {
 
     /// Whether the node certainly runs.
     pub fn runs(&self, name: &NodeName) -> bool {
-        self.lab.groups.iter().filter_map(|group| group.node(name)).any(|node| node.state == NodeState::Running)
+        self.lab.groups.iter().filter_map(|group| group.node(name)).any(Node::runs)
     }
 
     /// Whether `heal` certainly has nothing to do.
@@ -125,7 +125,7 @@ impl DryRun {
             ("state", Some(n), Some("down")) => self.change(n, |node| node.state = NodeState::Exited(None)),
             ("state", Some(n), Some("running")) => self.change(n, |node| node.state = NodeState::Running),
             ("state" | "link" | "reachable" | "idle", Some(n), _) => {
-                self.forget_states(|node| node.name == *n && node.state != NodeState::Running);
+                self.forget_states(|node| node.name == *n && !node.runs());
             }
             ("role", Some(n), Some("primary")) => self.learn_role(n, Role::Primary),
             ("role", Some(n), Some(_)) => self.learn_role(n, Role::Standby),
@@ -142,7 +142,7 @@ impl DryRun {
             }
             ("primaries" | "handover" | "waits_for", ..) => self.forget_primary(),
             ("faults" | "streaming" | "lagging", ..) => {
-                self.forget_states(|node| node.state != NodeState::Running);
+                self.forget_states(|node| !node.runs());
                 (self.unknown_replay, self.knows_links) = (self.ever.clone(), false);
             }
             _ => {}
@@ -180,7 +180,7 @@ impl DryRun {
             }
             Act::Switchover { old, node, .. } => {
                 let followed = Vec::from_iter(std::mem::replace(&mut self.knows_primary, true).then_some(old));
-                let may_step_down = |node: &&mut Node| followed.is_empty() && node.role() == Some(Role::Primary);
+                let may_step_down = |node: &&mut Node| followed.is_empty() && node.is_primary();
                 self.nodes_mut().filter(may_step_down).for_each(|node| node.sample = None);
                 self.send(Msg::Reached(id, Reached::Open(node)));
                 let names = String::new();
@@ -229,7 +229,7 @@ impl DryRun {
     fn before_heal(&mut self) {
         let knows_primary = self.knows_primary;
         let is_certain = |node: &Node| node.role().is_some_and(|role| role == Role::Standby || knows_primary);
-        self.forget_states(|node| matches!(node.state, NodeState::Exited(_)) && !is_certain(node));
+        self.forget_states(|node| node.is_down() && !is_certain(node));
         self.nodes_mut().for_each(|node| set_replay_paused(node, false));
         (self.knows_links, self.may_be_broken) = (true, false);
     }
@@ -237,7 +237,7 @@ impl DryRun {
     /// Which primary runs is unknown if a node is. If the lab's primary goes and no other is known, a learner has promoted one.
     fn before_choice_of_primary(&mut self, facts: &Facts) {
         let model = self.lab.first();
-        let goes = |node: &Node| facts.names.contains(&node.name) || matches!(node.state, NodeState::Exited(_));
+        let goes = |node: &Node| facts.names.contains(&node.name) || node.is_down();
         if self.knows_primary && model.primary_node().is_some_and(goes) && model.rivals().next().is_none() {
             return self.forget_primary();
         }
@@ -263,8 +263,8 @@ impl DryRun {
 
     /// The primary may have changed. The new one isn't known, nor whether the old one was killed so that there is only one.
     fn forget_primary(&mut self) {
-        let may_be_fenced = |node: &Node| node.role() != Some(Role::Standby) || node.state == NodeState::Frozen;
-        self.forget_states(|node| !matches!(node.state, NodeState::Exited(_)) && may_be_fenced(node));
+        let may_be_fenced = |node: &Node| !node.is_standby() || node.is_frozen();
+        self.forget_states(|node| !node.is_down() && may_be_fenced(node));
         self.nodes_mut().for_each(|node| (node.sample, node.upstream) = (None, None));
         (self.unknown_replay, self.knows_primary, self.may_be_broken) = (self.ever.clone(), false, true);
     }
@@ -277,7 +277,7 @@ impl DryRun {
 
     fn forget_states(&mut self, is_unknown: impl Fn(&Node) -> bool) {
         for node in self.lab.groups.iter_mut().flat_map(|group| &mut group.nodes).filter(|node| is_unknown(node)) {
-            self.ever_frozen.extend((node.state == NodeState::Frozen).then(|| node.name.clone()));
+            self.ever_frozen.extend((node.is_frozen()).then(|| node.name.clone()));
             (node.state, self.may_be_broken) = (NodeState::Unknown, true);
         }
     }

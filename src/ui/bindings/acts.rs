@@ -26,7 +26,7 @@ pub fn script(model: Model<'_>) -> Made<&Script> {
 
 pub fn freeze(model: Model, view: &View) -> Made<Command> {
     let node = view.needs_node(model)?;
-    Ok(if node.state == NodeState::Frozen { Power::Thaw } else { Power::Freeze }.of(node.name.clone()))
+    Ok(if node.is_frozen() { Power::Thaw } else { Power::Freeze }.of(node.name.clone()))
 }
 
 pub fn stop_or_start(model: Model, view: &View) -> Made<Command> {
@@ -63,7 +63,7 @@ pub fn add(model: Model, view: &View) -> Made<Command> {
 
 pub fn next_rule(model: Model, _: &View) -> Made<Command> {
     let server = model.serving().ok_or("there is no primary")?;
-    let standbys = model.nodes.iter().filter(|node| node.upstream.as_ref() == Some(server));
+    let standbys = model.nodes.iter().filter(|node| node.follows(server));
     let names: Vec<String> = standbys.map(|node| node.name.to_string()).collect();
     if names.is_empty() {
         return Err(format!("{server} has no standby to wait for"));

@@ -3,7 +3,6 @@
 use crate::keys::{Intent, Key};
 use crate::model::commands::Command;
 use crate::model::commands::admit::admit;
-use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::{Lab, Model};
 use crate::ui::bindings::acts::{script, why_no_next};
 use crate::ui::view::{Made, View, Window};
@@ -119,8 +118,8 @@ impl Row {
         // Started, a former primary would be a second one.
         let fallen = || {
             view.selected(model).is_some_and(|n| {
-                let was_primary = n.role() == Some(Role::Primary) && model.primary.as_ref() != Some(&n.name);
-                was_primary && matches!(n.state, NodeState::Exited(_))
+                let was_primary = n.is_primary() && model.primary.as_ref() != Some(&n.name);
+                was_primary && n.is_down()
             })
         };
         match self.hint {

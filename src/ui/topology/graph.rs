@@ -148,16 +148,16 @@ fn links(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], parent: usiz
     let middles: Vec<u16> = tree.children(parent).map(|child| middle(boxes[child])).collect();
     trunk(buf, area, (from, y, bus), &middles, theme.dim);
     for (child, x) in tree.children(parent).zip(middles) {
-        let flow = tree.flow(child);
+        let subscription = tree.subscription(child);
         for row in bus + 1..end {
-            put(buf, area, x, row, stem(flow, row + 1 == end), flow.style(theme));
+            put(buf, area, x, row, stem(subscription, row + 1 == end), subscription.style(theme));
         }
         // Up to the next box's stem. A fault is worth a warning even where bytes still flow.
         let room = to_next_box(boxes, child).saturating_sub(4);
         let remark = tree.link_remark(child, room);
-        let style = if remark.is_none() || flow == Flow::Cut { flow.style(theme) } else { theme.warn };
-        put(buf, area, x + 2, end - 1, &prose::clip(remark.as_deref().unwrap_or(flow.word()), room), style);
-        if flow == Flow::Live(true) {
+        let style = if remark.is_none() || subscription == Flow::Cut { subscription.style(theme) } else { theme.warn };
+        put(buf, area, x + 2, end - 1, &prose::clip(remark.as_deref().unwrap_or(subscription.word()), room), style);
+        if subscription == Flow::Live(true) {
             let down = (y..bus).map(|row| (from, row));
             let along = from_to(from, x).map(|x| (x, bus));
             let path: Vec<_> = down.chain(along).chain((bus + 1..end - 1).map(|row| (x, row))).collect();
@@ -177,8 +177,8 @@ fn middle(rect: Rect) -> u16 {
     rect.x + rect.width / 2
 }
 
-fn stem(flow: Flow, last: bool) -> &'static str {
-    match (flow, last) {
+fn stem(subscription: Flow, last: bool) -> &'static str {
+    match (subscription, last) {
         (Flow::Live(_), true) => "▼",
         (Flow::Live(_) | Flow::Cut, false) => "┃",
         (Flow::Silent, true) => "▽",

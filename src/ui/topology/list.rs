@@ -82,15 +82,15 @@ fn stems(tree: &Tree, at: usize) -> String {
 
 fn arrow(tree: &Tree, at: usize, theme: &Theme) -> Vec<Span<'static>> {
     let Some(parent) = tree.branches[at].parent else { return Vec::new() };
-    let flow = tree.flow(at);
-    let line = match flow {
+    let subscription = tree.subscription(at);
+    let line = match subscription {
         Flow::Live(_) => "━▶ ",
         Flow::Silent => "╍▷ ",
         Flow::Cut => "╳▷ ",
         Flow::Gone => "┄  ",
     };
     let joint = if tree.branches[at].last { "┗" } else { "┣" };
-    vec![Span::styled(stems(tree, parent) + joint, theme.dim), Span::styled(line, flow.style(theme))]
+    vec![Span::styled(stems(tree, parent) + joint, theme.dim), Span::styled(line, subscription.style(theme))]
 }
 
 fn head(card: &Card, rect: Rect, depth: usize, theme: &Theme) -> Vec<Span<'static>> {

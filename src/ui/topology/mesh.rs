@@ -56,7 +56,7 @@ fn columns(area: Rect, lab: &Lab, between: u16) -> Option<Vec<Part>> {
     }
     let leaves: u16 = trees.iter().map(Tree::leaves).sum();
     let each = (area.width.checked_sub(between)? / leaves.max(1)).min(2 * COLUMN);
-    let most = if between > 0 { 0 } else { lab.iter().map(|model| model.inflows().count()).max()? as u16 };
+    let most = if between > 0 { 0 } else { lab.iter().map(|model| model.incoming().count()).max()? as u16 };
     let height = area.height.checked_sub(most)?;
     let mut x = area.x + (area.width - between - each * leaves) / 2;
     let mut parts = Vec::with_capacity(trees.len());
@@ -101,7 +101,7 @@ fn rows(area: Rect, lab: &Lab, view: &View) -> Vec<Part> {
             // Beside the name and role of its primary.
             let room = area.width.saturating_sub(NAMED);
             let taken =
-                inflows_in_words(model, room, &view.theme).map_or(0, |(text, _)| prose::width(&text) as u16 + 1);
+                incoming_in_words(model, room, &view.theme).map_or(0, |(text, _)| prose::width(&text) as u16 + 1);
             let free = area.width - taken;
             (Rect { width: free, ..whole }, Rect { x: area.x + free, width: taken, height: lines.min(1), y })
         };
@@ -139,26 +139,31 @@ fn group(buf: &mut Buffer, part: &Part, model: Model, view: &View) {
     if !part.boxes.is_empty() {
         let area = Rect { height: part.gets.y.saturating_sub(part.area.y), ..part.area };
         graph::render(buf, area, &tree, &part.boxes, view, "");
-        widgets::lines(buf, part.gets, model.inflows().map(|flow| inflow(model, flow, theme)));
+        widgets::lines(buf, part.gets, model.incoming().map(|subscription| inflow(model, subscription, theme)));
         return;
     }
     list::render(buf, part.area, &tree, view, "");
     // Indented like the second line of a node, where it has a line of its own.
     let indent = if part.gets.x == part.area.x { "   " } else { " " };
-    if let Some((text, style)) = inflows_in_words(model, part.gets.width.saturating_sub(indent.len() as u16), theme) {
+    if let Some((text, style)) = incoming_in_words(model, part.gets.width.saturating_sub(indent.len() as u16), theme) {
         widgets::line(buf, part.gets, Line::styled(format!("{indent}{text}"), style));
     }
 }
 
 /// "◀ b flows"
-fn inflow(model: Model, flow: &SubscriptionStatus, theme: &Theme) -> Line<'static> {
-    let arrow = Arrow::of(model.shared, flow, theme);
-    line![span!(arrow.style; " {} ", arrow.ends[1]), format!("{} ", flow.from), Span::styled(arrow.word, arrow.style)]
+fn inflow(model: Model, subscription: &SubscriptionStatus, theme: &Theme) -> Line<'static> {
+    let arrow = Arrow::of(model.shared, subscription, theme);
+    line![
+        span!(arrow.style; " {} ", arrow.ends[1]),
+        format!("{} ", subscription.from),
+        Span::styled(arrow.word, arrow.style)
+    ]
 }
 
 /// What a group gets: "gets b, c · misses d (cut)"; where that is too long, only what it misses.
-fn inflows_in_words(model: Model, room: u16, theme: &Theme) -> Option<(String, Style)> {
-    let arrows = model.inflows().map(|flow| (flow.from.as_str(), Arrow::of(model.shared, flow, theme)));
+fn incoming_in_words(model: Model, room: u16, theme: &Theme) -> Option<(String, Style)> {
+    let arrows =
+        model.incoming().map(|subscription| (subscription.from.as_str(), Arrow::of(model.shared, subscription, theme)));
     let (well, ill): (Vec<_>, Vec<_>) = arrows.partition(|(_, arrow)| arrow.is_well);
     let names: Vec<&str> = well.iter().map(|(from, _)| *from).collect();
     let gets = (!names.is_empty()).then(|| format!("gets {}", names.join(", ")));
@@ -176,9 +181,9 @@ fn arrows(buf: &mut Buffer, area: Rect, lab: &Lab, [left, right]: [Rect; 2], the
     // The word is over the upper line, and under the lower one.
     let rows = [(false, left.y, left.y + 1), (true, left.bottom() - 1, left.bottom() - 2)];
     for (source, (back, word_at, line_at)) in lab.iter().zip(rows) {
-        let is_outflow = |flow: &&SubscriptionStatus| Some(&flow.from) == source.called.as_ref();
-        let Some(flow) = lab.shared.subscription_status.iter().find(is_outflow) else { continue };
-        let arrow = Arrow::of(&lab.shared, flow, theme);
+        let is_outflow = |subscription: &&SubscriptionStatus| Some(&subscription.from) == source.called.as_ref();
+        let Some(subscription) = lab.shared.subscription_status.iter().find(is_outflow) else { continue };
+        let arrow = Arrow::of(&lab.shared, subscription, theme);
         let word = prose::clip(&arrow.word, usize::from(width));
         put(buf, area, x + (width - prose::width(&word) as u16) / 2, word_at, &word, arrow.style);
         let mut path: Vec<(u16, u16)> = (x..x + width).map(|at| (at, line_at)).collect();
@@ -197,9 +202,13 @@ fn arrows(buf: &mut Buffer, area: Rect, lab: &Lab, [left, right]: [Rect; 2], the
 }
 
 fn troubles(lab: &Lab, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let trouble = |flow: &SubscriptionStatus| {
-        let why = flow.trouble.as_deref()?;
-        Some(prose::wrap(&format!("{} can't apply what {} wrote: {why}", flow.to, flow.from), theme.bad, width))
+    let trouble = |subscription: &SubscriptionStatus| {
+        let why = subscription.trouble.as_deref()?;
+        Some(prose::wrap(
+            &format!("{} can't apply what {} wrote: {why}", subscription.to, subscription.from),
+            theme.bad,
+            width,
+        ))
     };
     lab.shared.subscription_status.iter().filter_map(trouble).flatten().collect()
 }

@@ -51,9 +51,9 @@ pub(super) fn nodes(rect: Rect, model: Model) -> Vec<Rect> {
 
 /// A node inside the box of its group: how its link is, its sign and name, and what is wrong with it.
 fn inner_line(buf: &mut Buffer, line: Rect, tree: &Tree, at: usize, view: &View) {
-    let (node, flow) = (tree.node(at), tree.flow(at));
+    let (node, subscription) = (tree.node(at), tree.subscription(at));
     let face = node_badge::of(tree.model, node, &view.theme);
-    let sign = match flow {
+    let sign = match subscription {
         _ if tree.branches[at].parent.is_none() => "  ",
         Flow::Live(_) => "┗▶",
         Flow::Silent => "┗▷",
@@ -65,7 +65,7 @@ fn inner_line(buf: &mut Buffer, line: Rect, tree: &Tree, at: usize, view: &View)
     let text = if prose::width(&whole) <= room { whole } else { format!("{} {}", face.glyph, node.name) };
     let inside = Rect { x: line.x + 1, width: line.width.saturating_sub(2), ..line };
     widgets::blank(buf, inside, &view.theme);
-    put(buf, inside, inside.x, inside.y, sign, flow.style(&view.theme));
+    put(buf, inside, inside.x, inside.y, sign, subscription.style(&view.theme));
     put(buf, inside, inside.x + 2, inside.y, &prose::clip(&text, room), face.style);
     if tree.is_selected(at, view) {
         buf.set_style(inside, view.theme.selected);
@@ -80,9 +80,9 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, boxes: &[Rect], lab: &Lab, vi
             inner_line(buf, line, &tree, at, view);
         }
     }
-    for flow in &lab.shared.subscription_status {
-        if let Some((from, to)) = lab.named(&flow.from).zip(lab.named(&flow.to)) {
-            arrow(buf, area, &path(boxes, from, to), flow, lab.nth(from), &view.theme);
+    for subscription in &lab.shared.subscription_status {
+        if let Some((from, to)) = lab.named(&subscription.from).zip(lab.named(&subscription.to)) {
+            arrow(buf, area, &path(boxes, from, to), subscription, lab.nth(from), &view.theme);
         }
     }
 }
@@ -111,8 +111,15 @@ fn path(boxes: &[Rect], from: usize, to: usize) -> Vec<(u16, u16)> {
     path
 }
 
-fn arrow(buf: &mut Buffer, area: Rect, path: &[(u16, u16)], flow: &SubscriptionStatus, source: Model, theme: &Theme) {
-    let arrow = Arrow::of(source.shared, flow, theme);
+fn arrow(
+    buf: &mut Buffer,
+    area: Rect,
+    path: &[(u16, u16)],
+    subscription: &SubscriptionStatus,
+    source: Model,
+    theme: &Theme,
+) {
+    let arrow = Arrow::of(source.shared, subscription, theme);
     for (at, here) in path.iter().enumerate() {
         let before = at.checked_sub(1).map(|at| path[at]);
         let sign = match (before, path.get(at + 1)) {

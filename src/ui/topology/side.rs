@@ -83,7 +83,10 @@ fn remark(tree: &Tree, at: usize, room: usize, theme: &Theme) -> Option<(String,
         return clients(tree, at, room, theme).or_else(|| is_cut_off().then(|| ("╳ cut off".to_owned(), theme.bad)));
     }
     if let Some(remark) = tree.link_remark(at, room) {
-        return Some((whole_words(&remark, room), if tree.flow(at) == Flow::Cut { theme.bad } else { theme.warn }));
+        return Some((
+            whole_words(&remark, room),
+            if tree.subscription(at) == Flow::Cut { theme.bad } else { theme.warn },
+        ));
     }
     tree.clients_remark(at, room).map(|remark| (prose::clip(&format!("clients {remark}"), room), theme.warn))
 }
@@ -184,11 +187,11 @@ fn links(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], parent: usiz
         put(buf, area, bus, y, graph::joint((y > top, y < bottom), (y == start, ends.contains(&y))), theme.dim);
     }
     for (child, end) in tree.children(parent).zip(ends) {
-        let (flow, side) = (tree.flow(child), boxes[child].x);
+        let (subscription, side) = (tree.subscription(child), boxes[child].x);
         for x in bus + 1..side {
-            put(buf, area, x, end, stem(flow, x + 1 == side), flow.style(theme));
+            put(buf, area, x, end, stem(subscription, x + 1 == side), subscription.style(theme));
         }
-        if flow == Flow::Live(true) {
+        if subscription == Flow::Live(true) {
             let mut path = vec![(bus - 1, start)];
             path.extend(graph::from_to(start, end).map(|y| (bus, y)));
             path.extend((bus + 1..side - 1).map(|x| (x, end)));
@@ -197,8 +200,8 @@ fn links(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], parent: usiz
     }
 }
 
-fn stem(flow: Flow, last: bool) -> &'static str {
-    match (flow, last) {
+fn stem(subscription: Flow, last: bool) -> &'static str {
+    match (subscription, last) {
         (Flow::Live(_), true) => "▶",
         (Flow::Live(_) | Flow::Cut, false) => "━",
         (Flow::Silent, true) => "▷",

@@ -4,7 +4,6 @@ use ratatui::buffer::Buffer;
 
 use crate::keys::Key;
 use crate::model::commands::MemberCommand;
-use crate::model::nodes::sample::Role;
 use crate::model::{Model, Node, NodeName};
 use crate::ui::node_badge;
 use crate::ui::view::{Made, Outcome, View, Window};
@@ -23,7 +22,7 @@ pub struct FollowWindow {
 impl FollowWindow {
     pub(in crate::ui) fn open(model: Model, view: &View) -> Made<Box<dyn Window>> {
         let node = view.needs_node(model)?;
-        if node.role() == Some(Role::Primary) {
+        if node.is_primary() {
             return Err(format!("{} is a primary; select a standby", node.name));
         }
         if model.nodes.len() < 2 {

@@ -29,7 +29,7 @@ const SETTLINGS: [(Settling, &str); 4] = [
 
 /// The groups whose writes the shown one gets.
 fn sharers(model: Model<'_>) -> Vec<&GroupName> {
-    model.inflows().map(|flow| &flow.from).collect()
+    model.incoming().map(|subscription| &subscription.from).collect()
 }
 
 /// The window.
@@ -43,7 +43,7 @@ impl SharedRowsWindow {
     pub(in crate::ui) fn open(model: Model, _: &View) -> Made<Box<dyn Window>> {
         let why =
             "no other group's writes come to this one; `replab up --masters 2` opens a lab with two that share rows";
-        model.inflows().next().ok_or(why)?;
+        model.incoming().next().ok_or(why)?;
         Ok(Box::new(Self::default()))
     }
 

@@ -33,9 +33,15 @@ pub fn lesson() -> Lab {
         at: 3,
         progress: Progress::Reading(at(190.0)),
         results: vec![
-            StepResult { ok: true, ms: 0, detail: String::new(), told: String::new(), after: 0 },
-            StepResult { ok: true, ms: 80, detail: String::new(), told: String::new(), after: 0 },
-            StepResult { ok: true, ms: 310, detail: "waiting was 8 after 0.3 s".into(), told: String::new(), after: 0 },
+            StepResult { ok: true, ms: 0, detail: String::new(), wording: String::new(), after: 0 },
+            StepResult { ok: true, ms: 80, detail: String::new(), wording: String::new(), after: 0 },
+            StepResult {
+                ok: true,
+                ms: 310,
+                detail: "waiting was 8 after 0.3 s".into(),
+                wording: String::new(),
+                after: 0,
+            },
         ],
         ..Script::default()
     });
@@ -48,7 +54,7 @@ pub fn lesson_waits() -> Lab {
     let script = model.shared.script.as_mut().unwrap();
     script.at = 4;
     script.progress = Progress::Watching { since: at(191.0), held: None };
-    script.results.push(StepResult { ok: true, ms: 900, detail: String::new(), told: String::new(), after: 0 });
+    script.results.push(StepResult { ok: true, ms: 900, detail: String::new(), wording: String::new(), after: 0 });
     model
 }
 
@@ -79,7 +85,7 @@ pub fn lesson_tells() -> Lab {
     let script = model.shared.script.as_mut().unwrap();
     script.answers.insert(3, 0);
     let passed =
-        StepResult { ok: true, ms: 900, detail: "nobody waits after 0.9 s".into(), told: String::new(), after: 0 };
+        StepResult { ok: true, ms: 900, detail: "nobody waits after 0.9 s".into(), wording: String::new(), after: 0 };
     script.results.extend([passed.clone(), passed]);
     (script.at, script.hints, script.progress) = (5, 0, Progress::Reading(at(192.0)));
     model
@@ -98,7 +104,7 @@ pub fn lesson_auto() -> Lab {
 pub fn lesson_over() -> Lab {
     let mut model = lesson_tells();
     let script = model.shared.script.as_mut().unwrap();
-    let told = StepResult { ok: true, ms: 9_000, detail: "answered wrongly".into(), told: String::new(), after: 0 };
+    let told = StepResult { ok: true, ms: 9_000, detail: "answered wrongly".into(), wording: String::new(), after: 0 };
     script.results.push(told);
     script.at = script.steps.len();
     model
@@ -110,7 +116,7 @@ pub fn lesson_stopped() -> Lab {
     let script = model.shared.script.as_mut().unwrap();
     script.steps[4].name = "nobody waits any more".into();
     let detail = "waiting = 0: it is 8 (after 8004 ms)".into();
-    script.results.push(StepResult { ok: false, ms: 8_004, detail, told: String::new(), after: 0 });
+    script.results.push(StepResult { ok: false, ms: 8_004, detail, wording: String::new(), after: 0 });
     script.at = script.steps.len();
     model
 }

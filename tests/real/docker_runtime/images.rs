@@ -8,7 +8,7 @@ use crate::kit::images::ground_or_skip;
 use replab::model::NodeName;
 use replab::model::nodes::sample::NodeState;
 use replab::runtime::docker::{self, ImageChoice};
-use replab::runtime::{NodeFile, Origin, Place, Power as _, Provision as _, RuntimeEvent};
+use replab::runtime::{NodeFile, NodePath, Origin, Power as _, Provision as _, RuntimeEvent};
 
 use tokio::sync::mpsc;
 
@@ -122,7 +122,7 @@ async fn a_port_that_was_taken_meanwhile_gives_way_to_another() {
     assert_eq!(ports.iter().collect::<std::collections::BTreeSet<_>>().len(), nodes.len(), "{ports:?}");
 
     let _squatter = std::net::TcpListener::bind(("127.0.0.1", ports[0])).expect("it was free");
-    let told = NodeFile { place: Place::Private("told".into()), text: "before the first start".into() };
+    let told = NodeFile { place: NodePath::Private("told".into()), text: "before the first start".into() };
     lab.runtime.put(&nodes[0], std::slice::from_ref(&told)).await.expect("kept for the first start");
     lab.runtime.start(&nodes[0]).await.expect("started elsewhere");
     assert_ne!(lab.port(&nodes[0]).await, ports[0]);

@@ -3,7 +3,7 @@
 use super::job;
 use super::{Lab, PATIENCE, ask, name};
 use replab::model::nodes::sample::NodeState;
-use replab::runtime::{NodeFile, Nodes as _, Place, Power as _, Provision as _, RuntimeEvent};
+use replab::runtime::{NodeFile, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent};
 use std::time::Duration;
 
 pub(super) async fn states_are_told(lab: &mut Lab) {
@@ -17,7 +17,7 @@ pub(super) async fn states_are_told(lab: &mut Lab) {
     lab.runtime.freeze(&s1).await.expect("frozen");
     lab.runtime.freeze(&s1).await.expect("again is fine");
     lab.until_state(&s1, NodeState::Frozen).await;
-    let version = lab.runtime.read(&s1, &Place::Data("PG_VERSION".into())).await.expect("read while frozen");
+    let version = lab.runtime.read(&s1, &NodePath::Data("PG_VERSION".into())).await.expect("read while frozen");
     assert!(version.is_some_and(|version| version.starts_with('1')));
     let err = lab.runtime.stop(&s1, Duration::from_secs(1)).await.expect_err("frozen");
     assert!(err.hint.is_some_and(|hint| hint.contains("thaw")));
@@ -47,8 +47,11 @@ pub(super) async fn states_are_told(lab: &mut Lab) {
 pub(super) async fn files_come_back(lab: &Lab) {
     let s1 = name("s1");
     let file = |place, text: &str| NodeFile { place, text: text.into() };
-    let places =
-        [Place::Private("passfile".into()), Place::Data("standby.signal".into()), Place::Data("d/e.conf".into())];
+    let places = [
+        NodePath::Private("passfile".into()),
+        NodePath::Data("standby.signal".into()),
+        NodePath::Data("d/e.conf".into()),
+    ];
     let files = [file(places[0].clone(), "a:b\n"), file(places[1].clone(), ""), file(places[2].clone(), "x")];
     for node in [&s1, &name("p")] {
         lab.runtime.put(node, &files).await.expect("put");
@@ -56,7 +59,7 @@ pub(super) async fn files_come_back(lab: &Lab) {
             assert_eq!(lab.runtime.read(node, place).await.expect("read").as_ref(), Some(text));
         }
     }
-    let missing = lab.runtime.read(&s1, &Place::Data("none".into())).await;
+    let missing = lab.runtime.read(&s1, &NodePath::Data("none".into())).await;
     assert_eq!(missing.expect("read"), None);
     let told = job(lab, &s1, "stat", &["-c", "%a %U %n", "{private}/passfile", "{data}/d/e.conf", "{data}"]).await;
     let path = |at: usize| lab.runtime.path(&s1, &places[at]);

@@ -8,7 +8,7 @@ use crate::kit::way::Way;
 use replab::model::NodeName;
 use replab::model::nodes::sample::NodeState;
 use replab::runtime::docker::{self, DockerRuntime, Engine};
-use replab::runtime::{Job, NodeFile, Nodes as _, Place, Power as _, Provision as _, RuntimeEvent};
+use replab::runtime::{Job, NodeFile, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent};
 
 use bollard::query_parameters::KillContainerOptionsBuilder;
 use futures_util::StreamExt as _;
@@ -24,7 +24,7 @@ async fn a_server_is_worked_on_without_a_start_of_its_container() {
     ask(lab.port(&p).await, "SELECT 1").await;
     lab.runtime.stop(&p, PATIENCE).await.expect("stopped");
     lab.until_state(&p, NodeState::Exited(Some(0))).await;
-    let own = NodeFile { place: Place::Data("postgresql.auto.conf".into()), text: "work_mem = '7MB'\n".into() };
+    let own = NodeFile { place: NodePath::Data("postgresql.auto.conf".into()), text: "work_mem = '7MB'\n".into() };
     lab.runtime.start_to_rework(&p, std::slice::from_ref(&own)).await.expect("started");
     lab.until_state(&p, NodeState::Running).await;
     assert_eq!(ask(lab.port(&p).await, "SHOW work_mem").await, "7MB");
@@ -42,7 +42,7 @@ async fn a_server_is_worked_on_without_a_start_of_its_container() {
         let again = KillContainerOptionsBuilder::new().signal("INT").build();
         lab.bare.kill_container(&lab.container(&p), Some(again)).await.expect("signalled");
         assert!(job(&lab, &p, "pg_controldata", &["{data}"]).await.contains("shut down"));
-        let file = |name: &str, text: &str| NodeFile { place: Place::Private(name.into()), text: text.into() };
+        let file = |name: &str, text: &str| NodeFile { place: NodePath::Private(name.into()), text: text.into() };
         let seen = [
             "-c".to_owned(),
             "cat {private}/before && ! cat {private}/after && ! cat {data}/postmaster.pid".to_owned(),
@@ -52,11 +52,11 @@ async fn a_server_is_worked_on_without_a_start_of_its_container() {
         let left = lab.runtime.run(&p, &good).await.expect("an end");
         assert_eq!(left.code, Some(0), "{}", left.output);
         assert!(left.output.contains(round), "{}", left.output);
-        let put = Place::Private("after".into());
+        let put = NodePath::Private("after".into());
         assert_eq!(lab.runtime.read(&p, &put).await.expect("read").as_deref(), Some("it's\ndone"));
         let failing = Job { after: vec![file("never", "")], args: vec!["-c".into(), "exit 3".into()], ..job_of("sh") };
         assert_eq!(lab.runtime.run(&p, &failing).await.expect("an end").code, Some(3));
-        assert_eq!(lab.runtime.read(&p, &Place::Private("never".into())).await.expect("read"), None);
+        assert_eq!(lab.runtime.read(&p, &NodePath::Private("never".into())).await.expect("read"), None);
         job(&lab, &p, "rm", &["{private}/after"]).await;
         lab.runtime.start_to_rework(&p, &[]).await.expect("started");
         lab.until_state(&p, NodeState::Running).await;
@@ -68,7 +68,7 @@ async fn a_server_is_worked_on_without_a_start_of_its_container() {
     assert_eq!(ask(lab.port(&p).await, "SELECT pg_is_in_recovery()").await, "f");
     assert_eq!(lab.started(&p).await, began, "its container was started once");
     assert_eq!(
-        lab.runtime.read(&p, &Place::Data("postmaster.pid".into())).await.unwrap().unwrap().lines().next(),
+        lab.runtime.read(&p, &NodePath::Data("postmaster.pid".into())).await.unwrap().unwrap().lines().next(),
         Some("1")
     );
     lab.runtime.stop(&p, PATIENCE).await.expect("stopped");
@@ -99,7 +99,7 @@ async fn nothing_is_lost_that_an_engine_forgets_when_a_connection_is_closed() {
 
 /// A server that refuses to start is told; a job that takes too long takes the container down; who is let go of half-way serves nothing.
 async fn given_up(mut lab: Lab, p: &NodeName, image: &docker::Image) {
-    let conf = |text: &str| NodeFile { place: Place::Data("postgresql.auto.conf".into()), text: text.into() };
+    let conf = |text: &str| NodeFile { place: NodePath::Data("postgresql.auto.conf".into()), text: text.into() };
     lab.runtime.start_to_rework(p, &[conf("nonsense = 1\n")]).await.expect("started");
     lab.until_state(p, NodeState::Exited(Some(1))).await;
     assert!(!lab.runtime.is_up(p).await.expect("a look"));

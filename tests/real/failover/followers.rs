@@ -10,7 +10,7 @@ use replab::model::commands::Origin;
 use replab::model::failover::lineage::Road;
 use replab::model::nodes::topology::Topology;
 use replab::model::work::ledger::count;
-use replab::runtime::{Nodes as _, Place, Runtime};
+use replab::runtime::{NodePath, Nodes as _, Runtime};
 
 everywhere! { steady();
     promotion_overrides_what_holds_replay_back
@@ -66,7 +66,7 @@ async fn what_no_wal_leads_back_to_is_rebuilt<R: Runtime>(mut stage: Stage<R>) {
 #[ignore = "long: the full set runs it"]
 async fn a_node_that_is_killed_while_it_is_counted_keeps_its_rows() {
     let Some(mut stage) = Stage::of_processes(Topology::primary_with(2), steady()).await else { return };
-    let path = |file: &str| stage.session.lab.runtime.path(&name("p"), &Place::Data(file.to_owned()));
+    let path = |file: &str| stage.session.lab.runtime.path(&name("p"), &NodePath::Data(file.to_owned()));
     let (lock, conf) = (path("postmaster.pid"), path("postgresql.auto.conf"));
     writes_go_on(&mut stage, 100).await;
     stage.command("cut p | s1 s2").await;

@@ -6,7 +6,7 @@ use replab::model::Model;
 use replab::model::commands::Origin;
 use replab::model::failover::lineage::Road;
 use replab::model::work::ledger::count;
-use replab::runtime::{Place, Runtime};
+use replab::runtime::{NodePath, Runtime};
 
 everywhere! { steady();
     ;
@@ -94,7 +94,7 @@ async fn what_a_rewind_cannot_mend_is_rebuilt<R: Runtime>(mut stage: Stage<R>) {
     stage.psql("s1", "ALTER ROLE replab_repl REPLICATION").await;
     refused(&mut stage, "rejoin p rewind", "pg_rewind broke off in it").await;
     refused(&mut stage, "rejoin p rewind", "`rejoin p rebuild` makes it anew").await;
-    let signal = Place::Data("standby.signal".to_owned());
+    let signal = NodePath::Data("standby.signal".to_owned());
     let there = stage.session.lab.runtime.read(&name("p"), &signal).await.unwrap();
     assert!(there.is_some(), "started as it is, it must not be a primary");
     // Whatever a server can make of what is left: no second primary comes of it.

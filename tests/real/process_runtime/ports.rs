@@ -8,7 +8,7 @@ use super::{POLL, lab, lab_of, name, next, programs, session, text};
 
 use replab::model::nodes::sample::NodeState;
 use replab::runtime::process::Programs;
-use replab::runtime::{NodeFile, Nodes as _, Place, Power as _, Provision as _, RuntimeEvent, owner};
+use replab::runtime::{NodeFile, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent, owner};
 use tokio::time::sleep;
 
 /// Another program may take the port of a node that is down: the node comes back on another one, and that is told.
@@ -46,7 +46,7 @@ async fn an_end_that_nobody_asked_for_is_noticed_and_explained() {
     let node = name("n1");
     let mut events = lab.runtime.events().expect("the stream");
     lab.create(&node).await;
-    let wrong = NodeFile { place: Place::Data("postgresql.auto.conf".to_owned()), text: "no_such = 1\n".to_owned() };
+    let wrong = NodeFile { place: NodePath::Data("postgresql.auto.conf".to_owned()), text: "no_such = 1\n".to_owned() };
     lab.runtime.put(&node, &[wrong]).await.expect("written");
     lab.runtime.start(&node).await.expect("the process is there");
     let (mut said, mut states) = (String::new(), Vec::new());

@@ -39,11 +39,11 @@ impl Figure {
     }
 
     /// Its value now, in words; one that isn't live comes with its time. A group doesn't know the figures of another one.
-    pub fn told(&self, model: Model) -> String {
-        let told = self.in_words(&if self.is_of(model) { self.now(model) } else { Value::Unknown });
+    pub fn value_in_words(&self, model: Model) -> String {
+        let words = self.in_words(&if self.is_of(model) { self.now(model) } else { Value::Unknown });
         match self.read_at(model) {
-            Some(at) => format!("{told}, at {}", at.clock()),
-            None => told,
+            Some(at) => format!("{words}, at {}", at.clock()),
+            None => words,
         }
     }
 

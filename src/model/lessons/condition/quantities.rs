@@ -239,15 +239,15 @@ quantities! {
     "session_rows" Session Count "rows that session @ got: #" "how many rows its last statement gave" => |s| count(s.result.as_ref().map(row_count));
     "session_error" Session Text "SQLSTATE in session @: #" "the error code of its last statement, or ok" => |s| text(s.result.as_ref().map(sqlstate));
     "session_notice" Session Lines "notice in session @: #" "what its last statement brought as notices and warnings" => |s| s.result.as_ref().map_or(Value::Unknown, |r| Value::Lines(r.notices.clone()));
-    "inflows" Lab Count "groups whose writes arrive: #" "other groups whose writes arrive here" => |m| count(m.inflows().filter(|flow| flow.state == SubscriptionState::Flows).count() as u64);
-    "inflow_age" Lab Time "the newest write from elsewhere is # old" "how old the newest is that has arrived, of the group whose writes come latest" => |m| micros(m.inflows().map(|flow| flow.age_us).max_by_key(|age| age.unwrap_or(u64::MAX)).flatten());
-    "not_arrived" Lab Count "writes not arrived: #" "acknowledged writes of other groups that had not arrived here at the last verify" => |m| inflows(m, |flow| flow.missing.map(|(_, n)| n));
+    "incoming" Lab Count "groups whose writes arrive: #" "other groups whose writes arrive here" => |m| count(m.incoming().filter(|subscription| subscription.state == SubscriptionState::Flows).count() as u64);
+    "inflow_age" Lab Time "the newest write from elsewhere is # old" "how old the newest is that has arrived, of the group whose writes come latest" => |m| micros(m.incoming().map(|subscription| subscription.age_us).max_by_key(|age| age.unwrap_or(u64::MAX)).flatten());
+    "not_arrived" Lab Count "writes not arrived: #" "acknowledged writes of other groups that had not arrived here at the last verify" => |m| incoming(m, |subscription| subscription.missing.map(|(_, n)| n));
     "copies" Lab Text "copies of two groups: #" "converged, diverged or unknown (something is on its way), at the last conflict, diff or resolve" => |m| text(m.shared.copies.as_ref().map(|(_, copies)| copies.word()));
     "overwritten" Lab Count "changes to shared rows that lost a conflict here: #" "changes to shared rows that lost a conflict here, at the last verify" => |m| count(m.verification.as_ref().and_then(|v| v.written.as_ref()).map(|all| all.iter().map(|of| of.lost).sum::<u64>()));
-    "apply_errors" Lab Count "errors while applying: #" "errors that PostgreSQL counted while it applied what other groups write, a lost connection among them" => |m| inflows(m, |flow| Some(flow.errors));
-    "conflicts" Lab Count "conflicts that PostgreSQL counted: #" "all that PostgreSQL 18 and later counts as conflicts with changes from other groups: each attempt at a duplicate key, `no_row` and `origin_differs`" => |m| inflows(m, |flow| flow.conflicts);
-    "no_row" Lab Count "changes whose row was not there: #" "changes from other groups that PostgreSQL 18 and later skipped, because their row was not there" => |m| inflows(m, |flow| flow.no_row);
-    "origin_differs" Lab Count "changes of rows that another server had written last: #" "changes from other groups to a row that another server had written last; their writer may have seen that (counted by PostgreSQL 18 and later)" => |m| inflows(m, |flow| flow.origin_differs);
+    "apply_errors" Lab Count "errors while applying: #" "errors that PostgreSQL counted while it applied what other groups write, a lost connection among them" => |m| incoming(m, |subscription| Some(subscription.errors));
+    "conflicts" Lab Count "conflicts that PostgreSQL counted: #" "all that PostgreSQL 18 and later counts as conflicts with changes from other groups: each attempt at a duplicate key, `no_row` and `origin_differs`" => |m| incoming(m, |subscription| subscription.conflicts);
+    "no_row" Lab Count "changes whose row was not there: #" "changes from other groups that PostgreSQL 18 and later skipped, because their row was not there" => |m| incoming(m, |subscription| subscription.no_row);
+    "origin_differs" Lab Count "changes of rows that another server had written last: #" "changes from other groups to a row that another server had written last; their writer may have seen that (counted by PostgreSQL 18 and later)" => |m| incoming(m, |subscription| subscription.origin_differs);
     "reads" Lab Count "reads: #" "reads since the readers were asked last" => |m| reads(m, |t| t.reads);
     "stale_reads" Lab Count "stale reads: #" "reads that lacked an acknowledged write that the primary has, since the readers were asked last" => |m| reads(m, |t| t.stale);
     "own_missing" Lab Count "reads that lacked the client's own write: #" "stale reads whose client had made the missing write itself" => |m| reads(m, |t| t.own);
@@ -299,8 +299,8 @@ fn reads(model: Model, of: fn(&Tally) -> u64) -> Value {
     count(model.readers.plan.as_ref().map(|_| of(&model.readers.all())))
 }
 
-fn inflows(model: Model, of: fn(&SubscriptionStatus) -> Option<u64>) -> Value {
-    count(model.inflows().map(of).sum::<Option<u64>>())
+fn incoming(model: Model, of: fn(&SubscriptionStatus) -> Option<u64>) -> Value {
+    count(model.incoming().map(of).sum::<Option<u64>>())
 }
 
 /// None if the last `verify` could not read the node.
@@ -334,7 +334,7 @@ fn handover_word(model: Model) -> &'static str {
 }
 
 fn primaries(model: Model) -> usize {
-    let runs_as_primary = |n: &&Node| n.state == NodeState::Running && n.is_primary_now();
+    let runs_as_primary = |n: &&Node| n.runs() && n.is_primary_now();
     let is_of_cluster = |n: &&Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
     model.nodes.iter().filter(runs_as_primary).filter(is_of_cluster).count()
 }

@@ -18,14 +18,14 @@ pub(super) enum Watched {
 /// What was seen: `detail` for reports, `told` for a person.
 pub(super) struct Seen {
     pub detail: String,
-    pub told: String,
+    pub wording: String,
 }
 
 impl Playing<'_> {
     pub(super) fn check(&mut self, condition: Condition, within_ms: u64, during_ms: u64) -> bool {
         match self.watch(&[condition], within_ms, during_ms) {
             Watched::Waits => false,
-            Watched::Held(seen) => self.finish_in_words(true, seen.detail, seen.told),
+            Watched::Held(seen) => self.finish_in_words(true, seen.detail, seen.wording),
             Watched::Missed(seen) => self.check_failed(seen),
         }
     }
@@ -39,7 +39,7 @@ impl Playing<'_> {
         let goes_on = self.shows_solution() || !stops;
         let meddled = self.script().meddled.as_ref();
         let cause = meddled.map_or(String::new(), |command| format!("; `{command}` was not part of the lesson"));
-        self.finish_in_words(false, seen.detail + &cause, seen.told + &cause);
+        self.finish_in_words(false, seen.detail + &cause, seen.wording + &cause);
         goes_on || self.end_early()
     }
 
@@ -75,11 +75,11 @@ impl Playing<'_> {
             Some(evidence) => (evidence.clone(), evidence),
             None => (format!("{condition}: it is {}", condition.shown(value)), condition.figure().in_words(value)),
         };
-        let (details, told): (Vec<_>, Vec<_>) = values.iter().map(both).unzip();
+        let (details, wording): (Vec<_>, Vec<_>) = values.iter().map(both).unzip();
         let waited = if waited_ms < 10_000 { format!("{waited_ms} ms") } else { format!("{} s", waited_ms / 1_000) };
         Seen {
             detail: format!("{} (after {waited_ms} ms){logged}", details.join("; ")),
-            told: format!("{}, after {waited}", told.join("; ")),
+            wording: format!("{}, after {waited}", wording.join("; ")),
         }
     }
 

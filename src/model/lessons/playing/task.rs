@@ -23,7 +23,7 @@ impl Playing<'_> {
         let is_learners = self.script().is_read() && !self.script().shows_way;
         let moved = match self.watch(conditions, if is_learners { u64::MAX } else { within_ms }, during_ms) {
             Watched::Waits => return false,
-            Watched::Held(seen) => self.finish_in_words(true, seen.detail, seen.told),
+            Watched::Held(seen) => self.finish_in_words(true, seen.detail, seen.wording),
             // The lab's solution began from the cluster as the learner had left it. The goal can still be reached.
             Watched::Missed(_) if self.script().is_read() => {
                 self.say(Tone::Warn, "the lab's way has not reached the goal from here; `[` begins the chapter anew");

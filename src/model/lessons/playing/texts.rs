@@ -16,16 +16,16 @@ impl Playing<'_> {
             let stands_by = condition.is_some_and(|condition| self.stands_by_for(&condition));
             return !stands_by && self.is_reading_time_over() && self.finish(true, detail);
         }
-        let (detail, told) = match condition.map(|condition| self.watch(&[condition], EFFECT_WITHIN_MS, 0)) {
+        let (detail, wording) = match condition.map(|condition| self.watch(&[condition], EFFECT_WITHIN_MS, 0)) {
             Some(Watched::Waits) => return false,
             Some(Watched::Missed(seen)) => return self.check_failed(seen),
-            Some(Watched::Held(seen)) => (if detail.is_empty() { seen.detail } else { detail }, seen.told),
+            Some(Watched::Held(seen)) => (if detail.is_empty() { seen.detail } else { detail }, seen.wording),
             None => (detail, String::new()),
         };
         if self.script().is_read() {
             return self.wait(Progress::Reading(self.now()));
         }
-        self.finish_in_words(true, detail, told)
+        self.finish_in_words(true, detail, wording)
     }
 
     /// Follows the condition while its text is read. If a command of the person ended it, the lesson stands by until it holds again.

@@ -192,8 +192,8 @@ pub struct StepResult {
     /// The value seen, or why it failed.
     pub detail: String,
     /// `detail` in words for a person; empty if there are none.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub told: String,
+    #[serde(rename = "told", default, skip_serializing_if = "String::is_empty")]
+    pub wording: String,
     /// How many journal entries there were when it ended: its place among them.
     pub after: usize,
 }
@@ -203,12 +203,12 @@ impl StepResult {
     pub fn in_words(&self, step: &Step) -> String {
         let condition = if let [condition] = step.conditions() { condition.text.as_str() } else { "" };
         let named = if step.name == condition { "" } else { step.name.as_str() };
-        let seen = if self.told.is_empty() { self.detail.as_str() } else { self.told.as_str() };
+        let seen = if self.wording.is_empty() { self.detail.as_str() } else { self.wording.as_str() };
         let seen = seen.strip_prefix(named).unwrap_or(seen).trim_start_matches([':', ' ']);
         match (named, seen) {
             ("", seen) => seen.to_owned(),
-            (named, _) if self.ok && !self.told.is_empty() => {
-                format!("{named}, {}", self.told.rsplit(", ").next().unwrap_or_default())
+            (named, _) if self.ok && !self.wording.is_empty() => {
+                format!("{named}, {}", self.wording.rsplit(", ").next().unwrap_or_default())
             }
             (named, "") => named.to_owned(),
             (named, seen) => format!("{named}: {seen}"),

@@ -1,0 +1,192 @@
+//! A node: what the lab last learned of it, and short questions about that.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::basics::terms::WalStatus;
+use crate::model::nodes::sample::{LogLine, NodeState, ReceiverRow, Role, Sample, SenderRow, Subscribed};
+use crate::model::nodes::sql_result::SqlResult;
+use crate::model::nodes::standby_settings::Shortfall;
+use crate::model::{Group, Lsn, NodeName, Stamp};
+
+/// A line of a server's log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Logged {
+    /// When the lab read it.
+    pub at: Stamp,
+    /// The line.
+    pub line: LogLine,
+}
+
+/// A node and what the lab last learned of it. Old values stay until there are new ones; `seen` tells their age.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Node {
+    /// Its name.
+    pub name: NodeName,
+    /// The node that it was told to follow; None for a primary or a separately initialised server.
+    pub upstream: Option<NodeName>,
+    /// The state of its container or processes.
+    pub state: NodeState,
+    /// When `state` last changed.
+    pub state_since: Stamp,
+    /// The last successful sample.
+    pub sample: Option<Sample>,
+    /// When `sample` arrived.
+    pub seen: Option<Stamp>,
+    /// The sample before `sample`, if the node had the same role then: time, timeline, WAL position.
+    pub before: Option<(Stamp, u32, Lsn)>,
+    /// Bytes of WAL per second between the last three samples, the latest first.
+    pub grew: [u64; 2],
+    /// When an operation last ended whose effect on this node, or on its links, only a new sample shows.
+    pub acted: Option<Stamp>,
+    /// Since when it can't be sampled, and why.
+    pub unreachable: Option<(Stamp, String)>,
+    /// What is being done to it now, such as "pg_basebackup" or "starting".
+    pub phase: Option<String>,
+    /// Settings that were changed on it since it was made, with the values as the lab wrote them.
+    pub changed: BTreeMap<String, String>,
+    /// The lines of its files that differ from the defaults, and when `files` last read them.
+    pub files: Option<(Stamp, SqlResult)>,
+    /// The last lines of its log.
+    pub logs: VecDeque<Logged>,
+    /// The history of its data, as an index into `Group::timelines`; None if unknown.
+    pub history: Option<usize>,
+    /// The setting that its log last reported as too low for replay, until that is mended.
+    pub shortfall: Option<Shortfall>,
+    /// Whether a person paused replay, as far as the lab knows.
+    pub paused_by_hand: bool,
+    /// What it receives from other groups, by the last successful sample, and when that was.
+    pub subscribed: Option<(Stamp, Subscribed)>,
+    /// What the journal has said of it.
+    pub reported: Reported,
+}
+
+/// What the journal last said of a node, so that it reports each change once.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reported {
+    /// Whether it can't be sampled.
+    pub unreachable: bool,
+    /// The state of its link to its upstream.
+    pub link: String,
+    /// Whether its history has forked from its upstream's.
+    pub forked: bool,
+    /// Whether it is a second primary.
+    pub rival: bool,
+    /// The status of each of its slots.
+    pub slots: BTreeMap<String, WalStatus>,
+    /// Whether its disk is full.
+    pub disk_full: bool,
+    /// The process that holds a lock which others wait for.
+    pub lock_holder: Option<i32>,
+}
+
+impl Node {
+    /// A node of which nothing is known yet.
+    pub fn new(name: NodeName, upstream: Option<NodeName>) -> Self {
+        Self {
+            name,
+            upstream,
+            state: NodeState::Created,
+            state_since: Stamp(0),
+            sample: None,
+            seen: None,
+            before: None,
+            grew: [0; 2],
+            acted: None,
+            unreachable: None,
+            phase: None,
+            changed: BTreeMap::new(),
+            files: None,
+            logs: VecDeque::new(),
+            history: None,
+            shortfall: None,
+            paused_by_hand: false,
+            subscribed: None,
+            reported: Reported::default(),
+        }
+    }
+
+    /// Its role at the last successful sample.
+    pub fn role(&self) -> Option<Role> {
+        self.sample.as_ref().map(|s| s.role)
+    }
+
+    /// When the last successful sample began: what was done later isn't in it.
+    pub fn look_began(&self) -> Option<Stamp> {
+        let took = self.sample.as_ref()?.took_us;
+        self.seen.map(|seen| Stamp(seen.0.saturating_sub(took)))
+    }
+
+    /// Whether it has reported itself a primary since `state` last changed. An older sample says nothing of a server that was just started.
+    pub fn is_primary_now(&self) -> bool {
+        self.role() == Some(Role::Primary) && self.seen.is_some_and(|seen| seen >= self.state_since)
+    }
+
+    /// Whether it runs and the last sample succeeded, so that what is known of it is fresh.
+    pub fn answers(&self) -> bool {
+        self.sample.is_some() && self.unreachable.is_none() && self.state == NodeState::Running
+    }
+
+    /// Whether its container or processes run; PostgreSQL in it may not answer.
+    pub fn runs(&self) -> bool {
+        self.state == NodeState::Running
+    }
+
+    /// Whether it is frozen.
+    pub fn is_frozen(&self) -> bool {
+        self.state == NodeState::Frozen
+    }
+
+    /// Whether it was stopped or killed, or has crashed.
+    pub fn is_down(&self) -> bool {
+        matches!(self.state, NodeState::Exited(_))
+    }
+
+    /// Whether its last sample shows a primary; see also [`Node::is_primary_now`].
+    pub fn is_primary(&self) -> bool {
+        self.role() == Some(Role::Primary)
+    }
+
+    /// Whether its last sample shows a standby.
+    pub fn is_standby(&self) -> bool {
+        self.role() == Some(Role::Standby)
+    }
+
+    /// Whether it answers as a primary now.
+    pub fn takes_writes(&self) -> bool {
+        self.answers() && self.is_primary_now()
+    }
+
+    /// Whether it was told to follow this node.
+    pub fn follows(&self, upstream: &NodeName) -> bool {
+        self.upstream.as_ref() == Some(upstream)
+    }
+
+    /// `synchronous_standby_names` in its last sample.
+    pub fn rule_text(&self) -> Option<&str> {
+        Some(&self.sample.as_ref()?.settings.synchronous_standby_names)
+    }
+
+    /// The WAL senders in its last sample.
+    pub fn senders(&self) -> impl Iterator<Item = &SenderRow> {
+        self.sample.iter().flat_map(|sample| &sample.senders)
+    }
+
+    /// The WAL receiver in its last sample.
+    pub fn receiver(&self) -> Option<&ReceiverRow> {
+        self.sample.as_ref()?.receiver.as_ref()
+    }
+}
+
+impl Group {
+    /// The node that this one was told to follow.
+    pub fn upstream_of(&self, node: &Node) -> Option<&Node> {
+        self.node(node.upstream.as_ref()?)
+    }
+
+    /// The node with this `application_name`: PostgreSQL compares those without case.
+    pub fn node_called(&self, name: &str) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.name.as_str().eq_ignore_ascii_case(name))
+    }
+}

@@ -1,0 +1,58 @@
+//! The clients that write: their orders, where they are, and their latest figures.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::commands::Rate;
+use crate::model::lab::messages::{WriterPlan, WriterPulse};
+use crate::model::nodes::topology::GroupName;
+use crate::model::work::client_log::ClientLog;
+use crate::model::{NodeName, Stamp};
+
+/// A pulse that arrives this long after a moment covers all writes tried before it: pulses come every 250 ms.
+const BOOKED_MS: u64 = 300;
+
+/// Clients of other groups that write here.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Guests {
+    /// How many.
+    pub clients: u32,
+    /// How fast they write, all together.
+    pub rate: Rate,
+}
+
+/// The clients that write.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Writer {
+    /// What they are to do now.
+    pub plan: WriterPlan,
+    /// What they were to do at first: `reset` returns to it.
+    pub first: WriterPlan,
+    /// Whether the target follows the primary.
+    pub follows: bool,
+    /// The group that they write to, while their own has no server that accepts writes.
+    pub away: Option<GroupName>,
+    /// Clients of other groups that write here for that reason.
+    pub guests: Option<Guests>,
+    /// How many of the clients exceed the server's connection limit.
+    pub without_room: u32,
+    /// The node whose first acknowledgement arrived last. All answers from the target before it are in the ledger by then.
+    pub arrived: Option<NodeName>,
+    /// The latest figures.
+    pub pulse: WriterPulse,
+    /// When `pulse` arrived.
+    pub pulse_at: Stamp,
+    /// What one of the clients sent, and the answers.
+    pub log: ClientLog,
+}
+
+impl Writer {
+    /// Whether the clients write to this node, or would if it accepted writes.
+    pub fn writes_to(&self, node: &NodeName) -> bool {
+        self.away.is_none() && self.plan.target.as_ref() == Some(node)
+    }
+
+    /// Whether the ledger has all writes that were tried until then.
+    pub fn has_booked(&self, until: Stamp) -> bool {
+        self.pulse_at.ms_since(until) >= BOOKED_MS
+    }
+}
