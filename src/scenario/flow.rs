@@ -71,6 +71,9 @@ impl Walk<'_, '_> {
                 for (command, span) in commands.iter().zip(&placed.spans) {
                     if !may_be_wrong {
                         self.command(command, span, placed.step.may_fail);
+                    } else if commands.len() > 1 {
+                        // Only one of them must be refused.
+                        self.run.play(command, true);
                     }
                 }
             }

@@ -144,6 +144,9 @@ impl DryRun {
             ("faults" | "streaming" | "lagging", ..) => {
                 self.forget_states(|node| !node.runs());
                 (self.unknown_replay, self.knows_links) = (self.ever.clone(), false);
+                // A former primary may have rejoined. The lab's own gets its sample back.
+                self.nodes_mut().filter(|node| node.is_primary()).for_each(|node| node.sample = None);
+                self.sample_nodes();
             }
             _ => {}
         }
@@ -196,6 +199,10 @@ impl DryRun {
                 self.set_replay(&node, false);
             }
             Act::Power(Power::Start | Power::Restart, node) | Act::Raise { node, .. } => self.set_replay(&node, false),
+            Act::File { node, file: "standby.signal", .. } => {
+                self.knows_primary &= self.lab.groups.iter().all(|group| group.primary.as_ref() != Some(&node));
+                self.change(&node, |node| node.sample = None);
+            }
             Act::Replay { node, pause } => self.set_replay(&node, pause),
             _ => {}
         }
@@ -249,6 +256,9 @@ impl DryRun {
     }
 
     fn learn_role(&mut self, name: &NodeName, role: Role) {
+        if role == Role::Standby && self.nodes_mut().any(|node| node.name == *name && node.is_primary()) {
+            self.forget_primary();
+        }
         if self.nodes_mut().any(|node| node.name == *name && node.role() != Some(role)) {
             self.knows_primary = false;
             self.nodes_mut().for_each(|node| node.upstream = None);

@@ -2,7 +2,7 @@
 
 use super::dry_run::{DryRun, set_replay_paused, set_role};
 use crate::model::commands::admit::admit;
-use crate::model::commands::{Command, Facts};
+use crate::model::commands::{Command, Facts, NodeScope};
 use crate::model::network::links::{End, Harm, Links, Which};
 use crate::model::nodes::sample::{NodeState, Role, SenderRow};
 use crate::model::nodes::standby_settings::Shortfall;
@@ -72,6 +72,8 @@ fn guessed(run: &DryRun, facts: &Facts, guess: &Guess<'_>) -> Lab {
         if run.unknown_replay.contains(&node.name) {
             set_replay_paused(node, !is_well);
         }
+        // While the lesson waited, the learner may have repointed a standby.
+        node.upstream.take_if(|_| run.has_waited && facts.shows_on == NodeScope::Everybody);
         node.shortfall = (!is_well && facts.brings(&node.name)).then(Shortfall::default);
         if is_well && node.role() == Some(Role::Standby) {
             let upstream = node.upstream.get_or_insert_with(|| guess.primary.clone()).clone();
