@@ -87,7 +87,7 @@ fn fault(dice: &mut Dice, names: &[String]) -> Option<String> {
 
 /// Waits until the writes of all other groups reach this one.
 fn arrives(name: &str, groups: usize) -> Entry {
-    Entry::Wait { condition: format!("incoming({name}) = {}", groups - 1), within_ms: WITHIN_MS }
+    Entry::Wait { condition: format!("inflows({name}) = {}", groups - 1), within_ms: WITHIN_MS }
 }
 
 fn must(commands: Vec<Command>) -> Entry {

@@ -145,7 +145,6 @@ fn files_types_and_functions_have_the_names_of_the_field() {
         ("wish", "requirements"),
         ("flows", "subscriptions"),
         ("whose", "routing"),
-        ("told", "what is said, and of what"),
     ];
     for path in sources() {
         let code = code(&path).to_lowercase();

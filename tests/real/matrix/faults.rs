@@ -295,7 +295,7 @@ pub const BETWEEN_MASTERS: &[Fault] = &[
         "cut-primary",
         "a is cut off from everybody, its clients too",
         &["isolate a"],
-        ("incoming(a) = 0", Waits),
+        ("inflows(a) = 0", Waits),
         &["every link of a is cut"],
     ),
     Fault {
@@ -316,21 +316,21 @@ pub const BETWEEN_MASTERS: &[Fault] = &[
         "cut-standby",
         "b is cut off from a",
         &["cut a b"],
-        ("incoming(a) = 1", GoesOn),
+        ("inflows(a) = 1", GoesOn),
         &["nothing that a writes reaches b any more"],
     ),
     between(
         "cut-group",
         "a and its clients are cut off from b and c",
         &["cut a | b c"],
-        ("incoming(a) = 0", GoesOn),
+        ("inflows(a) = 0", GoesOn),
         &[],
     ),
     between(
         "cut-one-way",
         "b hears a, and a doesn't hear b",
         &["cut b -> a"],
-        ("incoming(a) = 1", GoesOn),
+        ("inflows(a) = 1", GoesOn),
         &["nothing that b writes reaches a any more"],
     ),
     Fault {

@@ -239,7 +239,7 @@ quantities! {
     "session_rows" Session Count "rows that session @ got: #" "how many rows its last statement gave" => |s| count(s.result.as_ref().map(row_count));
     "session_error" Session Text "SQLSTATE in session @: #" "the error code of its last statement, or ok" => |s| text(s.result.as_ref().map(sqlstate));
     "session_notice" Session Lines "notice in session @: #" "what its last statement brought as notices and warnings" => |s| s.result.as_ref().map_or(Value::Unknown, |r| Value::Lines(r.notices.clone()));
-    "incoming" Lab Count "groups whose writes arrive: #" "other groups whose writes arrive here" => |m| count(m.incoming().filter(|subscription| subscription.state == SubscriptionState::Flows).count() as u64);
+    "inflows" Lab Count "groups whose writes arrive: #" "other groups whose writes arrive here" => |m| count(m.incoming().filter(|subscription| subscription.state == SubscriptionState::Flows).count() as u64);
     "inflow_age" Lab Time "the newest write from elsewhere is # old" "how old the newest is that has arrived, of the group whose writes come latest" => |m| micros(m.incoming().map(|subscription| subscription.age_us).max_by_key(|age| age.unwrap_or(u64::MAX)).flatten());
     "not_arrived" Lab Count "writes not arrived: #" "acknowledged writes of other groups that had not arrived here at the last verify" => |m| incoming(m, |subscription| subscription.missing.map(|(_, n)| n));
     "copies" Lab Text "copies of two groups: #" "converged, diverged or unknown (something is on its way), at the last conflict, diff or resolve" => |m| text(m.shared.copies.as_ref().map(|(_, copies)| copies.word()));
