@@ -242,7 +242,7 @@ fn a_recording_whose_time_goes_backward_is_damaged() {
 
 /// Books begin anew when a lab is brought up or reset, and never else.
 #[test]
-fn a_recording_whose_books_shrink_is_damaged() {
+fn a_recording_whose_ledger_shrinks_is_damaged() {
     let (reset, end) = (Msg::Command(Command::RESET, Origin::You), Stamp(30_000_000));
     let mut honest = messages(30);
     honest.extend([(end, reset), (end, up(1))]);

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_write_is_in_the_books_when_its_bytes_arrive() {
+    async fn a_write_is_in_the_ledger_when_its_bytes_arrive() {
         let shared = shared();
         let mut server = server_of_a_client(&shared).await;
         assert_ne!(server.read(&mut [0; 4096]).await.unwrap(), 0);

@@ -1,7 +1,7 @@
 //! What `replab check` says of files with planted mistakes, word for word; that shipped lessons have none; and that no damage to
 //! a file makes it fall over.
 //!
-//! The wanted words are beside each file (NAME.txt). `REPLAB_BLESS=1 cargo test --test mistakes` writes them anew: read the
+//! The wanted words are beside each file (NAME.txt). `REPLAB_BLESS=1 cargo test --test pure mistakes` writes them anew: read the
 //! difference before you keep it.
 
 use std::fs;

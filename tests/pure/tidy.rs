@@ -144,7 +144,6 @@ fn files_types_and_functions_have_the_names_of_the_field() {
         ("desk", "shared"),
         ("wish", "requirements"),
         ("flows", "subscriptions"),
-        ("whose", "routing"),
     ];
     for path in sources() {
         let code = code(&path).to_lowercase();

@@ -220,7 +220,7 @@ mod tests {
     proptest! {
         /// Against a map from id to answer, the plainest ledger there is.
         #[test]
-        fn the_books_agree_with_a_plain_map(events in prop::collection::vec((0u32..4, 0u8..6, any::<bool>()), 0..300)) {
+        fn the_ledger_agrees_with_a_plain_map(events in prop::collection::vec((0u32..4, 0u8..6, any::<bool>()), 0..300)) {
             let (mut ledger, mut naive, mut next) = (Ledger::default(), HashMap::<(u32, u64), Option<Ack>>::new(), HashMap::<u32, u64>::new());
             let mut promised = 0;
             let mut fresh = 0;

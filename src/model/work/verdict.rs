@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_before_the_books_hear_of_it_is_no_stray() {
+    fn what_is_read_before_the_ledger_hears_of_it_is_no_stray() {
         let (before, now) = (ledger_of((1, 10), false), ledger_of((1, 12), false));
         let strays = |now: &Ledger| read_while(&before, now, &[("s1", rows(1, 12))]).strays;
         assert_eq!((strays(&before), strays(&now)), (2, 0));
