@@ -46,7 +46,7 @@ pub struct Mark {
 #[derive(Clone, Debug)]
 struct Keyframe {
     part: usize,
-    packed: Vec<u8>,
+    packed: Box<[u8]>,
 }
 
 /// The parts of a recording, its keyframes and its marks. Grows while a lab runs.
@@ -128,7 +128,7 @@ impl Reel {
             }
         }
         match serde_json::to_vec(before) {
-            Ok(text) => self.keyframes.push(Keyframe { part, packed: pack(&text, Compression::fast()) }),
+            Ok(text) => self.keyframes.push(Keyframe { part, packed: pack(&text, Compression::fast()).into() }),
             // A jump then starts from the keyframe before, and takes longer.
             Err(error) => tracing::warn!(%error, "no keyframe"),
         }

@@ -1,7 +1,6 @@
 //! Reads a file as a tree of values, and checks its shape. Complaints are collected, so that all of them can be reported at once.
 
 use std::collections::BTreeSet;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::str::FromStr;
 
 use toml::de::{DeTable, DeValue};
@@ -22,7 +21,7 @@ pub struct Reader<'a> {
     text: &'a str,
     complaints: Complaints,
     /// Position and message of each complaint: the repetitions and editions of a step would repeat it.
-    seen: BTreeSet<(usize, u64)>,
+    seen: BTreeSet<(usize, String)>,
 }
 
 impl<'a> Reader<'a> {
@@ -51,8 +50,8 @@ impl<'a> Reader<'a> {
 
     /// Adds a complaint, unless it is there already.
     pub fn complain(&mut self, span: Span, message: String, weight: Weight) {
-        // A damaged file may have very many long messages.
-        if !self.seen.insert((span.start, BuildHasherDefault::<DefaultHasher>::new().hash_one(&message))) {
+        let key = (span.start, message);
+        if self.seen.contains(&key) {
             return;
         }
         if self.complaints.shown.len() >= SHOWN_MAX {
@@ -63,7 +62,9 @@ impl<'a> Reader<'a> {
             }
             self.complaints.shown.pop();
         }
-        self.complaints.shown.push(Complaint::new(weight, self.name, self.text, span, &message));
+        self.complaints.shown.push(Complaint::new(weight, self.name, self.text, span, &key.1));
+        // Only those that are shown: a damaged file may have very many long ones.
+        self.seen.insert(key);
     }
 
     pub fn has_mistakes(&self) -> bool {
