@@ -1,7 +1,7 @@
 //! `replab chaos`: runs rounds of seeded faults on a real lab, repairs and judges each, and writes down what led to a failure.
 //!
 //! With one primary, each round is planned for the node that is the primary by then, and each repair for the state that the faults left. A
-//! scenario can't say that, so [`Run`] gives these commands itself. With several primaries all steps are known before: they are a scenario.
+//! scenario can't say that, so `Run` gives these commands itself. With several primaries all steps are known before: they are a scenario.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
