@@ -90,7 +90,7 @@ pub const TABLE: &[Row] = &[
         .row(&[C('G')], "copies", Open(SharedRowsWindow::open))
         .offers(&["diff", "conflict", "resolve", "settle"])
         .help("the rows that groups share: compare them, make a conflict, settle it"),
-    Lesson.row(&[C(' '), C('.')], "next", Send(next_step)).hint(1).help("go on with the lesson"),
+    Lesson.row(&[C(' '), C('.')], "next", Send(next_step)).hint(1).continuing_lesson().help("go on with the lesson"),
     Lesson
         .row(DIGITS, "answer", Send(|_, _| Err("no question is asked now".to_owned())))
         .help("answer the lesson's question; while one is asked, 1 does that too"),

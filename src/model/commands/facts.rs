@@ -86,6 +86,8 @@ pub struct Facts {
     pub needs_engine: bool,
     /// Whether a person must confirm it, because it destroys something for good.
     pub asks_first: bool,
+    /// Whether the primary that still runs becomes the lab's primary: `fence` and `rejoin`.
+    pub keeps_running_primary: bool,
     /// Whether a read-only lab allows it.
     pub only_looks: bool,
     /// The nodes whose last sample decides whether it may run. The next sample may allow what that one refuses.
@@ -113,11 +115,6 @@ impl Facts {
     /// Whether it brings back an existing node, with data copied from another.
     pub fn is_return(&self) -> bool {
         self.makes.is_none() && self.fate.as_ref().is_some_and(|(fate, _)| *fate == Fate::IsCopied)
-    }
-
-    /// Whether the lab's primary is afterwards the one that still runs: `fence` and `rejoin`.
-    pub fn keeps_running_primary(&self) -> bool {
-        self.asks_first && self.part == Part::IsUnsettled && self.fate.is_some()
     }
 
     /// The node that it takes out of service.

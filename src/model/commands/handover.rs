@@ -66,6 +66,7 @@ impl C {
             Self::Fence(n) => Facts {
                 part: Part::IsUnsettled,
                 asks_first: true,
+                keeps_running_primary: true,
                 judged_by: NodeScope::Named,
                 shows_on: NodeScope::ItsAndUpstreams,
                 ..Facts::of(Fate::Ends, n)

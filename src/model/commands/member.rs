@@ -75,6 +75,7 @@ impl C {
             Self::Rejoin { node, .. } => Facts {
                 part: Part::IsUnsettled,
                 asks_first: true,
+                keeps_running_primary: true,
                 judged_by: NodeScope::ItsAndUpstreams,
                 shows_on: NodeScope::ItsAndPrimarys,
                 ..Facts::of(Fate::IsCopied, node)

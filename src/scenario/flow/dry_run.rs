@@ -75,7 +75,7 @@ impl DryRun {
             self.before_heal();
         }
         self.ever.extend(facts.makes.clone());
-        if facts.keeps_running_primary() {
+        if facts.keeps_running_primary {
             self.before_choice_of_primary(&facts);
         }
         if !(may_fail && matches!(facts.fate, Some((Fate::IsTakenAway, _)))) {

@@ -42,7 +42,7 @@ pub fn certain_refusal(run: &DryRun, command: &Command) -> Option<String> {
 fn possible_primaries<'a>(run: &'a DryRun, facts: &Facts) -> Vec<&'a NodeName> {
     let group = &run.lab.groups[0];
     // While the lesson waited, the learner may have promoted a standby.
-    let may_have_promoted = run.has_waited && facts.keeps_running_primary();
+    let may_have_promoted = run.has_waited && facts.keeps_running_primary;
     let is_possible = |node: &&Node| {
         let is_open = !run.knows_primary || group.primary.as_ref() == Some(&node.name);
         (is_open && node.role() != Some(Role::Standby)) || (may_have_promoted && !facts.names.contains(&node.name))

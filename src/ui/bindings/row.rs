@@ -35,7 +35,7 @@ pub enum Group {
 impl Group {
     /// A row under this heading.
     pub(super) const fn row(self, keys: &'static [Key], label: &'static str, does: Does) -> Row {
-        Row { keys, label, help: "", group: self, hint: 0, offers: &[], does }
+        Row { keys, label, help: "", group: self, hint: 0, continues_lesson: false, offers: &[], does }
     }
 
     /// Its heading.
@@ -64,6 +64,7 @@ pub struct Row {
     pub group: Group,
     /// Its place in the hint line, from the left; 0: not there. 1 is for lessons only.
     pub hint: u8,
+    continues_lesson: bool,
     /// The verbs of the commands that can be chosen in its window.
     pub offers: &'static [&'static str],
     /// What it does.
@@ -82,13 +83,17 @@ impl Row {
         Self { hint, ..self }
     }
 
+    pub(super) const fn continuing_lesson(self) -> Self {
+        Self { continues_lesson: true, ..self }
+    }
+
     pub(super) const fn offers(self, offers: &'static [&'static str]) -> Self {
         Self { offers, ..self }
     }
 
     /// Whether it is the key that goes on with a lesson.
     pub fn goes_on(&self) -> bool {
-        self.hint == 1
+        self.continues_lesson
     }
 
     /// All its keys, each as `spell` writes it.
