@@ -7,6 +7,7 @@ pub mod console;
 pub mod control;
 pub mod conversation;
 pub mod driver;
+pub mod framing;
 pub mod probe;
 pub mod quote;
 pub mod secret;

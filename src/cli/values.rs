@@ -9,12 +9,12 @@ use rustix::fs::{Access, access};
 
 use crate::chaos::kinds::{KINDS, Kind};
 use crate::model::Stamp;
+use crate::model::basics::text::is_setting_name;
 use crate::report;
 
 pub(super) fn setting(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("a setting is NAME=VALUE")?;
-    let shape = !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.".contains(&b));
-    if shape {
+    if is_setting_name(name) {
         Ok((name.to_ascii_lowercase(), value.to_owned()))
     } else {
         Err(format!("`{name}` is not the name of a setting"))

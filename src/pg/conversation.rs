@@ -3,6 +3,8 @@
 use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use crate::pg::framing::Framer;
+
 use crate::exam::{Seen, Writes};
 
 /// So many bytes of a message are looked at.
@@ -18,8 +20,8 @@ const WRITES: [&str; 5] = ["insert", "update", "delete", "merge", "call"];
 pub struct Conversation {
     /// Functions that write, in lower case: the wire doesn't tell that of a query.
     functions: Vec<String>,
-    up: Framer,
-    down: Framer,
+    up: MessageReader,
+    down: MessageReader,
     /// Whether the start-up message has passed: messages have a type from then on.
     has_begun: bool,
     wants_encryption: bool,
@@ -236,29 +238,23 @@ fn values(bind: &[u8]) -> &[u8] {
     found().unwrap_or(bind)
 }
 
-/// Cuts one direction into messages.
+/// Collects the messages of one direction.
 #[derive(Debug, Default)]
-struct Framer {
-    have: Vec<u8>,
-    /// Bytes of the present message that have passed, kept or not.
-    passed: usize,
+struct MessageReader {
+    framer: Framer,
+    current: Option<(u8, Vec<u8>)>,
 }
 
-impl Framer {
-    /// The type and the beginning of the next message that ends in `bytes`.
+impl MessageReader {
+    /// The type and the start of the body of the next message that ends in `bytes`.
     fn next(&mut self, bytes: &mut &[u8], has_type: bool) -> Option<(u8, Vec<u8>)> {
-        let kind = usize::from(has_type);
-        loop {
-            let length =
-                self.have.get(kind..).and_then(<[u8]>::first_chunk).map_or(4, |four| u32::from_be_bytes(*four).max(4));
-            let missing = kind + length as usize - self.passed;
-            if missing == 0 {
-                let mut message = std::mem::take(self).have;
-                return Some((message[0], message.split_off(kind + 4)));
-            }
-            let part = bytes.split_off(..missing.min(bytes.len())).filter(|part| !part.is_empty())?;
-            self.passed += part.len();
-            self.have.extend(&part[..part.len().min(KEPT - self.have.len())]);
+        if self.current.is_none() {
+            let header = self.framer.header(bytes, !has_type)?;
+            self.current = Some((header.kind, header.code.into_iter().flat_map(u32::to_be_bytes).collect()));
         }
+        let (_, body) = self.current.as_mut()?;
+        let piece = self.framer.body(bytes);
+        body.extend(&piece[..piece.len().min(KEPT - body.len())]);
+        self.current.take_if(|_| !self.framer.is_in_body())
     }
 }

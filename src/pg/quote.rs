@@ -1,14 +1,14 @@
 //! Quoting for SQL, connection strings and passfiles.
 
-/// An SQL identifier in double quotes (manual 4.1.1).
-pub fn ident(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
-}
+use postgres_protocol::escape::escape_literal;
 
-/// An SQL string literal (manual 4.1.2.1). With a backslash it is an escape string, so that it doesn't depend on `standard_conforming_strings`.
+pub use postgres_protocol::escape::escape_identifier as ident;
+
+pub use crate::model::basics::text::is_setting_name;
+
+/// An SQL string literal that doesn't depend on `standard_conforming_strings`.
 pub fn literal(text: &str) -> String {
-    let doubled = text.replace('\'', "''");
-    if text.contains('\\') { format!("E'{}'", doubled.replace('\\', "\\\\")) } else { format!("'{doubled}'") }
+    escape_literal(text).trim_start().to_owned()
 }
 
 /// A value of a `key=value` connection string (manual 34.1.1.1): always quoted, `'` and `\` escaped by a backslash.
@@ -19,15 +19,6 @@ pub fn conninfo_value(value: &str) -> String {
 /// A field of a passfile (manual 34.16): `:` and `\` escaped by a backslash.
 pub fn passfile_field(value: &str) -> String {
     value.replace('\\', "\\\\").replace(':', "\\:")
-}
-
-/// Whether `name` can stand unquoted as a setting's name, in SQL and in files: `work_mem`, `auto_explain.log_min_duration`.
-pub fn is_setting_name(name: &str) -> bool {
-    let part = |p: &str| {
-        p.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
-            && p.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
-    };
-    name.len() <= 63 && name.split('.').count() <= 2 && name.split('.').all(part)
 }
 
 #[cfg(test)]

@@ -2,6 +2,8 @@
 //!
 //! A round trip is an answer after a question: bytes up, then bytes down. In a stream of WAL these are turns of the conversation, not waits.
 
+use crate::pg::framing::{Framer, MessageHeader};
+
 /// Request codes that stand in place of a protocol version.
 const CANCEL: u32 = 80_877_102;
 const SSL: u32 = 80_877_103;
@@ -32,20 +34,17 @@ enum Phase {
     Lost,
 }
 
-/// Finds the beginnings of the messages of one direction.
+/// One direction of the connection.
 #[derive(Debug, Default)]
-struct Framer {
+struct HalfStream {
     phase: Phase,
-    header: [u8; 8],
-    have: usize,
-    /// Bytes of the current message that are still to come.
-    rest: usize,
+    framer: Framer,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Talk {
-    up: Framer,
-    down: Framer,
+    up: HalfStream,
+    down: HalfStream,
     /// Whether a question is open.
     pub asked: bool,
     /// Whether the upstream has ever answered.
@@ -54,7 +53,7 @@ pub(super) struct Talk {
 
 impl Talk {
     pub(super) fn new() -> Self {
-        Self { up: Framer { phase: Phase::Start, ..Framer::default() }, ..Self::default() }
+        Self { up: HalfStream { phase: Phase::Start, ..HalfStream::default() }, ..Self::default() }
     }
 
     pub(super) fn hear(&mut self, direction: Direction, bytes: &[u8]) -> Heard {
@@ -67,27 +66,22 @@ impl Talk {
     fn count_messages(&mut self, direction: Direction, mut bytes: &[u8]) -> Option<u64> {
         let mut messages = 0;
         while !bytes.is_empty() {
-            let framer = if direction == Direction::Up { &mut self.up } else { &mut self.down };
-            let skipped = framer.rest.min(bytes.len());
-            (framer.rest, bytes) = (framer.rest - skipped, &bytes[skipped..]);
+            let half = if direction == Direction::Up { &mut self.up } else { &mut self.down };
+            half.framer.body(&mut bytes);
             let Some(&first) = bytes.first() else { break };
-            let need = match framer.phase {
+            match half.phase {
                 Phase::Lost => return None,
                 Phase::Letter => {
                     bytes = &bytes[usize::from(first != b'E')..];
                     messages += u64::from(first != b'E');
                     self.take_letter(first);
-                    continue;
                 }
-                Phase::Start => 8,
-                Phase::Messages => 5,
-            };
-            let taken = (need - framer.have).min(bytes.len());
-            framer.header[framer.have..framer.have + taken].copy_from_slice(&bytes[..taken]);
-            (framer.have, bytes) = (framer.have + taken, &bytes[taken..]);
-            if framer.have == need {
-                messages += 1;
-                self.take_header(direction);
+                Phase::Start | Phase::Messages => {
+                    if let Some(header) = half.framer.header(&mut bytes, half.phase == Phase::Start) {
+                        messages += 1;
+                        self.take_header(direction, header);
+                    }
+                }
             }
         }
         let phase = if direction == Direction::Up { self.up.phase } else { self.down.phase };
@@ -103,26 +97,20 @@ impl Talk {
         }
     }
 
-    fn take_header(&mut self, direction: Direction) {
-        let framer = if direction == Direction::Up { &mut self.up } else { &mut self.down };
-        let word = |at: usize| u32::from_be_bytes(std::array::from_fn(|n| framer.header[at + n]));
-        framer.have = 0;
-        if framer.phase != Phase::Start {
-            let (kind, length) = (framer.header[0], word(1));
+    fn take_header(&mut self, direction: Direction, MessageHeader { kind, length, code }: MessageHeader) {
+        let half = if direction == Direction::Up { &mut self.up } else { &mut self.down };
+        let Some(code) = code else {
             let sane = kind.is_ascii_alphanumeric() && (4..=LONGEST).contains(&length);
-            framer.rest = if sane { length as usize - 4 } else { 0 };
-            framer.phase = if sane { Phase::Messages } else { Phase::Lost };
+            half.phase = if sane { Phase::Messages } else { Phase::Lost };
             return;
-        }
-        let (length, code) = (word(0), word(4));
-        framer.rest = (length as usize).saturating_sub(8);
-        framer.phase = match code {
+        };
+        half.phase = match code {
             SSL | GSS if length == 8 => Phase::Start,
             CANCEL => Phase::Start,
             _ if code >> 16 == 3 && (8..=LONGEST_START).contains(&length) => Phase::Messages,
             _ => Phase::Lost,
         };
-        if framer.phase == Phase::Start && code != CANCEL {
+        if half.phase == Phase::Start && code != CANCEL {
             self.down.phase = Phase::Letter;
         }
     }

@@ -95,6 +95,15 @@ pub(crate) fn is_risky(c: char) -> bool {
         || matches!(c, '\u{202A}'..='\u{202E}' | '\u{2060}'..='\u{2069}')
 }
 
+/// Whether `name` can stand unquoted as a setting's name, in SQL and in files: `work_mem`, `auto_explain.log_min_duration`.
+pub fn is_setting_name(name: &str) -> bool {
+    let part = |p: &str| {
+        p.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+            && p.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
+    };
+    name.len() <= 63 && name.split('.').count() <= 2 && name.split('.').all(part)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,7 @@
 //! Commands for one node: its processes, replay and settings. The sentence after each says which other servers notice at once.
 
 use crate::model::basics::text::{one_or, plural};
+use crate::model::basics::text::is_setting_name;
 use crate::model::commands::act::Act;
 use crate::model::commands::checks::{all_exist, down, exists, not_known, not_returning, running, up};
 use crate::model::commands::facts::{Facts, Fate, NodeScope, Part, Reach};
@@ -160,8 +161,7 @@ fn set(a: &str) -> Option<C> {
     let rest = rest.trim().trim_start_matches('=').trim();
     let on_node = rest.rsplit_once(" on ").and_then(|(value, node)| Some((value.trim(), Some(node.parse().ok()?))));
     let (value, node) = on_node.unwrap_or((rest, None));
-    let shape = !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.".contains(&b));
-    shape.then(|| C::Set { name: name.to_ascii_lowercase(), value: unquoted(value).to_owned(), node })
+    is_setting_name(name).then(|| C::Set { name: name.to_ascii_lowercase(), value: unquoted(value).to_owned(), node })
 }
 
 fn unquoted(value: &str) -> &str {
@@ -219,8 +219,7 @@ fn conninfo_node(line: &str) -> Option<NodeName> {
 fn assignment(line: &str) -> Option<(&str, &str)> {
     let (name, value) = line.split_once('=')?;
     let (name, value) = (name.trim(), unquoted(value.trim()));
-    let shape =
-        !name.is_empty() && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"_.".contains(&b));
+    let shape = is_setting_name(name) && !name.contains(char::is_uppercase);
     (shape && !value.contains('\'')).then_some((name, value))
 }
 
