@@ -1,5 +1,6 @@
 //! Names, numbers, ranges, texts and units that all other modules use.
 
+pub mod aliases;
 pub mod ids;
 pub mod lsn;
 pub mod mutex;

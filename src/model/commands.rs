@@ -8,6 +8,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::basics::aliases::{recorded_spelling, standard_name};
+
 pub mod act;
 pub mod admit;
 pub(crate) mod checks;
@@ -138,7 +140,7 @@ impl Command {
 
     /// Whether a text begins with a verb. Unlike parsing, this doesn't search for a similar one.
     pub fn is_verb_of(text: &str) -> bool {
-        let verb = text.split_whitespace().next();
+        let verb = text.split_whitespace().next().map(standard_name);
         spellings().any(|s| Some(s.verb) == verb)
     }
 }
@@ -152,7 +154,7 @@ impl FromStr for Command {
         if verb.is_empty() {
             return Err(BadCommand::Empty);
         }
-        match spellings().find(|s| s.verb == verb) {
+        match spellings().find(|s| s.verb == standard_name(verb)) {
             Some(s) => {
                 let command = (s.parse)(args.trim()).or_else(|| for_group::read(text));
                 command.ok_or(BadCommand::Usage { verb: s.verb, usage: s.usage, help: s.help })
@@ -175,7 +177,7 @@ impl TryFrom<String> for Command {
 
 impl From<Command> for String {
     fn from(command: Command) -> Self {
-        command.to_string()
+        recorded_spelling(&command.to_string())
     }
 }
 

@@ -99,6 +99,9 @@ const fn of(with: &'static [&'static str], name: &'static str, kind: Kind, help:
     Field { name, kind, required: false, with, help }
 }
 
+/// Released field names and their standard names. Files may use either.
+pub const ALIASES: [(&str, &str); 3] = [("look", "observe"), ("way", "solution"), ("place", "region")];
+
 /// What a step does: it has exactly one of these.
 pub const ACTIONS: [&str; 9] = ["say", "look", "do", "wait", "expect", "ask", "sql", "pause", "task"];
 

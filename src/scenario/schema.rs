@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::fields::{ACTIONS, Field, Kind, LESSON, Shape};
+use super::fields::{ACTIONS, ALIASES, Field, Kind, LESSON, Shape};
 
 const NEEDS: [(&str, &[&str]); 3] =
     [("ask", &["choices", "answer", "why"]), ("background", &["session"]), ("task", &["goal"])];
@@ -17,7 +17,14 @@ pub fn schema() -> Value {
 }
 
 fn table(shape: &Shape) -> Value {
-    let properties: Map<String, Value> = shape.fields.iter().map(|f| (f.name.to_owned(), field(f))).collect();
+    let mut properties: Map<String, Value> = shape.fields.iter().map(|f| (f.name.to_owned(), field(f))).collect();
+    for (alias, standard) in ALIASES {
+        if let Some(mut property) = properties.get(standard).cloned() {
+            property["description"] = json!(format!("deprecated: use `{standard}`"));
+            property["deprecated"] = json!(true);
+            properties.insert(alias.to_owned(), property);
+        }
+    }
     let required: Vec<&str> = shape.fields.iter().filter(|f| f.required).map(|f| f.name).collect();
     let mut schema = json!({
         "type": "object",
@@ -33,7 +40,10 @@ fn table(shape: &Shape) -> Value {
 
 /// A step has one action, or none and belongs to the next step. Some fields go with some actions only.
 fn add_step_rules(schema: &mut Value, shape: &Shape) {
-    let each = |names: &[&str]| -> Vec<Value> { names.iter().map(|name| json!({ "required": [name] })).collect() };
+    let each = |names: &[&str]| -> Vec<Value> {
+        let aliases = ALIASES.iter().filter(|(_, standard)| names.contains(standard)).map(|(alias, _)| alias);
+        names.iter().chain(aliases).map(|name| json!({ "required": [name] })).collect()
+    };
     let mut exactly_one = each(&ACTIONS);
     exactly_one.push(json!({ "not": { "anyOf": each(&ACTIONS) } }));
     schema["oneOf"] = json!(exactly_one);

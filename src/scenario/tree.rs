@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
+use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use crate::model::basics::text::is_risky;
 use crate::model::commands::nearest;
 use crate::scenario::complaint::{Complaint, Complaints, Weight};
-use crate::scenario::fields::{Field, Kind, Shape};
+use crate::scenario::fields::{ALIASES, Field, Kind, Shape};
 use crate::scenario::table::{Span, Text, number, scalar, time, unquoted};
 
 /// Complaints shown about one file; more are only counted.
@@ -35,7 +36,10 @@ impl<'a> Reader<'a> {
         for error in &errors {
             self.wrong(error.span().unwrap_or(0..0), error.message());
         }
-        errors.is_empty().then(|| tree.into_inner()).inspect(|tree| self.check_shape(tree, shape, 0..0))
+        let mut tree = errors.is_empty().then(|| tree.into_inner())?;
+        resolve_aliases(&mut tree, shape);
+        self.check_shape(&tree, shape, 0..0);
+        Some(tree)
     }
 
     /// Adds a mistake: the file can't be played.
@@ -161,6 +165,31 @@ impl<'a> Reader<'a> {
         }
         for item in value.as_array().into_iter().flatten() {
             self.check_printable(item.get_ref(), item.span());
+        }
+    }
+}
+
+/// Gives fields their standard names. An alias next to its standard name stays, and is reported as an unknown field.
+fn resolve_aliases(table: &mut DeTable<'_>, shape: &Shape) {
+    for (alias, standard) in ALIASES {
+        if shape.field(standard).is_some()
+            && !table.contains_key(standard)
+            && let Some((key, value)) = table.remove_entry(alias)
+        {
+            table.insert(Spanned::new(key.span(), standard.into()), value);
+        }
+    }
+    for (key, value) in table.iter_mut() {
+        match (shape.field(key.get_ref()).map(|field| field.kind), value.get_mut()) {
+            (Some(Kind::Table(shape)), DeValue::Table(table)) => resolve_aliases(table, shape),
+            (Some(Kind::Tables(shape)), DeValue::Array(items)) => {
+                for item in items.iter_mut() {
+                    if let DeValue::Table(table) = item.get_mut() {
+                        resolve_aliases(table, shape);
+                    }
+                }
+            }
+            _ => {}
         }
     }
 }

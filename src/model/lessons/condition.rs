@@ -10,12 +10,14 @@ mod goal;
 mod quantities;
 mod words;
 
-pub use crate::model::basics::units::Dimension;
+pub use crate::model::basics::aliases::recorded_spelling;
+use crate::model::basics::units::Dimension;
 pub use figure::Figure;
 pub use quantities::{Of, QUANTITIES, Quantity, Value};
 pub use words::BAD_SESSION;
 pub(super) use words::log_line;
 
+use crate::model::basics::aliases::recorded_spelling;
 use crate::model::basics::units;
 use crate::model::nodes::topology::GroupName;
 use crate::model::{Model, NodeName};

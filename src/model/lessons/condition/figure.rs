@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::model::commands::nearest;
+use crate::model::basics::aliases::{recorded_spelling, standard_name};
 use crate::model::lessons::condition::quantities::{Of, QUANTITIES, Quantity, Value};
 use crate::model::lessons::condition::{BadCondition, words};
 use crate::model::nodes::topology::GroupName;
@@ -86,7 +87,7 @@ impl fmt::Display for Figure {
 
 impl From<Figure> for String {
     fn from(figure: Figure) -> Self {
-        figure.to_string()
+        recorded_spelling(&figure.to_string())
     }
 }
 
@@ -106,7 +107,7 @@ impl FromStr for Figure {
             Some((name, rest)) => (name.trim(), Some(rest.strip_suffix(')').ok_or_else(bad_form)?.trim())),
             None => (text.trim(), None),
         };
-        let quantity = QUANTITIES.iter().find(|q| q.name == name).ok_or_else(|| unknown_quantity(name))?;
+        let quantity = QUANTITIES.iter().find(|q| q.name == standard_name(name)).ok_or_else(|| unknown_quantity(name))?;
         let named = |of: &str| of.parse::<NodeName>().map_err(|e| BadCondition(e.to_string()));
         let group = of.filter(|_| quantity.of == Of::Lab).map(named).transpose()?;
         let of = match (quantity.of, of) {

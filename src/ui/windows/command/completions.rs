@@ -3,6 +3,7 @@
 use crate::keys::{EJECT, SHARE};
 use crate::model::Model;
 use crate::model::basics::terms::CommitLevel;
+use crate::model::basics::aliases::standard_name;
 use crate::model::commands::{Command, Spelling, spellings};
 
 /// Words of the prompt that are no commands: the word, its help, and what Enter does.
@@ -51,7 +52,7 @@ fn usual(model: Model, typed: &str) -> Vec<Completion> {
     if let Some((.., help)) = OTHERS.iter().find(|(word, ..)| *word == verb) {
         return vec![offer(typed, *help)];
     }
-    let Some(spelling) = spellings().find(|s| s.verb == verb) else { return Vec::new() };
+    let Some(spelling) = spellings().find(|s| s.verb == standard_name(verb)) else { return Vec::new() };
     let (before, word) = args.rsplit_once(' ').unwrap_or(("", args));
     let head = if before.is_empty() { format!("{verb} ") } else { format!("{verb} {before} ") };
     let completed = |(word, help)| offer(format!("{head}{word}"), help);
