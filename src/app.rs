@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::FromArgMatches as _;
 use color_eyre::eyre::{Result, eyre};
 use tokio_util::task::TaskTracker;
 
@@ -68,7 +68,7 @@ pub use socket::Reply;
 /// Runs the program and returns its exit code.
 pub fn main() -> ExitCode {
     panics::install();
-    let cli = match Cli::try_parse() {
+    let cli = match crate::cli::definition().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(parse_error) => return print_parse_error(&parse_error).into(),
     };
@@ -143,6 +143,7 @@ async fn run(cli: Cli) -> Result<u8> {
         }
         Verb::Exam(args) => exam::run(common, args).await,
         Verb::Chaos(args) => chaos::run(common, args).await,
+        Verb::Do { words, .. } if words == ["help"] => Ok(print::print(&crate::cli::lab_commands()).map(|()| exit::OK)?),
         Verb::Do { words, lab } => socket_client::act(common, lab.as_deref(), words.join(" ")).await,
         Verb::Env { lab } => client_programs::env(common, lab.as_deref()).await,
         Verb::Run { fresh: true, standbys, topology, words, .. } => {

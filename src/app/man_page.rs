@@ -27,7 +27,7 @@ pub fn print_page() -> Result<u8> {
     man.render_synopsis_section(&mut page)?;
     man.render_description_section(&mut page)?;
     man.render_options_section(&mut page)?;
-    for verb in definition.get_subcommands() {
+    for verb in definition.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
         add_verb(&mut page, verb, "replab")?;
     }
     man.render_version_section(&mut page)?;

@@ -253,7 +253,9 @@ fn data_goes_to_standard_output() {
         (&["completions", "zsh"], "#compdef replab"),
         (&["completions", "fish"], "complete -c replab"),
         (&["man"], ".TH replab 1"),
-        (&["--help"], "replab play 08"),
+        (&["--help"], "replab play 01"),
+        (&["help", "up"], "--standbys-each"),
+        (&["do", "help"], "conflict-policy last-writer"),
         (&["--version"], env!("CARGO_PKG_VERSION")),
     ] {
         let out = plain(words);

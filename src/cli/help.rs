@@ -1,0 +1,135 @@
+//! Help texts: subcommands grouped by purpose, each with the global options that affect it, and the list of lab commands.
+
+use clap::{Arg, Command, CommandFactory as _};
+
+use crate::cli::Cli;
+use crate::model::commands::spellings;
+
+/// Sets of global options, by their long names.
+type OptionSets = &'static [&'static [&'static str]];
+
+const SELECT: &[&str] = &["runtime", "image", "pg-bin", "postgres"];
+const START: &[&str] = &["relays", "no-fetch", "set", "disk-floor"];
+const SCREEN: &[&str] = &["no-color", "theme", "ascii"];
+const OUTPUT: &[&str] = &["json", "quiet"];
+const LAB: OptionSets = &[SELECT, START, SCREEN, OUTPUT, &["record", "share", "join", "read-only"]];
+
+/// The headings of `replab --help`, their subcommands, and the global options that affect each subcommand.
+const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
+    ("Learn", &[("play", LAB), ("list", &[&["json"]]), ("replay", &[SCREEN, OUTPUT])]),
+    (
+        "Experiment",
+        &[
+            ("up", LAB),
+            ("do", &[OUTPUT, &["read-only"]]),
+            ("psql", &[]),
+            ("chaos", &[SELECT, START, OUTPUT, &["record", "share"]]),
+            ("price", &[SELECT, START, OUTPUT, &["record", "share"]]),
+            ("eject", &[&["image", "postgres", "set"]]),
+        ],
+    ),
+    (
+        "Test your application",
+        &[
+            ("run", &[SELECT, START, &["quiet", "record", "share"]]),
+            ("env", &[&["json"]]),
+            ("exam", &[SELECT, START, SCREEN, OUTPUT, &["record", "share"]]),
+        ],
+    ),
+    (
+        "Teach",
+        &[
+            ("class", &[SELECT, START, SCREEN, OUTPUT, &["share", "join", "read-only"]]),
+            ("notes", &[SCREEN, OUTPUT, &["read-only"]]),
+            ("share", &[OUTPUT]),
+            ("course", &[SELECT, START, &["quiet", "theme"]]),
+            ("export", &[&["quiet", "theme"]]),
+            ("check", &[OUTPUT]),
+            ("schema", &[]),
+        ],
+    ),
+    (
+        "Set up",
+        &[
+            ("doctor", &[SELECT, &["relays", "no-fetch", "disk-floor", "json"]]),
+            ("clean", &[OUTPUT]),
+            ("image", &[OUTPUT, &["postgres"]]),
+            ("completions", &[]),
+            ("man", &[]),
+        ],
+    ),
+];
+
+/// The command line as it is parsed. Every subcommand accepts all global options, because released scripts may pass them, but its help shows
+/// only those that affect it.
+pub fn definition() -> Command {
+    let mut root = Cli::command();
+    let globals: Vec<Arg> = root.get_arguments().cloned().collect();
+    let mut overview = String::new();
+    for (heading, subcommands) in SECTIONS {
+        overview += &format!("{heading}:\n");
+        for (name, option_sets) in subcommands {
+            let about = root.find_subcommand(name).and_then(Command::get_about);
+            overview += &format!("  {name:<12} {}\n", about.map(ToString::to_string).unwrap_or_default());
+            let applies = |arg: &Arg| option_sets.iter().any(|set| set.contains(&arg.get_long().unwrap_or_default()));
+            // clap propagates a global option only to subcommands that don't define it.
+            let options = globals.iter().map(|arg| arg.clone().hide(!applies(arg)).help_heading("Common options"));
+            root = root.mut_subcommand(name, |subcommand| subcommand.args(options));
+        }
+        overview.push('\n');
+    }
+    root.help_template(format!(
+        "{{about}}\n\nUsage: replab [COMMAND] [OPTIONS]\n\n{overview}\
+         Without a command, replab opens the start screen. Or try: replab play 01\n\
+         `replab help COMMAND` shows a command's options, and --version the version.\n"
+    ))
+}
+
+/// What `replab do help` prints: each command of the lab, with its arguments and its description.
+pub fn lab_commands() -> String {
+    spellings().map(|row| format!("{}\n    {}\n", format!("{} {}", row.verb, row.usage).trim_end(), row.help)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches as _;
+
+    use super::*;
+
+    fn help(args: &[&str]) -> String {
+        definition().try_get_matches_from([&["replab"], args].concat()).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn overview_lists_every_subcommand_on_one_screen() {
+        let text = help(&["--help"]);
+        assert!(text.lines().count() <= 45 && text.lines().all(|line| line.chars().count() <= 80), "{text}");
+        for subcommand in Cli::command().get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
+            assert!(text.contains(&format!("\n  {} ", subcommand.get_name())), "{}", subcommand.get_name());
+        }
+        assert_eq!(help(&["help"]), text);
+    }
+
+    #[test]
+    fn subcommand_help_lists_only_options_that_affect_it() {
+        assert_eq!(help(&["man", "--help"]).matches(" --").count(), 1, "only --help");
+        let play = help(&["help", "play"]);
+        assert!(play.contains("--solution") && play.contains("--runtime") && play.contains("sidecar"), "{play}");
+        assert!(!play.contains("--way") && !play.contains("beside"), "{play}");
+        let check = help(&["help", "check"]);
+        assert!(check.contains("--json") && !check.contains("--image"), "{check}");
+    }
+
+    #[test]
+    fn global_options_are_accepted_before_and_after_any_subcommand() {
+        for args in [
+            ["replab", "--postgres=17", "--set=a=b", "image", "build"],
+            ["replab", "image", "--postgres=17", "build", "--set=a=b"],
+            ["replab", "--set=a=b", "play", "01", "--postgres=17"],
+            ["replab", "-q", "man", "--postgres=17", "--set=a=b"],
+        ] {
+            let cli = Cli::from_arg_matches(&definition().try_get_matches_from(args).unwrap()).unwrap();
+            assert_eq!((cli.common.postgres, cli.common.settings.len()), (Some(17), 1), "{args:?}");
+        }
+    }
+}
