@@ -1,13 +1,16 @@
 //! `replab`: a replication lab in a terminal. `docs/architecture.md` explains its structure.
 //!
+//! This library is not a public API. Its items are `pub` for the tests and benches, and change without notice. The stable interfaces are the
+//! command line, the socket, lesson files, reports and recordings.
+//!
 //! # Layout (imports only run downward; `tests/pure/tidy.rs` checks that)
 //!
-//! - F5 `main`, [`cli`], [`app`]: read the arguments, connect the tasks, one event loop for the screen and for plain lines
-//! - F4 [`observe`], [`workload`], [`drive`]: sample the servers, write and read, carry out effects
-//! - F3 [`runtime`], [`relay`], [`pg`]: containers or processes; TCP links with faults; SQL, config files, wire protocol
-//! - F2 [`ui`], [`scenario`], [`report`], [`recording`], [`chaos`], [`exam`]: pure; a model in, a picture, a text or commands out
-//! - F1 [`keys`]: keys by name, and what they may ask of the app
-//! - F0 [`model`]: the lab's state, and the only function that changes it
+//! - `main`, [`cli`], [`app`]: read the arguments, connect the tasks, one event loop for the screen and for plain lines
+//! - [`observe`], [`workload`], [`drive`]: sample the servers, write and read, execute effects
+//! - [`runtime`], [`relay`], [`pg`]: containers or processes; TCP links with faults; SQL, config files, wire protocol
+//! - [`ui`], [`scenario`], [`report`], [`recording`], [`chaos`], [`exam`]: pure; a model in, a picture, a text or commands out
+//! - [`keys`]: key names, and the requests that keys send to the app
+//! - [`model`]: the lab's state, and the only function that changes it
 
 pub mod app;
 pub mod chaos;

@@ -3,9 +3,8 @@
 use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use crate::pg::framing::Framer;
-
 use crate::exam::{Seen, Writes};
+use crate::pg::framing::Framer;
 
 /// So many bytes of a message are looked at.
 const KEPT: usize = 64 << 10;
@@ -121,7 +120,7 @@ impl Conversation {
 
     /// Takes bytes of the program.
     pub fn client_says(&mut self, mut bytes: &[u8]) -> Vec<Seen> {
-        if !self.has_begun && self.up.have.is_empty() && bytes.first() == Some(&HANDSHAKE) {
+        if !self.has_begun && self.up.framer.is_at_boundary() && bytes.first() == Some(&HANDSHAKE) {
             self.was_denied = true;
         }
         while let Some((kind, body)) = self.up.next(&mut bytes, self.has_begun) {

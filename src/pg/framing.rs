@@ -25,6 +25,11 @@ impl Framer {
         self.remaining_bytes > 0
     }
 
+    /// Whether the next byte starts a message.
+    pub fn is_at_boundary(&self) -> bool {
+        self.header_bytes == 0 && !self.is_in_body()
+    }
+
     /// Consumes what `bytes` has of the current message's body.
     pub fn body<'a>(&mut self, bytes: &mut &'a [u8]) -> &'a [u8] {
         let (body, rest) = bytes.split_at(self.remaining_bytes.min(bytes.len()));

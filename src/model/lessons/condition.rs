@@ -10,8 +10,7 @@ mod goal;
 mod quantities;
 mod words;
 
-pub use crate::model::basics::aliases::recorded_spelling;
-use crate::model::basics::units::Dimension;
+pub use crate::model::basics::units::Dimension;
 pub use figure::Figure;
 pub use quantities::{Of, QUANTITIES, Quantity, Value};
 pub use words::BAD_SESSION;
@@ -178,7 +177,7 @@ impl fmt::Display for Condition {
 
 impl From<Condition> for String {
     fn from(condition: Condition) -> Self {
-        condition.text
+        recorded_spelling(&condition.text)
     }
 }
 
