@@ -1,10 +1,9 @@
-//! Bring-up of a cluster, until every standby streams, in turning order: what can't be undercut, ours (with a template that is
-//! there already), and the way by hand.
+//! Cluster startup until every standby streams, in rotating order: the lower bound, replab (with a cached template), and a manual setup.
 //!
-//! As containers: three that only sleep, on a network of their own, started at once through the API; ours; by hand. As processes:
-//! the copies of the template plus the start of prepared directories; ours; by hand. Ours counts from the wish until
-//! the last standby is seen to stream: the template looked up, network, containers or copies, relays, passwords, slots. How much later
-//! the act ends, after every node answered and was looked at once, is told beside it.
+//! Containers: the lower bound is three sleeping containers on their own network, started concurrently through the API. Processes: it is
+//! copying the template plus starting prepared directories. replab is timed from the request until the last standby streams: template lookup,
+//! network, containers or copies, relays, passwords, slots. The extra time until the action completes (every node sampled once) is also
+//! reported.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -18,14 +17,14 @@ use replab::runtime::docker::{DockerRuntime, Engine, Image};
 use replab::runtime::process::{ProcessRuntime, Programs, clean};
 use replab::runtime::{Dirs, Power as _, owner};
 
-/// Standbys, rounds of each size, and what containers may take of the bare ones.
+/// Standbys, rounds, and the maximum time ratio against bare containers.
 const SIZES: [(u32, usize, f64); 3] = [(2, 12, 1.2), (8, 5, 1.2), (16, 5, 1.25)];
-/// With so many standbys the slowest bring-up is judged against the fastest.
+/// At this standby count the slowest startup is compared with the fastest.
 const STEADY: u32 = 2;
-/// So many calm rounds are judged then, unless `--rounds` asks for another number.
+/// Number of undisturbed rounds to evaluate, unless `--rounds` overrides it.
 const CALM: usize = 10;
 
-/// Primaries that get each other's writes, and what they may take of bare ones.
+/// Sizes of the multi-primary meshes; `MESH_LIMIT` is the maximum ratio against bare ones.
 const MESHES: [usize; 3] = [2, 3, 4];
 const MESH_LIMIT: f64 = 1.3;
 const MESH_ROUNDS: usize = 7;
@@ -39,7 +38,6 @@ struct Goals {
 
 const PROCESS: Goals = Goals { against: "copies and start", limit: 1.25, by_hand: 0.25 };
 
-/// Runs it, and says how it went.
 pub fn run() -> ExitCode {
     crate::common::run("bring_up", bring_up, docker::sweep)
 }
@@ -67,7 +65,7 @@ async fn bring_up(bench: &mut Bench) -> Run<()> {
     Ok(())
 }
 
-/// Until all have been joined, every node answers and was looked at once.
+/// Times startup until all primaries have joined and every node has been sampled once.
 async fn mesh(bench: &mut Bench, case: &str, count: usize) -> Run<()> {
     let folder = processes::folder()?;
     let ground = Containers::new(folder.path()).await?;
@@ -140,8 +138,7 @@ async fn in_docker(bench: &mut Bench, case: &str, standbys: u32, rounds: usize, 
     Ok(())
 }
 
-/// Rounds of the three sides. Where steadiness is judged they go on until enough of them are calm; with twice as many that is sure,
-/// because at least half of all rounds are calm.
+/// Measures the three variants. When variance is evaluated, continues until enough rounds are undisturbed; twice as many always suffice.
 async fn measured(
     bench: &mut Bench,
     standbys: u32,
@@ -181,14 +178,14 @@ fn judge(bench: &mut Bench, case: &str, goals: &Goals, figures: &[Vec<f64>; 3], 
     }
 }
 
-/// Ours in those rounds in which the limit, which nothing of ours is part of, took no more than a quarter above its median: else
-/// the machine's stalls would be judged, not ours. At least half of the rounds are kept.
+/// Keeps replab's times from the rounds in which the baseline was within 25% of its median, to exclude machine stalls. At least half of the
+/// rounds are kept.
 fn calm(limit: &[f64], ours: &[f64]) -> Vec<f64> {
     let usual = 1.25 * Spread::of(limit).median;
     ours.iter().zip(limit).filter(|(_, limit)| **limit <= usual).map(|(ours, _)| *ours).collect()
 }
 
-/// What bring-ups as processes share.
+/// What startups as processes share.
 struct Processes {
     programs: Programs,
     dirs: Dirs,
@@ -197,7 +194,7 @@ struct Processes {
 }
 
 impl Processes {
-    /// Makes the template by a first bring-up.
+    /// Makes the template by a first startup.
     async fn new(folder: &Path) -> Run<Self> {
         let programs = Programs::find(None, None)?;
         let dirs = Dirs { cache: folder.join("cache"), state: folder.join("state") };
@@ -209,7 +206,7 @@ impl Processes {
         Ok(ground)
     }
 
-    /// One bring-up; its servers are killed, its files stay.
+    /// One startup; its servers are killed, its files stay.
     async fn ours(&self, standbys: u32) -> Run<Took> {
         let runtime = ProcessRuntime::new(owner::current(owner::new_lab_id()), &self.dirs, self.programs.clone())?;
         let topology = Topology::primary_with(standbys);
@@ -221,7 +218,7 @@ impl Processes {
     }
 }
 
-/// What bring-ups in containers share.
+/// What startups in containers share.
 struct Containers {
     engine: Engine,
     image: Image,
@@ -230,7 +227,7 @@ struct Containers {
 }
 
 impl Containers {
-    /// Makes the template by a first bring-up, if this user hasn't one.
+    /// Makes the template by a first startup, if this user hasn't one.
     async fn new(folder: &Path) -> Run<Self> {
         let (engine, image) = docker::ground().await?;
         let key = match replab::app::places::dirs() {
@@ -243,7 +240,7 @@ impl Containers {
         Ok(ground)
     }
 
-    /// One bring-up, and the template's image.
+    /// One startup, and the template's image.
     async fn ours(&self, standbys: u32) -> Run<(Took, String)> {
         self.lab(&Topology::primary_with(standbys)).await
     }

@@ -10,7 +10,6 @@ use replab::scenario::{SHIPPED, check};
 
 const FILES: usize = 10_000;
 
-/// Runs it, and says how it went.
 pub fn run() -> ExitCode {
     crate::common::run("check", files, async || {})
 }
@@ -51,7 +50,7 @@ async fn files(bench: &mut Bench) -> Run<()> {
     Ok(())
 }
 
-/// So many lines `FIRST N LAST`.
+/// This many lines `FIRST N LAST`.
 fn numbered(first: &str, last: &str, count: usize) -> String {
     (0..count).map(|n| format!("{first}{n}{last}")).collect()
 }
@@ -63,7 +62,7 @@ fn slowest(bench: &mut Bench, case: &str, texts: impl Iterator<Item = String>) {
     }
     let time = |text: String| {
         let began = Instant::now();
-        // Only the time counts; what it says is tested in tests/mistakes.rs.
+        // Only the time matters here; the diagnostics have their own tests.
         let _ = std::hint::black_box(check("bench", &text));
         ms(began)
     };

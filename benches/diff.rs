@@ -22,7 +22,7 @@ use tokio_postgres::{Client, NoTls};
 const ROUNDS: usize = 7;
 /// How long writers are watched at a time.
 const WINDOW: Duration = Duration::from_secs(4);
-/// By then everything is taken in that came before.
+/// Time to drain earlier messages.
 const SETTLED: Duration = Duration::from_millis(500);
 /// What they write in a second, on each side.
 const RATE: u32 = 300;
@@ -33,7 +33,6 @@ const BARE: &str = "SELECT sum(hashtextextended(ROW(at, id, note)::text, 0)) FRO
 
 type Lab = Session<DockerRuntime>;
 
-/// Runs it, and says how it went.
 pub fn run() -> ExitCode {
     crate::common::run("diff", diff, docker::sweep)
 }
@@ -88,7 +87,7 @@ async fn beside_writers(bench: &mut Bench, lab: &mut Lab) -> Run<()> {
     let acked = |lab: &Lab| lab.model.iter().map(|group| group.ledger.counts().acked).sum::<u64>();
     let [alone, beside] = bench
         .turns::<2>(rounds, async |side| {
-            // What came while nobody took it in is of before.
+            // Discard messages queued before the measurement.
             let soon = Instant::now() + SETTLED;
             until(lab, "the news", |_| Instant::now() >= soon).await?;
             let (began, before) = (Instant::now(), acked(lab));
@@ -146,7 +145,7 @@ async fn call(command: &mut tokio::process::Command) -> Run<()> {
     if output.status.success() { Ok(()) } else { Err(format!("{}: {said}", output.status).into()) }
 }
 
-/// Nobody took messages in since the last one: what the lab knows is old then.
+/// Drains pending messages first, because the lab's state is stale otherwise.
 async fn order(lab: &mut Lab, text: &str) -> Run<()> {
     until(lab, "both sides to be heard", |m| m.shared.subscription_status.iter().all(|flow| flow.state.is_well()))
         .await?;
@@ -184,7 +183,7 @@ async fn compare(lab: &mut Lab) -> Run<()> {
     if found == Some((u64::from(ROWS) - 3, 3)) { Ok(()) } else { Err(format!("it found {found:?}: {}", said()).into()) }
 }
 
-/// Takes in what happens until the model says so.
+/// Processes messages until the condition holds.
 async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()> {
     let (end, mut clock) = (Instant::now() + LIMIT, interval(TICK));
     while !so(lab.model.first()) {

@@ -2,8 +2,8 @@
 //!
 //! The script has everything ready before the kill: sessions to both standbys, slots, a prepared INSERT. It waits until both have
 //! seen the end of the stream, chooses the more advanced, promotes it without waiting for the promotion, and tries to commit;
-//! the other one is told right after. It reloads the new primary once while it tries, as ours does: else a promotion sometimes
-//! waits 500 ms (docs/facts.md), and the limit would be none. Ours is the program's own way: detector, fencing, election, writer, books. Both count from
+//! the other one is repointed right after. It reloads the new primary once while it tries, as ours does: else a promotion sometimes
+//! waits 500 ms (docs/facts.md), and the limit would be none. replab uses its normal path: detector, fencing, election, writer, ledger. Both count from
 //! `kill -9`. A frozen and a cut-off primary have no script: they are measured against the configured timeout.
 
 use std::cell::RefCell;
@@ -33,7 +33,6 @@ const ASK_EVERY: Duration = Duration::from_millis(1);
 /// As ours (drive/handover/promotion.rs).
 const WAKE_AFTER: Duration = Duration::from_millis(25);
 
-/// Runs it, and says how it went.
 pub fn run() -> ExitCode {
     crate::common::run("failover", failover, async || {})
 }
@@ -87,7 +86,7 @@ fn name(text: &str) -> NodeName {
     text.parse().unwrap_or_else(|_| unreachable!("{text} is a name"))
 }
 
-/// Takes in what happens until the model says so.
+/// Processes messages until the condition holds.
 async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()> {
     let (end, mut clock) = (Instant::now() + LIMIT, interval(TICK));
     while !so(lab.model.first()) {
@@ -118,7 +117,7 @@ impl Ground {
         })
     }
 
-    /// A primary with two standbys that stream, and writes that go on.
+    /// A primary with two standbys that stream, and writes that continue.
     async fn lab(&self) -> Run<Lab> {
         let lab = owner::new_lab_id();
         let runtime = ProcessRuntime::new(owner::current(lab.clone()), &self.dirs, self.programs.clone())?;
@@ -183,7 +182,7 @@ impl Ground {
         )
     }
 
-    /// The limit.
+    /// The lower bound.
     async fn script(&self, turn: u32) -> Run<(f64, f64)> {
         let mut lab = self.lab().await?;
         lab.ask(WorkloadCommand::Pause.into(), Origin::You);

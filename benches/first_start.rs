@@ -1,4 +1,4 @@
-//! The first start on a machine that has neither Docker nor PostgreSQL, until all nodes of a lab of 1+2 stream, and the second one; beside the
+//! The first start on a machine that has neither Docker nor PostgreSQL, until all nodes of a lab of 1+2 stream, and the second one; compared with the
 //! package client that fetches PostgreSQL alone.
 
 use std::os::unix::fs::PermissionsExt as _;
@@ -21,7 +21,6 @@ const SECOND: f64 = 1.5;
 /// Clients, and the PATH on which they are the first that is found.
 const CLIENTS: [(&str, &str); 2] = [("micromamba", "/usr/local/bin:/usr/bin:/bin"), ("apt-get", "/usr/bin:/bin")];
 
-/// Runs it, and says how it went.
 pub fn run() -> ExitCode {
     crate::common::run("first_start", first_start, async || {})
 }
@@ -50,7 +49,7 @@ async fn first_start(bench: &mut Bench) -> Run<()> {
     Ok(())
 }
 
-/// A folder from which programs may be run; in memory that is often forbidden.
+/// A directory from which programs may be run; in memory that is often forbidden.
 fn on_disk() -> Run<tempfile::TempDir> {
     let folder = tempfile::Builder::new().prefix("replab-bench-").tempdir()?;
     std::fs::set_permissions(folder.path(), std::fs::Permissions::from_mode(0o711))?;

@@ -1,4 +1,4 @@
-//! One frame of a lab of 16 nodes: a look at every node taken in, then the whole screen of 200 by 50 drawn and compared with
+//! One frame of a lab of 16 nodes: a sample of every node processed, then the whole screen of 200 by 50 drawn and compared with
 //! the frame before.
 
 use std::process::ExitCode;
@@ -20,7 +20,6 @@ const WARM: usize = 50;
 /// Between two frames.
 const FRAME_US: u64 = 33_000;
 
-/// Runs it, and says how it went.
 pub fn run() -> ExitCode {
     crate::common::run("frame", frames, async || {})
 }
@@ -41,7 +40,7 @@ async fn frames(bench: &mut Bench) -> Run<()> {
     Ok(())
 }
 
-/// A rule over all standbys, charts full, the books in use.
+/// A rule over all standbys, charts full, the ledger in use.
 fn loaded() -> Lab {
     let names: Vec<String> = (1..=15).map(|n| format!("s{n}")).collect();
     let mut model = crate::models::live(15, &format!("ANY 2 ({})", names.join(", ")));
@@ -74,7 +73,7 @@ fn measure(bench: &Bench, mut model: Lab) -> Run<[Vec<f64>; 2]> {
     Ok(figures)
 }
 
-/// What comes in before a frame: more than a real one, where a node is looked at four times a second.
+/// What comes in before a frame: more than a real one, where a node is sampled four times a second.
 fn messages(model: Model, frame: u64) -> Vec<Msg> {
     let looks = model.nodes.iter().filter_map(|node| {
         let mut sample = node.sample.clone()?;

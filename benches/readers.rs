@@ -21,7 +21,6 @@ const LEAST: f64 = 0.9;
 /// Writes a second, on both sides.
 const WRITES: f64 = 100.0;
 
-/// Runs it, and says how it went.
 pub fn run() -> ExitCode {
     crate::common::run("readers", readers, async || {})
 }
@@ -75,7 +74,7 @@ async fn pgbench(p: &Server, args: &[&str]) -> Run<String> {
     }
 }
 
-/// Reads a second, by the meters. The first figures are of the log-ins.
+/// Reads a second, by the meters. The first metrics are of the log-ins.
 async fn counted(inbox: &mut mpsc::Receiver<Msg>) -> Run<f64> {
     let (mut reads, mut began, mut stale) = (0, None, 0);
     while let Some(msg) = inbox.recv().await {

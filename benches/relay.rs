@@ -1,7 +1,7 @@
 //! What the relay costs: the time of a synchronous commit that waits for a standby behind a relay, against one that waits for a
 //! standby linked directly to the same primary, in turning order. The lab is brought up as always, so all begin with a relay;
 //! then one of them is repointed to the primary's own address, and one to a bare forwarder: two threads that read and write and
-//! do nothing else. What that one costs, any program in the way of the bytes costs (docs/decisions, speed limits).
+//! do nothing else. What that one costs, any proxy costs (docs/decisions, speed limits).
 
 use crate::common::lab::drive;
 use crate::common::{Bench, Goal, Oops, Run, Spread, beside, docker, processes};
@@ -32,18 +32,17 @@ const SPAN: Duration = Duration::from_secs(2);
 /// Log-ins, and the first commits under another rule.
 const WARM: Duration = Duration::from_millis(300);
 const CLIENTS: [u32; 2] = [1, 8];
-/// What a relay may cost, by ground; the second is what it may cost beside a bare forwarder.
+/// Maximum relay overhead per backend; the second value is relative to a bare forwarder.
 const LIMITS: [(&str, f64, f64); 3] = [("process", 1.15, 1.1), ("docker", 1.25, 1.1), ("beside", 1.25, 1.1)];
-/// How much goes by the stream to the relays beside the nodes, against a bare echo over such a stream.
+/// Minimum throughput of the sidecar stream, relative to a bare echo over such a stream.
 const STREAM_LIMIT: f64 = 0.8;
-/// What a lab with its relays beside the nodes may take longer to come up, in milliseconds.
+/// Maximum extra startup time with sidecar relays, in milliseconds.
 const UP_LIMIT: f64 = 300.0;
 /// What an address for other programs may cost a commit.
 const ENDPOINT_LIMIT: f64 = 1.15;
 /// How long a repointed standby may take to stream again.
 const AGAIN: Duration = Duration::from_secs(30);
 
-/// Runs it, and says how it went.
 pub fn run() -> ExitCode {
     crate::common::run("relay", relay, docker::sweep)
 }
@@ -78,7 +77,7 @@ async fn relay(bench: &mut Bench) -> Run<()> {
         let runtime = beside::runtime(&engine, &image, Relays::Beside).await?;
         let lab = drive(runtime, &key, &topology).await?.1;
         stream(bench, &engine, &image, &lab).await?;
-        // The writers don't go by the helper: what is measured is the way between the nodes.
+        // The writers bypass the sidecar: only the path between the nodes is measured.
         let Dialled::Beside(_, target) = lab.runtime.peer_address(&name("p")).await? else {
             return Err(Oops::from("the relays aren't beside the nodes"));
         };
@@ -90,7 +89,7 @@ async fn relay(bench: &mut Bench) -> Run<()> {
     Ok(())
 }
 
-/// What passes the stream to the relays beside the nodes: an empty query, against a message of that size that an echo sends back.
+/// Sidecar stream latency: an empty query against an echoed message of the same size.
 async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context<DockerRuntime>) -> Run<()> {
     let mut echo = beside::Echo::begin(engine, image).await?;
     let port = lab.runtime.control_address(&name("p")).await?.port();
@@ -124,7 +123,7 @@ async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context
     Ok(())
 }
 
-/// A primary and two standbys come up, with relays in this program and beside the nodes.
+/// Startup of a primary and two standbys, with host relays and with sidecar relays.
 async fn up(bench: &mut Bench, engine: &Engine, image: &Image, key: &TemplateKey) -> Run<()> {
     let (rounds, topology) = (bench.rounds(ROUNDS), Topology::primary_with(2));
     let [here, aside] = bench
@@ -232,7 +231,7 @@ async fn endpoints<R: Runtime>(bench: &mut Bench, lab: &Context<R>, target: Sock
     Ok(())
 }
 
-/// Listens, and hands on what comes, both ways, until its connections end. Returns the port.
+/// Listens and forwards in both directions until its connections close. Returns the port.
 fn forward_bare(to: SocketAddr) -> io::Result<u16> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let port = listener.local_addr()?.port();
@@ -260,7 +259,7 @@ fn hand_on(mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
     }
 }
 
-/// Takes the relay out of the way of a standby: it streams from this address.
+/// Makes a standby bypass its relay and stream from this address.
 async fn straighten<R: Runtime>(lab: &Context<R>, standby: &NodeName, (host, port): &(String, u16)) -> Run<()> {
     let passfile = lab.runtime.path(standby, &NodePath::Private(PASSFILE.to_owned()));
     let from = Upstream::with_slot(host.clone(), *port, standby);

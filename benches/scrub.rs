@@ -2,7 +2,7 @@
 //! moment of it takes, and how much memory a day of a live lab takes that can be gone back in.
 //!
 //! The messages are a real lab's, recorded for a while as processes; the hour and the day are that while again and again, with
-//! the clock, the writes' numbers and the WAL positions going on.
+//! the clock, the writes' numbers and the WAL positions continuing.
 
 use std::fs;
 use std::path::Path;
@@ -20,7 +20,6 @@ const DAY_US: u64 = 24 * HOUR_US;
 const JUMPS: usize = 40;
 const MB: f64 = 1e6;
 
-/// Runs it, and says how it went.
 pub fn run() -> ExitCode {
     crate::common::run("scrub", scrub, async || {})
 }
@@ -70,7 +69,7 @@ fn jumps(bench: &Bench, case: &str, recorder: &Recorder) -> Run<f64> {
     Ok(spread.max)
 }
 
-/// Records so much of a long lab, as a lab that lives does.
+/// Records a looped lab up to `until_us`, as a running lab would.
 fn record(long: &Long, until_us: u64, path: &Path) -> Run<(Recorder, f64)> {
     let began = Instant::now();
     let header = Header { replab_recording: 1, lab: "long".into(), ..Header::default() };

@@ -18,7 +18,6 @@ use crate::common::{Bench, Goal, Run, Spread, cpu, processes, program};
 const VIEWERS: usize = 200;
 const SPAN: Duration = Duration::from_secs(4);
 
-/// Runs it, and says how it went.
 pub fn run() -> ExitCode {
     crate::common::run("share", share, async || {})
 }

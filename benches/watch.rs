@@ -1,5 +1,5 @@
-//! What watching costs: our look at a primary with two standbys, ten times a second, against psql's `\watch 0.1` on
-//! `pg_stat_replication` (CPU of client and backend); the throughput of writes with and without such looks at every node; and a whole
+//! Monitoring overhead: sampling a primary with two standbys, ten times a second, against psql's `\watch 0.1` on
+//! `pg_stat_replication` (CPU of client and backend); the throughput of writes with and without such samples at every node; and a whole
 //! lab of three nodes that idles.
 
 use std::fs;
@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-/// Ten looks a second.
+/// Ten samples a second.
 const EVERY: Duration = Duration::from_millis(100);
 const WATCH_ROUNDS: usize = 7;
 const WATCH_SPAN: Duration = Duration::from_secs(4);
@@ -32,7 +32,6 @@ const IDLE_SPAN: Duration = Duration::from_secs(10);
 const START: Duration = Duration::from_secs(30);
 const WARM: Duration = Duration::from_millis(1_500);
 
-/// Runs it, and says how it went.
 pub fn run() -> ExitCode {
     crate::common::run("watch", watch, crate::common::docker::sweep)
 }
@@ -104,7 +103,7 @@ async fn share(client: u32, p: &Server, application: &str) -> Run<f64> {
     Ok(1e6 * used().saturating_sub(before).as_secs_f64() / began.elapsed().as_secs_f64())
 }
 
-/// Our looks, in a thread with a runtime of its own, which is all the client there is.
+/// Our sampler, on its own thread and runtime, so that the thread's CPU time is the client's.
 async fn look(p: &Server) -> Run<f64> {
     let control = p.fresh_control();
     let (stop, looks) = (CancellationToken::new(), Arc::new(AtomicU64::new(0)));
@@ -151,7 +150,7 @@ async fn keep_looking(control: Control, stop: CancellationToken, looks: Arc<Atom
     }
 }
 
-/// Eight writers go on all the time; windows with ten looks a second at every node, and without, turn by turn.
+/// Eight writers run continuously; windows with and without sampling every node at 10 Hz alternate.
 async fn throughput(bench: &mut Bench, case: &str, lab: &Lab, nodes: &[Server; 3]) -> Run<()> {
     let (tell, mut events) = mpsc::channel(16);
     let writers = Writers::spawn(lab.passwords.writer.clone(), 1, tell)?;
@@ -197,7 +196,7 @@ wait = "state(p) = frozen"
 within = "10m"
 "#;
 
-/// The program itself, a lab of three nodes, looked at four times a second, nobody writing; its own CPU in percent of a core.
+/// The program itself, a lab of three nodes, sampled four times a second, nobody writing; its own CPU in percent of a core.
 async fn idle(bench: &mut Bench, case: &str, runtime: &str, screen: bool) -> Run<()> {
     if runtime == "docker" {
         drop(crate::common::docker::ground().await?);
@@ -239,7 +238,7 @@ impl Program {
         command.args(["-qefc", IN_TERMINAL, "/dev/null"]).env("TERM", "xterm-256color");
         command.env("PID", &pid).env("REPLAB", program()?).env("LESSON", lesson).env("RUNTIME", runtime);
         command.env("HEADLESS", if screen { "" } else { "--headless" });
-        // Its templates and labs go with the bench's folder; containers' templates stay on the engine, under the person's key.
+        // Its templates and labs go with the bench's directory; containers' templates stay on the engine, under the user's key.
         if runtime == "process" {
             command.env("XDG_CACHE_HOME", folder.join("cache"));
         }

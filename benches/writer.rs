@@ -1,6 +1,6 @@
 //! The writers against pgbench, on the same cluster in the same run: the same single-row INSERT, prepared, one thread on each
-//! side. Ours go through the program's own way: messages, taken in by the model's update, which keeps the books; what counts is
-//! what the books have as acknowledged.
+//! side. Ours use the normal path: messages go through the model's update into the ledger, and only writes that the ledger has as acknowledged
+//! count.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -33,7 +33,6 @@ const LEVELS: [(&str, &str, &str); 4] = [
 /// What must be reached of pgbench's rate.
 const LEAST: f64 = 0.97;
 
-/// Runs it, and says how it went.
 pub fn run() -> ExitCode {
     crate::common::run("writer", writer, async || {})
 }
@@ -87,7 +86,7 @@ async fn pgbench(p: &Server, clients: u32, level: &str) -> Run<f64> {
     rate.ok_or_else(|| Oops::from(format!("pgbench: {}", String::from_utf8_lossy(&output.stderr))))
 }
 
-/// Acknowledged writes a second, by the model's books.
+/// Acknowledged writes a second, by the model's ledger.
 async fn ours(lab: &Lab, p: &Server, clients: u32, level: &str, first_client: u32) -> Run<f64> {
     let (out, inbox) = mpsc::channel(INBOX);
     let (tell, mut acked) = watch::channel(0);
@@ -100,7 +99,7 @@ async fn ours(lab: &Lab, p: &Server, clients: u32, level: &str, first_client: u3
     acked.wait_for(|count| *count > 0).await?;
     let (began, before) = (Instant::now(), *acked.borrow());
     tokio::time::sleep(SPAN).await;
-    // The books come every 20 ms: the count belongs to the moment when they came.
+    // Ledger updates arrive every 20 ms: the count belongs to the time of arrival.
     acked.changed().await?;
     let (count, span) = (*acked.borrow() - before, began.elapsed());
     writers.stop().await;
@@ -113,7 +112,7 @@ async fn ours(lab: &Lab, p: &Server, clients: u32, level: &str, first_client: u3
     Ok(count as f64 / span.as_secs_f64())
 }
 
-/// Takes messages in as the lab does; tells how many writes are booked as acknowledged.
+/// Processes messages as the lab does and publishes the number of acknowledged writes.
 async fn keep_books(mut inbox: mpsc::Receiver<Msg>, tell: watch::Sender<u64>) -> model::Lab {
     let began = Instant::now();
     let mut model = model::Lab::default();

@@ -1,4 +1,4 @@
-//! The program's entry: parses the command line, opens a lab and runs its message loop, on the screen or as plain lines.
+//! The entry point: parses the command line, opens a lab and runs its message loop, in the TUI or headless.
 
 use std::io::IsTerminal;
 use std::path::Path;
@@ -73,7 +73,7 @@ pub fn main() -> ExitCode {
         Err(parse_error) => return print_parse_error(&parse_error).into(),
     };
     if matches!(cli.verb, Some(Verb::Relay)) {
-        // The lab's journal gets the error: why the relays in a container on the nodes' network ended by themselves.
+        // The lab's journal gets the error, which explains why the sidecar relays exited.
         return helper::main().map_or_else(|error| print_failure(&error.into()), |()| exit::OK).into();
     }
     let runtime = match tokio::runtime::Runtime::new() {
@@ -86,7 +86,7 @@ pub fn main() -> ExitCode {
     code.into()
 }
 
-/// Prints help and version as they are. An error quotes the command line, so it is made safe for terminals and loses its colours.
+/// Prints help and version unchanged. An error quotes the command line, so it is sanitised for the terminal and loses its colours.
 fn print_parse_error(parse_error: &clap::Error) -> u8 {
     if parse_error.use_stderr() {
         drop(print::print_error(&parse_error.to_string()));
@@ -167,7 +167,7 @@ async fn run(cli: Cli) -> Result<u8> {
     }
 }
 
-/// The cluster of a file, else a primary with so many standbys.
+/// Loads the topology from `file`, or defaults to one primary with `standbys` standbys.
 fn topology_of(file: Option<&Path>, standbys: u32) -> Result<Topology, LoadError> {
     file.map_or_else(|| Ok(Topology::primary_with(standbys)), scenario::load_topology)
 }
@@ -193,7 +193,7 @@ async fn start_screen(common: &Common, classroom: &Classroom) -> Result<u8> {
     }
 }
 
-/// `news` takes what the start screen shows afterwards.
+/// `news` collects the notices that the start screen shows afterwards.
 async fn open_chosen(
     common: &Common,
     chosen: Opens,
@@ -210,7 +210,7 @@ async fn open_chosen(
         Opens::Leftovers => {
             let quiet = Common { quiet: true, ..common.clone() };
             news.push(match clean::run(&quiet, &CleanArgs::default()).await {
-                Ok(exit::OK) => (Tone::Good, "The leftovers of earlier labs are removed.".to_owned()),
+                Ok(exit::OK) => (Tone::Good, "Removed the leftovers of earlier labs.".to_owned()),
                 _ => (Tone::Warn, "Some leftovers could not be removed. `replab clean` says why.".to_owned()),
             });
             Ok((exit::OK, After::Start))
@@ -244,7 +244,7 @@ async fn open_each(common: &Common, mut spec: LabSpec, mode: &RunMode) -> Result
             After::Start => (None, "replab".to_owned()),
         };
         if common.record.is_some() || !mode.reports.is_empty() {
-            print::complain(&format!("another lab would write over the files of this one: {command}"))?;
+            print::complain(&format!("another lab would overwrite this lab's files: {command}"))?;
             return Ok((code, After::Nothing));
         }
         let Some(next) = next else { return Ok((code, After::Start)) };
@@ -290,14 +290,14 @@ impl Tenant for Launch<'_> {
         let recorder = match Recorder::of(common, &opening, seed) {
             Ok(recorder) => recorder,
             Err(why) => {
-                // The check of the engine may have made the lab's network.
+                // The engine check may have created the lab's network.
                 drop(runtime.destroy_all().await);
                 return Err(why);
             }
         };
         let mut session = Session::open(runtime, info.key, opening, recorder)?;
         session.classroom = mode.classroom.clone();
-        // Chaos judges the results of its own commands: no other program may act on its lab.
+        // Chaos evaluates the results of its own commands, so no other program may control its lab.
         if seed.is_none()
             && let Err(why) = places::sockets().and_then(|folder| session.listen(&folder))
             && !mode.quiet
@@ -346,8 +346,8 @@ async fn on_screen<R: Runtime>(
     })
 }
 
-/// Ends the lab and writes its reports; `keep` leaves the servers of a live lab. Call this before any error is returned: nothing of the lab may
-/// stay behind. An incomplete recording is an error too, but the lab has ended all the same.
+/// Closes the lab and writes its reports; `keep` leaves the servers of a live lab running. Call this before returning any error, so that
+/// nothing is left behind. An incomplete recording is reported as an error, but the lab is still closed.
 async fn leave<R: Runtime>(mut session: Session<R>, keep: bool, report: &Report, mode: &RunMode) -> Result<()> {
     let (lab, recording) = (session.model.clone(), session.recorder.as_ref().map(|recorder| recorder.path.clone()));
     let cut_short = session.recorder.take().and_then(Recorder::finish);

@@ -1,9 +1,9 @@
-//! Chaos: seeded rounds of random faults, made of the lab's own commands; the repair after each round, the
-//! checks, and a diary that can be played again. Pure: a seed, names and a model go in, commands come out.
+//! Chaos: seeded rounds of random faults built from the lab's own commands, the repair after each round, the
+//! invariant checks, and a replayable command log. Pure: a seed, names and a model go in, commands come out.
 //!
 //! The same seed, kinds and number of standbys give the same rounds (rule, level, faults and their times).
-//! Which node a fault hits depends on which one is the primary by then, and an election on a real cluster
-//! decides that. What a fault meets (a write under way, a reply in flight) is up to that cluster, too.
+//! Which node a fault hits depends on which one is the primary at that time, and an election on a real cluster
+//! decides that. What a fault interrupts (a write or a reply in flight) also depends on that cluster.
 
 pub mod dice;
 pub mod judge;
@@ -21,7 +21,7 @@ use crate::model::{Model, NodeName};
 use dice::Dice;
 use kinds::Kind;
 
-/// Commits at these levels wait for standbys, so they can break a durability promise: they come twice as often as the others.
+/// Commits at these levels wait for standbys, so they can violate a durability guarantee. They are chosen twice as often as the others.
 const WAITING_LEVELS: [CommitLevel; 3] = [CommitLevel::RemoteWrite, CommitLevel::On, CommitLevel::RemoteApply];
 /// Settings of every node, so that a silent connection is noticed within a round.
 const SETTINGS: [(&str, &str); 3] =
@@ -32,13 +32,13 @@ const BEFORE_MS: (u64, u64) = (200, 600);
 /// Milliseconds after the last fault before the lab is repaired; the failure detector's timeouts must fit in.
 const HOLD_MS: (u64, u64) = (200, 1_800);
 
-/// The cluster with the settings that chaos needs.
+/// Adds the settings that chaos needs.
 pub fn with_settings(mut topology: Topology) -> Topology {
     topology.settings.extend(SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
     topology
 }
 
-/// A command that the dice have put together.
+/// Parses a generated command.
 fn command(text: &str) -> Command {
     text.parse().unwrap_or_else(|e| unreachable!("`{text}` is a command: {e}"))
 }
@@ -46,7 +46,6 @@ fn command(text: &str) -> Command {
 /// The nodes of a round, by their roles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cast {
-    /// The primary.
     pub primary: NodeName,
     /// Its standbys, in the order they are shown.
     pub standbys: Vec<NodeName>,
@@ -64,20 +63,19 @@ impl Cast {
 /// A command of a round.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Act {
-    /// The pause after the end of the command before it.
+    /// The pause after the previous command finishes.
     pub after_ms: u64,
-    /// How long the command is repeated while the lab refuses it.
+    /// How long the command is retried while the lab refuses it.
     pub patience_ms: u64,
-    /// The command.
     pub command: Command,
 }
 
-/// What one round does before the lab is repaired and judged.
+/// What one round does before the lab is repaired and checked.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Round {
-    /// The rule it begins with.
+    /// The synchronous replication rule at its start.
     pub rule: SyncRule,
-    /// The level its writes commit at.
+    /// The `synchronous_commit` level of its writes.
     pub level: CommitLevel,
     /// The kinds of its faults.
     pub kinds: Vec<&'static str>,
@@ -87,7 +85,6 @@ pub struct Round {
     pub hold_ms: u64,
 }
 
-/// Chaos of one seed.
 #[derive(Clone, Debug)]
 pub struct Chaos {
     /// The seed of all random choices.
@@ -97,13 +94,13 @@ pub struct Chaos {
 }
 
 impl Chaos {
-    /// `kinds`: the faults to choose from; all where it is empty.
+    /// `kinds`: the faults to choose from; all if it is empty.
     pub fn new(seed: u64, kinds: Vec<&'static Kind>) -> Self {
         let kinds = if kinds.is_empty() { kinds::KINDS.iter().collect() } else { kinds };
         Self { seed, kinds }
     }
 
-    /// A round, numbered from 1. Each has its own dice, so that no round depends on what happened in another.
+    /// A round, numbered from 1. Each has its own generator, so that no round depends on what happened in another.
     pub fn round(&self, number: u32, cast: &Cast) -> Round {
         let mut dice = Dice::new(self.seed, number);
         let (rule, level) = (rule(&mut dice, &cast.standbys), level(&mut dice));
@@ -169,7 +166,7 @@ mod tests {
             prop_assert!((1..=3).contains(&round.kinds.len()) && !round.acts.is_empty());
         }
 
-        /// Whatever the dice say is a command that reads back, about nodes that there are.
+        /// Every generated command round-trips through the parser and names only existing nodes.
         #[test]
         fn every_act_is_a_command_about_the_cast(seed: u64, number in 1u32..500, standbys in 1usize..16) {
             let cast = cast("s1", standbys);
@@ -188,7 +185,7 @@ mod tests {
             prop_assert_eq!(format!("sync {rule}").parse::<Command>(), Ok(crate::model::commands::RuleCommand::Sync(rule).into()));
         }
 
-        /// The roles decide, not the names: after an election the same faults come, on the node that has that part now.
+        /// Faults follow roles, not names: after an election the same faults hit the node that now has the role.
         #[test]
         fn another_primary_means_the_same_faults(seed: u64, number in 1u32..500) {
             let chaos = Chaos::new(seed, Vec::new());
@@ -207,7 +204,7 @@ mod tests {
         }
     }
 
-    /// What a lab is told that it needs is what is done in it.
+    /// A kind declares that it freezes nodes exactly if it does.
     #[test]
     fn kinds_that_freeze_say_so() {
         for kind in kinds::KINDS {
@@ -225,13 +222,13 @@ mod tests {
         let chaos = Chaos::new(1, Vec::new());
         let rounds: Vec<Round> = (1..400).map(|n| chaos.round(n, &cast("p", 3))).collect();
         for kind in kinds::KINDS {
-            assert!(rounds.iter().any(|r| r.kinds.contains(&kind.name)), "{} never came", kind.name);
+            assert!(rounds.iter().any(|r| r.kinds.contains(&kind.name)), "{} was never chosen", kind.name);
         }
         for level in CommitLevel::ALL {
-            assert!(rounds.iter().any(|r| r.level == level), "{level} never came");
+            assert!(rounds.iter().any(|r| r.level == level), "{level} was never chosen");
         }
         for part in ["off", "first 1 (", "first 2 (", "any 1 (", "any 2 ("] {
-            assert!(rounds.iter().any(|r| r.rule.to_string().starts_with(part)), "{part} never came");
+            assert!(rounds.iter().any(|r| r.rule.to_string().starts_with(part)), "{part} was never chosen");
         }
     }
 

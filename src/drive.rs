@@ -1,6 +1,6 @@
-//! Carries out acts: each [`Act`] becomes calls of the runtime, the relays and the servers, and ends in one [`Msg::Done`].
+//! Executes actions: each [`Act`] becomes calls of the runtime, the relays and the servers, and ends in one [`Msg::Done`].
 //!
-//! Each family of `model/commands` has a file of its name here, and its helpers in a folder of that name.
+//! Each family in `model/commands` has a module of the same name here.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -42,12 +42,12 @@ use member::rejoin::{self, Rejoin};
 use operation::Operation;
 use subscriptions::ddl::Ddl;
 
-/// The result of a part of an act.
+/// The result of one step of an action.
 pub type Result<T, E = Failure> = std::result::Result<T, E>;
-/// The result of an act.
+/// The result of an action.
 type Done = Result<Happened>;
 
-/// Carries out one act and reports its result.
+/// Executes one action and reports its result.
 pub async fn run<R: Runtime>(lab: Arc<Context<R>>, id: OpId, act: Act) {
     let op = Operation::new(&lab, id);
     let result = tokio::select! {

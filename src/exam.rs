@@ -1,4 +1,4 @@
-//! An exam of a program: the order of its trials, what the wire shows of the program, and the results. `app::exam` carries it out.
+//! An exam of a program: the order of its trials, the events seen on the wire, and the results. `app::exam` runs it.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::model::work::exam::{Grade, TRIALS, Trial};
 
 pub mod judge;
 
-/// The trials of a seed in their order, each with the pause before it in milliseconds. `only` leaves the others out, unless it is empty.
+/// The trials of a seed in their order, each with the pause before it in milliseconds. A non-empty `only` selects a subset.
 pub fn plan(seed: u64, only: &[Trial]) -> Vec<(Trial, u64)> {
     let mut dice = Dice::new(seed, 0);
     let mut all = TRIALS.map(|(trial, ..)| (trial, dice.between(500, 1_500)));
@@ -26,24 +26,24 @@ pub struct Writes {
     pub inserts: bool,
 }
 
-/// What happens on a connection of the program.
+/// An event on one of the program's connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen {
     /// The program has connected.
     Opened,
-    /// It has sent a statement, or its log-in, and waits.
+    /// It has sent a statement, or its login, and waits.
     Asked,
     /// The server has answered all of that.
     Answered,
-    /// A query of a table succeeded. The number is a hash of its words without their values.
+    /// A query of a table succeeded. The number is a hash of its text without the values.
     Read(u64),
-    /// A table or another object was made, changed or dropped.
+    /// A table or another object was created, altered or dropped.
     Altered,
     /// A write succeeded, and its transaction is still open.
     InTransaction,
-    /// The program was told that these writes are committed.
+    /// The commit of these writes was acknowledged to the program.
     Committed(Writes),
-    /// The server committed these writes, and the exam holds the answer back.
+    /// The server committed these writes, and the exam withholds the response.
     Withheld(Writes),
     /// The connection ended after the commit of these writes was sent, and before its answer.
     Unknown(Writes),
@@ -60,44 +60,41 @@ pub enum Seen {
 pub struct ExamReport {
     /// The version of this format: 1.
     pub replab_exam: u32,
-    /// The program's name. Its arguments may have secrets, and are left out.
+    /// The program's name. Its arguments may contain secrets and are omitted.
     pub program: String,
     /// The servers' version.
     pub postgres: String,
     /// The seed of order and pauses.
     pub seed: u64,
-    /// The time that the program has to recover, in milliseconds.
+    /// The program's recovery time limit, in milliseconds.
     pub recover_ms: u64,
-    /// The trials that were made, in their order.
+    /// The trials that were run, in their order.
     pub trials: Vec<TrialReport>,
-    /// Why the exam could not begin or go on.
+    /// Why the exam could not start or continue.
     pub error: Option<String>,
 }
 
 /// The result of a trial.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrialReport {
-    /// Which one.
     pub trial: Trial,
-    /// How it ended.
     pub grade: Grade,
-    /// Why, in sentences.
+    /// The explanation of the grade.
     pub why: String,
     /// What usually helps; empty unless it failed.
     pub advice: String,
-    /// What was measured.
     #[serde(flatten)]
     pub figures: Figures,
 }
 
-/// What the wire showed in a trial.
+/// The metrics measured on the wire during a trial.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Figures {
-    /// Milliseconds from the fault until the cluster took writes again, at the address of the primary too.
+    /// Milliseconds from the fault until the cluster accepted writes again, at the address of the primary too.
     pub outage_ms: u64,
     /// Milliseconds from then until the program's next commit; None: never.
     pub recovered_ms: Option<u64>,
-    /// How often each SQLSTATE came.
+    /// How often each SQLSTATE occurred.
     pub errors: BTreeMap<String, u64>,
     /// Connections that stayed at a server which refused their last write.
     pub stale_connections: usize,
@@ -105,7 +102,7 @@ pub struct Figures {
     pub hanging_connections: usize,
     /// Commits that got no answer.
     pub unknown_commits: usize,
-    /// Those of them that the program committed again; None if its writes can't be told apart.
+    /// Those of them that the program committed again; None if its writes are indistinguishable.
     pub sent_again: Option<usize>,
 }
 
@@ -117,7 +114,7 @@ impl ExamReport {
 }
 
 impl TrialReport {
-    /// A trial that was not made.
+    /// A trial that was not run.
     pub fn skipped(trial: Trial, why: String) -> Self {
         Self { trial, grade: Grade::Skipped, why, advice: String::new(), figures: Figures::default() }
     }

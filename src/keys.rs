@@ -1,4 +1,4 @@
-//! Keys by name, as the terminal sends them, and what they may ask of the app. `ui` says what each means on its screens.
+//! Terminal-independent keys, and the intents they send to the app. `ui` maps keys to intents for each screen.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,15 +8,15 @@ use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers, Mou
 use crate::model::commands::Command;
 use crate::model::lab::messages::Playback;
 
-/// The prompt's word that writes the cluster as plain files. No [`Command`]: lessons and scripts don't write files.
+/// The prompt keyword that exports the cluster as plain files. Not a [`Command`]: lessons and scripts don't write files.
 pub const EJECT: &str = "eject";
 
-/// The folder in `eject FOLDER`; None for any other text.
+/// The directory in `eject FOLDER`; None for any other text.
 pub fn ejected(text: &str) -> Option<&str> {
     argument_of(EJECT, text).filter(|folder| !folder.is_empty())
 }
 
-/// The prompt's word that lets browsers see the lab. No [`Command`]: a lesson opens no port.
+/// The prompt keyword that shares the lab with browsers. Not a [`Command`]: lessons never open a port.
 pub const SHARE: &str = "share";
 
 /// What follows `share`, which may be nothing; None for any other text.
@@ -28,9 +28,9 @@ fn argument_of<'a>(word: &str, text: &'a str) -> Option<&'a str> {
     text.trim().strip_prefix(word).filter(|rest| rest.is_empty() || rest.starts_with(' ')).map(str::trim)
 }
 
-/// A key without the terminal's peculiarities.
+/// A terminal-independent key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[expect(missing_docs, reason = "keys are called what they are called")]
+#[expect(missing_docs, reason = "key names are self-explanatory")]
 pub enum Key {
     Char(char),
     Ctrl(char),
@@ -100,11 +100,10 @@ impl FromStr for Key {
 /// An input from the terminal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyInput {
-    /// A key.
     Key(Key),
     /// Pasted text.
     Paste(String),
-    /// Printable keys faster than anybody types: pasted text, from a terminal that doesn't mark it.
+    /// Printable keys that arrive faster than typing: a paste from a terminal without bracketed paste.
     Burst(String),
     /// A click at column, row.
     Click(u16, u16),
@@ -127,23 +126,21 @@ pub enum QuitHow {
     Start,
 }
 
-/// A move in time.
+/// A seek or speed change in the time-travel view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wind {
     /// Play or pause.
     Play,
-    /// So many seconds on, or back.
+    /// Seek by this many seconds; negative is backwards.
     By(i64),
     /// To the next event.
     Step,
     /// To the next thing that a user or a lesson did, or the one before.
     Mark {
-        /// To the next one.
         forward: bool,
     },
     /// Faster or slower.
     Pace {
-        /// Faster.
         faster: bool,
     },
     /// To the beginning.
@@ -161,25 +158,24 @@ pub enum Intent {
     Command(Command),
     /// Move the lesson.
     Play(Playback),
-    /// Quit.
     Quit(QuitHow),
     /// Show the past.
     Past,
     /// Move in the past.
     Wind(Wind),
-    /// Draw everything anew.
+    /// Redraw the whole screen.
     Redraw,
     /// Copy this to the clipboard.
     Copy(String),
-    /// Write the cluster as plain files into this folder.
+    /// Write the cluster as plain files into this directory.
     Eject(String),
     /// Let browsers see the lab at this address. `off` ends that; without an address it is asked for, or shown.
     Share(String),
-    /// Tell the teacher that this pair is stuck, or no longer is.
+    /// Toggle this pair's "stuck" signal to the teacher.
     Stuck,
     /// Suspend the program.
     Suspend,
-    /// Take the mouse (true), or let it go so that the terminal can select text.
+    /// Capture the mouse (true), or release it so that the terminal can select text.
     Mouse(bool),
 }
 

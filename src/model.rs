@@ -1,7 +1,7 @@
 //! The lab's state, and [`update`], the only function that changes it. It reads no clock, does no I/O and never awaits.
 //!
 //! Each event arrives as a [`lab::messages::Msg`] with its time; the work that follows goes out as [`lab::messages::Effect`]s.
-//! The same messages always make the same model.
+//! The same messages always produce the same model.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -49,10 +49,9 @@ pub use work::writer::{Guests, Writer};
 /// Whether the lab starts, runs, or has failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
-    /// The nodes are being made.
+    /// The nodes are being created.
     #[default]
     Starting,
-    /// The nodes run.
     Live,
     /// Bring-up or `reset` failed, for this reason.
     Failed(String),
@@ -61,7 +60,7 @@ pub enum Stage {
 /// The default major version of PostgreSQL.
 pub const POSTGRES: u32 = 18;
 
-/// One group: the nodes of one history, and their clients.
+/// A replication group: the nodes that share one WAL history, and their clients.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Group {
     /// Its index among the groups.
@@ -70,11 +69,11 @@ pub struct Group {
     pub called: Option<GroupName>,
     /// The nodes, in the order they are shown.
     pub nodes: Vec<Node>,
-    /// The node that the lab treats as the primary: the one made or promoted last.
+    /// The node that the lab treats as the primary: the one created or promoted last.
     pub primary: Option<NodeName>,
     /// The cluster's system identifier.
     pub system_identifier: Option<u64>,
-    /// What was reported when a node's system identifier changed. From then on nothing proves what became of the writes.
+    /// The message reported when a node's system identifier changed. After that, writes can no longer be verified.
     pub foreign_node: Option<String>,
     /// The clients that write.
     pub writer: Writer,
@@ -86,22 +85,22 @@ pub struct Group {
     pub heart_since: Stamp,
     /// The tried and acknowledged writes.
     pub ledger: Ledger,
-    /// The rule at the last sample of the primary, for the durability promise; None while it may be changing.
+    /// The rule at the last sample of the primary, for the durability guarantee; None while it may be changing.
     pub rule_seen: Option<String>,
-    /// Whether the rule now in force covers what earlier rules promised.
+    /// Whether the rule now in force covers what earlier rules guaranteed.
     pub rule_coverage: durability_promise::RuleCoverage,
-    /// Why a standby promoted since the last reset may not have been the most advanced; the first such reason. Which promises ended with
+    /// Why a standby promoted since the last reset may not have been the most advanced; the first such reason. Which guarantees ended with
     /// that is in the ledger.
     pub unsafe_election: Option<String>,
     /// The failure detector.
     pub detector: Detector,
     /// Failovers and switchovers, oldest first.
     pub handovers: Vec<Handover>,
-    /// Standbys that were away at a failover or switchover, and the old primary that they still follow.
+    /// Standbys that were unreachable at a failover or switchover, and the old primary that they still follow.
     pub late_standbys: BTreeMap<NodeName, NodeName>,
     /// The cluster's timelines, as far as the lab saw them begin.
     pub timelines: Vec<Timeline>,
-    /// When a command took a node out of service: the first one counts, until the node is well again.
+    /// When a command took a node out of service: the first one counts, until the node is healthy again.
     pub fault_at: BTreeMap<NodeName, Stamp>,
     /// Since when the primary's links are broken.
     pub broken_links: downtime::BrokenLinks,
@@ -111,7 +110,7 @@ pub struct Group {
     pub rejoins: Vec<(Stamp, NodeName, lineage::Rejoined)>,
     /// The result of the last `verify`.
     pub verification: Option<Verification>,
-    /// What the journal last reported of connections that the rule counts although they are no standbys of the lab.
+    /// What the journal last reported of connections that the rule counts although they are not standbys of the lab.
     pub reported_impostors: Vec<String>,
     /// How many waiting commits the journal last reported.
     pub reported_waiting: usize,
@@ -120,7 +119,6 @@ pub struct Group {
 }
 
 impl Group {
-    /// The node of that name.
     pub fn node(&self, name: &NodeName) -> Option<&Node> {
         self.nodes.iter().find(|n| n.name == *name)
     }
@@ -156,14 +154,13 @@ impl Group {
         self.rule().map(|rule| rule.on(primary.as_str()))
     }
 
-    /// The names of the nodes.
     pub fn names(&self) -> impl Iterator<Item = &NodeName> + Clone {
         self.nodes.iter().map(|n| &n.name)
     }
 }
 
 impl<'a> Model<'a> {
-    /// Why the results of this run are worth nothing, if so: the lab did not start, or lost its cluster.
+    /// Why the results of this run are invalid, if they are: the lab did not start, or lost its cluster.
     pub fn broken_off(self) -> Option<&'a str> {
         match &self.shared.stage {
             Stage::Failed(why) => Some(why),

@@ -15,14 +15,14 @@ use crate::model::nodes::sample::{Look, Observation};
 use crate::pg::control::Control;
 
 const EVERY: Duration = Duration::from_millis(250);
-/// With one in so many samples the lab also looks for sessions that wait for a lock.
+/// Every Nth sample also checks for sessions waiting on a lock.
 const LOCKS_EVERY: u32 = 8;
 /// A sample that takes longer has failed: so a frozen server shows within a second.
 const LIMIT: Duration = Duration::from_millis(600);
 /// Time between two heartbeats (facts, "Lag and detection").
 const BEAT: Duration = Duration::from_millis(100);
 
-/// Ticks at once, and then once in each period. Missed ticks are left out.
+/// Ticks immediately, then once per period. Missed ticks are skipped.
 pub fn every(period: Duration) -> Interval {
     let mut clock = interval(period);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -50,7 +50,7 @@ pub fn watch(node: NodeName, control: Control, subscribes: bool, out: mpsc::Send
     });
 }
 
-/// A sample, and what else is asked for. Where that fails it is left out: the sample has reported the server's state.
+/// Takes a sample and runs the optional queries. Their failures are ignored: the sample already reports the server's state.
 async fn look(control: &Control, subscriptions: bool, with_locks: bool) -> Vec<Look> {
     let mut looks = match timeout(LIMIT, control.sample()).await {
         Ok(Ok(sample)) => vec![Look::Sample(Box::new(sample))],

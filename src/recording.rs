@@ -1,8 +1,8 @@
-//! A lab's whole history in a file: the stream of messages, from which `update` makes the same model again.
+//! A lab's whole history in a file: the stream of messages from which `update` rebuilds the same model.
 //!
-//! The file is a row of gzip members, so `zcat FILE` shows it. The first member has the [`Header`]. Each other one is a part: some seconds of
-//! messages, one `[microseconds, message]` a line; a part without messages is the end. Each part begins with a [`Chain`] to the member before it,
-//! so that a missing, doubled or swapped part is noticed. Each has a checksum of its own, so everything before a damaged place can be read.
+//! The file is a sequence of gzip members, so `zcat FILE` shows it. The first member has the [`Header`]. Each other one is a chunk: a few seconds of
+//! messages, one `[microseconds, message]` per line; an empty chunk marks the end. Each chunk starts with a [`Chain`] to the previous member,
+//! so that a missing, duplicated or swapped chunk is detected. Each has its own checksum, so everything before a corrupt chunk can be read.
 
 use std::io::{Read as _, Write as _};
 
@@ -22,36 +22,35 @@ pub mod shipped;
 
 pub use keyframes::{Player, Reel};
 
-/// The version of the format. It grows by one when an older replab could not read what a newer one writes.
+/// The version of the format. It is incremented when an older replab could not read what a newer one writes.
 pub const FORMAT: u32 = 2;
-/// A part is closed after so many milliseconds, or when it has [`PART_BYTES`]: a crash of replab loses no more than that.
+/// A chunk is closed after this many milliseconds, or at [`PART_BYTES`]: a crash of replab loses no more than that.
 const PART_MS: u64 = 2_000;
 const PART_BYTES: usize = 1 << 20;
-/// replab writes no part that is larger unpacked: a file with a larger one comes from another program.
+/// replab never writes a chunk that is larger uncompressed, so a file with one comes from another program.
 const UNPACKED_MAX: u64 = 64 << 20;
 
-/// What is known of a recording before its first message.
+/// The metadata that precedes the first message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     /// [`FORMAT`]. The field's name shows what kind of file it is.
     pub replab_recording: u32,
     /// The version of replab that wrote it.
     pub replab: String,
-    /// The lab's id.
     pub lab: String,
     /// "docker" or "process".
     pub runtime: String,
-    /// The image, or the folder of PostgreSQL's programs.
+    /// The image, or the directory of PostgreSQL's binaries.
     pub source: String,
     /// The lesson's title, if one was played.
     pub title: Option<String>,
-    /// When it began, in RFC 3339.
+    /// When it started, in RFC 3339.
     pub began: String,
     /// The seed of a chaos run.
     pub seed: Option<u64>,
 }
 
-/// Ties a member to the one before it: the first line of every member but the first.
+/// Links a member to the previous one: the first line of every member but the first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Chain {
     /// This member's number; the first one has 0.
@@ -66,7 +65,7 @@ impl Chain {
         Self { member: 1, after: digest(head) }
     }
 
-    /// Adds a member that was written, and becomes the link of the next one.
+    /// Advances the chain past a member that was written.
     pub fn add(&mut self, member: &[u8]) {
         *self = Self { member: self.member + 1, after: digest(member) };
     }
@@ -75,16 +74,16 @@ impl Chain {
         let (wanted, part) = (self.member, found.member);
         if part != wanted {
             Err(format!(
-                "part {part} stands where part {wanted} belongs: one is missing, doubled or in the wrong place"
+                "found part {part} where part {wanted} belongs: one is missing, duplicated or out of order"
             ))
         } else if found.after != self.after {
-            Err(format!("what stands before part {part} is not what was written there"))
+            Err(format!("the data before part {part} is not what was written there"))
         } else {
             Ok(())
         }
     }
 
-    /// The last member of a complete recording, without messages. If it is missing, the lab runs, replab was killed, or the file is cut off.
+    /// The last member of a complete recording, without messages. If it is missing, the lab is still running, replab was killed, or the file is truncated.
     pub fn tail(&self) -> Vec<u8> {
         pack(&json_line(self), Compression::default())
     }
@@ -104,7 +103,7 @@ fn digest(member: &[u8]) -> String {
     Sha256::digest(member)[..16].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Where a part is in the file, and what time it covers.
+/// Where a chunk is in the file, and what time it covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartIndex {
     /// The time of its first message.
@@ -113,7 +112,7 @@ pub struct PartIndex {
     pub to: Stamp,
     /// Its first byte in the file.
     pub offset: u64,
-    /// How many bytes it has.
+    /// Its length in bytes.
     pub len: usize,
 }
 
@@ -125,12 +124,11 @@ pub struct Part {
 }
 
 impl Part {
-    /// Whether it has no messages.
     pub fn is_empty(&self) -> bool {
         self.span.is_none()
     }
 
-    /// Adds a message; true when the part is full.
+    /// Adds a message; true when the chunk is full.
     pub fn add(&mut self, at: Stamp, msg: &Msg) -> serde_json::Result<bool> {
         let kept = self.text.len();
         if let Err(error) = serde_json::to_writer(&mut self.text, &(at, msg)) {
@@ -143,7 +141,7 @@ impl Part {
         Ok(at.ms_since(from) >= PART_MS || self.text.len() >= PART_BYTES)
     }
 
-    /// Packs the part, to be written at `offset` as the next member of `chain`; None where it is empty.
+    /// Compresses the chunk, to be written at `offset` as the next member of `chain`; None where it is empty.
     pub fn seal(&mut self, offset: u64, chain: &Chain) -> Option<(PartIndex, Vec<u8>)> {
         let (from, to) = self.span.take()?;
         let mut text = json_line(chain);
@@ -161,15 +159,14 @@ pub fn head(header: &Header) -> Vec<u8> {
 /// Why a file can't be replayed at all.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotReadable {
-    /// It is another kind of file.
-    #[error("it is not a recording of replab's")]
+    #[error("it is not a replab recording")]
     Foreign,
     /// A newer replab wrote it.
     #[error("it has format {0}; this replab reads up to {FORMAT}: use a newer one")]
     Newer(u32),
 }
 
-/// Reads the first member: the header, and where the next member begins. Headers of older formats can be read, too.
+/// Reads the first member: the header, and where the next member starts. Headers of older formats can be read, too.
 pub fn read_head(bytes: &[u8]) -> Result<(Header, usize), NotReadable> {
     let (text, len) = unpack(bytes).map_err(|_| NotReadable::Foreign)?;
     let header: Header = serde_json::from_slice(&text).map_err(|_| NotReadable::Foreign)?;
@@ -179,18 +176,18 @@ pub fn read_head(bytes: &[u8]) -> Result<(Header, usize), NotReadable> {
     Ok((header, len))
 }
 
-/// A part that was read.
+/// A decoded chunk.
 #[derive(Debug)]
 pub struct Read {
-    /// Its tie to the member before it.
+    /// Its link to the previous member.
     pub tie: Chain,
-    /// Its messages; none in the last part.
+    /// Its messages; none in the last chunk.
     pub messages: Vec<(Stamp, Msg)>,
     /// How many bytes it has in the file.
     pub len: usize,
 }
 
-/// Reads the part at the start of `bytes`. The error says what is wrong with it.
+/// Reads the chunk at the start of `bytes`. The error says what is wrong with it.
 pub fn read_part(bytes: &[u8]) -> Result<Read, String> {
     let in_words = |error: serde_json::Error| error.to_string();
     let (text, len) = unpack(bytes).map_err(|error| error.to_string())?;
@@ -211,20 +208,20 @@ pub fn messages(bytes: &[u8]) -> impl Iterator<Item = (Stamp, Msg)> {
     parts.flatten()
 }
 
-/// Packs one member.
+/// Compresses one member.
 fn pack(text: &[u8], how: Compression) -> Vec<u8> {
     let mut packer = GzEncoder::new(Vec::new(), how);
     let done = packer.write_all(text).and_then(|()| packer.finish());
-    done.unwrap_or_else(|e| unreachable!("memory takes it all: {e}"))
+    done.unwrap_or_else(|e| unreachable!("writing to memory can't fail: {e}"))
 }
 
-/// Unpacks the member at the start of `bytes`; also gives its packed length.
+/// Decompresses the member at the start of `bytes`, and also returns its compressed length.
 fn unpack(bytes: &[u8]) -> std::io::Result<(Vec<u8>, usize)> {
     let mut unpacker = GzDecoder::new(bytes).take(UNPACKED_MAX);
     let mut text = Vec::new();
     unpacker.read_to_end(&mut text)?;
     if unpacker.limit() == 0 {
-        return Err(std::io::Error::other("a part is larger than any of ours"));
+        return Err(std::io::Error::other("a part exceeds the size limit"));
     }
     Ok((text, bytes.len() - unpacker.into_inner().into_inner().len()))
 }

@@ -1,19 +1,19 @@
 //! A link between two servers as a relay with faults: one TCP listener for each directed pair.
 //!
-//! A relay outlives restarts of both ends: it dials its upstream anew for each connection, at the newest address. Changed [`Faults`] hold at once:
+//! A relay outlives restarts of both ends: it dials its upstream again for each connection, at the newest address. Changed [`Faults`] apply immediately:
 //!
 //! - `cut`: silence in a direction. Nothing is read or written, open connections stay open, and the end of a connection isn't passed on either. New
-//!   connections are accepted and left unanswered while either direction is cut. After the heal everything goes on: no byte of a living connection
+//!   connections are accepted and left unanswered while either direction is cut. After the heal traffic resumes: no byte of a live connection
 //!   is lost or reordered, as with a network that drops packets until TCP retransmits them.
 //! - `refuse`: open connections are reset, and new ones as soon as they arrive. A half that is a Unix socket can't be reset: it is closed.
 //! - `slow`: every byte of a direction arrives later by the delay, give or take the jitter, in order. A new connection waits a round trip.
 //! - `expires_us`: a connection is reset this long after it was opened.
 //! - `rate`: bytes a second in a direction, over all connections together.
 //!
-//! Faults combine. TCP's own acknowledgements don't pass through a relay, so data one way flows on while the other way is cut.
+//! Faults combine. TCP's own acknowledgements don't pass through a relay, so data continues in one direction while the other is cut.
 //!
 //! During a cut, what is in flight waits in the relay's socket buffers (bounded by `SOCKET_BUFFER`), one chunk of the pump, and the delay line.
-//! [`Relay::hang_up`] throws that away when one of the two servers has ended: what it had sent arrives no more.
+//! [`Relay::hang_up`] discards that data when either server exits.
 
 mod count;
 mod delay;
@@ -56,9 +56,9 @@ const SOCKET_BUFFER: u32 = 128 * 1024;
 /// Where a relay runs.
 #[derive(Clone, Debug)]
 pub enum Site {
-    /// In this process, listening at this door.
+    /// In this process, at this listen address.
     Here(Door),
-    /// In the helper on the nodes' network, at a port of its own that the whole network can reach.
+    /// In the sidecar (the helper) on the nodes' network, on a port that the whole network can reach.
     Beside(Helper),
 }
 
@@ -92,7 +92,7 @@ struct Link {
 }
 
 impl Relay {
-    /// Passes each connection on to the current `upstream`. While that is None, a connection waits. Where nobody listens, it is closed at once.
+    /// Forwards each connection to the current `upstream`. A connection waits while that is None, and is closed if nothing listens there.
     pub fn at(site: impl Into<Site>, upstream: watch::Receiver<Option<Dialled>>) -> io::Result<Self> {
         let _here = thread()?.enter();
         let (faults, answers, hung_up, counts, buckets) = Default::default();
@@ -110,12 +110,10 @@ impl Relay {
         Ok(Self { address, link, helper, _work: AbortOnDropHandle::new(work) })
     }
 
-    /// The port it listens on.
     pub fn port(&self) -> u16 {
         self.address.port()
     }
 
-    /// The address it listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -130,14 +128,14 @@ impl Relay {
         self.link.faults.send_if_modified(|now| std::mem::replace(now, faults) != faults);
     }
 
-    /// The upstream was started and answers by now. A connection that it has never answered leads elsewhere, and is ended: Podman holds a published
+    /// Signals that the upstream has started and responds. Connections that it never answered are closed: Podman holds a published
     /// port itself before the port leads to the container, and a connection made then never gets an answer (seen with Podman 5.8).
     pub fn upstream_answers(&self) {
         self.link.answers.send_modify(|times| *times += 1);
     }
 
-    /// Ends all connections, because a server at one end is gone, or because the relay gets another upstream and that one's faults. What is on
-    /// its way is lost. Behind a cut nobody hears of it before the heal.
+    /// Closes all connections, because one server exited or the relay gets a different upstream. Data in flight is lost.
+    /// During a cut, the peers only notice after the heal.
     pub fn hang_up(&self) {
         self.link.hung_up.send_modify(|times| *times += 1);
     }
@@ -147,18 +145,18 @@ impl Relay {
         *self.link.faults.borrow()
     }
 
-    /// What has passed so far.
+    /// The traffic counters so far.
     pub fn reading(&self) -> Reading {
         self.link.counts.reading()
     }
 
-    /// The same, including all that either end has received by now: the relays' thread counts bytes right after it has handed them on.
+    /// The counters, including everything either end has received: the relay thread counts bytes just after forwarding them.
     pub async fn whole_reading(&self) -> Reading {
         self.obeys().await;
         self.reading()
     }
 
-    /// Returns when the newest faults are in force, or after a second if the helper is away: then it has no relays.
+    /// Waits until the latest faults are in force. Times out after a second if the helper is down, since it then has no relays.
     pub async fn obeys(&self) {
         match (&self.helper, thread()) {
             (Some(helper), _) => drop(helper.heard().await),
@@ -181,7 +179,7 @@ fn thread() -> io::Result<&'static Handle> {
     RELAYS.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))
 }
 
-/// A door that shuts is closed while the upstream is known to be down. Open connections end by themselves.
+/// Accepts connections. If so configured, the listener closes while the upstream is known to be down; open connections are unaffected.
 async fn serve(mut listener: Listener, link: Arc<Link>) {
     let shuts = listener.shuts();
     loop {
@@ -195,7 +193,7 @@ async fn serve(mut listener: Listener, link: Arc<Link>) {
 }
 
 impl Link {
-    /// Returns when the upstream is known to be down, or no longer is. Behind a cut nobody can learn that it is down.
+    /// Returns when the upstream is known to be down, or no longer is. A cut hides that it is down.
     async fn until_down(&self, down: bool) {
         let (mut upstream, mut faults) = (self.upstream.clone(), self.faults.subscribe());
         loop {

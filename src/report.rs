@@ -1,4 +1,4 @@
-//! The report of a run, made from the model alone. Its JSON form (docs/report-format.md) is versioned and only ever added to.
+//! The report of a run, built from the model alone. Its JSON form (docs/report-format.md) is versioned and only ever added to.
 
 pub mod chaos;
 mod chart;
@@ -21,7 +21,7 @@ use crate::model::failover::handover::Split;
 use crate::model::work::comparison::Comparison;
 use crate::model::work::ledger::Ids;
 
-/// The version of the JSON report. It grows if a field goes or changes its meaning, which should not happen.
+/// The version of the JSON report. It is incremented if a field is removed or changes its meaning, which should not happen.
 pub const VERSION: u32 = 1;
 
 /// The JSON report.
@@ -72,10 +72,10 @@ pub struct Report {
     /// Failovers and switchovers, oldest first.
     #[serde(default)]
     pub handovers: Vec<HandoverReport>,
-    /// Nodes that came back as standbys, oldest first.
+    /// Nodes that rejoined as standbys, oldest first.
     #[serde(default)]
     pub rejoins: Vec<RejoinReport>,
-    /// When the last reading was judged, in milliseconds since the lab was opened.
+    /// When the last verification ran, in milliseconds since the lab was opened.
     pub read_at_ms: Option<u64>,
     /// The writer's rows on each node at the last reading.
     #[serde(default)]
@@ -93,10 +93,10 @@ pub struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
     /// One report for each group, if there are several. The outer one then has the sums of their writes, the worst verdict, and all their nodes,
-    /// handovers, returns and timelines; the ids of writes are only here.
+    /// handovers, rejoins and timelines; the ids of writes are only here.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Self>,
-    /// Why the lab did not start or the run broke off, if so.
+    /// Why the lab did not start or the run was aborted, if so.
     pub error: Option<String>,
 }
 
@@ -113,10 +113,8 @@ pub struct FaultReport {
     pub to_ms: Option<u64>,
 }
 
-/// One timeline.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TimelineReport {
-    /// Its number.
     pub id: u32,
     /// The timeline that it forked from.
     pub parent: Option<u32>,
@@ -151,10 +149,9 @@ pub struct HandoverReport {
     pub failed: Option<String>,
 }
 
-/// A node that came back as a standby.
+/// A node that rejoined as a standby.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RejoinReport {
-    /// The node.
     pub node: String,
     /// Milliseconds since the lab began.
     pub at_ms: u64,
@@ -166,14 +163,13 @@ pub struct RejoinReport {
     pub fork: Option<String>,
     /// The LSN where its own WAL ended.
     pub end: Option<String>,
-    /// Rows of the writer that only this node had, and that were thrown away; none if they could not be counted.
+    /// Rows of the writer that only this node had, and that were discarded; none if they could not be counted.
     pub thrown_away: Option<Ids>,
 }
 
 /// The writer's rows on a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// The node.
     pub node: String,
     /// Rows of the writer that are there, however their commits were answered.
     pub rows: u64,
@@ -181,7 +177,7 @@ pub struct NodeReport {
     pub present: u64,
     /// Acknowledged writes that are not.
     pub missing: u64,
-    /// Why it could not be read; the figures are 0 then.
+    /// Why it could not be read; the counts are 0 then.
     pub unreadable: Option<String>,
 }
 
@@ -220,7 +216,7 @@ impl Writes {
     pub fn in_words(&self) -> String {
         let Self { tried, acked, acked_with_warning, failed, unknown, .. } = self;
         let open = tried.saturating_sub(acked + acked_with_warning + failed + unknown);
-        let open = if open > 0 { format!(" + {open} under way") } else { String::new() };
+        let open = if open > 0 { format!(" + {open} in progress") } else { String::new() };
         format!(
             "{tried} tried = {acked} acked + {acked_with_warning} acked with warning + {failed} failed + {unknown} unknown{open}"
         )
@@ -269,11 +265,11 @@ impl Report {
 
     /// The error as a sentence.
     pub fn broke_off(&self) -> Option<String> {
-        let what = if self.bring_up_ms.is_some() { "the run broke off" } else { "the lab did not start" };
+        let what = if self.bring_up_ms.is_some() { "the run was aborted" } else { "the lab did not start" };
         self.error.as_ref().map(|why| format!("{what}: {why}"))
     }
 
-    /// Whether nothing failed and no durability promise was broken.
+    /// Whether nothing failed and no durability guarantee was broken.
     pub fn good(&self) -> bool {
         self.error.is_none() && self.steps.iter().all(|s| s.ok) && self.verdict != "broken"
     }
@@ -291,7 +287,7 @@ mod tests {
     #[test]
     fn the_sum_of_writes_adds_up() {
         let writes = Writes { tried: 9, acked: 5, unknown: 1, ..Writes::default() };
-        assert_eq!(writes.in_words(), "9 tried = 5 acked + 0 acked with warning + 0 failed + 1 unknown + 3 under way");
+        assert_eq!(writes.in_words(), "9 tried = 5 acked + 0 acked with warning + 0 failed + 1 unknown + 3 in progress");
         assert!(Writes { acked: 8, ..writes }.in_words().ends_with("1 unknown"));
     }
 }

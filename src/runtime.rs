@@ -7,9 +7,9 @@
 //! |---------------|------------------------------------------|-----------------------|------------------------------|--------------|
 //! | [`Nodes`]     | finds nodes, reports states and logs     | yes                   | yes                          | yes          |
 //! | [`Power`]     | starts, stops, kills and freezes them    | no                    | yes                          | yes          |
-//! | [`Provision`] | makes and removes them, with their files | no                    | no                           | yes          |
+//! | [`Provision`] | creates and removes them and their files | no                    | no                           | yes          |
 //!
-//! The engines `docker` and `process` have all three, each in a file of the part's name. An act in `drive` asks only for the parts that it
+//! The engines `docker` and `process` have all three, each in a file of the part's name. An action in `drive` asks only for the parts that it
 //! needs; starting a lab still needs all three.
 
 use std::fs;
@@ -38,7 +38,7 @@ pub use nodes::{Nodes, RuntimeEvent};
 pub use power::Power;
 pub use provision::{Job, JobOutput, NodeFile, NodePath, Origin, Provision, Template};
 
-/// An error of a runtime: the operation and its node, the cause, and the next step for a person.
+/// An error of a runtime: the operation and its node, the cause, and the next step for the user.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{what}: {why}")]
 pub struct RuntimeError {
@@ -70,12 +70,12 @@ pub fn free_bytes(path: &Path) -> std::io::Result<u64> {
     Ok(disk.f_bavail * disk.f_frsize)
 }
 
-/// The paths in a folder; none if it can't be read.
+/// The paths in a directory; none if it can't be read.
 fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
-/// Whether this is a real folder that belongs to this user and that no other user may write to.
+/// Whether this is a real directory that belongs to this user and that no other user may write to.
 fn is_own_folder(path: &Path) -> bool {
     fs::symlink_metadata(path)
         .is_ok_and(|meta| meta.is_dir() && meta.uid() == geteuid().as_raw() && meta.mode() & 0o022 == 0)
@@ -91,16 +91,16 @@ fn account_ids(passwd: &str, name: &str) -> Option<(u32, u32)> {
 /// Result of a runtime's methods.
 pub type Result<T> = std::result::Result<T, RuntimeError>;
 
-/// Reports the phases of slow work: "making the template: initdb".
+/// Reports the phases of slow work: "building the template: initdb".
 pub type Progress = mpsc::UnboundedSender<String>;
 
-/// Makes and runs a lab's nodes: all three parts. Methods are idempotent where that makes sense (destroying what is gone is fine) and touch only
+/// Creates and runs a lab's nodes: all three parts. Methods are idempotent where that makes sense (destroying what is gone is fine) and touch only
 /// what has this lab's id.
 pub trait Runtime: Power + Provision {}
 
 impl<T: Power + Provision> Runtime for T {}
 
-/// The replab process that owns a lab: enough to tell a live lab from an orphan.
+/// The replab process that owns a lab: enough to distinguish a live lab from an orphan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Owner {
     /// The lab's id: 8 lower-case hexadecimal digits.
@@ -122,7 +122,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// The owner of something that no lab made: only the user is known.
+    /// The owner of something that no lab created: only the user is known.
     pub fn of_user(uid: u32) -> Self {
         Self { uid, ..Self::default() }
     }
@@ -135,7 +135,7 @@ pub struct Leftover {
     pub kind: String,
     /// The exact id or path, which `remove` inspects again before it acts.
     pub id: String,
-    /// A name for people.
+    /// Display name.
     pub name: String,
     /// The owner, if it could be read.
     pub owner: Option<Owner>,
@@ -149,18 +149,18 @@ impl Leftover {
         Self { kind: kind.to_owned(), id, name, owner: None, alive: false }
     }
 
-    /// A folder of this user that no program uses any more.
+    /// A directory of this user that no program uses any more.
     fn abandoned(kind: &str, folder: &Path) -> Self {
         let path = folder.to_string_lossy().into_owned();
         Self { owner: Some(Owner::of_user(geteuid().as_raw())), ..Self::cached(kind, path.clone(), path) }
     }
 }
 
-/// Folders of a runtime on this machine.
+/// Directories of a runtime on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dirs {
     /// Templates (cache).
     pub cache: PathBuf,
-    /// Labs (state): one folder for each.
+    /// Labs (state): one directory for each.
     pub state: PathBuf,
 }

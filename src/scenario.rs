@@ -34,13 +34,12 @@ pub use schema::schema;
 /// A lesson, ready to open a lab with.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Scenario {
-    /// The steps.
     pub script: Script,
     /// The cluster it plays on.
     pub topology: Topology,
     /// The writer's first plan.
     pub writer: WriterPlan,
-    /// Its part of the course: "basics", …
+    /// Its course level: "basics", …
     pub level: String,
     /// How many minutes it takes, with reading.
     pub minutes: Option<u32>,
@@ -54,7 +53,7 @@ pub struct Scenario {
 
 macro_rules! shipped {
     ($($name:literal),* $(,)?) => {
-        /// The shipped lessons: file name without ending, and text.
+        /// The shipped lessons: file name without extension, and text.
         pub const SHIPPED: &[(&str, &str)] = &[$(($name, include_str!(concat!("../scenarios/", $name, ".toml")))),*];
     };
 }
@@ -119,7 +118,7 @@ pub fn after(name: &str) -> Option<&'static str> {
     SHIPPED.get(at + 1).map(|(next, _)| *next)
 }
 
-/// Reads a lesson from its text; `name` is for messages and becomes the script's name. The error has all complaints.
+/// Reads a lesson from its text; `name` is for messages and becomes the script's name. The error has all diagnostics.
 pub fn parse(name: &str, text: &str) -> Result<Scenario, Complaints> {
     parse_for(name, text, Edition::default())
 }
@@ -129,7 +128,7 @@ fn parse_for(name: &str, text: &str, edition: Edition) -> Result<Scenario, Compl
     lesson.ok_or(complaints)
 }
 
-/// All complaints about a lesson, in the order of the file. Its mistakes are what [`parse`] refuses, the rest are warnings.
+/// All diagnostics for a lesson, in file order. [`parse`] rejects the errors; the rest are warnings.
 pub fn check(name: &str, text: &str) -> Complaints {
     file::scenario(name, text, Edition::default()).1
 }
@@ -152,9 +151,8 @@ pub enum LoadError {
         near: Option<String>,
     },
     /// The lesson has no built-in solution of that number.
-    #[error("{name} {}", if *.ways == 0 { "sets no task: leave --way out".to_owned() } else { format!("has ways 1 to {ways}: name one of them") })]
+    #[error("{name} {}", if *.ways == 0 { "has no task: omit --solution".to_owned() } else { format!("has solutions 1 to {ways}: name one of them") })]
     NoWay {
-        /// The lesson.
         name: String,
         /// How many solutions it has.
         ways: u32,
@@ -169,10 +167,10 @@ pub enum LoadError {
     },
     /// Every lesson acts on its lab, and `--read-only` refuses that.
     #[error(
-        "lesson {0} acts on its lab, and --read-only refuses every act: leave --read-only out, or watch one: replab up --read-only"
+        "lesson {0} acts on its lab, and --read-only refuses every action: leave --read-only out, or watch one: replab up --read-only"
     )]
     ReadOnly(String),
-    /// The file has mistakes.
+    /// The file has errors.
     #[error(transparent)]
     Invalid(#[from] Complaints),
 }
@@ -188,10 +186,10 @@ pub fn load_for(name: &str, edition: Edition) -> Result<Scenario, LoadError> {
     Ok(parse_for(&name, &text, edition)?)
 }
 
-/// Former names of lessons, with the present ones: scripts and progress files may have the former.
+/// Former names of lessons, with the current ones: scripts and progress files may have the former.
 const FORMER: [(&str, &str); 1] = [("16-a-crash-commits-it", "16-a-crash-ends-the-wait")];
 
-/// The present name of a lesson.
+/// The current name of a lesson.
 pub fn present_name(name: &str) -> &str {
     FORMER.iter().find(|(former, _)| is_called(former, name)).map_or(name, |(_, now)| now)
 }
@@ -239,12 +237,12 @@ fn read(path: &Path) -> Result<String, LoadError> {
         LoadError::Invalid(Complaints { shown, more: 0 })
     };
     if bytes.len() as u64 > SIZE_MAX {
-        return Err(invalid("", 0..0, "this is more than a lesson may have (1 MiB)"));
+        return Err(invalid("", 0..0, "the file exceeds the size limit for a lesson (1 MiB)"));
     }
     String::from_utf8(bytes).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
         let text = String::from_utf8_lossy(error.as_bytes());
-        invalid(&text, at..at + 1, "this is no UTF-8: a lesson is a text file in UTF-8")
+        invalid(&text, at..at + 1, "invalid UTF-8: a lesson must be a UTF-8 text file")
     })
 }
 

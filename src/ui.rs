@@ -1,5 +1,5 @@
 //! The screen: draws a model and a view into a buffer, and says what a key means there. Pure: reads no clock, does no I/O.
-//! `render` draws a lab, `start_menu::render` the start screen. `layout` places the panels, and each has its own file.
+//! `render` draws a lab, `start_menu::render` the start screen. `layout` positions the panels, and each has its own file.
 
 use ratatui::Frame;
 use ratatui::buffer::Buffer;

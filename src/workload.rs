@@ -1,15 +1,15 @@
-//! Clients: writers that insert rows without end and report what they tried and what was answered, and readers (`readers`) that compare what they
+//! Clients: writers that insert rows continuously and report attempts and outcomes, and readers (`readers`) that compare what they
 //! read with the acknowledged writes (`acked_writes`). A writer knows one server at a time, the target.
 //!
 //! All writers are tasks of one thread with a runtime of its own (`writer_thread`), so that a write wakes no other thread. A client (`client`)
 //! records a write before its bytes go out, and its outcome when it is answered. Both go into one accumulator of ranges (`pending_writes`), which is
-//! sent to the lab every 20 ms, or at once after a quiet time. `pace` says when a client may write.
+//! sent to the lab every 20 ms, or at once after an idle period. `pace` says when a client may write.
 //!
 //! # Guarantees
 //!
-//! - A number is used once: a client that reconnects goes on counting, and a removed client never comes back.
-//! - Every write is first tried and then settled exactly once: `tried = acked + warned + failed + unknown + in flight`.
-//! - Recorded writes are never dropped: when the lab doesn't take them, the clients stop before there are too many.
+//! - A number is used once: a client that reconnects keeps counting, and a removed client never returns.
+//! - Every write is first tried and then completed exactly once: `tried = acked + warned + failed + unknown + in flight`.
+//! - Recorded writes are never dropped: when the lab doesn't consume them, the clients stop before there are too many.
 //! - Time decides no outcome. A write without an answer stays in flight until it is answered or its connection ends. A change of target ends the
 //!   connection, and so does [`Writers::stop`].
 
@@ -43,14 +43,14 @@ pub use messages::{forward, pass_on_reads, plan, read_plan};
 pub use pending_writes::Latency;
 pub use readers::{ReadPlan, Readers};
 
-/// What the writers shall do.
+/// The writers' configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WriterPlan {
     /// Where to write; None while no primary is known: the clients wait.
     pub target: Option<SocketAddr>,
     /// The target's name, reported with the first acknowledged write there.
     pub name: String,
-    /// How many clients.
+    /// The number of clients.
     pub clients: u32,
     /// Writes per second of all clients together; None: as fast as they are answered.
     pub rate: Option<f64>,
@@ -83,14 +83,14 @@ pub enum ClientState {
     Connected,
     /// It was refused or lost its connection, and tries again. The reason is safe for a terminal.
     Refused(String),
-    /// It has ended for good: the plan has fewer clients.
+    /// It has stopped permanently: the plan has fewer clients.
     Gone,
 }
 
 /// What the writers report. `PendingWrites` come in order and are never dropped.
 #[derive(Clone, Debug, PartialEq)]
 pub enum WriterEvent {
-    /// What was tried and settled since the last event. A write is never settled before it was tried.
+    /// What was tried and completed since the last event. A write never completes before it was tried.
     PendingWrites {
         /// Writes about to go out.
         tried: Vec<IdRange>,
@@ -99,14 +99,14 @@ pub enum WriterEvent {
     },
     /// The first write on a new target was acknowledged. Sent at once, with the target's name.
     FirstAck(String),
-    /// How long answers took during the last half second. Sent while there are any, and once when there are none.
+    /// Write latency during the last half second. Sent while there are any, and once when there are none.
     Latency(Latency),
     /// Writes that have waited longer than 50 ms, with their wait in milliseconds, longest first. Sent ten times a second, and once when there are
     /// none.
     InFlight(Vec<(WriteId, u64)>),
     /// Clients whose state has changed.
     Clients(BTreeMap<u32, ClientState>),
-    /// What a server said last about a write that failed or got a warning, or before the connection ended.
+    /// The server's last message about a failed or warned write, or before the connection ended.
     Said(String),
 }
 
@@ -118,8 +118,8 @@ pub struct Writers {
 }
 
 impl Writers {
-    /// Starts the thread. Clients log in as `replab_writer` with `password`; their numbers begin with `first_client`. Give `events` room for some
-    /// ten messages: the clients stop when nobody takes them.
+    /// Starts the thread. Clients log in as `replab_writer` with `password`; their numbers start at `first_client`. Give `events` capacity for a few
+    /// dozen messages: the clients stop when it isn't drained.
     pub fn spawn(password: Secret, first_client: u32, events: mpsc::Sender<WriterEvent>) -> io::Result<Self> {
         let shared = Arc::new(SharedState::new(password, first_client));
         let run = |plan| writer_thread::run(Arc::clone(&shared), plan, first_client, events);
@@ -131,7 +131,7 @@ impl Writers {
         self.thread.set(plan);
     }
 
-    /// The plan in force.
+    /// The current plan.
     pub fn plan(&self) -> WriterPlan {
         self.thread.plan.borrow().clone()
     }

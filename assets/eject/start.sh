@@ -1,28 +1,28 @@
 #!/bin/sh
-# Starts a server. The first time a primary is made by initdb and primary.sh, and a standby copies the data of its upstream: two servers
-# that were initialised apart can never follow each other. Half-made data is set aside, and made anew.
+# Starts a server. On first start, initdb and primary.sh create a primary, and a standby takes a base backup of its upstream: separately
+# initialised servers cannot replicate from each other. An incomplete data directory is moved aside and rebuilt.
 set -eu
 
-# All servers have this volume. A standby that is promoted writes its name there, so others know who the primary is.
+# All servers share this volume. A promoted standby writes its name there, so others know who the primary is.
 chown postgres /cluster
 primary=$(cat "/cluster/$GROUP" 2>/dev/null || echo "$GROUP")
 
-# primary.sh writes $PGDATA/setup.done last, and copies bring it along.
+# primary.sh writes $PGDATA/setup.done last, and base backups include it.
 if [ -e "$PGDATA/PG_VERSION" ] && [ ! -e "$PGDATA/setup.done" ]; then
-  echo "The data of $NAME is not whole. It is set aside in $PGDATA.broken-off, and made anew." >&2
+  echo "The data directory of $NAME is incomplete. Moving it to $PGDATA.broken-off and rebuilding it." >&2
   rm -rf "$PGDATA.broken-off"
   mv "$PGDATA" "$PGDATA.broken-off"
 fi
 
 if [ -e "$PGDATA/setup.done" ]; then
   if [ ! -e "$PGDATA/standby.signal" ] && [ "$primary" != "$NAME" ]; then
-    echo "$primary was promoted. $NAME does not start: there would be two primaries. README.md says how $NAME comes back as a standby." >&2
+    echo "$primary was promoted. $NAME does not start: there would be two primaries. README.md says how to rebuild $NAME as a standby." >&2
     exit 1
   fi
   exec docker-entrypoint.sh postgres
 fi
 
-# Who followed the first primary, or was it, follows the one of today.
+# The original primary and its standbys follow the current primary.
 upstream=${UPSTREAM:-$GROUP}
 if [ "$upstream" = "$GROUP" ]; then upstream=$primary; fi
 if [ "$upstream" = "$NAME" ]; then exec docker-entrypoint.sh postgres; fi
@@ -32,15 +32,15 @@ export PGPASSWORD="$REPLICATION_PASSWORD"
 copy() {
   rm -rf "$new"
   install -d -o postgres -m 0700 "$new"
-  # --write-recovery-conf makes standby.signal and says where to stream from. The slot keeps WAL while this standby is away.
+  # --write-recovery-conf writes standby.signal and primary_conninfo. The slot retains WAL while this standby is down.
   gosu postgres pg_basebackup --dbname="host=$upstream user=replicator application_name=$NAME" \
     --pgdata="$new" --wal-method=stream --checkpoint=fast --write-recovery-conf --slot="$NAME" "$@"
 }
-# The slot may be there from an attempt that was broken off.
+# The slot may already exist after an interrupted attempt.
 until copy --create-slot || copy; do sleep 1; done
 unset PGPASSWORD
 echo "recovery_end_command = 'echo $NAME >/cluster/$GROUP'" >>"$new/postgresql.auto.conf"
-# Settings of this standby alone; all others came with the copy.
+# Settings specific to this standby; the rest came with the base backup.
 if [ -f /setup/settings.conf ]; then cat /setup/settings.conf >>"$new/postgresql.conf"; fi
 rm -rf "$PGDATA"
 mv "$new" "$PGDATA"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Run once, when all primaries are up: each gets what the others write.
+# Run once, when all primaries are up: subscribes them to each other.
 set -eu
 cd "$(dirname "$0")"
 . ./.env
@@ -8,7 +8,7 @@ compose() {
   if docker compose version >/dev/null 2>&1; then docker compose "$@"; else docker-compose "$@"; fi
 }
 
-# SQL on a primary, from standard input.
+# Runs SQL on a primary, from standard input.
 on() {
   compose exec -T "$1" psql --quiet --username=postgres --set=ON_ERROR_STOP=1 --set=password="$REPLICATION_PASSWORD"
 }
@@ -18,7 +18,7 @@ publish() {
   echo 'CREATE PUBLICATION everything FOR ALL TABLES' | on "$1"
 }
 
-# subscribe FROM TO ORIGIN: TO gets what is written on FROM. With origin none it doesn't get what FROM itself got from others.
+# subscribe FROM TO ORIGIN: subscribes TO to FROM. With origin none, changes that FROM received by replication are not forwarded.
 subscribe() {
   on "$2" <<SQL
 SELECT format('CREATE SUBSCRIPTION $1_to_$2 CONNECTION %L PUBLICATION everything WITH (copy_data = false, origin = $3)',

@@ -1,6 +1,6 @@
 #!/bin/sh
-# The shop of the exercises: ten orders a second, over the connection string in $1.
-# As a pool does, psql keeps its connection for as long as the server does. The loop then makes a new one.
+# The sample application for the lessons: ten orders a second, over the connection string in $1.
+# Like a pool, psql keeps its connection until the server closes it. The loop then reconnects.
 command -v "${PSQL:=psql}" >/dev/null || { echo "psql is missing: install postgresql-client, or start replab with --runtime process"; exit 1; }
 
 orders() {

@@ -1,4 +1,4 @@
-//! Relays beside the nodes: a lab that has them, and what the stream to them costs at least: an echo over an engine's attach stream.
+//! Sidecar relays: a lab that uses them, and the baseline for their stream, an echo over the engine's attach stream.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -17,13 +17,13 @@ use tokio::io::AsyncWriteExt as _;
 use super::{Oops, Run, program};
 
 const SPAN: Duration = Duration::from_secs(1);
-/// About what a short statement takes on its way.
+/// Approximate wire size of a short statement.
 const MESSAGE: usize = 64;
 const PIECE: usize = 64 * 1024;
 /// 200 MB.
 const LONG: &str = "COPY (SELECT repeat('x', 8000) FROM generate_series(1, 25000)) TO STDOUT";
 
-/// A lab that is yet to come up, whose relays are there.
+/// The runtime of a lab that has not started yet, with the given relay placement.
 pub async fn runtime(engine: &Engine, image: &Image, relays: Relays) -> Run<DockerRuntime> {
     let runtime = DockerRuntime::new(owner::current(owner::new_lab_id()), engine.clone(), image.clone());
     let runtime = runtime.with_relays(relays).with_program(program()?);
@@ -55,7 +55,7 @@ impl Echo {
         Ok(Self(attached))
     }
 
-    /// Microseconds from one message to the next, so many under way at a time.
+    /// Microseconds between messages, with `clients` messages in flight.
     pub async fn turn(&mut self, clients: u32) -> Run<f64> {
         let (began, mut turns) = (Instant::now(), 0_u32);
         for _ in 0..clients {
@@ -73,7 +73,7 @@ impl Echo {
                 self.0.input.write_all(&[b'x'; MESSAGE]).await?;
             }
         }
-        // What is under way comes back before the next turn.
+        // Drain messages in flight before the next round.
         let mut left = clients as usize * MESSAGE - back;
         while left > 0 {
             let Some(Ok(part)) = self.0.output.next().await else { return Err(Oops::from("the echo has ended")) };
@@ -135,7 +135,7 @@ async fn client<R: Runtime>(lab: &Context<R>, port: u16) -> Run<tokio_postgres::
     Ok(client)
 }
 
-/// Microseconds from one empty query to the next, by so many clients of the primary.
+/// Microseconds from one empty query to the next, by this many clients of the primary.
 pub async fn queries<R: Runtime>(lab: &Context<R>, port: u16, clients: u32) -> Run<f64> {
     let one = async || {
         let client = client(lab, port).await?;

@@ -18,7 +18,7 @@ pub fn of_all_threads(pid: u32) -> Option<Duration> {
     Some(Duration::from_millis(10 * (ticks(11)? + ticks(12)?)))
 }
 
-/// What one thread has run, by its folder in /proc.
+/// What one thread has run, by its directory in /proc.
 pub fn of_task(folder: &Path) -> Duration {
     run_time(&folder.join("schedstat"))
 }

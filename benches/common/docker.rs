@@ -1,5 +1,5 @@
-//! Containers without replab: bare ones that do nothing, and the way a person goes by hand. All carry a lab's labels, so that
-//! [`sweep`] finds them, and `replab clean` after a crash.
+//! Containers without replab: idle ones, and a manual setup. All carry lab labels, so that [`sweep`] finds them, as does `replab clean` after a
+//! crash.
 
 use std::collections::HashMap;
 use std::net::TcpListener;
@@ -48,7 +48,7 @@ pub async fn sweep() {
     }
 }
 
-/// Somebody without replab, with a network of his own.
+/// A manual setup without replab, on its own network.
 #[derive(Debug)]
 pub struct Person {
     docker: Docker,
@@ -99,13 +99,13 @@ impl Person {
     }
 }
 
-/// So many free ports, each another one.
+/// This many free ports, each another one.
 fn free_ports(count: usize) -> Run<Vec<u16>> {
     let held = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
     Ok(held.iter().map(|one| one.local_addr().map(|address| address.port())).collect::<Result<_, _>>()?)
 }
 
-/// So many containers that only sleep, all at once, on a network of their own.
+/// This many containers that only sleep, all at once, on a network of their own.
 pub async fn bare(engine: &Engine, image: &str, count: usize) -> Run<f64> {
     let began = Instant::now();
     let person = Person::begin(engine, image).await?;
@@ -115,8 +115,7 @@ pub async fn bare(engine: &Engine, image: &str, count: usize) -> Run<f64> {
     Ok(ms(began))
 }
 
-/// Primaries on copies of the template, as its files want them but for who may log in, and all subscribed to all: the lab's own SQL, in the best
-/// order and as much at once as servers allow. No relays, no passwords, nobody who watches.
+/// A full mesh of primaries on copies of the template, using the lab's SQL with maximum concurrency. No relays, passwords or monitoring.
 pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
     let began = Instant::now();
     let person = Person::begin(engine, template).await?;

@@ -16,12 +16,12 @@ use super::{Oops, Run, ms};
 
 const INBOX: usize = 4_096;
 
-/// How long a bring-up took, in milliseconds from the wish.
+/// Startup duration, in milliseconds from the request.
 #[derive(Clone, Copy, Debug)]
 pub struct Took {
     /// Until the last standby streamed.
     pub streaming: f64,
-    /// Until the act's end: each node was looked at once by then.
+    /// Until the action completed: every node has been sampled once.
     pub whole: f64,
 }
 
@@ -49,7 +49,7 @@ pub async fn drive<R: Runtime>(runtime: R, key: &TemplateKey, topology: &Topolog
     drive::run(Arc::clone(&lab), OpId(1), Act::BringUp(topology.clone())).await;
     let whole = ms(began);
     let (ended, streaming, mut inbox) = ending.await?;
-    // Samplers go on telling until the lab ends.
+    // Samplers keep reporting until the lab ends.
     tokio::spawn(async move { while inbox.recv().await.is_some() {} });
     ended.ok_or("bring-up told no end")?.map_err(|why| Oops::from(format!("bring-up failed: {why}")))?;
     Ok((Took { streaming, whole }, lab))

@@ -1,5 +1,4 @@
-//! A long lab made of a short one's messages: its middle again and again, with the clock, the writes' numbers and the WAL
-//! positions going on.
+//! A long recording synthesised by looping the middle of a short one, advancing the clock, write sequence numbers and WAL positions.
 
 use replab::model::Stamp;
 use replab::model::lab::messages::Msg;
@@ -8,18 +7,18 @@ use serde_json::Value;
 
 use super::Run;
 
-/// The first seconds (bring-up and settling), and the last ones (the end), come once or never.
+/// The first seconds (startup and settling), and the last ones (the end), come once or never.
 const START_US: u64 = 4_000_000;
 const END_US: u64 = 2_000_000;
-/// Fields of a look that are positions in the WAL.
+/// Fields of a sample that are positions in the WAL.
 const POSITIONS: &[&str] = &["wal", "flushed", "replayed", "sent", "write", "flush", "replay", "restart", "received"];
 
-/// What a lab said: before its middle, and in it.
+/// A lab's messages: the prefix and the looped section.
 #[derive(Debug)]
 pub struct Long {
     before: Vec<(Stamp, Msg)>,
     middle: Vec<(Stamp, Msg)>,
-    /// Once through the middle: so long, so many writes of a client at most, so many bytes of WAL at most.
+    /// Once through the middle: so long, this many writes of a client at most, this many bytes of WAL at most.
     span: u64,
     writes: u64,
     wal: u64,

@@ -1,4 +1,4 @@
-//! What the benches share: which cases run, sides measured in turning order, medians of pairs, and the lines printed.
+//! Shared benchmark harness: case selection, measurement in rotating order, paired medians, and output.
 //!
 //! `cargo bench -p replab-benches -- NAME [WORD...] [--rounds N]`: only cases whose name has one of the words; `REPLAB_BENCH_ROUNDS` says
 //! rounds too. Fewer rounds make a smoke run, not a measurement. Each goal prints `bench NAME CASE: R goal G pass|fail`; the last
@@ -20,9 +20,8 @@ pub mod lab;
 pub mod long;
 pub mod processes;
 
-/// Why a bench can't go on.
+/// An error that aborts a benchmark.
 pub type Oops = Box<dyn std::error::Error + Send + Sync>;
-/// What most steps give.
 pub type Run<T> = Result<T, Oops>;
 
 /// A measurement begins when this share of the machine was idle for a moment.
@@ -31,7 +30,7 @@ const MOMENT: Duration = Duration::from_millis(250);
 /// The machine isn't waited for longer than this.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What a figure must be.
+/// The target for a metric.
 #[derive(Clone, Copy, Debug)]
 pub enum Goal {
     /// No more than this.
@@ -97,12 +96,12 @@ impl Bench {
         self.rounds.unwrap_or(usual).max(1)
     }
 
-    /// A figure beside the goals.
+    /// Prints a metric that has no goal.
     pub fn tell(&self, case: &str, text: &str) {
         println!("      {} {case}: {text}", self.name);
     }
 
-    /// A figure that a goal is set for.
+    /// Checks a metric against its goal.
     pub fn goal(&mut self, case: &str, figure: f64, goal: Goal) {
         let good = goal.holds(figure);
         self.goals += 1;
@@ -110,7 +109,7 @@ impl Bench {
         println!("bench {} {case}: {figure:.2} goal {goal} {}", self.name, if good { "pass" } else { "fail" });
     }
 
-    /// Figures of both sides, then the median of the paired ratios `ours / theirs` against the goal.
+    /// Metrics of both sides, then the median of the paired ratios `ours / theirs` against the goal.
     pub fn compare(&mut self, case: &str, unit: &str, theirs: (&str, &[f64]), ours: &[f64], goal: Goal) {
         let ratios: Vec<f64> = ours.iter().zip(theirs.1).map(|(ours, theirs)| ours / theirs).collect();
         let ratio = Spread::of(&ratios);
@@ -121,8 +120,8 @@ impl Bench {
         self.goal(case, ratio.median, goal);
     }
 
-    /// Waits for a quiet moment of the machine, not for ever; how often in vain is told at the end. What earlier turns wrote is
-    /// on disk before it, else its writing out stalls the next turn at random.
+    /// Waits, with a timeout, until the machine is idle; timeouts are reported at the end. Syncs the disk first, so that writeback from earlier
+    /// rounds doesn't stall this one.
     pub async fn quiet(&mut self) {
         if self.rounds != Some(1) {
             rustix::fs::sync();
@@ -219,7 +218,7 @@ fn load() -> String {
     text.split(' ').take(3).collect::<Vec<_>>().join(" ")
 }
 
-/// The middle of some figures, and their ends.
+/// Median, minimum and maximum of a set of values.
 #[derive(Clone, Copy, Debug)]
 pub struct Spread {
     /// The middle one; of an even number the mean of the two in the middle.
@@ -231,7 +230,7 @@ pub struct Spread {
 }
 
 impl Spread {
-    /// Of at least one figure.
+    /// Of at least one value.
     pub fn of(figures: &[f64]) -> Self {
         let mut sorted = figures.to_vec();
         sorted.sort_by(f64::total_cmp);

@@ -1,5 +1,4 @@
-//! Servers as processes without replab: the limit (a copy of the template, and the start of prepared directories) and the way a
-//! person goes by hand.
+//! Server processes without replab: the lower bound (copy the template, start prepared directories) and a manual setup.
 
 use std::fs;
 use std::net::TcpListener;
@@ -15,13 +14,13 @@ use tempfile::TempDir;
 use super::{Oops, Run, ms};
 
 const LIMIT: Duration = Duration::from_mins(1);
-/// How often a server is asked whether it is so far.
+/// Readiness polling interval.
 const ASK_EVERY: Duration = Duration::from_millis(2);
 
-/// Where there is a file system in memory, it is measured on that: a disk's own moods differ by more than the sides do.
+/// Measure on tmpfs where available: disk noise exceeds the differences being measured.
 const IN_MEMORY: &str = "/dev/shm";
 
-/// The folder of everything that is measured. Nothing is deleted in between, because that slows copying; all goes at the end.
+/// The directory of everything that is measured. Nothing is deleted in between, because that slows copying; all goes at the end.
 pub fn folder() -> Run<TempDir> {
     let mut builder = tempfile::Builder::new();
     builder.prefix("replab-bench-");
@@ -51,7 +50,7 @@ fn user() -> Option<(u32, u32)> {
     Some((fields.get(2)?.parse().ok()?, fields.get(3)?.parse().ok()?))
 }
 
-/// A folder that the servers' user owns.
+/// A directory that the servers' user owns.
 pub fn own_folder(path: &Path) -> Run<()> {
     fs::create_dir_all(path)?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o700))?;
@@ -115,12 +114,12 @@ fn options(data: &Path, port: u16) -> Vec<String> {
     settings.into_iter().flat_map(|setting| ["-c".to_owned(), setting]).collect()
 }
 
-/// A superuser's session where everybody is trusted, once the server takes one.
+/// A superuser session with trust authentication, once the server accepts connections.
 pub async fn session(port: u16) -> Run<tokio_postgres::Client> {
     session_in(port, "postgres", "postgres").await
 }
 
-/// The same as somebody else, in another database.
+/// Like `session`, for another user and database.
 pub async fn session_in(port: u16, user: &str, database: &str) -> Run<tokio_postgres::Client> {
     let end = Instant::now() + LIMIT;
     loop {
@@ -137,7 +136,7 @@ pub async fn session_in(port: u16, user: &str, database: &str) -> Run<tokio_post
     }
 }
 
-/// Waits until so many standbys stream from the server behind this session.
+/// Waits until this many standbys stream from the server behind this session.
 pub async fn streaming(client: &tokio_postgres::Client, count: usize) -> Run<()> {
     let end = Instant::now() + LIMIT;
     let sql =
@@ -151,8 +150,8 @@ pub async fn streaming(client: &tokio_postgres::Client, count: usize) -> Run<()>
     Ok(())
 }
 
-/// What can't be undercut: the time of `cp -a` of the template for every node at once, plus the time from the start of prepared
-/// directories (no passwords, no slots, no relays) until all standbys stream. What is laid down in between isn't counted.
+/// The lower bound: the time of `cp -a` of the template for every node at once, plus the time from the start of prepared
+/// directories (no passwords, no slots, no relays) until all standbys stream. Writing files in between isn't counted.
 pub async fn limit(bin: &Path, template: &Path, folder: &Path, standbys: usize) -> Run<(f64, Vec<Server>)> {
     fs::create_dir_all(folder)?;
     fs::set_permissions(folder, fs::Permissions::from_mode(0o711))?;

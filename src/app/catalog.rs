@@ -1,4 +1,4 @@
-//! What there is to open: `replab list` and the start menu.
+//! The available lessons and recordings: `replab list` and the start menu.
 
 use color_eyre::eyre::Result;
 use serde_json::json;
@@ -18,17 +18,17 @@ fn course() -> Result<Vec<Scenario>, Complaints> {
     scenario::SHIPPED.iter().map(|(name, text)| scenario::parse(name, text)).collect()
 }
 
-/// The lessons whose recordings come with replab, by name.
+/// The lessons whose recordings ship with replab, by name.
 fn recorded_lessons() -> impl Iterator<Item = (&'static str, Script)> {
     shipped::SHIPPED.iter().filter_map(|(name, _)| Some((*name, scenario::load(name).ok()?.script)))
 }
 
 fn title_of(header: &Header) -> String {
-    let untitled = || header.seed.map_or("Sandbox".to_owned(), |seed| format!("Chaos of seed {seed}"));
+    let untitled = || header.seed.map_or("Sandbox".to_owned(), |seed| format!("Chaos, seed {seed}"));
     header.title.clone().unwrap_or_else(untitled)
 }
 
-/// `replab list --recordings`: what can be replayed, the newest first, and by which name. Unreadable files are reported.
+/// `replab list --recordings`: lists the recordings by name, newest first. Unreadable files are reported.
 pub fn list_recordings(common: &Common) -> Result<u8> {
     let mut all = Vec::new();
     for path in recorder::recordings(&places::recordings()?) {
@@ -38,7 +38,7 @@ pub fn list_recordings(common: &Common) -> Result<u8> {
                 let began = header.began.chars().take(16).collect::<String>().replace('T', " ");
                 all.push((name, title_of(&header), Some(began).filter(|began| !began.is_empty()), header.runtime));
             }
-            Err(why) => complain(&format!("passed over: {}: {why}", path.display()))?,
+            Err(why) => complain(&format!("skipped {}: {why}", path.display()))?,
         }
     }
     all.extend(recorded_lessons().map(|(name, script)| (name[..2].to_owned(), script.title, None, String::new())));
@@ -49,14 +49,14 @@ pub fn list_recordings(common: &Common) -> Result<u8> {
         print_json(&rows.collect::<Vec<_>>())?;
     } else {
         let rows = all.iter().map(|(name, title, began, runtime)| {
-            format!("{name:<9} {:<20} {runtime:<8} {title}\n", began.as_deref().unwrap_or("comes with replab"))
+            format!("{name:<9} {:<20} {runtime:<8} {title}\n", began.as_deref().unwrap_or("built in"))
         });
         print(&safe_prose(&(rows.collect::<String>() + "`replab replay NAME` shows one of them\n")))?;
     }
     Ok(exit::OK)
 }
 
-/// `replab list`: the lessons, and which of them were played to their end.
+/// `replab list`: the lessons, and which of them were completed.
 pub fn list_lessons(common: &Common, only_progress: bool) -> Result<u8> {
     let lessons = course()?;
     let (kept, warning) = progress::kept();
@@ -116,11 +116,11 @@ fn shipped_recordings() -> impl Iterator<Item = Entry> {
 
 /// A menu of the shipped recordings, for a machine that has no others.
 pub fn recordings_menu() -> StartMenu {
-    let machine = "nothing is recorded here yet; these come with replab".to_owned();
+    let machine = "no recordings of your own yet; these are built in".to_owned();
     StartMenu { entries: shipped_recordings().collect(), machine, ..StartMenu::default() }
 }
 
-/// The start menu: sandbox, course, leftovers and recordings, which come first if no lab can run. `news`: the result of the last choice.
+/// The start menu: sandbox, course, leftovers and recordings, which come first if no lab can run. `news`: the result of the previous selection.
 pub async fn menu(common: &Common, news: Vec<(Tone, String)>) -> Result<StartMenu> {
     let (forecast, left) = doctor::survey(common).await?;
     let group = if forecast.serves { "" } else { "With Docker or PostgreSQL" };
@@ -140,7 +140,7 @@ pub async fn menu(common: &Common, news: Vec<(Tone, String)>) -> Result<StartMen
         entries.splice(..0, recordings);
     }
     if !left.is_empty() {
-        let title = format!("Remove what earlier labs left ({})", left.len());
+        let title = format!("Remove leftovers of earlier labs ({})", left.len());
         let names: Vec<&str> = left.iter().map(|l| l.name.as_str()).take(3).collect();
         entries.push(entry(Opens::Leftovers, "Leftovers", title, names.join(", ")));
     }

@@ -1,7 +1,7 @@
-//! `replab chaos`: runs rounds of seeded faults on a real lab, repairs and judges each, and writes down what led to a failure.
+//! `replab chaos`: runs rounds of seeded faults on a real lab, repairs and checks each round, and saves the steps that led to a failure.
 //!
 //! With one primary, each round is planned for the node that is the primary by then, and each repair for the state that the faults left. A
-//! scenario can't say that, so `Run` gives these commands itself. With several primaries all steps are known before: they are a scenario.
+//! scenario can't express that, so `Run` issues these commands itself. With several primaries all steps are known upfront and run as a scenario.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -33,27 +33,25 @@ use crate::runtime::Runtime;
 const COMMAND_WITHIN: Duration = Duration::from_millis(COMMAND_WITHIN_MS);
 const UNDER_WAY: &str = "under way";
 
-/// What the command line asks for, with a seed and a file for the scenario of a failed run.
+/// The command-line options, with the seed and the file for a failed run's scenario resolved.
 pub(super) struct Orders {
     pub chaos: Chaos,
     args: ChaosArgs,
     file: PathBuf,
 }
 
-/// The cluster that chaos works on.
 pub fn topology(standbys: u32) -> Topology {
     with_settings(Topology::primary_with(standbys))
 }
 
-/// The writer, paused until the first round begins.
+/// The writer, paused until the first round starts.
 pub fn writer() -> WriterPlan {
     WriterPlan { rate: Rate::PerSecond(100), paused: true, ..WriterPlan::default() }
 }
 
-/// `replab chaos`.
 pub(super) async fn run(common: &Common, args: ChaosArgs) -> Result<u8> {
     if common.read_only {
-        bail!(UsageError("chaos acts on its lab, and --read-only refuses every act: leave --read-only out".to_owned()));
+        bail!(UsageError("chaos changes its lab, and --read-only refuses every action: omit --read-only".to_owned()));
     }
     let seed = args.seed.unwrap_or_else(|| fastrand::u32(..).into());
     let file = args.write.clone().unwrap_or_else(|| format!("chaos-{seed}.toml").into());
@@ -115,7 +113,7 @@ fn print_summary(lab: &Shared, report: &Report, mode: &RunMode, first_entry: usi
             print::print(&format!("\nwhat happened in that round:\n{}", journal(lab, first_entry)))?;
         }
         let (writes, lost) = (report.writes.in_words(), report.writes.lost);
-        print::print(&format!("\n{}\n{writes}; {lost} acknowledged ones not on the primary\n", chaos.summary()))?;
+        print::print(&format!("\n{}\n{writes}; {lost} acknowledged writes missing on the primary\n", chaos.summary()))?;
     }
     if let Some(why) = report.broke_off() {
         complain(&why)?;
@@ -133,7 +131,7 @@ fn journal(lab: &Shared, first_entry: usize) -> String {
     lab.journal.since(first_entry).map(print::line).collect()
 }
 
-/// The error says which invariant was broken.
+/// The error says which invariant was violated.
 type Held<T = ()> = Result<T, String>;
 
 struct Run<'a, R: Runtime> {
@@ -144,7 +142,7 @@ struct Run<'a, R: Runtime> {
     report: ChaosReport,
     /// When the last command ended.
     idle_since: Instant,
-    /// Repairs of this round that still run: their index in the round's `mends`, and their operations.
+    /// This round's repairs in progress: their index in the round's `mends`, and their operations.
     mending: Vec<(usize, Vec<OpId>)>,
     /// The first journal entry of this round.
     first_entry: usize,
@@ -166,13 +164,13 @@ impl<'a, R: Runtime> Run<'a, R> {
         Self { session, orders, silent, diary, report, idle_since: Instant::now(), mending: Vec::new(), first_entry: 0 }
     }
 
-    /// Its lab has one group.
+    /// A chaos lab has exactly one group.
     fn model(&self) -> Model<'_> {
         self.session.model.first()
     }
 
     fn round_report(&mut self) -> &mut RoundReport {
-        self.report.rounds.last_mut().expect("a round has begun")
+        self.report.rounds.last_mut().expect("a round has started")
     }
 
     fn say(&self, text: &str) -> Result<()> {
@@ -194,7 +192,7 @@ impl<'a, R: Runtime> Run<'a, R> {
             return Ok(());
         }
         let standbys = plural(self.report.standbys as u64, "standby");
-        self.say(&format!("chaos of seed {}: a primary, {standbys}", self.report.seed))?;
+        self.say(&format!("chaos with seed {}: a primary, {standbys}", self.report.seed))?;
         let began = Instant::now();
         for number in 1.. {
             let held = self.round(number).await;
@@ -233,7 +231,7 @@ impl<'a, R: Runtime> Run<'a, R> {
         let heading = format!("{}, {}; {}.", round.rule, round.level, round.kinds.join(", "));
         self.diary.round(number, &heading, cast);
         self.idle_since = Instant::now();
-        // Set the rule while all standbys are level: a change under load would void the previous rule's durability promise.
+        // Set the rule while all standbys are caught up: a change under load would void the previous rule's durability guarantee.
         for command in [
             RuleCommand::Sync(round.rule).into(),
             WorkloadCommand::Commit(round.level).into(),
@@ -241,7 +239,7 @@ impl<'a, R: Runtime> Run<'a, R> {
         ] {
             let done = self.command(&command).await?;
             if done.outcome != "done" {
-                return Err(format!("`{command}` on a whole lab: {}", done.why.unwrap_or_default()));
+                return Err(format!("`{command}` on a healthy lab: {}", done.why.unwrap_or_default()));
             }
         }
         for act in round.acts {
@@ -255,7 +253,7 @@ impl<'a, R: Runtime> Run<'a, R> {
         self.judge().await
     }
 
-    /// Runs a command to its end. A refused command changes nothing.
+    /// Runs a command to completion. A refused command changes nothing.
     async fn command(&mut self, command: &Command) -> Held<ActReport> {
         Ok(self.give(command, |_, _| false).await?.0)
     }
@@ -279,23 +277,23 @@ impl<'a, R: Runtime> Run<'a, R> {
             .until(COMMAND_WITHIN, |m| ids.iter().all(|id| m.shared.ops.get(id).is_none_or(|op| is_background(m, op))))
             .await
         {
-            return Err(format!("`{command}` has not ended after {} s", COMMAND_WITHIN.as_secs()));
+            return Err(format!("`{command}` has not finished after {} s", COMMAND_WITHIN.as_secs()));
         }
         self.idle_since = Instant::now();
         update_report(&mut done, &ids, &self.session);
         Ok((done, ids))
     }
 
-    /// Heals the faults, and brings back nodes that don't return by themselves, within the time limits.
+    /// Heals the faults and rejoins nodes that don't recover automatically, within the time limits.
     async fn mend(&mut self) -> Held {
         if self.model().detector.auto.is_some() {
             self.mend_by(&HandoverCommand::AutoFailover(None).into()).await?;
         }
         if !self.until(COMMAND_WITHIN, |m| m.shared.ops.is_empty()).await {
-            return Err(format!("an operation goes on for {} s", COMMAND_WITHIN.as_secs()));
+            return Err(format!("an operation is still running after {} s", COMMAND_WITHIN.as_secs()));
         }
         let (began, rejoins) = (Instant::now(), self.model().rejoins.len());
-        // When the last repair was ordered, and when the last one ended: only what was seen after that counts.
+        // When the last repair was issued, and when the last one finished: only later samples count.
         let mut last = Instant::now();
         let (mut since, mut acked) = (self.session.now(), self.model().ledger.counts().acked);
         loop {
@@ -354,7 +352,7 @@ impl<'a, R: Runtime> Run<'a, R> {
         self.until(within, |m| m.writer.has_booked(since) && mend::level(m, since).is_ok()).await;
         self.diary.must_be_level(within.as_millis() as u64);
         mend::level(self.model(), since)
-            .map_err(|why| format!("{} s after the writer rested {why}", within.as_secs()))?;
+            .map_err(|why| format!("{} s after the writer paused {why}", within.as_secs()))?;
         let since = self.session.now();
         self.read_all().await?;
         self.diary.must_be_sound();
@@ -370,7 +368,7 @@ fn now_ms<R: Runtime>(session: &Session<R>) -> u64 {
     session.now().0 / 1_000
 }
 
-/// Updates the report of a command with these operations; true when the command has ended.
+/// Updates the report of a command with these operations; true when the command has finished.
 fn update_report<R: Runtime>(act: &mut ActReport, ids: &[OpId], session: &Session<R>) -> bool {
     let over = !ids.iter().any(|id| session.model.shared.ops.contains_key(id));
     act.ms = now_ms(session) - act.at_ms;
@@ -380,12 +378,12 @@ fn update_report<R: Runtime>(act: &mut ActReport, ids: &[OpId], session: &Sessio
     over
 }
 
-/// Notes how long the repair took. It fails unless the lab was whole within the limit.
+/// Records how long the repair took. Fails unless the lab was healthy within the limit.
 fn judge_repair(round: &mut RoundReport, whole: Held, rebuilt: bool, took: Duration, limit: Duration) -> Held {
     let slowest = round.mends.iter().max_by_key(|m| m.ms);
     let slowest = slowest.map(|m| format!(" (`{}` {} and took {:.1} s)", m.command, m.outcome, m.ms as f64 / 1e3));
     let (seconds, slowest) = (took.as_secs_f64(), slowest.unwrap_or_default());
     whole.map_err(|why| format!("{seconds:.1} s after the heal {why}{slowest}"))?;
     (round.whole_after_ms, round.rebuilt) = (Some(took.as_millis() as u64), rebuilt);
-    if took <= limit { Ok(()) } else { Err(format!("everything streams only {seconds:.1} s after the heal{slowest}")) }
+    if took <= limit { Ok(()) } else { Err(format!("all standbys were streaming only {seconds:.1} s after the heal{slowest}")) }
 }

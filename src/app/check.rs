@@ -1,4 +1,4 @@
-//! `replab check`: what is wrong with lessons. No lab is started.
+//! `replab check`: validates lesson files without starting a lab.
 
 use color_eyre::eyre::Result;
 use serde_json::json;
@@ -8,14 +8,14 @@ use crate::cli::{Common, exit};
 use crate::model::safe_text;
 use crate::scenario::{self, Complaints, LoadError, Weight};
 
-/// `replab check`: prints all complaints about each file on standard error, and a line for each file without a mistake.
+/// Prints each file's diagnostics on standard error, and one line for each valid file.
 pub fn run(common: &Common, files: &[String]) -> Result<u8> {
     let mut code = exit::OK;
     let mut rows = Vec::new();
     for file in files {
         let complaints = match scenario::check_named(file) {
             Ok(found) => found,
-            // A file that isn't UTF-8 gets a complaint with a position, too.
+            // A file that isn't UTF-8 gets a diagnostic with a position, too.
             Err(LoadError::Invalid(complaints)) => complaints,
             Err(why) => {
                 code = code.max(exit::USAGE);
@@ -48,7 +48,7 @@ pub fn run(common: &Common, files: &[String]) -> Result<u8> {
     Ok(code)
 }
 
-/// Prints why a file isn't played, in the same words as `check`.
+/// Prints why a file can't be played, in the same format as `check`.
 pub fn refuse(complaints: &Complaints) -> std::io::Result<()> {
     for complaint in &complaints.shown {
         complain(&format!("{complaint}\n"))?;
@@ -62,8 +62,8 @@ fn print_summary(common: &Common, file: &str, complaints: &Complaints) -> Result
     match complaints.count() {
         Some(count) if complaints.refuse() => complain(&format!("{file}: {count}"))?,
         _ if common.quiet => {}
-        Some(count) => print(&format!("{file}: no mistakes, {count}\n"))?,
-        None => print(&format!("{file}: no mistakes\n"))?,
+        Some(count) => print(&format!("{file}: no errors, {count}\n"))?,
+        None => print(&format!("{file}: no errors\n"))?,
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `replab class`: lessons one after another, in the order and the time that their teacher chose.
+//! `replab class`: plays lessons in the order and on the schedule that the teacher chose.
 
 use std::time::{Duration, Instant};
 
@@ -10,16 +10,16 @@ use crate::cli::{Common, UsageError, exit};
 use crate::scenario::{self, LoadError};
 use crate::ui::class::Schedule;
 
-/// Minutes of a lesson whose file doesn't say how long it takes.
+/// Duration of a lesson whose file doesn't specify one.
 const DEFAULT_MINUTES: u32 = 10;
 
-/// Opens each lesson when the one before is left for it. `length` is the time for all; without one each takes as long as its file says.
+/// Opens the lessons one after another. `length` is the total time; without it, each lesson takes as long as its file says.
 pub async fn run(common: &Common, lessons: &[String], length: Option<Duration>, headless: bool) -> Result<u8> {
     if common.record.is_some() {
-        let why = "--record names one file, and a class has many labs: leave it out, each lab is recorded anyway";
+        let why = "--record names one file, and a class has many labs: omit it, each lab is recorded anyway";
         bail!(UsageError(why.to_owned()));
     }
-    // A lesson that can't be read is refused now, and not in the middle of the class.
+    // Reject an unreadable lesson now rather than in the middle of the class.
     let minutes = |name: &String| Ok((name.clone(), scenario::load(name)?.minutes.unwrap_or(DEFAULT_MINUTES).into()));
     let lessons = lessons.iter().map(minutes).collect::<Result<Vec<(String, u64)>, LoadError>>()?;
     let mode = RunMode::of(common, headless);

@@ -1,4 +1,4 @@
-//! The user's own programs in a running lab (`replab env`, `run` and `psql`): they get the servers' addresses and the privileges of a lesson.
+//! Client programs for a running lab (`replab env`, `run` and `psql`): they get the servers' addresses and the privileges of a lesson.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,20 +20,20 @@ use crate::model::commands::Sql;
 use crate::model::{NodeName, safe_text};
 use crate::pg::sql;
 
-/// Seconds until libpq gives up a server and goes on to the next of its list.
+/// Seconds until libpq gives up on a host and tries the next one.
 const TIMEOUT: &str = "2";
 
-/// The lab's journal may tell only a moment later why a program failed: wait until nothing new comes for this long,
+/// The journal may log why a program failed with a delay. Wait until it has had no new entry for this long.
 const QUIET: Duration = Duration::from_millis(1_500);
-/// but no longer than this.
+/// The upper limit of that wait.
 const JOURNAL_LIMIT: Duration = Duration::from_secs(6);
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Variables that the user may have set, and that would lead to another server.
 const NOT_OURS: [&str; 5] = ["PGPASSWORD", "PGHOSTADDR", "PGSERVICE", "PGSSLMODE", "PGOPTIONS"];
 
-/// The environment in which a program finds the primary, as libpq reads it (manual 32.15), and each address by itself.
+/// The libpq environment that finds the primary (https://www.postgresql.org/docs/current/libpq-envars.html), plus one variable per address.
 pub fn variables(all: &[(Endpoint, SocketAddr)], (user, database, passfile): (&str, &str, &str)) -> Vec<[String; 2]> {
-    // The address that always leads to the primary comes first: as a rule it is the right one.
+    // The address that always leads to the primary comes first: it is usually the right one.
     let listed = |part: fn(&SocketAddr) -> String| {
         let nodes = all.iter().filter(|(endpoint, _)| *endpoint != Endpoint::Standby);
         nodes.map(|(_, at)| part(at)).collect::<Vec<_>>().join(",")
@@ -75,7 +75,7 @@ pub(super) fn value_of<'a>(variables: &'a [(String, String)], name: &str) -> Opt
     variables.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
 }
 
-/// The answer to a request that must succeed.
+/// Sends a request and turns an error reply into an error.
 async fn demand(lab: Option<&str>, words: String) -> Result<Reply> {
     let reply = socket_client::ask(lab, words).await?;
     if let Some(why) = &reply.error {
@@ -93,7 +93,7 @@ pub(super) async fn variables_and_journal(lab: Option<&str>) -> Result<(Vec<(Str
 /// `replab env`: prints the variables for a shell to evaluate.
 pub async fn env(common: &Common, lab: Option<&str>) -> Result<u8> {
     let (variables, _) = match variables_and_journal(lab).await {
-        // `eval` runs what is printed. Without a failure the script would go on, and reach another server.
+        // `eval` runs what is printed. Without a failure the script would continue and reach another server.
         Err(why) if !common.json => {
             print("false\n")?;
             return Err(why);
@@ -123,7 +123,7 @@ pub async fn run(common: &Common, lab: Option<&str>, words: &[String]) -> Result
     Ok(code)
 }
 
-/// For a lab that serves one program: runs it, and resolves to its exit code, or to that of a signal while the lab starts.
+/// For a lab that serves one program: runs it and resolves to its exit code, or to that of a signal received during startup.
 pub fn end_of(words: Vec<String>, lab: String, primary: NodeName, mut signals: Ended) -> Ended {
     let prepared = async move {
         // The lab answers once its servers run.
@@ -144,7 +144,7 @@ pub fn end_of(words: Vec<String>, lab: String, primary: NodeName, mut signals: E
             Ok(code) => return code,
             Err(why) => why,
         };
-        // A lab that didn't start ends by itself, and says why.
+        // A lab that didn't start exits with its own error.
         tokio::select! {
             code = signals => code,
             () = sleep(JOURNAL_LIMIT) => {
@@ -165,7 +165,7 @@ pub(super) fn add_password(variables: &mut [(String, String)]) {
     }
 }
 
-/// The lab's journal since `before`. `waits`: after a failure, give the last entries time to come.
+/// The lab's journal since `before`. `waits`: after a failure, give the last entries time to arrive.
 async fn journal_since(lab: Option<&str>, before: &[String], waits: bool) -> String {
     let (began, mut changed) = (Instant::now(), Instant::now());
     let mut all = Vec::new();
@@ -199,7 +199,7 @@ pub async fn psql(lab: Option<&str>, node: Option<&str>) -> Result<u8> {
     run_program(&["psql".to_owned()], &variables).await
 }
 
-/// A program with these variables, which finds PostgreSQL's own programs.
+/// Builds a command with these variables and with PostgreSQL's client programs on its `PATH`.
 pub(super) fn command(program: &str, args: &[String], variables: &[(String, String)]) -> Command {
     let mut command = Command::new(program);
     for name in NOT_OURS {
@@ -207,7 +207,7 @@ pub(super) fn command(program: &str, args: &[String], variables: &[(String, Stri
     }
     command.args(args).envs(variables.iter().cloned()).kill_on_drop(true);
     if let Some(programs) = setup::client_programs() {
-        // psql and pgbench may be in this folder alone.
+        // psql and pgbench may exist only in this directory.
         let on_path = std::env::var_os("PATH").unwrap_or_default();
         let is_there = std::env::split_paths(&on_path).any(|folder| folder.join(program).is_file());
         let folders = std::env::split_paths(&on_path).chain([programs.folder().to_owned()]);
@@ -219,7 +219,7 @@ pub(super) fn command(program: &str, args: &[String], variables: &[(String, Stri
     command
 }
 
-/// Runs a program to its end and returns its exit code, or as a shell does 128 + signal. It handles signals itself.
+/// Runs a program and returns its exit code, or 128 + signal as a shell does. The program handles signals itself.
 async fn run_program(words: &[String], variables: &[(String, String)]) -> Result<u8> {
     let Some((program, args)) = words.split_first() else { return Ok(exit::USAGE) };
     // From here on Ctrl-C, which both processes get, ends only the program.

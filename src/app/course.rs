@@ -1,4 +1,4 @@
-//! `replab course`: each lesson as a page for a browser, made from a run on real servers, and an index of them.
+//! `replab course`: generates an HTML page for each lesson from a run on real servers, and an index.
 
 use std::fs;
 use std::path::Path;
@@ -21,7 +21,7 @@ pub async fn run(common: &Common, folder: &Path, lessons: &[String], from: Optio
     let all = || SHIPPED.iter().map(|(name, _)| *name).collect();
     let names: Vec<&str> = if lessons.is_empty() { all() } else { lessons.iter().map(String::as_str).collect() };
     let lessons = names.iter().map(|name| scenario::load(name)).collect::<Result<Vec<_>, _>>()?;
-    fs::create_dir_all(folder).wrap_err_with(|| format!("can't make {}", folder.display()))?;
+    fs::create_dir_all(folder).wrap_err_with(|| format!("can't create {}", folder.display()))?;
     let (mut written, mut worst) = (Vec::new(), exit::OK);
     for (name, lesson) in names.into_iter().zip(lessons) {
         let recording = from.unwrap_or(folder).join(recording_of(&lesson.script));
@@ -33,7 +33,7 @@ pub async fn run(common: &Common, folder: &Path, lessons: &[String], from: Optio
                 written.push(lesson);
             }
             _ => {
-                print::complain(&format!("{name} gets no page: {} is no good run of it", recording.display()))?;
+                print::complain(&format!("no page for {name}: {} is not a successful run of it", recording.display()))?;
                 worst = worst.max(code).max(exit::FAILED);
             }
         }
@@ -47,7 +47,7 @@ pub async fn run(common: &Common, folder: &Path, lessons: &[String], from: Optio
     Ok(worst)
 }
 
-/// Plays a lesson, unless the file has a good run of today's steps.
+/// Plays a lesson, unless the file already holds a successful run of the current steps.
 async fn record(common: &Common, name: &str, file: &Path) -> Result<u8> {
     let spec = LabSpec::lesson(common, name)?;
     let is_good = |played: &Script| {
@@ -60,7 +60,7 @@ async fn record(common: &Common, name: &str, file: &Path) -> Result<u8> {
     let common = Common { record: Some(file.to_owned()), quiet: true, ..common.clone() };
     match open_one(&common, spec, &RunMode::silent()).await {
         Ok((code, _)) => Ok(code),
-        // This lesson may need more than the others do.
+        // This lesson may have requirements that the others don't.
         Err(why) => Ok(print::complain(&format!("{why:#}")).map(|()| exit::ENGINE)?),
     }
 }
@@ -74,7 +74,7 @@ fn recording_of(script: &Script) -> String {
 }
 
 fn write_lesson(common: &Common, folder: &Path, script: &Script, recorded: &Recording) -> Result<()> {
-    // Written anew: a lab's own recording is for its user alone, and this one is for all who may read the page.
+    // Rewritten: a lab's own recording is readable only by its owner, and this copy must be as readable as the page.
     let recording = folder.join(recording_of(script));
     let fresh = recording.with_extension("new");
     let copied = fs::write(&fresh, &recorded.film).and_then(|()| fs::rename(&fresh, &recording));

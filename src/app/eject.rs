@@ -35,7 +35,7 @@ pub fn run(common: &Common, folder: &Path, mut topology: Topology, rule: &SyncRu
     Ok(exit::OK)
 }
 
-/// Writes the files of a lab's cluster as it is now. Returns how to start it, or why it can't be written.
+/// Writes the files of a lab's cluster in its current state. Returns how to start it, or why it can't be written.
 pub fn of_lab(lab: &Lab, folder: &Path) -> Result<String, String> {
     let major = versions::major_of(&lab.shared.postgres).ok_or("the servers are not up yet")?;
     let image = lab.shared.image().map_or_else(|| format!("postgres:{major}"), str::to_owned);
@@ -44,46 +44,46 @@ pub fn of_lab(lab: &Lab, folder: &Path) -> Result<String, String> {
     write_all(home.as_deref().unwrap_or(folder), &lab.snapshot(), major, &image)
 }
 
-/// Refuses a folder that isn't empty.
+/// Refuses a directory that isn't empty.
 fn write_all(folder: &Path, cluster: &Snapshot, major: u32, image: &str) -> Result<String, String> {
     let name = folder.display();
     if std::fs::read_dir(folder).is_ok_and(|mut there| there.next().is_some()) {
-        return Err(format!("{name} has files in it already: name a new folder"));
+        return Err(format!("{name} is not empty: choose a new directory"));
     }
     check_names(cluster, image)?;
-    let secret = || Secret::random().map_err(|e| format!("can't make passwords: {e}"));
+    let secret = || Secret::random().map_err(|e| format!("can't generate passwords: {e}"));
     let (superuser, replication) = (secret()?, secret()?);
     let project = project(folder);
     let plan = Plan { cluster, project: &project, major, passwords: [superuser.reveal(), replication.reveal()], image };
-    std::fs::create_dir_all(folder).map_err(|e| format!("can't make {name}: {e}"))?;
+    std::fs::create_dir_all(folder).map_err(|e| format!("can't create {name}: {e}"))?;
     for file in plan.files() {
         write(folder, &file).map_err(|e| format!("can't write {}: {e}", folder.join(&file.path).display()))?;
     }
     Ok(format!(
-        "{name} is written. Read {name}/README.md, or begin: cd {name} && docker compose up -d (older: docker-compose up -d)"
+        "Wrote {name}. Read {name}/README.md, or start it: cd {name} && docker compose up -d (older: docker-compose up -d)"
     ))
 }
 
-/// Image and setting names go into the files unquoted, and a recording may come from a stranger.
+/// Image and setting names go into the files unquoted, and a recording is untrusted input.
 fn check_names(cluster: &Snapshot, image: &str) -> Result<(), String> {
     if !image.chars().all(|c| c.is_ascii_alphanumeric() || "._/:@-".contains(c)) {
-        return Err(format!("{} is not the name of an image", safe_text(image)));
+        return Err(format!("{} is not a valid image name", safe_text(image)));
     }
     let names = cluster.topology.settings.keys().chain(cluster.own.values().flat_map(BTreeMap::keys));
     match names.into_iter().find(|name| !is_setting_name(name)) {
-        Some(name) => Err(format!("{} is not the name of a setting", safe_text(name))),
+        Some(name) => Err(format!("{} is not a valid setting name", safe_text(name))),
         None => Ok(()),
     }
 }
 
-/// A random part makes it unique: another cluster's folder may have the same name.
+/// The Compose project name. A random suffix makes it unique, since another cluster's directory may have the same name.
 fn project(folder: &Path) -> String {
     let name = folder.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
     let word: String = name.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').collect();
     format!("replab-{word}-{:04x}", fastrand::u16(..))
 }
 
-/// The mode holds from the first byte on, and whatever the umask: PostgreSQL in its container must read the mounted files.
+/// Sets the mode at creation and regardless of the umask: PostgreSQL in its container must read the mounted files.
 fn write(folder: &Path, file: &File) -> std::io::Result<()> {
     let mut options = std::fs::OpenOptions::new();
     let mut to = options.write(true).create_new(true).mode(file.mode).open(folder.join(&file.path))?;

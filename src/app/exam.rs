@@ -20,9 +20,9 @@ use crate::report::Form;
 use crate::report::exam::{HEAD, cells, summary, text};
 use crate::scenario::regular_file;
 
-/// The columns of the table's sentences.
+/// The column at which the table's explanations wrap.
 const WIDTH: usize = 76;
-/// Bytes of `--schema`: it must fit into a request of the lab's socket.
+/// Maximum size of `--schema` in bytes: it must fit into one control socket request.
 const SCHEMA_MAX: usize = 48_000;
 
 /// An exam that waits for its lab.
@@ -34,7 +34,7 @@ pub struct Exam {
 }
 
 impl Exam {
-    /// Begins the trials. The lab ends with them, or by a signal.
+    /// Starts the trials. The lab closes when they finish, or on a signal.
     pub fn begin(self, cluster: Cluster, signal: Ended) -> Ended {
         let Self { orders, report, prints } = self;
         let trials = AbortOnDropHandle::new(tokio::spawn(async move {
@@ -61,7 +61,7 @@ impl Exam {
 /// Runs an exam, and returns the exit code: 1 if a trial failed, 2 if the program can't be examined.
 pub async fn run(common: &Common, args: ExamArgs) -> Result<u8> {
     if common.read_only {
-        bail!(UsageError("an exam acts on its lab: leave --read-only out".to_owned()));
+        bail!(UsageError("an exam changes its lab: omit --read-only".to_owned()));
     }
     let topology = match args.masters {
         Some(masters) => Topology::with_primaries(masters.into(), 0),
@@ -82,9 +82,9 @@ pub async fn run(common: &Common, args: ExamArgs) -> Result<u8> {
 
     let mut report = result.borrow().clone();
     if report.trials.len() < planned {
-        report.error.get_or_insert(format!("the exam was ended after {} of {planned} trials", report.trials.len()));
+        report.error.get_or_insert(format!("the exam was interrupted after {} of {planned} trials", report.trials.len()));
     } else if report.count(Grade::Skipped) == planned {
-        report.error = Some("no trial could be made".to_owned());
+        report.error = Some("no trial could be run".to_owned());
     }
     reports::write_each(&args.reports, |form| text(&report, form))?;
     print_end(common, &report, headless)?;
@@ -99,7 +99,7 @@ fn read_schema(path: &Path) -> Result<String, UsageError> {
     let mut text = String::new();
     let why = match regular_file::open(path).and_then(|mut file| file.read_to_string(&mut text)) {
         Ok(0..=SCHEMA_MAX) => return Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n")),
-        Ok(_) => format!("it has more than {SCHEMA_MAX} bytes. Let the program make its tables"),
+        Ok(_) => format!("it has more than {SCHEMA_MAX} bytes. Let the program create its tables"),
         Err(why) => why.to_string(),
     };
     Err(UsageError(format!("can't read {}: {why}", path.display())))
@@ -118,7 +118,7 @@ fn print_end(common: &Common, report: &ExamReport, is_printed: bool) -> io::Resu
     report.error.as_deref().map_or(Ok(()), complain)
 }
 
-/// The first one has the table's head.
+/// Prints the table header before the first trial.
 fn print_trial(number: usize, trial: &TrialReport) -> io::Result<()> {
     let row = |[name, grade, outage, after, errors]: [String; 5]| {
         format!("{name:11} {grade:7} {outage:>7} {after:>18}  {errors}").trim_end().to_owned() + "\n"

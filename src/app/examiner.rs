@@ -1,4 +1,4 @@
-//! Lets a program meet trials in a lab that runs: for `replab exam`, and for the command `exam` of lessons.
+//! Runs a program through trials in a running lab, for `replab exam` and the lesson command `exam`.
 
 use std::time::Duration;
 
@@ -25,12 +25,11 @@ mod trials;
 
 pub use cluster::Cluster;
 
-/// The time between two looks at the program.
 const LOOK: Duration = Duration::from_millis(20);
 /// A program that has changed its schema within this time is still in its migrations.
 const MIGRATION_MS: u64 = 2_000;
 
-/// Why an exam can't go on, with the exit code for that.
+/// Why an exam can't continue, with the exit code.
 #[derive(Debug)]
 pub struct Stop(pub u8, pub String);
 
@@ -41,16 +40,15 @@ impl From<String> for Stop {
     }
 }
 
-/// What `replab exam` asks for.
 pub struct Orders {
     pub args: ExamArgs,
     /// The trials, each with the pause before it in milliseconds.
     pub plan: Vec<(Trial, u64)>,
-    /// SQL that makes the program's tables.
+    /// SQL that creates the program's tables.
     pub schema: Option<String>,
 }
 
-/// Runs the trials, and hands on each result. After a failure program and cluster begin anew, so that it causes no second one.
+/// Runs the trials and reports each result. After a failure the program is restarted and the cluster reset, so that failures don't cascade.
 pub async fn examine(cluster: &Cluster, orders: &Orders, mut graded: impl FnMut(TrialReport)) -> Result<(), Stop> {
     let mut running: Option<Examiner<'_>> = None;
     for (number, (trial, pause_ms)) in orders.plan.iter().enumerate() {
@@ -61,7 +59,7 @@ pub async fn examine(cluster: &Cluster, orders: &Orders, mut graded: impl FnMut(
             {
                 examiner.mend().await?;
                 match examiner.try_out(*trial, pause).await {
-                    Err(Stop(exit::USAGE, why)) => remark = format!("\nIt was started anew for this trial: {why}"),
+                    Err(Stop(exit::USAGE, why)) => remark = format!("\nIt was restarted for this trial: {why}"),
                     tried => break 'tried (examiner, tried?),
                 }
             }
@@ -82,7 +80,7 @@ pub async fn examine(cluster: &Cluster, orders: &Orders, mut graded: impl FnMut(
     Ok(())
 }
 
-/// Gives the program the rights that it has on a cluster of its own, and its tables.
+/// Grants the program the privileges it would have on its own cluster, and creates its tables.
 async fn prepare(cluster: &Cluster, schema: Option<&str>) -> Result<(), Stop> {
     let primaries: Vec<NodeName> = cluster.lab().groups.iter().filter_map(|group| group.primary.clone()).collect();
     if let Some(schema) = schema {
@@ -119,7 +117,7 @@ impl<'a> Examiner<'a> {
         let taps = self.addresses.taps.clone();
         let since = taps.now();
         self.next_commit().await?;
-        // Those of a migration at its start don't count.
+        // Ignore those of a migration at startup.
         taps.evidence().has_transactions = false;
         taps.evidence().inserts = false;
         sleep(pause).await;
@@ -154,7 +152,7 @@ impl<'a> Examiner<'a> {
         }
     }
 
-    /// Waits until the program has shown this, but no longer than it may take to start.
+    /// Waits until the evidence satisfies the condition, at most for the start timeout.
     async fn until_seen(&self, holds: impl Fn(&Evidence) -> bool) {
         let end = Instant::now() + self.limits.start;
         while Instant::now() < end && !holds(&self.addresses.taps.evidence()) {
@@ -182,7 +180,7 @@ impl<'a> Examiner<'a> {
                 (Some((at, node)), None, _) if *at >= from => return Ok(node.clone()),
                 (_, None, _) if !is_late => continue,
                 (None, ..) if seen.needs_encryption == Some(true) => {
-                    "the program insists on encryption. Of an encrypted program only the connections could be judged, so the lab's \
+                    "the program requires encryption. The exam can't inspect encrypted traffic, so the lab's \
                      servers offer none. Set sslmode=disable or prefer for the exam."
                         .to_owned()
                 }
@@ -203,7 +201,7 @@ fn too_short(how: &str) -> Stop {
     Stop(exit::USAGE, format!("a program must write until the exam stops it. This one {how}"))
 }
 
-/// A standby that the program has read from since then.
+/// A standby that the program has read from at or after `since`.
 fn standby_read(lab: &Lab, seen: &Evidence, since: u64) -> Option<NodeName> {
     let standbys = nodes(lab).filter(|node| !node.is_primary_now());
     standbys.map(|node| &node.name).find(|name| seen.reads.get(*name).is_some_and(|(at, _)| *at >= since)).cloned()

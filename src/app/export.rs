@@ -1,4 +1,4 @@
-//! `replab export`: a recording as a film for asciinema, one screen as SVG, a page for a browser, or the user's own commands as a scenario.
+//! `replab export`: converts a recording to an asciicast, an SVG screenshot, an HTML page, or a scenario of the user's commands.
 
 use std::path::{Path, PathBuf};
 
@@ -20,27 +20,27 @@ use crate::ui::view::Medium;
 use crate::ui::{self, Shade};
 
 const FRAME_MS: u64 = 100;
-/// Seconds that each picture of an animated SVG is shown.
+/// Seconds that each frame of an animated SVG is shown.
 const SHOWN_S: u32 = 4;
-/// A scenario whose pauses are longer than this in all, in seconds, gets a hint.
+/// A scenario whose pauses total more than this many seconds gets a hint.
 const LONG_REST: u64 = 60;
 const STANDARD_OUTPUT: &str = "-";
-/// The columns and rows of a picture.
+/// The default columns and rows of a frame.
 const SIZE: (u16, u16) = (100, 30);
 
 pub fn run(common: &Common, args: &ExportArgs) -> Result<u8> {
     if args.out.is_some() && args.svg.len() > 1 && !args.moving {
         let count = args.svg.len();
         let why = format!(
-            "-o names one file, and there are {count} --svg: leave it out, export them one by one, or take --moving"
+            "-o names one file, and there are {count} --svg: omit it, export them one by one, or use --moving"
         );
         bail!(UsageError(why));
     }
     let recorded = replay::find(args.recording.as_deref())?;
     if let Some(why) = &recorded.reel.damage {
-        complain(&format!("{}: {why}; what comes before is exported", recorded.name))?;
+        complain(&format!("{}: {why}; exporting the part before it", recorded.name))?;
     }
-    // A picture must look the same wherever it is made.
+    // A frame must look the same on every machine.
     let shade = common.theme.shade(Shade::Dark);
     let size = args.size.unwrap_or(SIZE);
     let write =
@@ -81,7 +81,7 @@ fn target(recorded: &Recording, named: Option<&Path>, ending: &str) -> Result<Pa
     let stem = Path::new(&recorded.name).file_stem().map_or("recording".into(), |stem| stem.to_string_lossy());
     let path = folder.join(format!("{stem}{ending}"));
     if path.exists() {
-        bail!(UsageError(format!("{} is there already: name the file to write it over", path.display())));
+        bail!(UsageError(format!("{} already exists: name the file explicitly to overwrite it", path.display())));
     }
     Ok(path)
 }
@@ -112,8 +112,8 @@ fn moment(recorded: &Recording, at: Stamp, size: (u16, u16), shade: Shade) -> Re
     Ok(picture(&recorded.reel, &player.model, false, view_for(Medium::Film, size, shade)))
 }
 
-/// A film in asciicast: a header line, then lines of `[seconds, kind, data]`. The seconds are counted from the line before; in version 2 from
-/// the beginning.
+/// Renders an asciicast: a header line, then lines of `[seconds, kind, data]`. The seconds are counted from the line before; in version 2 from
+/// the start.
 fn cast(recorded: &Recording, (width, height): (u16, u16), shade: Shade, version: u8) -> Result<String> {
     crossterm::style::force_color_output(true);
     let began = recorded.reel.header.began.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second);
@@ -180,15 +180,15 @@ fn scenario(recorded: &Recording) -> Result<String> {
         complain(&format!("left out: {what}"))?;
     }
     if let Some(lesson) = found.lesson {
-        complain(&format!("the lesson {lesson} was played beside it; what it did itself is not in the scenario"))?;
+        complain(&format!("the lesson {lesson} was playing too; its own commands are not in the scenario"))?;
     }
     if rest > LONG_REST {
         complain(&format!(
-            "its pauses are as they were, {rest} s in all: shorten them in the file where nothing needs them"
+            "the pauses are kept as recorded, {rest} s in total: shorten unneeded ones in the file"
         ))?;
     }
     if found.cut {
-        complain("there were more commands than a scenario may have: the last ones are left out")?;
+        complain("there were more commands than a scenario may have: the last ones are omitted")?;
     }
     Ok(text)
 }

@@ -1,7 +1,7 @@
-//! Terminal input, read by a thread of its own: crossterm 0.29 never returns from a terminal that is gone, because it takes the end of
-//! the file for "nothing yet" and reads again. On the lab's own thread that would block everything, signals too.
+//! Terminal input, read on a dedicated thread: crossterm 0.29 never returns from a closed terminal, because it treats end of
+//! file as "nothing yet" and reads again. On the lab's thread that would block everything, including signals.
 //!
-//! Keys that come faster than anybody types are no commands: text pasted into a terminal that doesn't mark it, and the key right after
+//! Keys that arrive faster than a user can type are not commands: text pasted without bracketed paste, and the key right after
 //! an Escape, which is how Alt with a key is sent.
 
 use std::collections::VecDeque;
@@ -36,16 +36,16 @@ pub enum Typed {
     Burst(String),
 }
 
-/// Input that nobody has taken yet. One queue for the program, as there is one terminal: what comes between two screens is for the next.
+/// Unconsumed input. One queue per process, as there is one terminal: input between two screens goes to the next one.
 static UNREAD: InputQueue = InputQueue { typed: Mutex::new(VecDeque::new()), news: Notify::const_new() };
 
-/// The terminal's events, read at once: so the time between two keys is known even if the screen asks late.
+/// Terminal events, read eagerly so that the time between two keys is known even if the screen polls late.
 pub struct Inputs {
     _reads: DropGuard,
 }
 
 impl Inputs {
-    /// Begins to read; from here on changes of the terminal's size are noticed. Must be called inside a tokio runtime.
+    /// Starts reading; resize events are seen from now on. Must be called inside a tokio runtime.
     pub fn begin() -> Self {
         // Forget that an earlier terminal was gone: there may be another one now.
         locked(&UNREAD.typed).retain(io::Result::is_ok);
@@ -92,7 +92,7 @@ impl InputQueue {
     }
 }
 
-/// Reads until `over` is cancelled or the terminal is gone. A burst that has begun is read to its end.
+/// Reads until `over` is cancelled or the terminal is gone. A burst in progress is read to its end.
 async fn read(mut events: impl Stream<Item = io::Result<Event>> + Unpin, queue: &InputQueue, over: &CancellationToken) {
     let mut timing = KeyTiming::default();
     while let Some(event) = over.run_until_cancelled(events.next()).await {
@@ -100,7 +100,7 @@ async fn read(mut events: impl Stream<Item = io::Result<Event>> + Unpin, queue: 
         let mut last = event.unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()));
         // When the last key of the burst came.
         let mut at = Instant::now();
-        // Only a printable key can begin a burst.
+        // Only a printable key can start a burst.
         while let Ok(event) = &last
             && printable(event).is_some()
         {
@@ -120,7 +120,7 @@ async fn read(mut events: impl Stream<Item = io::Result<Event>> + Unpin, queue: 
     }
 }
 
-/// Tells typed keys, pasted text and Alt with a key apart, by the time between them.
+/// Distinguishes typed keys, pasted text and Alt combinations by their timing.
 #[derive(Default)]
 struct KeyTiming {
     ready: VecDeque<io::Result<Typed>>,
@@ -136,7 +136,7 @@ impl KeyTiming {
         let soon = |since: Option<Instant>, limit| since.is_some_and(|at| now.saturating_duration_since(at) < limit);
         let mut letters = text.chars();
         let first = letters.next();
-        // A key that is held down repeats itself: that is no pasted text.
+        // Key repeat is not a paste.
         let many = letters.any(|c| Some(c) != first);
         if first.is_some() && soon(self.escaped, QUICK) {
             events.nth(text.chars().count() - 1);
@@ -178,7 +178,7 @@ mod tests {
         Event::Key(KeyEvent::new(code, KeyModifiers::NONE))
     }
 
-    /// What becomes of keys: each group came together, so many milliseconds after the first.
+    /// Classifies keys. Each group arrives at once, the given number of milliseconds after the first.
     fn told(groups: &[(u64, &str)]) -> Vec<String> {
         let (mut timing, begun) = (KeyTiming::default(), Instant::now());
         for (ms, keys) in groups {
@@ -201,7 +201,7 @@ mod tests {
         timing.ready.into_iter().map(told).collect()
     }
 
-    /// A screen that takes its time asks for what has come long ago.
+    /// The screen polls long after the keys arrived.
     #[tokio::test(start_paused = true)]
     async fn a_slow_screen_changes_nothing_of_when_keys_came() {
         static SEEN: InputQueue = InputQueue { typed: Mutex::new(VecDeque::new()), news: Notify::const_new() };
@@ -226,7 +226,7 @@ mod tests {
         drop(type_in);
         for _ in 0..2 {
             let end = timeout(Duration::from_secs(1), SEEN.next()).await;
-            assert_eq!(end.expect("it is told each time"), None, "the terminal is gone");
+            assert_eq!(end.expect("every call returns"), None, "the terminal is gone");
         }
         reading.await.expect("it has ended");
     }

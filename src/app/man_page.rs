@@ -1,4 +1,4 @@
-//! Texts made from the definition of the command line: the manual page, with a section for each subcommand, and shell completions.
+//! Output generated from the CLI definition: the man page, with a section for each subcommand, and shell completions.
 
 use std::io;
 
@@ -35,7 +35,7 @@ pub fn print_page() -> Result<u8> {
     Ok(exit::OK)
 }
 
-/// Adds a subcommand with its own options; those that all of them have are at the top of the page.
+/// Adds a subcommand with its own options; global options are at the top of the page.
 fn add_verb(page: &mut Vec<u8>, verb: &clap::Command, above: &str) -> io::Result<()> {
     let name = format!("{above} {}", verb.get_name());
     if verb.has_subcommands() {

@@ -1,6 +1,6 @@
-//! `replab export --page`: a recording as one page for a browser. It has the film, the lesson's words as HTML, and a script that plays both.
+//! `replab export --page`: a recording as a single HTML page, with the animation, the lesson's text and a script that plays both.
 //!
-//! The film stands while a text is read: of that time it has one picture, which the page shows until its reader goes on.
+//! Playback pauses while a text is read: that period has one frame, which the page shows until the reader continues.
 
 use std::io::Write as _;
 
@@ -23,36 +23,36 @@ use crate::ui::view::Medium;
 
 pub(super) mod html;
 
-/// The columns and rows of a page's picture: it must be read on a phone, too, and has no panel for the lesson.
+/// The columns and rows of a frame: it must be legible on a phone, and has no lesson panel.
 pub const SIZE: (u16, u16) = (80, 30);
-/// A page that is dark or light as the browser is.
+/// Follows the browser's dark or light colour scheme.
 pub const SHADES: [Shade; 2] = [Shade::Dark, Shade::Light];
-/// The shortest time between two pictures.
+/// The shortest time between two frames.
 const FRAME_MS: u64 = 100;
-/// A recording that would have more pictures than this has fewer each second.
+/// A recording that would exceed this many frames gets a lower frame rate.
 const FRAMES: u64 = 9_000;
-/// A text is read for so long before its picture is taken: the screen has caught up with the servers then.
+/// How long after a text appears its frame is captured, so that the screen has caught up with the servers.
 const SETTLED_MS: u64 = 1_000;
 
-/// A text, and the number of the picture that the film stops at.
+/// A text, and the index of the frame at which playback pauses for it.
 pub(super) struct Stop {
     step: usize,
     frame: usize,
     words: Words,
 }
 
-/// The page of a recording. In an explicit shade it looks the same everywhere; else it is dark or light as the browser is.
+/// Renders a recording as a page. With an explicit shade it looks the same everywhere; otherwise it follows the browser's colour scheme.
 pub fn page(reel: &Reel, film: &[u8], size: (u16, u16), shades: [Shade; 2]) -> Result<String> {
     let (player, lab) = player(reel, film, size, shades)?;
     Ok(html::page(&title(reel), lab.shared.lesson().map_or("", |script| &script.summary), player))
 }
 
-/// The title of a page or a film.
+/// The title of a page or an asciicast.
 pub(super) fn title(reel: &Reel) -> String {
     reel.header.title.clone().unwrap_or_else(|| format!("replab, lab {}", reel.header.lab))
 }
 
-/// The film with its words and its script, as a part of a page; and the lab at its end.
+/// Returns the player (animation, text and script) as a page fragment, and the lab's final state.
 pub(super) fn player(reel: &Reel, film: &[u8], size: (u16, u16), shades: [Shade; 2]) -> Result<(Markup, Lab)> {
     let frame_ms = FRAME_MS.max(reel.end().0 / 1_000 / FRAMES);
     let mut camera = Camera::new(reel, size, shades);
@@ -79,14 +79,14 @@ pub(super) fn player(reel: &Reel, film: &[u8], size: (u16, u16), shades: [Shade;
     Ok((html::recorded(&camera.stops, &packed(&data.to_string())?), lab))
 }
 
-/// As `DecompressionStream` and `atob` read it.
+/// Compresses and encodes `text` for `DecompressionStream` and `atob`.
 fn packed(text: &str) -> Result<String> {
     let mut packer = GzEncoder::new(Vec::new(), Compression::best());
     packer.write_all(text.as_bytes())?;
     Ok(STANDARD.encode(packer.finish()?))
 }
 
-/// Takes the pictures, and notes the texts and marks among them.
+/// Captures the frames, and records which frame each text and mark belongs to.
 struct Camera<'a> {
     reel: &'a Reel,
     size: (u16, u16),
@@ -94,11 +94,11 @@ struct Camera<'a> {
     film: Film,
     frames: Vec<Value>,
     stops: Vec<Stop>,
-    /// The picture that each mark of the recording leads to.
+    /// The frame index of each mark of the recording.
     marks: Vec<usize>,
     /// How many steps of the lesson were seen.
     seen: usize,
-    /// The text that is read now, since when, and the lab for its picture.
+    /// The text being read: its step, when it appeared, and the lab state for its frame.
     reading: Option<(usize, Stamp, Lab)>,
 }
 
@@ -114,9 +114,9 @@ impl<'a> Camera<'a> {
         self.frames.push(self.film.add(&picture(self.shades[0]), || picture(self.shades[1])));
     }
 
-    /// The next moment of the film, unless it stands.
+    /// Captures the next frame, unless playback is paused.
     fn tick(&mut self, lab: &Lab) {
-        // The film passes over the time in which the lab waits for the learner.
+        // Skip the time in which the lab waits for the learner.
         let is_idle = |script: &Script| script.over() || matches!(script.progress, Progress::Yours(_));
         match &mut self.reading {
             Some((_, since, seen)) if lab.shared.now.ms_since(*since) <= SETTLED_MS => *seen = lab.clone(),
@@ -126,7 +126,7 @@ impl<'a> Camera<'a> {
         }
     }
 
-    /// Looks at what a message has changed.
+    /// Handles the changes that a message made.
     fn follow(&mut self, lab: &Lab) {
         let Some(script) = &lab.shared.script else { return self.mark(lab.shared.now) };
         let reads = matches!(script.progress, Progress::Reading(_) | Progress::Asking(_));
@@ -134,7 +134,7 @@ impl<'a> Camera<'a> {
             self.stop(step, &seen);
         }
         self.mark(lab.shared.now);
-        // The learner has gone back; or the lab runs to another step by itself, and nobody reads.
+        // The learner went back, or the lab is fast-forwarding to another step and no text is read.
         if script.at + 1 < self.seen || script.skims() {
             self.seen = script.at;
         }
@@ -151,7 +151,7 @@ impl<'a> Camera<'a> {
         }
     }
 
-    /// A text with its picture.
+    /// Adds a pause point for a text and captures its frame.
     fn stop(&mut self, step: usize, lab: &Lab) {
         let lab = lab.with_text(step);
         if let Some(words) = words(&lab) {
@@ -160,7 +160,7 @@ impl<'a> Camera<'a> {
         }
     }
 
-    /// Notes the marks up to now. They lead to the next picture.
+    /// Points all marks up to `now` at the next frame.
     fn mark(&mut self, now: Stamp) {
         let new = self.reel.marks.iter().skip(self.marks.len()).take_while(|mark| mark.at <= now);
         self.marks.extend(new.map(|_| self.frames.len()));

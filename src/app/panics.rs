@@ -1,4 +1,4 @@
-//! The log file, if one is asked for, and panics: each ends the program, even in a task that nobody awaits.
+//! The optional log file, and the panic hook: any panic ends the program, even in a detached task.
 
 use std::fs::OpenOptions;
 use std::io::IsTerminal;
@@ -15,7 +15,7 @@ use crate::app::places;
 
 static PANICKED: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
 
-/// Installs the panic hook, without colours where they don't belong, and the log.
+/// Installs the panic hook (coloured only on a colour terminal) and the logger.
 pub fn install() {
     let dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
     let plain = dumb || !std::io::stderr().is_terminal() || std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty());
@@ -34,7 +34,7 @@ pub async fn panicked() {
     PANICKED.cancelled().await;
 }
 
-/// `REPLAB_LOG=debug` writes a log into the state folder. It takes a level, or levels by module: `replab::drive=debug,warn`.
+/// `REPLAB_LOG=debug` writes a log into the state directory. It takes a level, or levels by module: `replab::drive=debug,warn`.
 fn log() {
     let Some(filter) = std::env::var("REPLAB_LOG").ok().and_then(|words| words.parse::<Targets>().ok()) else { return };
     let Ok(dirs) = places::dirs() else { return };
@@ -45,6 +45,6 @@ fn log() {
             let lines = fmt::layer().with_ansi(false).with_writer(Mutex::new(file));
             tracing_subscriber::registry().with(lines.with_filter(filter)).init();
         }
-        Err(why) => drop(crate::app::print::complain(&format!("no log: {why}"))),
+        Err(why) => drop(crate::app::print::complain(&format!("can't open the log: {why}"))),
     }
 }

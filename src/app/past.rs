@@ -1,4 +1,4 @@
-//! Navigation in a recording: going to a moment, and playing at a chosen speed.
+//! Navigation in a recording: seeking, and playback at a chosen speed.
 
 use ratatui::buffer::Buffer;
 use tokio::time::Instant;
@@ -11,39 +11,38 @@ use crate::ui::past::{PACE, SPEEDS, share};
 use crate::ui::view::{Medium, Past};
 use crate::ui::{self, ColourMode, Shade, View};
 
-/// The position in a recording, and how it plays.
+/// The playback position and speed in a recording.
 #[derive(Debug)]
 pub struct Playhead {
     player: Player,
-    /// When playing began, and at which moment of the recording; None while it is paused.
+    /// When playback started, and at which position; None while it is paused.
     playing: Option<(Instant, Stamp)>,
     speed: usize,
 }
 
 impl Playhead {
-    /// Paused at this moment.
+    /// Creates a playhead paused at `at`.
     pub fn at(reel: &Reel, film: &impl Film, at: Stamp) -> Result<Self, String> {
         let mut player = Player::default();
         player.seek(reel, film, at)?;
         Ok(Self { player, playing: None, speed: PACE })
     }
 
-    /// The model at the current moment.
+    /// The lab's state at the current position.
     pub fn model(&self) -> &Lab {
         &self.player.model
     }
 
-    /// Whether it plays.
     pub fn is_playing(&self) -> bool {
         self.playing.is_some()
     }
 
-    /// What the screen shows of the position.
+    /// The playback status for the screen.
     pub fn position(&self, reel: &Reel, live: bool) -> Past {
         position(reel, self.player.at(), self.is_playing(), self.speed, live)
     }
 
-    /// Plays on by the time that has passed; at the end it pauses.
+    /// Advances by the elapsed time, and pauses at the end.
     pub fn go_on(&mut self, reel: &Reel, film: &impl Film) -> Result<(), String> {
         let Some((since, from)) = self.playing else { return Ok(()) };
         let passed = since.elapsed().as_secs_f64() * SPEEDS[self.speed] * 1e6;
@@ -54,7 +53,7 @@ impl Playhead {
         Ok(())
     }
 
-    /// Carries out a move. [`Wind::Leave`] is for the caller.
+    /// Applies a playback control. The caller handles [`Wind::Leave`].
     pub fn wind(&mut self, wind: Wind, reel: &Reel, film: &impl Film) -> Result<(), String> {
         let here = self.player.at();
         match wind {
@@ -93,7 +92,7 @@ impl Playhead {
     }
 }
 
-/// What the screen shows of a moment of a recording.
+/// The playback status for the screen at position `at`.
 pub fn position(reel: &Reel, at: Stamp, playing: bool, speed: usize, live: bool) -> Past {
     let end = reel.end();
     let mut marks: Vec<u16> = reel.marks.iter().map(|mark| share(mark.at, end)).collect();
@@ -102,12 +101,12 @@ pub fn position(reel: &Reel, at: Stamp, playing: bool, speed: usize, live: bool)
     Past { at, end, playing, speed, live, marks, last }
 }
 
-/// A view for pictures that are shown elsewhere: the colours of this terminal don't matter.
+/// A view for exported frames, independent of this terminal's colours.
 pub(super) fn view_for(medium: Medium, size: (u16, u16), shade: Shade) -> View {
     View { medium, size, ..View::new(ColourMode::Full, shade) }
 }
 
-/// The screen of a recorded lab, with the clock of a replay: nobody must take it for a running lab.
+/// Renders a recorded lab with the replay clock, so that it can't be mistaken for a running lab.
 pub(super) fn picture(reel: &Reel, lab: &Lab, playing: bool, mut view: View) -> Buffer {
     view.past = Some(position(reel, lab.shared.now, playing, PACE, false));
     view.turn_over(lab);

@@ -1,4 +1,4 @@
-//! A lab without a screen: plays a lesson to its end, or runs until interrupted, and prints plain lines.
+//! Headless mode: plays a lesson to the end, or runs until interrupted, and prints plain lines.
 
 use std::io;
 use std::path::PathBuf;
@@ -33,33 +33,32 @@ pub struct RunMode {
     pub quiet: bool,
     /// The report as JSON on standard output, instead of lines.
     pub json: bool,
-    /// Files for the report; the extension of each tells its form.
+    /// Files for the report; the extension of each selects its format.
     pub reports: Vec<PathBuf>,
-    /// No screen.
     pub headless: bool,
-    /// The servers go on running at the end.
+    /// Leave the servers running at exit.
     pub keep: bool,
     /// Only the tables of `compare` are printed.
     pub table: bool,
-    /// Where the lesson stands in its class, if it is one.
+    /// The lesson's position in its class, if it is part of one.
     pub class: Option<Schedule>,
-    /// The viewers and the teacher's list, which stay from one lab to the next.
+    /// The viewers and the teacher's list, which persist across labs.
     pub classroom: Classroom,
 }
 
 impl RunMode {
-    /// From the command line; without a terminal there is no screen.
+    /// Builds the mode from the command line. Without a terminal it is headless.
     pub fn of(common: &Common, headless: bool) -> Self {
         let headless = headless || common.json || !super::on_terminal();
         Self { quiet: common.quiet, json: common.json, headless, ..Self::default() }
     }
 
-    /// No screen and no lines.
+    /// Headless, with no output.
     pub fn silent() -> Self {
         Self { quiet: true, headless: true, ..Self::default() }
     }
 
-    /// Whether lines about the lab's progress are left out.
+    /// Whether progress lines are suppressed.
     pub(super) fn is_silent(&self) -> bool {
         self.quiet || self.json
     }
@@ -95,7 +94,7 @@ pub fn code_of(report: &Report) -> u8 {
     }
 }
 
-/// Judges a lab that its user has left, if a report is wanted. A signal ends the wait. Not in the middle of a lesson: it would go on meanwhile.
+/// Verifies a lab that the user has quit, if a report was requested. A signal ends the wait. Skipped mid-lesson, since the lesson would continue.
 pub async fn judge_for_reports<R: Runtime>(session: &mut Session<R>, mode: &RunMode) -> Result<()> {
     let wants_report = mode.json || !mode.reports.is_empty();
     let between = session.model.shared.script.as_ref().is_none_or(Script::over);
@@ -128,7 +127,7 @@ async fn judge<R: Runtime>(session: &mut Session<R>, lines: &mut Lines<'_>) -> R
     let has_all_answers =
         |m: Model| m.writer.has_booked(asked) && m.ledger.counts().pending == 0 && has_looked(m, asked);
     lines.follow(session, Some(SETTLE), |lab| lab.shared.ops.is_empty() && lab.iter().all(has_all_answers)).await?;
-    // Heartbeats go on, and over a long distance one is always under way: wait only for the WAL written until now.
+    // Heartbeats continue, and on a high-latency link one is always in flight: wait only for the WAL written so far.
     let written: Vec<_> = session.model.iter().map(|group| Some(group.primary_node()?.sample.as_ref()?.wal)).collect();
     let are_settled = |lab: &Lab| lab.iter().zip(&written).all(|(group, written)| is_settled(group, *written));
     lines.follow(session, Some(SETTLE), |lab| lab.shared.ops.is_empty() && are_settled(lab)).await?;
@@ -136,12 +135,12 @@ async fn judge<R: Runtime>(session: &mut Session<R>, lines: &mut Lines<'_>) -> R
     lines.follow(session, Some(SETTLE * 6), |lab| lab.shared.ops.is_empty()).await
 }
 
-/// Whether the primary was sampled since then. True if it doesn't answer: it won't be sampled either.
+/// Whether the primary was sampled at or after `since`. Also true if it doesn't respond, since no sample will come.
 fn has_looked(model: Model, since: Stamp) -> bool {
     model.primary_node().is_none_or(|node| !node.answers() || node.look_began().is_some_and(|began| began >= since))
 }
 
-/// Whether every direct standby streams and has replayed `written`, and no write is under way.
+/// Whether every direct standby streams and has replayed `written`, and no write is in flight.
 fn is_settled(model: Model, written: Option<Lsn>) -> bool {
     let is_level = |rung: &Rung| matches!(rung.link, Link::Connected(_)) && rung.steps[3] >= written;
     model.ledger.counts().pending == 0
@@ -150,13 +149,13 @@ fn is_settled(model: Model, written: Option<Lsn>) -> bool {
 
 const INDENT: &str = "            ";
 
-/// Prints a lab's progress, and knows how many journal entries and steps it has printed.
+/// Prints a lab's progress, tracking how many journal entries and steps are already printed.
 pub(super) struct Lines<'a> {
     mode: &'a RunMode,
     entries: usize,
     steps: usize,
     phase: String,
-    /// The tables of `compare` that are complete, and printed.
+    /// The `compare` tables that are complete and already printed.
     measured: Vec<Comparison>,
 }
 
@@ -165,7 +164,7 @@ impl<'a> Lines<'a> {
         Self { mode, entries: 0, steps: 0, phase: String::new(), measured: Vec::new() }
     }
 
-    /// Runs the lab and prints what happens, until `is_over` says so or until the time limit.
+    /// Runs the lab and prints what happens, until `is_over` returns true or until the time limit.
     async fn follow<R: Runtime>(
         &mut self,
         session: &mut Session<R>,
@@ -181,7 +180,7 @@ impl<'a> Lines<'a> {
         printed
     }
 
-    /// Prints what is new since the last call. For a lesson a closed pipe is an error: nobody reads it any more.
+    /// Prints what is new since the last call. For a lesson a closed pipe is an error: its output has no reader.
     pub(super) fn catch_up(&mut self, lab: &Shared) -> Result<()> {
         if self.mode.is_silent() {
             return Ok(());
@@ -248,7 +247,7 @@ impl<'a> Lines<'a> {
     }
 }
 
-/// The writes of one group, at the end.
+/// The final summary of one group's writes.
 fn group_summary(model: Model, report: &Report) -> String {
     let heading = report.group.as_ref().map_or(String::new(), |name| format!("Group {name}\n"));
     let mut text = format!("\n{heading}{}\n", report.writes.in_words());
@@ -267,14 +266,14 @@ fn group_summary(model: Model, report: &Report) -> String {
     }
     match &model.verification {
         Some(v) => text.push_str(&format!("{}\n", v.promises_in_words())),
-        None => text.push_str("The nodes were not read, so nothing is known of the promises\n"),
+        None => text.push_str("The nodes were not read, so the durability guarantees were not checked\n"),
     }
     text
 }
 
 fn checks(report: &Report) -> String {
     let e = &report.expectations;
-    format!("{} {} held, {} did not\n", e.passed, things(e.passed as u64, "check"), e.failed)
+    format!("{} {} passed, {} failed\n", e.passed, things(e.passed as u64, "check"), e.failed)
 }
 
 fn step_text(script: &Script, step: &Step, result: &StepResult) -> String {

@@ -17,10 +17,10 @@ use crate::model::safe_text;
 use crate::ui;
 use crate::ui::notes::Notes;
 
-/// Time between two looks for the next lab.
+/// How often to poll for the next lab.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// What an input asks of the lab: a key or a text for its screen, or what moves the lesson.
+/// Maps an input to a request: a key or text for the lab's screen, or a lesson navigation command.
 fn asked_by(input: KeyInput, notes: Option<&Notes>) -> Option<Ask> {
     let key = match input {
         KeyInput::Key(key) => key,
@@ -81,7 +81,7 @@ async fn on_screen(common: &Common, lab: Option<&str>, ended: &mut Ended) -> Res
     }
 }
 
-/// `replab notes`: follows the lesson that plays. On a screen it goes on with the next lab; as lines it ends with its lab.
+/// `replab notes`: follows the current lesson. On a screen it continues with the next lab; in plain output it exits with its lab.
 pub async fn notes(common: &Common, lab: Option<&str>) -> Result<u8> {
     let mut ended = signals::ended();
     let ended_lab = if !common.json && crate::app::on_terminal() {
@@ -105,7 +105,7 @@ async fn follow(common: &Common, connection: &mut Connection) -> Result<()> {
             continue;
         }
         let Some(notes) = notes else {
-            print_for_reader("no lesson plays\n")?;
+            print_for_reader("no lesson is playing\n")?;
             continue;
         };
         if title.as_ref() != Some(&notes.title) {

@@ -1,4 +1,4 @@
-//! Printing. What goes to standard error is made safe for terminals here.
+//! Output helpers. Everything written to standard error is sanitised for terminals here.
 
 use std::io::ErrorKind::BrokenPipe;
 use std::io::{self, IsTerminal, Write};
@@ -20,10 +20,10 @@ use crate::model::locked;
 /// The terminal, while a lab prints there.
 static TERMINAL: Mutex<Option<Tty>> = Mutex::new(None);
 
-/// After a signal a terminal has this long to take the last lines.
+/// After a signal, how long the terminal gets to accept the last lines.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Runs `work` while output to the terminal is queued: one that doesn't read stops no lab. Waits for the rest, unless a signal came.
+/// Runs `work` with terminal output queued, so that a stalled terminal can't block the lab. Then drains the queue, unless a signal arrived.
 pub async fn without_waiting<T>(work: impl Future<Output = T>, end_signal: impl Future) -> T {
     let tty = Some(io::stdout()).filter(IsTerminal::is_terminal).and_then(|_| Tty::open().ok());
     locked(&TERMINAL).clone_from(&tty);
@@ -47,7 +47,7 @@ fn write_to(mut to: impl Write + IsTerminal, text: &str) -> io::Result<()> {
     }
 }
 
-/// Prints for a reader, on standard output. Fails with [`exit::NOBODY_READS`] once the pipe is closed, even if `text` is empty.
+/// Prints on standard output. Fails with [`exit::NOBODY_READS`] once the pipe is closed, even if `text` is empty.
 pub fn print_for_reader(text: &str) -> Result<()> {
     match write_to(io::stdout().lock(), text) {
         Err(e) if e.kind() == BrokenPipe => Err(EarlyExit(exit::NOBODY_READS).into()),
@@ -63,7 +63,7 @@ fn is_stdout_closed() -> bool {
     poll(&mut asked, Some(&Timespec::default())).is_ok() && asked[0].revents().contains(PollFlags::ERR)
 }
 
-/// Prints data on standard output. A closed pipe is no error.
+/// Prints data on standard output. A closed pipe is not an error.
 pub fn print(text: &str) -> io::Result<()> {
     ignoring(BrokenPipe, write_to(io::stdout().lock(), text))
 }
@@ -73,17 +73,17 @@ pub fn print_json(value: &impl Serialize) -> Result<()> {
     Ok(print(&(serde_json::to_string_pretty(value)? + "\n"))?)
 }
 
-/// Prints a message on standard error. It may quote names and texts from elsewhere.
+/// Prints a message on standard error with the `replab:` prefix. It may contain untrusted text.
 pub fn complain(text: &str) -> io::Result<()> {
     print_error(&format!("replab: {text}\n"))
 }
 
-/// Prints on standard error without a prefix; `text` ends its lines itself.
+/// Prints on standard error without a prefix; `text` must include its newlines.
 pub fn print_error(text: &str) -> io::Result<()> {
     ignoring(BrokenPipe, write_to(io::stderr().lock(), &safe_prose(text)))
 }
 
-/// A journal entry as a line.
+/// Formats a journal entry as a line.
 pub fn line(entry: &Entry) -> String {
     let seconds = entry.at.0 as f64 / 1e6;
     let who = if entry.who == Who::Script { "     " } else { entry.who.word() };

@@ -1,4 +1,4 @@
-//! The learner's progress: which lessons were played to their end, when, and how well. One file, written atomically. A damaged one is never lost.
+//! The learner's progress: which lessons were completed, when, and with what score. One file, written atomically. A corrupt file is kept.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -16,30 +16,30 @@ use crate::scenario::{self, SHIPPED};
 /// The version of the file's format. A newer file is left unchanged.
 const FORMAT: u32 = 1;
 const FILE: &str = "progress.json";
-/// Locked while the file is read and written again: two labs may end at once.
+/// Locked while the file is read and rewritten: two labs may end at once.
 const LOCK: &str = ".progress.lock";
 
-/// The last time that a lesson was played to its end.
+/// The most recent completion of a lesson.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lesson {
-    /// When, in RFC 3339.
+    /// The completion time, in RFC 3339.
     pub done: String,
-    /// How often so far.
+    /// The number of completions.
     pub times: u32,
-    /// Expectations that held.
+    /// Expectations that passed.
     pub held: usize,
     /// Expectations that failed.
     pub failed: usize,
     /// Questions answered correctly.
     pub right: usize,
-    /// Questions of the lesson.
+    /// Total questions in the lesson.
     pub questions: usize,
     /// Hints taken.
     pub hints: usize,
 }
 
 impl Lesson {
-    /// The day, and the score if there is one, in words.
+    /// The date, and the score if there is one.
     pub fn in_words(&self) -> String {
         let day = self.done.get(..10).unwrap_or(&self.done);
         let score = match self.questions {
@@ -68,13 +68,13 @@ impl Default for Progress {
     }
 }
 
-/// The progress in the state folder, and a warning if the file is damaged or can't be read.
+/// The saved progress, and a warning if the file is corrupt or unreadable.
 pub fn kept() -> (Progress, Option<String>) {
     let found = places::dirs().map_err(io::Error::other).and_then(|dirs| load(&dirs.state));
     found.unwrap_or_else(|why| (Progress::default(), Some(format!("your progress can't be read: {why}"))))
 }
 
-/// Reads the file in a folder. A damaged one is renamed, and the warning says so.
+/// Reads the progress file in a directory. A corrupt file is renamed, with a warning.
 pub fn load(folder: &Path) -> io::Result<(Progress, Option<String>)> {
     let path = folder.join(FILE);
     let bytes = match fs::read(&path) {
@@ -94,7 +94,7 @@ pub fn load(folder: &Path) -> io::Result<(Progress, Option<String>)> {
         Err(why) => {
             let aside = set_aside(&path)?;
             let (path, aside) = (path.display(), aside.display());
-            let warning = format!("{path} is damaged ({why}): it is kept as {aside}, and your progress begins anew");
+            let warning = format!("{path} is damaged ({why}): it was moved to {aside}, and your progress is reset");
             Ok((Progress::default(), Some(warning)))
         }
     }
@@ -102,12 +102,12 @@ pub fn load(folder: &Path) -> io::Result<(Progress, Option<String>)> {
 
 fn set_aside(path: &Path) -> io::Result<PathBuf> {
     let free = (1..1_000).map(|n| path.with_extension(format!("damaged-{n}.json"))).find(|name| !name.exists());
-    let aside = free.ok_or_else(|| io::Error::other(format!("too many damaged files beside {}", path.display())))?;
+    let aside = free.ok_or_else(|| io::Error::other(format!("too many damaged files next to {}", path.display())))?;
     fs::rename(path, &aside)?;
     Ok(aside)
 }
 
-/// Records that a lesson was played to its end now. Returns the warning of [`load`].
+/// Records that a lesson was just completed. Returns the warning of [`load`].
 pub fn note(folder: &Path, script: &Script) -> io::Result<Option<String>> {
     fs::create_dir_all(folder)?;
     let lock = File::options().create(true).append(true).open(folder.join(LOCK))?;
@@ -148,11 +148,11 @@ impl Tracker {
             return None;
         }
         let noted = places::dirs().map_err(io::Error::other).and_then(|dirs| note(&dirs.state, script));
-        noted.unwrap_or_else(|why| Some(format!("your progress could not be kept: {why}")))
+        noted.unwrap_or_else(|why| Some(format!("your progress could not be saved: {why}")))
     }
 }
 
-/// Only shipped lessons played to their end: none that broke off, and none with skipped chapters.
+/// Only completed built-in lessons count: none that was aborted or had chapters skipped.
 fn counts(script: &Script) -> bool {
     !script.skipped
         && script.results.len() == script.steps.len()
@@ -195,7 +195,7 @@ mod tests {
             let aside = folder.path().join(format!("progress.damaged-{}.json", n + 1));
             assert_eq!((progress, fs::read(&aside).unwrap().as_slice()), (Progress::default(), damaged));
             assert!(warning.unwrap().contains(&aside.display().to_string()));
-            assert_eq!(load(folder.path()).unwrap(), (Progress::default(), None), "said once");
+            assert_eq!(load(folder.path()).unwrap(), (Progress::default(), None), "reported once");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Records a running lab: each message into a file, with an index to find a moment again. If that fails, the recording ends and the lab goes on.
+//! Records a running lab: writes each message to a file, with an index for seeking. On failure the recording ends and the lab continues.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -16,32 +16,30 @@ use crate::recording::{Chain, FORMAT, Header, Part, PartIndex, Reel, head, read_
 
 /// The file name extension of recordings.
 pub const ENDING: &str = "replab";
-/// A recording without `--record` ends at this size: some ten hours of a busy lab.
+/// A recording without `--record` ends at this size: about ten hours of a busy lab.
 const KEPT_MAX: u64 = 200 << 20;
-/// So many recordings without `--record` are kept, this lab's among them,
+/// How many recordings without `--record` are retained, including this lab's.
 const KEPT: usize = 20;
-/// as long as the others have no more bytes than this together.
+/// The maximum total size in bytes of the other retained recordings.
 const KEPT_TOGETHER: u64 = 500 << 20;
 
 const HEAD_MAX: u64 = 64 << 10;
 
-/// Where a recording goes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Shelf {
     /// Into this file, without a size limit.
     File(PathBuf),
-    /// Into this folder of the last few recordings.
+    /// Into this directory of recent recordings.
     Last(PathBuf),
 }
 
 /// A recording in progress.
 #[derive(Debug)]
 pub struct Recorder {
-    /// The index of the file's parts.
+    /// The index of the file's chunks.
     pub reel: Reel,
     /// The file, open for reading too.
     pub film: File,
-    /// The file's path.
     pub path: PathBuf,
     /// Why it ended early, if it did.
     pub ended: Option<String>,
@@ -54,7 +52,7 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Begins a lab's recording, in the file of `--record` or among the last few. Only a failure with `--record` is an error.
+    /// Starts a lab's recording, in the `--record` file or among the recent recordings. Only a failure with `--record` is an error.
     pub fn of(common: &Common, opening: &Opening, seed: Option<u64>) -> Result<Option<Self>> {
         let header = Header {
             replab_recording: FORMAT,
@@ -74,7 +72,7 @@ impl Recorder {
         Ok(begun.inspect_err(|error| tracing::warn!(%error, "this lab is not recorded")).ok())
     }
 
-    /// Creates the file and writes its head.
+    /// Creates the file and writes its header.
     pub fn begin(shelf: &Shelf, header: Header) -> io::Result<Self> {
         let (path, limit) = match shelf {
             Shelf::File(path) => (path.clone(), u64::MAX),
@@ -86,7 +84,7 @@ impl Recorder {
         };
         // Only the owner may read it: the user's own SQL may be in it.
         let mut film = File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(&path)?;
-        // The lock keeps other labs from removing this file to make room. On a file system without locks it has to do without.
+        // The lock keeps other labs from pruning this file. Some file systems don't support locks.
         if let Err(error) = film.try_lock() {
             tracing::debug!(%error, "the recording is not locked");
         }
@@ -107,7 +105,7 @@ impl Recorder {
         })
     }
 
-    /// Records a message. Must be called before the model takes it.
+    /// Records a message. Must be called before the message is applied to the lab.
     pub fn take(&mut self, before: &Lab, at: Stamp, msg: &Msg) {
         if self.ended.is_some() {
             return;
@@ -153,7 +151,7 @@ impl Recorder {
 
     fn close(&mut self) {
         self.flush();
-        // A recording that reached its size limit is whole, too.
+        // A recording that reached its size limit is still complete.
         let whole = self.ended.is_none() || self.full;
         if whole && !std::mem::replace(&mut self.closed, true) {
             let marked = self.film.write_all(&self.chain.tail());
@@ -182,7 +180,7 @@ impl Film for File {
     }
 }
 
-/// Recordings in a folder, newest first.
+/// Recordings in a directory, newest first.
 pub fn recordings(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let ours = entries.map(|e| e.path()).filter(|p| p.extension().is_some_and(|e| e == ENDING));
@@ -199,7 +197,7 @@ pub fn header_of(path: &Path) -> Result<Header> {
     Ok(read_head(&first)?.0)
 }
 
-/// Removes the oldest recordings, but none of a running lab. Another lab may make room at the same time.
+/// Removes the oldest recordings, except those of running labs. Another lab may be pruning concurrently.
 fn make_room(folder: &Path) -> io::Result<()> {
     let mut together = 0;
     let is_too_much = |(n, path): (usize, PathBuf)| {
@@ -257,7 +255,7 @@ mod tests {
         File::create(&large).unwrap().set_len(KEPT_TOGETHER).unwrap();
         drop(Recorder::begin(&Shelf::Last(folder.path().to_owned()), header("new")).unwrap());
         let left = recordings(folder.path());
-        assert!(left.len() == 2 && left.contains(&large), "those before a large one give way: {left:?}");
+        assert!(left.len() == 2 && left.contains(&large), "recordings older than a large one are pruned: {left:?}");
     }
 
     #[test]
@@ -286,7 +284,7 @@ mod tests {
     #[test]
     fn a_full_disk_ends_the_recording_alone() {
         let mut recorder = Recorder::begin(&Shelf::File("/dev/full".into()), header("a"));
-        // The device takes nothing, not even the head.
+        // The device accepts nothing, not even the header.
         assert!(recorder.is_err());
         let folder = tempfile::tempdir().unwrap();
         recorder = Recorder::begin(&Shelf::Last(folder.path().to_owned()), header("a"));
@@ -298,8 +296,8 @@ mod tests {
         recorder.take(&Lab::default(), Stamp(6_000_000), &Msg::Tick);
         recorder.flush();
         let path = recorder.path.clone();
-        assert_eq!(recorder.finish(), None, "nobody asked for this one");
-        assert_eq!(Reel::load(&fs::read(path).unwrap()).unwrap().0.damage, None, "it ends, and is whole");
+        assert_eq!(recorder.finish(), None, "--record was not given");
+        assert_eq!(Reel::load(&fs::read(path).unwrap()).unwrap().0.damage, None, "it ends cleanly");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `replab replay`: a recording on the screen, or as the plain lines of its lab. Needs no engine and no PostgreSQL.
+//! `replab replay`: a recording on the screen, or as plain lines. Needs no engine and no PostgreSQL.
 
 use std::path::{Path, PathBuf};
 
@@ -18,20 +18,20 @@ use crate::ui::start_menu::Opens;
 pub struct Recording {
     /// The name of its file, or that of the lesson if it is a shipped one.
     pub name: String,
-    /// The path that the user gave; None for a shipped recording and one found in the state folder.
+    /// The path that the user gave; None for a shipped recording and one found in the state directory.
     pub path: Option<PathBuf>,
-    /// Its bytes in the current format, whatever the file has.
+    /// Its bytes in the current format, migrated if necessary.
     pub film: Vec<u8>,
-    /// The index of its parts.
+    /// The index of its chunks.
     pub reel: Reel,
-    /// The model at its end.
+    /// The lab's final state.
     pub end: Lab,
 }
 
 /// Shows a recording, by default the last one.
 pub async fn run(common: &Common, mut recording: Option<String>, mode: &RunMode) -> Result<u8> {
     if common.record.is_some() {
-        bail!(UsageError("--record is for labs that run; a recording can be copied as it is".to_owned()));
+        bail!(UsageError("--record is for running labs; to keep a recording, copy its file".to_owned()));
     }
     let mut ended = signals::ended();
     if recording.is_none() && !mode.headless && kept()?.is_empty() {
@@ -42,7 +42,7 @@ pub async fn run(common: &Common, mut recording: Option<String>, mode: &RunMode)
     let Recording { name, film, reel, end, .. } = find(recording.as_deref())?;
     if let Some(why) = &reel.damage {
         let until = reel.end().clock();
-        print::complain(&format!("{name}: {why}; what comes before, up to {until}, is shown"))?;
+        print::complain(&format!("{name}: {why}; showing the part up to {until}"))?;
     }
     reports::write(&mode.reports, &Report::of_lab(&end), &end, || Some(film.clone()))?;
     if mode.headless {
@@ -70,17 +70,17 @@ pub fn find(named: Option<&str>) -> Result<Recording> {
     from_file(path, true)
 }
 
-/// The last recording that can be read, else the first shipped one. Those passed over are reported.
+/// The last recording that can be read, else the first shipped one. Skipped files are reported.
 fn newest() -> Result<Recording> {
     for path in kept()? {
         match from_file(&path, false) {
             Ok(recording) => return Ok(recording),
-            Err(why) => print::complain(&format!("passed over: {why}"))?,
+            Err(why) => print::complain(&format!("skipped {why}"))?,
         }
     }
     let ((lesson, film), numbers) = (SHIPPED[0], shipped_numbers());
     print::complain(&format!(
-        "nothing is recorded here yet: this is the shipped recording of {lesson} (there are {numbers}: replab replay NUMBER)"
+        "no recordings of your own yet: showing the built-in recording of {lesson} (choose from {numbers}: replab replay NUMBER)"
     ))?;
     open(lesson, None, film.to_vec())
 }
@@ -92,7 +92,7 @@ fn shipped_numbers() -> String {
 pub(super) fn from_file(path: &Path, named: bool) -> Result<Recording> {
     let (name, numbers) = (path.display().to_string(), shipped_numbers());
     let unreadable =
-        |why| UsageError(format!("can't read {name}: {why}; shipped with replab are recordings of {numbers}"));
+        |why| UsageError(format!("can't read {name}: {why}; the built-in recordings are {numbers}"));
     open(&name, named.then(|| path.to_owned()), files::read(path).map_err(unreadable)?)
 }
 

@@ -1,4 +1,4 @@
-//! Writes the reports of a lab that has ended. One in HTML has the lab's recording as a film.
+//! Writes the reports of a finished lab. An HTML report embeds a player for the lab's recording.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use crate::model::Lab;
 use crate::recording::Reel;
 use crate::report::{Form, Report, html};
 
-/// Writes each report in the form of its extension. `recording` gives the lab's recording, if there is one.
+/// Writes each report in the format that its extension selects. `recording` gives the lab's recording, if there is one.
 pub fn write(paths: &[PathBuf], report: &Report, lab: &Lab, recording: impl Fn() -> Option<Vec<u8>>) -> Result<()> {
     let film = || {
         let bytes = recording()?;
@@ -20,7 +20,7 @@ pub fn write(paths: &[PathBuf], report: &Report, lab: &Lab, recording: impl Fn()
     write_each(paths, |form| if form == Form::Html { html::page(report, lab, film()) } else { form.text(report, lab) })
 }
 
-/// Writes the text of its form into each file. If one can't be written, the others still are.
+/// Writes each file in its format. A failure doesn't prevent the other files from being written.
 pub fn write_each(paths: &[PathBuf], text: impl Fn(Form) -> String) -> Result<()> {
     let write = |path: &PathBuf| {
         Some(std::fs::write(path, text(Form::of(path)?)).wrap_err_with(|| format!("can't write {}", path.display())))

@@ -1,4 +1,4 @@
-//! The terminal, taken for a screen and restored afterwards. A signal or a terminal that is gone ends the screen with an [`EarlyExit`].
+//! Sets up the terminal for the TUI and restores it afterwards. A signal or a hangup ends the screen with an [`EarlyExit`].
 
 use std::io::{self, BufWriter};
 use std::path::Path;
@@ -35,15 +35,15 @@ pub struct Screen {
     tty: Tty,
     inputs: Inputs,
     jobs: Jobs,
-    /// The terminal is restored for now: nothing is drawn.
+    /// The terminal is temporarily restored, so nothing is drawn.
     away: bool,
-    /// A frame was left out, because the terminal hasn't taken the one before.
+    /// A frame was skipped because the terminal hasn't accepted the previous one.
     is_behind: bool,
 }
 
 impl Screen {
     pub fn take(common: &Common) -> Result<Self> {
-        // Under NO_COLOR crossterm drops bold and reverse too; the screen leaves out its colours itself.
+        // Under NO_COLOR crossterm drops bold and reverse too; the screen omits its colours itself.
         crossterm::style::force_color_output(true);
         let tty = Tty::open().wrap_err("can't open the terminal")?;
         let (hook, panic_tty) = (std::panic::take_hook(), tty.clone());
@@ -51,7 +51,7 @@ impl Screen {
             give_back(&panic_tty, "");
             hook(info);
         }));
-        take(&tty).wrap_err("can't take the terminal")?;
+        take(&tty).wrap_err("can't set up the terminal")?;
         let terminal = Terminal::new(CrosstermBackend::new(BufWriter::new(tty.clone())))?;
         let (view, inputs, jobs) = (view(common), Inputs::begin(), Jobs::begin());
         let mut screen = Self { view, terminal, tty, inputs, jobs, away: false, is_behind: false };
@@ -91,13 +91,13 @@ impl Screen {
         }
     }
 
-    /// Restores the terminal and stops this process. SIGCONT takes the terminal again.
+    /// Restores the terminal and stops this process. SIGCONT sets the terminal up again.
     fn stop(&mut self) -> io::Result<()> {
         if !suspend::can_go_on() {
             return Ok(());
         }
         self.away = true;
-        give_back(&self.tty, &format!("replab is stopped: `fg`, or `kill -CONT {}`, goes on\r\n", std::process::id()));
+        give_back(&self.tty, &format!("replab is stopped: resume it with `fg` or `kill -CONT {}`\r\n", std::process::id()));
         suspend::stop()
     }
 
@@ -109,13 +109,13 @@ impl Screen {
         self.draw_anew()
     }
 
-    /// Redraws everything. Not by ratatui's `clear`: that asks the terminal for the cursor's position, and a lost answer would end the lab.
+    /// Redraws everything. Avoids ratatui's `clear`, which queries the cursor position: a lost reply would end the lab.
     pub fn draw_anew(&mut self) -> io::Result<()> {
         let (width, height) = self.size();
         self.terminal.resize(Rect::new(0, 0, width, height))
     }
 
-    /// Draws, unless the terminal is restored or hasn't taken the last frame yet; then [`Self::input`] tells when to draw again.
+    /// Draws, unless the terminal is restored or hasn't accepted the last frame yet; [`Self::input`] then signals when to draw again.
     pub fn draw(&mut self, render: impl FnOnce(&mut Frame, &View)) -> Result<()> {
         self.is_behind = !self.tty.is_idle().or(Err(GONE))?;
         if !self.away && !self.is_behind {
@@ -129,7 +129,7 @@ impl Screen {
         self.draw(|frame, view| ui::render(frame, lab, view))
     }
 
-    /// Gives a key to the view of this lab, and carries out what needs no running lab. Returns any other intent.
+    /// Passes a key to the lab's view, and handles the intents that need no running lab. Returns any other intent.
     pub fn key(&mut self, lab: &Lab, input: KeyInput) -> Result<Option<Intent>> {
         match self.view.key(lab, input) {
             Some(Intent::Redraw) => self.draw_anew().or(Err(GONE))?,
@@ -174,7 +174,7 @@ fn take(tty: &Tty) -> io::Result<()> {
     execute!(tty.clone(), EnterAlternateScreen, EnableMouseCapture, EnableBracketedPaste)
 }
 
-/// If a part of it fails, the rest is still tried. `said` is part of the last bytes: a terminal that doesn't read may have no room for more.
+/// Restores the terminal, continuing past errors. `said` goes into the same write: a stalled terminal may have no buffer space for another.
 fn give_back(tty: &Tty, said: &str) {
     let mut last = Vec::new();
     // The last frame may have been cut off before its colours were reset.

@@ -1,4 +1,4 @@
-//! A running lab: takes messages, updates the model and carries out its effects, for the screen and for plain lines alike.
+//! A running lab: receives messages, updates the model and executes its effects, both for the TUI and in headless mode.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -31,12 +31,12 @@ use crate::scenario::SHIPPED;
 use crate::ui::class::Schedule;
 use crate::ui::notes::Notes;
 
-/// Messages that may wait; if there are more, their senders wait.
+/// Capacity of the message queue; senders wait when it is full.
 const INBOX: usize = 4_096;
 /// How often the model gets a tick without a screen.
 pub const TICK: Duration = Duration::from_millis(50);
 
-/// Messages come much more often than this: after such a gap replab itself stood still.
+/// Messages arrive much more often than this, so such a gap means that replab itself was stalled.
 const STOOD_STILL_MS: u64 = 2_000;
 
 #[derive(Debug)]
@@ -46,7 +46,7 @@ enum Order {
     Burst(usize, u32),
 }
 
-/// The servers that the user's own programs are routed to now, and the request for their addresses, if there is one.
+/// The servers that client applications are currently routed to, and the pending request for their addresses, if any.
 type Routing = (Parts, Option<EnvRequest>);
 
 #[derive(Debug)]
@@ -56,27 +56,25 @@ struct EnvRequest {
     journal: Vec<String>,
 }
 
-/// The lab's screen, as other programs know it.
+/// The state of the lab's screen that other programs can see and control.
 #[derive(Debug, Default)]
 pub struct Projector {
-    /// Where the lesson stands in its class, if it is one.
+    /// The lesson's position in its class, if it is part of one.
     pub class: Option<Schedule>,
-    /// What covers the cluster there, and takes the keys.
+    /// The overlay that covers the cluster and has the keyboard focus.
     pub shows: Option<&'static str>,
     /// The key that another program pressed last.
     pub pressed: Option<KeyInput>,
 }
 
-/// A running lab.
 #[derive(Debug)]
 pub struct Session<R: Runtime> {
-    /// The state of the lab.
     pub model: Lab,
-    /// What all the lab's tasks share.
+    /// State shared by all of the lab's tasks.
     pub lab: Arc<Context<R>>,
     inbox: mpsc::Receiver<Msg>,
     began: Instant,
-    /// When the last message came.
+    /// When the last message arrived.
     taken: Stamp,
     orders: mpsc::UnboundedSender<Order>,
     routings: mpsc::UnboundedSender<Routing>,
@@ -86,13 +84,12 @@ pub struct Session<R: Runtime> {
     detector: Option<DropGuard>,
     /// How often the nodes are probed for each group, in milliseconds.
     probes: BTreeMap<usize, u64>,
-    /// The recording, if there is one.
     pub recorder: Option<Recorder>,
-    /// The servers that the user's own programs were routed to last; None until one of them asks.
+    /// The servers that client applications were last routed to; None until one asks for addresses.
     parts: Option<Parts>,
-    /// The socket for other programs of this user; None if it isn't open.
+    /// The control socket; None if it isn't open.
     socket: Option<CommandSocket>,
-    /// Requests for the servers' addresses that came before there were any.
+    /// Requests for the servers' addresses that arrived during startup.
     early: Vec<OpenRequest>,
     /// The screen; None without one.
     pub projector: Option<Projector>,
@@ -103,10 +100,10 @@ pub struct Session<R: Runtime> {
 }
 
 impl<R: Runtime> Session<R> {
-    /// Opens a lab and begins to make its nodes.
+    /// Opens a lab and starts creating its nodes.
     pub fn open(runtime: R, key: TemplateKey, opening: Opening, recorder: Option<Recorder>) -> Result<Self> {
         let (out, inbox) = mpsc::channel(INBOX);
-        let lab = Context::new(runtime, opening.lab.clone(), key, out.clone()).wrap_err("can't make passwords")?;
+        let lab = Context::new(runtime, opening.lab.clone(), key, out.clone()).wrap_err("can't generate passwords")?;
         lab.start_writers(opening.topology.groups().len()).wrap_err("can't start the writers")?;
         let lab = Arc::new(lab);
         observe::runtime_events::follow(&lab);
@@ -115,7 +112,7 @@ impl<R: Runtime> Session<R> {
         drive::count(&lab);
         drive::watch_walls(&lab);
         tokio::spawn(pass_orders(Arc::clone(&lab), taken));
-        // Not among the writers' orders, which must not wait: asking an engine for addresses takes its time.
+        // Separate from the workload queue, which must not block: asking an engine for addresses is slow.
         let (routings, routed) = mpsc::unbounded_channel();
         tokio::spawn(route_programs(Arc::clone(&lab), routed));
         let mut session = Self {
@@ -141,7 +138,7 @@ impl<R: Runtime> Session<R> {
         Ok(session)
     }
 
-    /// Opens the lab's socket in this folder.
+    /// Opens the lab's control socket in this directory.
     pub fn listen(&mut self, folder: &Path) -> Result<()> {
         let plays = match self.model.shared.lesson() {
             Some(script) if SHIPPED.iter().any(|(name, _)| *name == script.name) => {
@@ -157,13 +154,13 @@ impl<R: Runtime> Session<R> {
         Ok(())
     }
 
-    /// The lab for an examiner, who acts on it from a task of its own.
+    /// A handle for an examiner, which controls the lab from its own task.
     pub fn cluster(&self) -> Cluster {
         self.states.send_replace(Arc::new(self.model.clone()));
         Cluster { states: self.states.subscribe(), inbox: self.lab.out.clone() }
     }
 
-    /// The time since the lab began.
+    /// The time since the lab started.
     pub fn now(&self) -> Stamp {
         Stamp(u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX))
     }
@@ -190,7 +187,7 @@ impl<R: Runtime> Session<R> {
         if let Some(recorder) = &mut self.recorder {
             recorder.take(&self.model, at, &msg);
         }
-        // Writes come by the thousand and change nothing that a client waits for. A tick may.
+        // Writes arrive by the thousand and change nothing that a client waits for. A tick may.
         let routine = msg.is_routine() && msg != Msg::Tick;
         for effect in update(&mut self.model, at, msg) {
             self.carry_out(0, effect);
@@ -224,7 +221,7 @@ impl<R: Runtime> Session<R> {
         socket.send_notes(notes);
     }
 
-    /// Notes what covers the cluster on the screen. Returns the key that another program pressed there, once.
+    /// Records which overlay covers the cluster. Returns the key that another program pressed, once.
     pub fn projector_key(&mut self, shows: Option<&'static str>) -> Option<KeyInput> {
         let projector = self.projector.as_mut()?;
         let pressed = projector.pressed.take();
@@ -234,7 +231,7 @@ impl<R: Runtime> Session<R> {
         pressed
     }
 
-    /// Gives the model a command of the user or of the lab itself.
+    /// Submits a command from the user or from the lab itself.
     pub fn ask(&mut self, command: Command, origin: Origin) {
         let before = self.model.shared.journal.written();
         let is_examiners = self.model.shared.is_examiners(origin);
@@ -264,7 +261,7 @@ impl<R: Runtime> Session<R> {
         }
     }
 
-    /// All nodes are probed as often as the group with the shortest interval wants it.
+    /// All nodes are probed at the shortest interval that any group requests.
     fn probe(&mut self, group: usize, every_ms: Option<u64>) {
         match every_ms {
             Some(ms) => drop(self.probes.insert(group, ms)),
@@ -287,12 +284,12 @@ impl<R: Runtime> Session<R> {
         }
     }
 
-    /// Waits for messages and takes all that are there. Returns whether one of them was more than routine.
+    /// Waits for messages and handles all that are queued. Returns whether any was not routine.
     pub async fn next(&mut self) -> bool {
         const AT_ONCE: usize = 256;
         let mut messages = Vec::with_capacity(AT_ONCE);
         tokio::select! {
-            // The inbox never closes: `self.lab` has a sender.
+            // The inbox never closes: `self.context` has a sender.
             _ = self.inbox.recv_many(&mut messages, AT_ONCE) => {}
             Some(asked) = async { self.socket.as_mut()?.next().await } => {
                 self.serve(asked);
@@ -306,7 +303,7 @@ impl<R: Runtime> Session<R> {
         has_news
     }
 
-    /// Runs the lab without a screen until `is_over` says so (true), or until the time limit (false).
+    /// Runs the lab without a screen until `is_over` holds (true), or until the time limit (false).
     pub async fn run_until(&mut self, limit: Option<Duration>, mut is_over: impl FnMut(&Lab) -> bool) -> bool {
         let began = Instant::now();
         let mut clock = interval(TICK);
@@ -338,7 +335,7 @@ impl<R: Runtime> Session<R> {
                     let passfile = path.to_string_lossy().into_owned();
                     self.route(Some(EnvRequest { asked, passfile, journal: journal.collect() }));
                 }
-                Err(why) => asked.answer(Reply::failed(format!("can't keep a passfile: {why}"))),
+                Err(why) => asked.answer(Reply::failed(format!("can't write the password file: {why}"))),
             },
             Action::Eject(folder) => asked.answer(eject::of_lab(&self.model, &folder).into()),
             Action::Share(address) => asked.answer(self.classroom.share(&address).into()),
@@ -353,7 +350,7 @@ impl<R: Runtime> Session<R> {
                 let before = self.model.shared.script.clone();
                 self.take(Msg::Play(key));
                 let moved = self.model.shared.script != before;
-                asked.answer(if moved { Reply::done() } else { Reply::failed("no lesson takes that now") });
+                asked.answer(if moved { Reply::done() } else { Reply::failed("no lesson accepts that now") });
             }
         }
     }
@@ -364,19 +361,19 @@ impl<R: Runtime> Session<R> {
         drop(self.routings.send((parts, request)));
     }
 
-    /// Ends the lab and removes everything of it.
+    /// Closes the lab and removes all its resources.
     pub async fn close(self) -> Result<()> {
         let lab = Arc::clone(&self.lab);
         self.drain_until(async move { drive::close(&lab).await }).await
     }
 
-    /// Ends the lab but leaves its servers. Returns lines that say how to reach and how to remove them.
+    /// Closes the lab but leaves its servers running. Returns instructions for reaching and removing them.
     pub async fn keep(self, folder: PathBuf) -> Result<Vec<String>> {
         let lab = Arc::clone(&self.lab);
         self.drain_until(async move { drive::keep_servers(&lab, &folder).await }).await
     }
 
-    /// Empties the inbox until `work` is done, so that no sender waits. What nodes say while they are removed goes into no recording or report.
+    /// Empties the inbox until `work` is done, so that no sender waits. Messages from nodes being removed are not recorded or reported.
     async fn drain_until<T: Send + 'static>(
         mut self,
         work: impl Future<Output = Result<T, drive::Failure>> + Send + 'static,
@@ -393,7 +390,7 @@ impl<R: Runtime> Session<R> {
     }
 }
 
-/// The user's own programs reach the first group.
+/// Client applications connect to the first group.
 fn parts_of(lab: &Lab) -> Parts {
     let group = lab.first();
     // A primary that is frozen or cut off keeps its clients waiting, as it would without a lab.
@@ -401,7 +398,7 @@ fn parts_of(lab: &Lab) -> Parts {
     Parts { primary: group.primary.clone(), standby: standby.map(|node| node.name.clone()) }
 }
 
-/// Passes orders on to writers and readers, with the current address of their target.
+/// Forwards requests to writers and readers, with the current address of their target.
 async fn pass_orders<R: Runtime>(lab: Arc<Context<R>>, mut orders: mpsc::UnboundedReceiver<Order>) {
     while let Some(order) = orders.recv().await {
         match order {

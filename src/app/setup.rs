@@ -1,6 +1,6 @@
-//! Finds a runtime for a lab, always in the same order: Docker, or local PostgreSQL programs. If none works, the error says how to mend each.
+//! Finds a runtime for a lab, always in the same order: Docker, or local PostgreSQL programs. If none works, the error gives a fix for each.
 //!
-//! Outside of `runtime`, only this room knows which engines there are.
+//! Outside of `runtime`, only this module knows which engines exist.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -34,7 +34,7 @@ pub enum AnyRuntime {
 }
 
 impl AnyRuntime {
-    /// Hands the runtime to a tenant.
+    /// Runs a task on the concrete runtime.
     pub async fn host<T: Tenant>(self, tenant: T) -> T::Output {
         match self {
             Self::Docker(runtime) => tenant.run_on(*runtime).await,
@@ -53,30 +53,29 @@ pub trait Tenant {
 /// What a lab needs to know of its runtime.
 #[derive(Debug)]
 pub struct RuntimeInfo {
-    /// The lab's id.
     pub lab: String,
     /// "docker" or "process".
     pub kind: &'static str,
-    /// The image, or the programs' folder.
+    /// The image, or the directory of the binaries.
     pub source: String,
     pub key: TemplateKey,
 }
 
 /// No runtime was found: what was tried, one line each.
 #[derive(Debug, thiserror::Error)]
-#[error("no place for a lab was found\n{}\n  without either: `replab replay 01` shows a recorded lesson", .0.join("\n"))]
+#[error("no usable Docker engine or PostgreSQL installation\n{}\n  without either: `replab replay 01` shows a recorded lesson", .0.join("\n"))]
 pub struct NoPlace(pub Vec<String>);
 
-/// Finds the runtime that was asked for. Its checks are tasks of `proofs`: a caller that gives up waits for them, so that nothing is left behind.
+/// Finds the requested runtime. Its checks run as tasks of `proofs`, which a cancelled caller awaits so that nothing is left behind.
 pub async fn find(common: &Common, needs: Needs, proofs: &TaskTracker) -> Result<(AnyRuntime, RuntimeInfo)> {
     let required = Requirements::of(common, needs)?;
     let dirs = dirs()?;
-    capacity::writable(&dirs).map_err(|why| NoPlace(vec![describe("folders", &why)]))?;
+    capacity::writable(&dirs).map_err(|why| NoPlace(vec![describe("directories", &why)]))?;
     let lab = owner::new_lab_id();
-    let key = TemplateKey::load_or_create(&dirs.cache).wrap_err("can't keep the templates' key")?;
+    let key = TemplateKey::load_or_create(&dirs.cache).wrap_err("can't store the template key")?;
     let info = |kind, source| RuntimeInfo { lab: lab.clone(), kind, source, key: key.clone() };
     let mut tried = Vec::new();
-    // Pulling or building an image takes a minute: try that last if programs may do, too.
+    // Pulling or building an image takes a minute: try that last if local binaries are allowed too.
     let mut lacks_image = false;
     if required.allows_docker() {
         match in_docker(&required, &lab, !required.allows_process(), proofs).await {
@@ -125,7 +124,7 @@ enum Here {
     ToFetch(Client),
 }
 
-/// Looks for programs that fit. Fetches nothing.
+/// Looks for suitable binaries without downloading anything.
 fn programs_here(required: &Requirements<'_>, dirs: &Dirs) -> Result<Here, RuntimeError> {
     let wanted = required.versions();
     let not_here = match Programs::find(required.folder(), wanted) {
@@ -136,11 +135,11 @@ fn programs_here(required: &Requirements<'_>, dirs: &Dirs) -> Result<Here, Runti
         return Ok(Here::There(programs));
     }
     let client = Client::find().filter(|_| !required.common.no_fetch && wanted.is_known());
-    let hint = || format!("{}, or name the folder with --pg-bin", how_to_install(wanted));
+    let hint = || format!("{}, or name the directory with --pg-bin", how_to_install(wanted));
     client.map(Here::ToFetch).ok_or_else(|| not_here.hinted(hint()))
 }
 
-/// Like [`programs_here`], but fetches them if need be.
+/// Like [`programs_here`], but fetches them if necessary.
 async fn programs(required: &Requirements<'_>, dirs: &Dirs, lab: &str) -> Result<Programs, RuntimeError> {
     let (common, wanted) = (required.common, required.versions());
     let client = match programs_here(required, dirs)? {
@@ -151,7 +150,7 @@ async fn programs(required: &Requirements<'_>, dirs: &Dirs, lab: &str) -> Result
     if client.changes_system() {
         let question = format!("No PostgreSQL here. Let {} install it for this machine ({size} MB)?", client.name);
         if agreed(question).await != Some(true) {
-            let refused = RuntimeError::new("find PostgreSQL", "there is none, and nobody agreed to install it");
+            let refused = RuntimeError::new("find PostgreSQL", "none is installed, and installation was not confirmed");
             return Err(RuntimeError { hint: install::postgres(None), ..refused });
         }
     } else {
@@ -168,7 +167,7 @@ async fn programs(required: &Requirements<'_>, dirs: &Dirs, lab: &str) -> Result
     })
 }
 
-/// A Docker runtime that passed its checks, and its image's name. None: the image isn't here, and `may_get` is false.
+/// A Docker runtime that passed its checks, and its image's name. None: there is no local image, and `may_get` is false.
 async fn in_docker(
     required: &Requirements<'_>,
     lab: &str,
@@ -189,7 +188,7 @@ async fn in_docker(
             destroy(runtime).await;
             drop(sender.send(Err(why)));
         } else if let Err(Ok(runtime)) = sender.send(Ok(runtime)) {
-            // The caller has gone: nobody waits for this runtime.
+            // The caller was cancelled, so the runtime is not needed.
             destroy(runtime).await;
         }
     });
@@ -221,7 +220,7 @@ fn describe(kind: &str, error: &RuntimeError) -> String {
     format!("  {kind}: {error}{}", hint(error))
 }
 
-/// What mends an error, to go behind it.
+/// The error's suggested fix, formatted as a suffix.
 fn hint(error: &RuntimeError) -> String {
     error.hint.as_ref().map_or(String::new(), |hint| format!("; {hint}"))
 }
@@ -233,7 +232,7 @@ fn inform(common: &Common, text: &str) {
     }
 }
 
-/// An engine that answers, and an image: a local one, else pulled, else built. None: the image isn't here, and `may_get` is false.
+/// A reachable engine, and an image: a local one, else pulled, else built. None: the image isn't here, and `may_get` is false.
 async fn engine_and_image(
     required: &Requirements<'_>,
     may_get: bool,
@@ -267,25 +266,25 @@ async fn engine_and_image(
     if required.needs.shares
         && let Some((why, hint)) = engine.no_shares().await
     {
-        let what = "play a lesson that gives each server a share of the processors";
-        let why = format!("this engine can't limit a container's processor time: {why}");
+        let what = "play a lesson that limits each server's CPU time";
+        let why = format!("this engine can't limit a container's CPU time: {why}");
         return Err(RuntimeError::new(what, why).hinted(hint));
     }
     Ok(Some((engine, image)))
 }
 
-/// Why containers of this image can't be frozen here, if so. Tried in a task of `proofs`, which a caller that gives up waits for.
+/// Why containers of this image can't be frozen, if so. Runs as a task of `proofs`, which a cancelled caller awaits.
 async fn no_freezer(engine: &Engine, image: &Image, proofs: &TaskTracker) -> Result<Option<String>, RuntimeError> {
     let (engine, image) = (engine.clone(), image.clone());
     proofs.spawn(async move { docker::no_freezer(&engine, &image).await }).await.map_err(|_| broken_off())?
 }
 
-/// The error for a check that broke off.
+/// The error for an aborted check.
 fn broken_off() -> RuntimeError {
-    RuntimeError::new("try the engine", "it broke off")
+    RuntimeError::new("check the engine", "the check was aborted")
 }
 
-/// Pulls an image, and builds it if that fails. An image of replab's own is in no registry: it is built at once.
+/// Pulls an image, and builds it if that fails. replab's own images are in no registry, so they are built directly.
 async fn get_image(common: &Common, engine: &Engine, choice: &ImageChoice) -> Result<Image, RuntimeError> {
     let progress = phases(common);
     let own = choice.of_our_own();
@@ -317,7 +316,7 @@ async fn get_image(common: &Common, engine: &Engine, choice: &ImageChoice) -> Re
     docker::build(engine, to_build, &progress).await
 }
 
-/// None without a terminal. A thread of its own reads: a signal can end the wait, and the program's exit doesn't wait for the thread.
+/// Asks for confirmation; None without a terminal. Reads on its own thread, so a signal can end the wait and exit doesn't block on it.
 async fn agreed(question: String) -> Option<bool> {
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
         return None;

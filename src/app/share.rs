@@ -1,4 +1,4 @@
-//! A class in browsers: viewers follow the lab that runs and vote, and pairs report to the teacher's list. Nothing from there reaches the lab.
+//! Browser sharing: viewers follow the running lab and vote, and pairs report to the teacher's list. None of their input reaches the lab.
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::sync::{Arc, Mutex};
@@ -20,13 +20,13 @@ mod events;
 mod pair;
 mod server;
 
-/// What a program shares with a class. Clones are the same classroom, so address and word stay from one lab to the next.
+/// The sharing state. Clones refer to the same classroom, so the address and access code persist across labs.
 #[derive(Clone, Debug, Default)]
 pub struct Classroom(Arc<Mutex<Roles>>);
 
 #[derive(Debug, Default)]
 struct Roles {
-    /// Whether the flags of the command line were followed.
+    /// Whether the command-line flags were applied.
     begun: bool,
     presenter: Option<(Server, Broadcast)>,
     /// Whether the address was asked for, and the screen hasn't shown it yet.
@@ -35,7 +35,7 @@ struct Roles {
 }
 
 impl Classroom {
-    /// Follows `--share` and `--join`, once. Returns what to tell; the error says why an address doesn't work.
+    /// Applies `--share` and `--join`, once. Returns a message for the user; the error says why an address doesn't work.
     pub async fn begin(&self, common: &Common) -> Result<Option<String>, String> {
         if locked(&self.0).begun {
             return Ok(None);
@@ -49,13 +49,13 @@ impl Classroom {
         Ok(sentence)
     }
 
-    /// Shares at this address, ends that for `off`, or only tells where for an empty one. Returns a sentence, or why not.
+    /// Starts sharing at `address`, stops for `off`, or only reports the address if it is empty. Returns a message for the user.
     pub fn share(&self, address: &str) -> Result<String, String> {
         let mut roles = locked(&self.0);
         match (address, &roles.presenter) {
             ("off", _) => {
                 roles.presenter = None;
-                return Ok("the lab is not shared now".to_owned());
+                return Ok("the lab is no longer shared".to_owned());
             }
             ("", _) => {}
             (_, Some((server, _))) => return Err(format!("the lab is shared at {}: `share off` first", server.url())),
@@ -67,7 +67,7 @@ impl Classroom {
         Ok(sentence)
     }
 
-    /// Sends what is due to viewers and to the teacher's list. `secrets` must not go out.
+    /// Sends pending updates to viewers and to the teacher's list. `secrets` must never be sent.
     pub fn follow(&self, lab: &Lab, marks: &[Mark], secrets: &[&Secret]) {
         let mut roles = locked(&self.0);
         if let Some((server, broadcast)) = &mut roles.presenter {
@@ -79,7 +79,7 @@ impl Classroom {
         }
     }
 
-    /// Lets viewers look where this screen does, and puts the room on it. Returns whether it is to show the address now.
+    /// Syncs the viewers' view with this screen, and shows the class status on it. Returns whether to display the address now.
     pub fn on_screen(&self, view: &mut View) -> bool {
         view.room = self.room();
         let mut roles = locked(&self.0);
@@ -90,19 +90,19 @@ impl Classroom {
         std::mem::take(&mut roles.invites)
     }
 
-    /// What the presenter knows of the room; None while nothing is shared.
+    /// The class status for the presenter; None while nothing is shared.
     pub fn room(&self) -> Option<Room> {
         locked(&self.0).presenter.as_ref().map(|(server, _)| server.room())
     }
 
-    /// Notes a learner's command as a part of their way to the goal.
+    /// Records a learner's command as part of their solution.
     pub fn note_command(&self, command: &Command) {
         if let Some(pair) = &mut locked(&self.0).pair {
             pair.note_command(command);
         }
     }
 
-    /// Tells the teacher that this pair is stuck, or no longer is.
+    /// Toggles this pair's "stuck" flag in the teacher's list.
     pub fn toggle_stuck(&self) {
         if let Some(pair) = &locked(&self.0).pair {
             pair.toggle_stuck();

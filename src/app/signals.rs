@@ -13,13 +13,13 @@ use tokio_util::task::TaskTracker;
 use crate::app::print::complain;
 use crate::cli::{EarlyExit, exit};
 
-/// Checks of the engine end long before this, unless the engine hangs.
+/// Engine checks finish well within this, unless the engine hangs.
 const PROOFS_LIMIT: Duration = Duration::from_secs(30);
 
 /// Resolves to an exit code at the first signal or panic.
 pub type Ended = Pin<Box<dyn Future<Output = u8> + Send>>;
 
-/// Catches a signal from its creation on.
+/// Catches a signal from the moment the listener is created.
 pub struct Listener(Option<unix::Signal>);
 
 impl Listener {
@@ -28,7 +28,7 @@ impl Listener {
         Self(unix::signal(SignalKind::from_raw(signal.as_raw())).ok())
     }
 
-    /// Waits for the signal; for ever if it can't be caught. Cancel safe.
+    /// Waits for the signal; forever if it can't be caught. Cancel safe.
     pub async fn next(&mut self) {
         match &mut self.0 {
             Some(stream) => drop(stream.recv().await),
@@ -37,7 +37,7 @@ impl Listener {
     }
 }
 
-/// From this call on, not only once it is awaited, a signal no longer kills the program: this future resolves instead.
+/// Installs the handlers immediately, not on first poll: from now on a signal resolves this future instead of killing the program.
 pub fn ended() -> Ended {
     let signalled = signalled();
     Box::pin(async move {
@@ -81,7 +81,7 @@ pub async fn with_proofs<T>(
     done
 }
 
-/// Waits for the tasks of `proofs`, until `again` resolves or the time limit is reached; true if they have ended.
+/// Waits for the tasks of `proofs`, until `again` resolves or the time limit is reached; true if they finished.
 async fn are_over(proofs: &TaskTracker, again: impl Future<Output = u8>) -> bool {
     proofs.close();
     tokio::select! {
@@ -97,7 +97,7 @@ mod tests {
 
     use super::*;
 
-    /// A proof that hangs holds nobody: not after another signal, and not for ever.
+    /// A hung probe blocks only until a second signal or the timeout.
     #[tokio::test(start_paused = true)]
     async fn proofs_are_waited_for_as_long_as_anybody_likes() {
         let proofs = TaskTracker::new();
@@ -106,6 +106,6 @@ mod tests {
         proofs.reopen();
         proofs.spawn(pending::<()>());
         assert!(!are_over(&proofs, ready(exit::INTERRUPTED)).await);
-        assert!(!timeout(PROOFS_LIMIT * 2, are_over(&proofs, pending())).await.expect("an end"));
+        assert!(!timeout(PROOFS_LIMIT * 2, are_over(&proofs, pending())).await.expect("it returns"));
     }
 }

@@ -1,5 +1,5 @@
-//! The lab's private Unix socket for `replab do`, `replab notes` and others: lines of JSON, the version in the first line of each side.
-//! Only this user and root are served. Bad requests are refused before the lab sees them; good ones become messages like any other.
+//! The lab's control socket, a private Unix socket for `replab do`, `replab notes` and others. JSON lines; each side's first line has the version.
+//! Only this user and root are served. Bad requests are refused before the lab sees them; valid ones become messages like any other.
 
 mod folder;
 
@@ -37,16 +37,16 @@ pub use folder::{KIND, leftovers, reachable, remove};
 /// The version of the protocol.
 pub const VERSION: u64 = 1;
 const ENDING: &str = "sock";
-/// Extension of the file next to a socket with the password for the user's programs.
+/// Extension of the file next to a socket with the password for client applications.
 const PASSFILE: &str = "pass";
 /// Extension of the file next to a socket that names the lab's owner.
 const OWNER: &str = "owner";
 const REQUEST_MAX: u64 = 64 << 10;
 /// Time for a client to send its request.
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
-/// Time for a client to take a line.
+/// Time for a client to read a line.
 const SEND_LIMIT: Duration = Duration::from_secs(10);
-/// Clients served at once.
+/// Maximum concurrent clients.
 const CLIENTS_MAX: usize = 16;
 
 /// The first line of a client.
@@ -61,13 +61,13 @@ pub struct Request {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ask {
-    /// A command as at the prompt, or one that moves the lesson, like `next`. One [`Response::Done`] answers it when it is done.
+    /// A command as typed at the prompt, or a lesson control like `next`. Answered by one [`Response::Done`] when it finishes.
     Do(String),
     /// The presenter's notes, now and after each change.
     Notes,
     /// Presses a key at the lab's screen, named as in docs/keys.md.
     Press(String),
-    /// Pastes a text into the window that is open there.
+    /// Pastes text into the window that is open on the lab's screen.
     Paste(String),
 }
 
@@ -78,52 +78,50 @@ pub struct Head {
     /// The lab's version of replab.
     pub replab: String,
     pub lab: String,
-    /// When the lab began, in RFC 3339; moments are counted from it.
+    /// When the lab started, in RFC 3339; timestamps are relative to it.
     pub began: String,
-    /// What it plays: "lesson 08", "a sandbox of 3 nodes".
+    /// What the lab is running: "lesson 08", "a sandbox of 3 nodes".
     #[serde(default)]
     pub plays: String,
 }
 
-/// Each further line of the lab.
+/// Each subsequent line from the lab.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(clippy::large_enum_variant, reason = "each is written or read at once, and none is kept")]
 pub enum Response {
-    /// The request is done, well or not.
+    /// The request finished, successfully or not.
     Done(Reply),
     /// The request was refused, and why.
     Refused(String),
-    /// The notes as they are now; None while no lesson plays.
+    /// The current notes; None while no lesson is playing.
     Notes(Option<Notes>),
 }
 
-/// How a command ended.
+/// The result of a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reply {
-    /// Whether it succeeded.
     pub ok: bool,
     /// Why it was refused or failed, if so.
     pub error: Option<String>,
-    /// The journal since the command began.
+    /// The journal since the command started.
     pub journal: Vec<String>,
     /// The result of SQL: the names of the columns, then the rows.
     pub rows: Vec<Vec<String>>,
 }
 
 impl Reply {
-    /// A success without more to say.
+    /// A success with no output.
     pub fn done() -> Self {
         Self { ok: true, ..Self::default() }
     }
 
-    /// A refusal or a failure.
     pub fn failed(why: impl Into<String>) -> Self {
         Self { error: Some(why.into()), ..Self::default() }
     }
 }
 
-/// A sentence for the journal, or why the request failed.
+/// Converts a message for the journal, or an error.
 impl From<Result<String, String>> for Reply {
     fn from(result: Result<String, String>) -> Self {
         result.map_or_else(Self::failed, |sentence| Self { journal: vec![sentence], ..Self::done() })
@@ -134,11 +132,11 @@ impl From<Result<String, String>> for Reply {
 #[derive(Clone, Debug)]
 pub enum Action {
     Command(Command),
-    /// Moves the lesson on or back.
+    /// Moves the lesson forward or back.
     Play(Playback),
-    /// The servers' addresses, for the user's own programs.
+    /// The servers' addresses, for client applications.
     Env,
-    /// Writes the cluster as plain files into this folder.
+    /// Writes the cluster as plain files into this directory.
     Eject(PathBuf),
     /// A key or a pasted text for the lab's screen.
     Press(KeyInput),
@@ -188,7 +186,7 @@ struct Waiting {
     from: usize,
 }
 
-/// The lab's side: takes requests, and answers when their commands are done. Dropping it removes the socket.
+/// The lab's side: accepts requests, and answers when their commands are done. Dropping it removes the socket.
 #[derive(Debug)]
 pub struct CommandSocket {
     path: PathBuf,
@@ -228,7 +226,7 @@ impl CommandSocket {
         Ok(Self { path, requests, waiting: BTreeMap::new(), next: 0, notes, stop })
     }
 
-    /// Writes the password file of the user's own programs, readable by this user only. It is removed with the socket.
+    /// Writes the password file for client applications, readable by this user only. It is removed with the socket.
     pub fn write_passfile(&self, text: &str) -> io::Result<PathBuf> {
         let path = self.path.with_extension(PASSFILE);
         // Don't truncate an unchanged file: a program may be reading it.
@@ -262,7 +260,7 @@ impl CommandSocket {
         }
     }
 
-    /// Answers the clients whose commands have ended.
+    /// Answers the clients whose commands have finished.
     pub fn answer_ended(&mut self, lab: &Lab) {
         let over =
             |w: &Waiting| w.ops.as_ref().is_some_and(|ops| ops.iter().all(|id| !lab.shared.ops.contains_key(id)));
@@ -303,22 +301,22 @@ fn reply(lab: &Lab, waiting: &Waiting) -> Reply {
     Reply { ok: error.is_none(), journal, rows, error }
 }
 
-/// A `verify` that finds a broken promise has failed.
+/// A `verify` that finds a violated durability guarantee has failed.
 fn broken_promise(model: Model, command: &Command) -> Option<String> {
     let verification = model.verification.as_ref().filter(|_| *command == Command::VERIFY)?;
     match &verification.verdict {
-        Verdict::Broken(findings) => Some(format!("a promise was broken: {}", findings.join("; "))),
+        Verdict::Broken(findings) => Some(format!("a durability guarantee was violated: {}", findings.join("; "))),
         Verdict::Sound | Verdict::Unknown(_) => None,
     }
 }
 
 fn make_private(folder: &Path) -> io::Result<()> {
-    // Only this folder is private: the servers' users need others in the state folder.
+    // Only this directory is private: the servers' users need access to others in the state directory.
     fs::create_dir_all(folder.parent().unwrap_or(folder))?;
     files::ignoring(io::ErrorKind::AlreadyExists, DirBuilder::new().mode(0o700).create(folder))?;
     let meta = fs::symlink_metadata(folder)?;
     if !meta.is_dir() || meta.uid() != geteuid().as_raw() {
-        return Err(io::Error::other(format!("{} isn't this user's own folder", folder.display())));
+        return Err(io::Error::other(format!("{} is not a directory owned by this user", folder.display())));
     }
     fs::set_permissions(folder, Permissions::from_mode(0o700))
 }
@@ -340,7 +338,7 @@ async fn listen(listener: UnixListener, service: Service) {
         tokio::spawn(async move {
             let stop = service.stop.clone();
             if let Some(Err(error)) = stop.run_until_cancelled(serve(stream, service)).await {
-                tracing::debug!(%error, "a guest of the socket");
+                tracing::debug!(%error, "socket client failed");
             }
             drop(permit);
         });
@@ -379,18 +377,18 @@ async fn serve(stream: UnixStream, mut service: Service) -> io::Result<()> {
 }
 
 fn parse_request(first: &[u8]) -> Result<Ask, String> {
-    let request = of_this_version(first, "this is no request of replab's")?;
-    let request: Request = serde_json::from_value(request).map_err(|why| format!("this can't be asked for: {why}"))?;
+    let request = of_this_version(first, "not a replab request")?;
+    let request: Request = serde_json::from_value(request).map_err(|why| format!("unsupported request: {why}"))?;
     Ok(request.ask)
 }
 
-/// The first line of either side, if it has this version of the protocol. `foreign` is the error for a line without any version.
+/// Parses either side's first line, if it has this protocol version. `foreign` is the error for a line without a version.
 pub fn of_this_version(first: &[u8], foreign: &str) -> Result<Value, String> {
     let value: Value = serde_json::from_slice(first).map_err(|_| foreign)?;
     match value["replab_socket"].as_u64().ok_or(foreign)? {
         VERSION => Ok(value),
         other => Err(format!(
-            "version {other} of the lab's socket is not known here, only {VERSION}: use the replab that opened the lab"
+            "socket protocol version {other} is not supported, only {VERSION}: use the replab that opened the lab"
         )),
     }
 }
@@ -422,9 +420,9 @@ mod tests {
         for garbage in
             [&b"\xff\xfe\n"[..], b"{}\n", b"[1,2]\n", b"{\"replab_socket\":\"1\"}\n", b"GET / HTTP/1.1\r\n", b"\0"]
         {
-            assert!(parse_request(garbage).unwrap_err().contains("no request"), "{garbage:?}");
+            assert!(parse_request(garbage).unwrap_err().contains("not a replab request"), "{garbage:?}");
         }
         let odd = b"{\"replab_socket\":1,\"replab\":\"1\",\"ask\":{\"sing\":1}}\n";
-        assert!(parse_request(odd).unwrap_err().contains("can't be asked for"));
+        assert!(parse_request(odd).unwrap_err().contains("unsupported request"));
     }
 }

@@ -1,4 +1,4 @@
-//! The client side of a running lab's socket, for `replab do`, `replab notes` and the user's own programs.
+//! The client side of a running lab's socket, for `replab do`, `replab notes` and client applications.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::keys;
 use crate::model::safe_text;
 use crate::ui::notes::Notes;
 
-/// Time for a lab's first line: a running lab answers at once.
+/// Time for a lab's first line: a running lab responds immediately.
 const HEAD_LIMIT: Duration = Duration::from_secs(10);
 /// No lab sends more bytes than this, however long the connection lasts.
 const RECEIVED_MAX: u64 = 1 << 30;
@@ -51,13 +51,13 @@ impl Connection {
         let stream = UnixStream::connect(path).await.wrap_err_with(|| format!("can't reach lab {lab}"))?;
         let (input, mut out) = stream.into_split();
         let request = Request { replab_socket: VERSION, replab: env!("CARGO_PKG_VERSION").to_owned(), ask };
-        out.write_all(socket::line(&request).as_bytes()).await.wrap_err_with(|| format!("can't ask lab {lab}"))?;
+        out.write_all(socket::line(&request).as_bytes()).await.wrap_err_with(|| format!("can't send a request to lab {lab}"))?;
         let mut lines = BufReader::new(input.take(RECEIVED_MAX)).lines();
         let first =
             timeout(HEAD_LIMIT, lines.next_line()).await.wrap_err_with(|| format!("lab {lab} doesn't answer"))?;
         let first = first.wrap_err_with(|| format!("lab {lab} doesn't answer"))?.unwrap_or_default();
         let head = parse_head(&first).map_err(|why| UsageError(format!("lab {lab}: {why}")))?;
-        let began = head.began.parse().wrap_err("the lab's clock")?;
+        let began = head.began.parse().wrap_err("invalid start time from the lab")?;
         Ok(Self { lab: head.lab, plays: head.plays, began, lines, _out: out })
     }
 
@@ -87,14 +87,14 @@ impl Connection {
     }
 }
 
-/// Chooses among the running labs, each given with what it plays.
+/// Chooses among the running labs, each given with its description.
 fn choose_lab<T>(
     wanted: Option<&str>,
     notes: bool,
     mut running: Vec<(String, T, String)>,
 ) -> Result<(String, T), UsageError> {
     if running.is_empty() {
-        return Err(UsageError("no lab of yours runs; open one first: replab up".to_owned()));
+        return Err(UsageError("no lab of yours is running; open one first: replab up".to_owned()));
     }
     let with_what = |(lab, _, plays): &(String, T, String)| match plays.as_str() {
         "" => lab.clone(),
@@ -105,22 +105,22 @@ fn choose_lab<T>(
     let at = match (wanted, running.len(), lessons.next(), lessons.next()) {
         (Some(wanted), ..) => {
             let at = running.iter().position(|(lab, ..)| lab == wanted);
-            at.ok_or_else(|| UsageError(format!("no lab {} runs; there is: {all}", safe_text(wanted))))?
+            at.ok_or_else(|| UsageError(format!("no lab {} is running; running labs: {all}", safe_text(wanted))))?
         }
         (None, 1, ..) => 0,
         (None, _, Some((at, _)), None) if notes => at,
-        _ => return Err(UsageError(format!("several labs run: {all}; say which one: --lab {}", running[0].0))),
+        _ => return Err(UsageError(format!("several labs are running: {all}; choose one: --lab {}", running[0].0))),
     };
     let (lab, path, _) = running.swap_remove(at);
     Ok((lab, path))
 }
 
 fn parse_head(first: &str) -> Result<Head, String> {
-    let head = socket::of_this_version(first.as_bytes(), "it says nothing that is known here")?;
+    let head = socket::of_this_version(first.as_bytes(), "unrecognised response")?;
     serde_json::from_value(head).map_err(|why| why.to_string())
 }
 
-/// Moves the lesson of a lab, or presses a key at its screen. A refusal isn't reported: the notes just stay as they are.
+/// Controls a lab's lesson, or presses a key at its screen. A refusal isn't reported: the notes just stay as they are.
 pub async fn play(lab: &str, ask: Ask) {
     if let Ok(mut connection) = Connection::open(Some(lab), ask).await {
         drop(connection.next().await);
@@ -142,20 +142,20 @@ pub async fn ask(lab: Option<&str>, words: String) -> Result<Reply> {
     Ok(request(lab, words).await?.map_err(|lab| UsageError(format!("lab {lab} ended before it answered")))?)
 }
 
-/// `replab do`: runs a command in a running lab and waits for its end.
+/// `replab do`: runs a command in a running lab and waits for it to finish.
 pub async fn act(common: &Common, lab: Option<&str>, mut text: String) -> Result<u8> {
     if common.read_only {
-        bail!(UsageError("do acts on a lab, and --read-only refuses every act: leave --read-only out".to_owned()));
+        bail!(UsageError("do changes a lab, and --read-only refuses every action: omit --read-only".to_owned()));
     }
     if let Some(folder) = keys::ejected(&text) {
         // The lab may run in another working directory.
-        text = format!("{} {}", keys::EJECT, std::path::absolute(folder).wrap_err("the folder")?.display());
+        text = format!("{} {}", keys::EJECT, std::path::absolute(folder).wrap_err("invalid directory")?.display());
     }
     text.parse::<Action>().map_err(|why| UsageError(format!("{}: {why}", safe_text(&text))))?;
     match signals::unless_ended(request(lab, text), &mut signals::ended()).await? {
         Ok(reply) => print_reply(common, &reply),
         Err(lab) => {
-            complain(&format!("lab {lab} ended before it was done"))?;
+            complain(&format!("lab {lab} ended before the command finished"))?;
             Ok(exit::FAILED)
         }
     }
@@ -197,11 +197,11 @@ mod tests {
         let two = ["a a sandbox of 4 nodes", "b lesson 08"];
         assert_eq!(
             why(None, &two),
-            "several labs run: a (a sandbox of 4 nodes), b (lesson 08); say which one: --lab a"
+            "several labs are running: a (a sandbox of 4 nodes), b (lesson 08); choose one: --lab a"
         );
         assert_eq!(found(None, true, &two).unwrap(), "b", "only one has notes");
         assert!(found(None, true, &["a lesson 07", "b lesson 08"]).is_err());
-        assert!(why(Some("c"), &["a", "b"]).contains("no lab c runs; there is: a, b"));
+        assert!(why(Some("c"), &["a", "b"]).contains("no lab c is running; running labs: a, b"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Job control: the program stops at SIGTSTP (Ctrl-Z) and goes on at SIGCONT. A screen restores the terminal before and takes it again after.
+//! Job control: the program stops at SIGTSTP (Ctrl-Z) and continues at SIGCONT. A screen restores the terminal before, and sets it up again after.
 //! SIGSTOP can't be caught, but the SIGCONT after it can.
 
 use std::io;
@@ -20,7 +20,7 @@ static WATCHER: Once = Once::new();
 pub enum Job {
     /// Restore the terminal, then [`stop`].
     Stop,
-    /// Take it again.
+    /// Set the terminal up again.
     GoOn,
 }
 
@@ -31,7 +31,7 @@ pub struct Jobs {
 }
 
 impl Jobs {
-    /// From here on a screen has the terminal. Must be called inside a tokio runtime.
+    /// Marks the terminal as owned by a screen. Must be called inside a tokio runtime.
     pub fn begin() -> Self {
         TAKEN.store(true, Ordering::SeqCst);
         WATCHER.call_once(|| drop(tokio::spawn(stop_without_a_screen())));
@@ -53,7 +53,7 @@ impl Drop for Jobs {
     }
 }
 
-/// Once tokio listens to SIGTSTP, the signal no longer stops the process by itself, not even between two screens.
+/// Once tokio listens to SIGTSTP, the signal no longer stops the process by default, not even between two screens.
 async fn stop_without_a_screen() {
     let mut signal = Listener::new(Signal::TSTP);
     loop {
@@ -67,19 +67,19 @@ async fn stop_without_a_screen() {
 /// Stops the whole job as Ctrl-Z does, including a program that started this one in it (`cargo run`). Returns why it can't, if so.
 pub fn stop_job() -> io::Result<Option<&'static str>> {
     if !can_go_on() {
-        return Ok(Some("replab can't be suspended here: no shell started it that could continue it"));
+        return Ok(Some("replab can't be suspended here: there is no parent shell to resume it"));
     }
     kill_current_process_group(Signal::TSTP)?;
     Ok(None)
 }
 
-/// Stops this process until SIGCONT. If nobody could continue it, it goes on at once, like a program that doesn't handle SIGTSTP.
+/// Stops this process until SIGCONT. If no shell could resume it, returns immediately, like a program that doesn't handle SIGTSTP.
 pub fn stop() -> io::Result<()> {
     if can_go_on() { Ok(kill_process(getpid(), Signal::STOP)?) } else { Ok(()) }
 }
 
 /// Whether a shell could continue this job: a parent of it is in the same session and in another job. POSIX calls a process group without one
-/// orphaned: that of `xterm -e replab`, or of the first process of a container. Only this process's own ancestors are looked at.
+/// orphaned: that of `xterm -e replab`, or of the first process of a container. Only this process's own ancestors are checked.
 pub fn can_go_on() -> bool {
     Parentage::own().is_none_or(|me| has_a_shell(me, Parentage::of))
 }
@@ -114,7 +114,7 @@ impl Parentage {
         Self::of(getpid().as_raw_pid())
     }
 
-    /// From `/proc`, not by `getsid`: rustix 1.1 takes its result 0 for a process id, which ends the program.
+    /// From `/proc`, not by `getsid`: rustix 1.1 treats a result of 0 as a process id, which ends the program.
     #[cfg(target_os = "linux")]
     fn of(pid: i32) -> Option<Self> {
         let stat = Stat::parse(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?;
@@ -150,7 +150,7 @@ mod tests {
             // `xterm -e replab`.
             ((8, 9, 9), (7, 8, 8), (1, 7, 7), false),
             ((8, 8, 8), (7, 8, 8), (1, 7, 7), false),
-            // The first process of a container, and one whose session began outside of it.
+            // The first process of a container, and one whose session started outside of it.
             ((0, 0, 0), (0, 0, 0), (0, 0, 0), false),
             ((8, 9, 9), (7, 0, 0), (0, 0, 0), false),
             ((8, 9, 0), (7, 8, 0), (0, 0, 0), true),

@@ -1,4 +1,4 @@
-//! The loops of keys, messages and frames: of the start menu, of a lab, and of a recording.
+//! The event loops (keys, messages and frames) of the start menu, a running lab and a replay.
 
 use std::time::Duration;
 
@@ -33,12 +33,12 @@ use crate::ui::windows::share::ShareWindow;
 const TICK: Duration = Duration::from_millis(100);
 /// The shortest time between two frames.
 const FRAME: Duration = Duration::from_millis(33);
-/// The time between two frames while only routine messages come: drawing is what an idle lab costs most.
+/// The frame interval while only routine messages arrive: drawing is an idle lab's main cost.
 const CALM: Duration = Duration::from_millis(150);
 /// The same while no operation runs: the servers aren't sampled more often.
 const IDLE: Duration = Duration::from_millis(250);
 
-/// The past is first shown this long before now.
+/// How far before the present the history view starts.
 const STEP_BACK_US: u64 = 5_000_000;
 
 /// Shows the start menu until something is chosen; None if the user quits.
@@ -117,7 +117,7 @@ pub async fn show<R: Runtime>(
     }
 }
 
-/// The screen of a lab that runs.
+/// The screen of the running lab.
 struct LiveScreen<'a, R: Runtime> {
     screen: Screen,
     session: &'a mut Session<R>,
@@ -135,7 +135,7 @@ impl<R: Runtime> LiveScreen<'_, R> {
         self.screen.draw_lab(self.past.as_ref().map_or(&self.session.model, Playhead::model))
     }
 
-    /// The time until the next frame, unless news or a key come.
+    /// The time until the next frame, unless a notable message or a key arrives.
     fn frame_time(&self) -> Duration {
         match &self.past {
             Some(playhead) if playhead.is_playing() => FRAME,
@@ -144,7 +144,7 @@ impl<R: Runtime> LiveScreen<'_, R> {
         }
     }
 
-    /// Carries out what a key asks. Returns how the user quits, if they do.
+    /// Handles a key. Returns how the user quits, if they do.
     fn key(&mut self, input: KeyInput) -> Result<Option<QuitHow>> {
         let lab = self.past.as_ref().map_or(&self.session.model, Playhead::model);
         match self.screen.key(lab, input)? {
@@ -160,7 +160,7 @@ impl<R: Runtime> LiveScreen<'_, R> {
         Ok(None)
     }
 
-    /// Plays the past on, while it is shown.
+    /// Advances playback while the past is shown.
     fn play_past(&mut self) {
         self.screen.view.past = None;
         let (Some(playhead), Some(recorder)) = (&mut self.past, &self.session.recorder) else { return };
@@ -170,12 +170,12 @@ impl<R: Runtime> LiveScreen<'_, R> {
         }
     }
 
-    /// Enters the past (None), moves in it, or returns to now.
+    /// Enters the past (None), seeks in it, or returns to the present.
     fn wind(&mut self, wind: Option<Wind>) {
         let Some(recorder) = &mut self.session.recorder else {
             return self.screen.view.say(Tone::Warn, "not now: this lab is not recorded; the log says why");
         };
-        // Only if the last moment is asked for: each flush makes a part of the file, and keyframes come every so many parts.
+        // Flush only when the latest position is requested: each flush writes a chunk, and keyframes are spaced by chunk count.
         if matches!(wind, None | Some(Wind::End)) {
             recorder.flush();
         }
@@ -183,7 +183,7 @@ impl<R: Runtime> LiveScreen<'_, R> {
         let moved = match (wind, self.past.take()) {
             (Some(Wind::Leave), _) => Ok(None),
             (Some(wind), Some(mut playhead)) => playhead.wind(wind, reel, film).map(|()| Some(playhead)),
-            // A little before now, so that the user sees at once that it is another moment.
+            // Start slightly before the present, so that the user immediately sees that it is not live.
             _ => Playhead::at(reel, film, Stamp(reel.end().0.saturating_sub(STEP_BACK_US))).map(Some),
         };
         match moved {
@@ -198,11 +198,11 @@ impl<R: Runtime> LiveScreen<'_, R> {
         self.screen.view.say(Tone::Bad, unreadable(why).to_string());
     }
 
-    /// Without an address the prompt suggests one: the person chooses where the lab listens.
+    /// Without an address the prompt suggests one: the user chooses where the lab listens.
     fn share(&mut self, address: &str) {
         let (classroom, view) = (&self.session.classroom, &mut self.screen.view);
         match classroom.share(address) {
-            // The window of the address opens.
+            // The window with the address opens instead.
             Ok(_) if classroom.room().is_some() => {}
             Ok(sentence) => view.say(Tone::Good, sentence),
             Err(_) if address.is_empty() => {
@@ -213,7 +213,7 @@ impl<R: Runtime> LiveScreen<'_, R> {
     }
 }
 
-/// Shows a recording until it is left.
+/// Shows a recording until the user quits.
 pub async fn replay(common: &Common, film: &impl Film, reel: &Reel, ended: &mut Ended) -> Result<()> {
     let mut screen = Screen::take(common)?;
     let mut playhead = Playhead::at(reel, film, Stamp(0)).map_err(unreadable)?;

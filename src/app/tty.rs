@@ -1,4 +1,4 @@
-//! Output to the terminal, written by a thread of its own: a terminal that doesn't read (screen's copy mode, a stalled ssh) stops nothing else.
+//! Terminal output, written on a dedicated thread, so that a stalled terminal (screen's copy mode, a stalled ssh) blocks nothing else.
 
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 
 use crate::model::locked;
 
-/// Time for a terminal to take the last output.
+/// Time for a terminal to accept the last output.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// A full terminal is tried again after this time at the latest.
 const RETRY: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
@@ -53,20 +53,20 @@ impl Tty {
         Ok(Self(shared))
     }
 
-    /// Whether the terminal has taken everything; an error if it is gone.
+    /// Whether the terminal has accepted everything; an error if it is gone.
     pub fn is_idle(&self) -> io::Result<bool> {
         let queue = locked(&self.0.queue);
         queue.error.map_or(Ok(queue.bytes.is_empty()), |kind| Err(kind.into()))
     }
 
-    /// Waits until the terminal has taken everything, or is gone.
+    /// Waits until the terminal has accepted everything, or is gone.
     pub async fn idle(&self) {
         while matches!(self.is_idle(), Ok(false)) {
             self.0.written.notified().await;
         }
     }
 
-    /// Writes `last` and waits for it. If the terminal doesn't read, older output is dropped to make room.
+    /// Writes `last` and waits for it. If the terminal doesn't read, older output is dropped to free buffer space.
     pub fn finish(&self, last: &[u8]) {
         self.0.put(last);
         if self.0.is_written_in_time() {
@@ -140,7 +140,7 @@ impl Shared {
     }
 }
 
-/// Some CI systems have a terminal of 0 by 0. So has Docker before 23, but there the size follows once the program runs.
+/// Some CI systems have a terminal of 0 by 0. So does Docker before 23, but it sets the size shortly after the program starts.
 pub fn has_size() -> bool {
     for _ in 0..20 {
         if crossterm::terminal::size().is_ok_and(|(width, height)| width > 0 && height > 0) {
@@ -151,7 +151,7 @@ pub fn has_size() -> bool {
     false
 }
 
-/// Opened anew: non-blocking mode on the inherited descriptor would hold for the shell, too. If it can't be opened, writes block.
+/// Reopens the terminal: non-blocking mode on the inherited descriptor would affect the shell too. If that fails, writes block.
 fn open() -> io::Result<File> {
     let stdout = io::stdout();
     let named = ttyname(&stdout, Vec::new()).ok().map(|name| OsString::from_vec(name.into_bytes()));

@@ -1,45 +1,45 @@
-//! Dice that fall the same way for the same seed, on every machine and with every version of the program.
+//! A random number generator that is reproducible for a seed, on every machine and with every version of the program.
 //!
 //! The generator is xorshift128 as in `rand_xorshift`, whose stream is fixed. How its numbers
-//! become choices is written out here, because the `rand` crate may change that with its version.
+//! become choices is implemented here, because the `rand` crate may change that with its version.
 
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
 
-/// Random choices that a seed repeats.
+/// Random choices, reproducible from a seed.
 #[derive(Clone, Debug)]
 pub struct Dice(XorShiftRng);
 
 impl Dice {
-    /// The dice of one round.
+    /// The generator of one round.
     pub fn new(seed: u64, round: u32) -> Self {
-        // Rounds must not share a stream: any odd number with well mixed bits does.
+        // Rounds must not share a stream: any odd number with well mixed bits works.
         const APART: u64 = 0x9E37_79B9_7F4A_7C15;
         Self(XorShiftRng::seed_from_u64(seed ^ u64::from(round).wrapping_mul(APART)))
     }
 
-    /// A number below `n`; 0 where `n` is 0.
+    /// A number below `n`; 0 if `n` is 0.
     pub fn below(&mut self, n: u64) -> u64 {
-        // The upper half of the product: evenly spread, but for one part in 2^64 / n.
+        // The upper half of the product: uniform, up to a bias of one in 2^64 / n.
         ((u128::from(self.0.next_u64()) * u128::from(n)) >> 64) as u64
     }
 
-    /// A number from `low` to `high`, both included.
+    /// A number from `low` to `high`, inclusive.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// True in `percent` of a hundred cases.
+    /// True with a probability of `percent` in 100.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// One of these; None where the slice is empty.
+    /// A random element; None if the slice is empty.
     pub fn pick<'a, T>(&mut self, among: &'a [T]) -> Option<&'a T> {
         among.get(self.below(among.len() as u64) as usize)
     }
 
-    /// `count` of these, in random order; all where there are fewer.
+    /// `count` elements in random order, or all if there are fewer.
     pub fn some<T: Clone>(&mut self, among: &[T], count: usize) -> Vec<T> {
         let mut left = among.to_vec();
         let mut taken = Vec::new();
@@ -54,7 +54,7 @@ impl Dice {
 mod tests {
     use super::*;
 
-    /// Written down once: another stream would make another chaos of every seed that anybody noted.
+    /// Pinned: a different stream would change the run of every seed that users have saved.
     #[test]
     fn the_stream_of_a_seed_never_changes() {
         let mut dice = Dice::new(7, 3);

@@ -1,7 +1,7 @@
-//! What must hold after each round, once the lab is repaired, all standbys have caught up, and the nodes were read.
+//! The invariants that must hold after each round, once the lab is repaired, all standbys have caught up, and the nodes were read.
 //!
 //! - The verdict is sound. `unknown` is a failure, too: every node could be read, and chaos does nothing that
-//!   would make the verdict unknown. So the lab can't say whether it had promised to keep an acknowledged write.
+//!   would make the verdict unknown. It means that the lab can't say whether an acknowledged write was guaranteed.
 //! - No election was unsafe: chaos never allows a loss.
 //! - No node has a row that no client tried to write.
 //! - All nodes have the same rows: "streaming" alone proves nothing.
@@ -9,7 +9,7 @@
 use crate::model::work::verdict::Verdict;
 use crate::model::{Model, Stamp};
 
-/// What is wrong, by the verification that was asked for at `since`; empty when all is well.
+/// The violations found by the verification requested at `since`; empty if there are none.
 pub fn findings(model: Model, since: Stamp) -> Vec<String> {
     let Some(v) = model.verification.as_ref().filter(|v| v.at >= since) else {
         return vec!["the nodes were not read".to_owned()];
@@ -23,10 +23,10 @@ pub fn findings(model: Model, since: Stamp) -> Vec<String> {
         found.push(format!("an election was unsafe though no loss was allowed: {why}"));
     }
     if v.strays > 0 {
-        found.push(format!("{} rows are there that nobody tried to write", v.strays));
+        found.push(format!("{} rows exist that no client tried to write", v.strays));
     }
     if v.pending > 0 {
-        found.push(format!("{} writes were still under way when the nodes were read", v.pending));
+        found.push(format!("{} writes were still in flight when the nodes were read", v.pending));
     }
     let primary = v.primary.as_ref().map_or("the primary", |p| p.as_str());
     found.extend(v.nodes.iter().filter_map(|(name, tally)| match &tally.unreadable {
@@ -61,17 +61,17 @@ mod tests {
 
     type Defect = fn(&mut Lab, &mut Verification);
 
-    /// Each planted defect is found, and nothing else.
+    /// Each injected defect is found, and nothing else.
     #[test]
     fn what_must_hold() {
         let since = Stamp(5);
         assert_eq!(findings(model(|_, _| ()).first(), since), Vec::<String>::new());
         let defects: [(&str, Defect); 8] = [
-            ("promised", |_, v| v.verdict = Verdict::Broken(vec!["3 lost writes were promised".into()])),
-            ("unknown: no look", |_, v| v.verdict = Verdict::Unknown("no look".into())),
+            ("guaranteed", |_, v| v.verdict = Verdict::Broken(vec!["3 lost writes were guaranteed".into()])),
+            ("unknown: no sample", |_, v| v.verdict = Verdict::Unknown("no sample".into())),
             ("an election was unsafe", |m, _| m.groups[0].unsafe_election = Some("s2 was ahead".into())),
-            ("2 rows are there that nobody tried", |_, v| v.strays = 2),
-            ("4 writes were still under way", |_, v| v.pending = 4),
+            ("2 rows exist that no client tried", |_, v| v.strays = 2),
+            ("4 writes were still in flight", |_, v| v.pending = 4),
             ("s1 could not be read: down", |_, v| node(v, "s1").unreadable = Some("down".into())),
             ("s1 streams, and differs from p by 7 rows", |_, v| node(v, "s1").apart = 7),
             ("were not read", |_, v| v.at = Stamp(4)),

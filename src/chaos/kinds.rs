@@ -1,17 +1,16 @@
-//! The kinds of faults, one row each, as commands of the lab. Whether the lab accepts such a command by then is up to `admit`.
+//! The kinds of faults, one row each, as lab commands. `admit` decides whether the lab accepts a command when it is due.
 
 use super::dice::Dice;
 use super::{Act, Cast, command};
 use crate::model::NodeName;
 
-/// A kind of fault.
 #[derive(Debug)]
 pub struct Kind {
     /// Its name, for `--faults`.
     pub name: &'static str,
-    /// What it does.
+    /// Its description in `--help`.
     pub help: &'static str,
-    /// Whether it may change the primary: a round has at most one such kind, because a durability promise covers the loss of one primary.
+    /// Whether it may change the primary: a round has at most one such kind, because a durability guarantee covers the loss of one primary.
     pub moves: bool,
     /// Its commands for one round.
     pub(super) plan: fn(&mut Dice, &Cast) -> Vec<Act>,
@@ -19,34 +18,32 @@ pub struct Kind {
 
 macro_rules! kinds {
     ($($name:literal $moves:literal $help:literal => $plan:expr;)*) => {
-        /// All kinds.
         pub const KINDS: &[Kind] = &[$(Kind { name: $name, help: $help, moves: $moves, plan: $plan }),*];
     };
 }
 
 kinds! {
-    "kill" false "SIGKILL of a standby, now and then of the primary" => |d, c| vec![now(format!("kill {}", any_node(d, c, 30)))];
+    "kill" false "SIGKILL of a standby, sometimes of the primary" => |d, c| vec![now(format!("kill {}", any_node(d, c, 30)))];
     "stop" false "a clean shutdown of a standby" => |d, c| vec![now(format!("stop {}", standby(d, c)))];
-    "freeze" false "a standby is frozen, now and then the primary" => |d, c| vec![now(format!("freeze {}", any_node(d, c, 30)))];
+    "freeze" false "a standby is frozen, sometimes the primary" => |d, c| vec![now(format!("freeze {}", any_node(d, c, 30)))];
     "replay" false "replay is paused on a standby" => |d, c| vec![now(format!("replay pause {}", standby(d, c)))];
-    "cut" false "a link is cut: both ways, one way, the clients' own, or between the primary and several standbys" => cut;
-    "isolate" false "a node is cut off from everybody, or the clients are" => |d, c| vec![now(format!("isolate {}", any_node_or_clients(d, c)))];
+    "cut" false "a link is cut: in both directions, in one, from the clients, or between the primary and several standbys" => cut;
+    "isolate" false "a node, or the clients, are cut off from everything else" => |d, c| vec![now(format!("isolate {}", any_node_or_clients(d, c)))];
     "refuse" false "connections to the primary are refused" => |d, c| vec![now(format!("refuse {} {}", peer_of_primary(d, c), c.primary))];
     "slow" false "a link is slow, with jitter" => slow;
-    "throttle" false "a link is narrow" => |d, c| vec![now(format!("throttle {} {} {}kB/s", c.primary, peer_of_primary(d, c), 64 << d.below(4)))];
+    "throttle" false "a link's bandwidth is limited" => |d, c| vec![now(format!("throttle {} {} {}kB/s", c.primary, peer_of_primary(d, c), 64 << d.below(4)))];
     "release" false "commits that wait for a standby are cancelled, or their sessions terminated" => |d, _| vec![now((if d.chance(60) { "cancel" } else { "terminate" }).to_owned())];
     "failover" true "the primary is killed, frozen or cut off, and replaced by an election" => failover;
-    "switchover" true "the primary's part is handed over as planned" => |d, c| vec![soon(format!("switchover {}", standby(d, c)), 0, 1_000)];
-    "auto" true "automatic failover watches, and the primary is killed, frozen or cut off" => auto;
+    "switchover" true "a planned switchover to a standby" => |d, c| vec![soon(format!("switchover {}", standby(d, c)), 0, 1_000)];
+    "auto" true "automatic failover is enabled, and the primary is killed, frozen or cut off" => auto;
 }
 
 impl Kind {
-    /// The kind of that name.
     pub fn named(name: &str) -> Option<&'static Self> {
         KINDS.iter().find(|k| k.name == name)
     }
 
-    /// Whether it affects nothing but links.
+    /// Whether it affects only links.
     pub fn faults_links(&self) -> bool {
         matches!(self.name, "cut" | "isolate" | "refuse" | "slow" | "throttle")
     }
@@ -61,7 +58,7 @@ fn now(text: String) -> Act {
     soon(text, 0, 0)
 }
 
-/// A command after a pause; it is repeated for `patience_ms` while the lab refuses it.
+/// A command after a pause; it is retried for `patience_ms` while the lab refuses it.
 fn soon(text: String, after_ms: u64, patience_ms: u64) -> Act {
     Act { after_ms, patience_ms, command: command(&text) }
 }
@@ -70,7 +67,7 @@ fn standby<'a>(dice: &mut Dice, cast: &'a Cast) -> &'a str {
     dice.pick(&cast.standbys).unwrap_or(&cast.primary).as_str()
 }
 
-/// The primary in `percent` of a hundred cases, else a standby.
+/// The primary with a probability of `percent` in 100, else a standby.
 fn any_node<'a>(dice: &mut Dice, cast: &'a Cast, percent: u64) -> &'a str {
     if dice.chance(percent) { cast.primary.as_str() } else { standby(dice, cast) }
 }
@@ -125,6 +122,6 @@ fn failover(dice: &mut Dice, cast: &Cast) -> Vec<Act> {
 fn auto(dice: &mut Dice, cast: &Cast) -> Vec<Act> {
     let timeout = dice.pick(&["300ms", "500ms", "1s"]).copied().unwrap_or("1s");
     let watch = now(format!("auto-failover on timeout {timeout}"));
-    // The detector must have seen the primary well once.
+    // The detector must have seen the primary healthy once.
     vec![watch, soon(primary_fault(dice, cast), dice.between(400, 900), 0)]
 }

@@ -1,4 +1,4 @@
-//! Repairs a lab after a round: looks at the model and says which command comes next, until everything streams again.
+//! Repairs a lab after a round: picks the next command from the model, until every standby is streaming again.
 
 use crate::model::basics::terms::Stream;
 use crate::model::commands::{Command, Fate, HandoverCommand, MemberCommand, Part};
@@ -6,10 +6,10 @@ use crate::model::nodes::sample::Role;
 use crate::model::replication::status::Link;
 use crate::model::{Fault, Model, Node, NodeName, Op, Stage, Stamp};
 
-/// A standby that doesn't stream so long after the last command won't by itself: it has to rejoin.
+/// A standby that isn't streaming this long after the last command won't recover on its own and must rejoin.
 pub const STUCK_MS: u64 = 2_500;
 
-/// The next command; None: wait. `still_ms`: how long no command has run. It is called again when the command has ended.
+/// The next command, or None to wait. `still_ms` is the time since the last command ran. Call again when the command has finished.
 pub fn next(model: Model, still_ms: u64) -> Option<Command> {
     if model.shared.stage != Stage::Live || model.shared.ops.values().any(|op| !is_background(model, op)) {
         return None;
@@ -25,7 +25,7 @@ pub fn next(model: Model, still_ms: u64) -> Option<Command> {
     others.find_map(|n| bring_back(model, n, &primary.name, still_ms))
 }
 
-/// Whether other nodes can be brought back meanwhile: yes while a standby starts or returns, but not before, so that none is commanded twice.
+/// Whether other nodes can be repaired during `op`: yes while a standby starts or rejoins, but not earlier, so that none gets two commands.
 pub fn is_background(model: Model, op: &Op) -> bool {
     let own = |node: &NodeName| model.primary.as_ref() == Some(node);
     let returns = |command: &Command| {
@@ -35,7 +35,7 @@ pub fn is_background(model: Model, op: &Op) -> bool {
     !op.put_off && op.command.as_ref().is_some_and(returns)
 }
 
-/// Whether `heal` is to undo this fault. A former primary that is down stays as it is.
+/// Whether `heal` should undo this fault. A former primary that is down stays as it is.
 fn heals(model: Model, fault: &Fault) -> bool {
     match fault {
         Fault::Rival(_) => false,
@@ -60,7 +60,7 @@ fn bring_back(model: Model, node: &Node, primary: &NodeName, still_ms: u64) -> O
         _ if model.rivals().any(|rival| rival.name == node.name) => {
             Some(HandoverCommand::Fence(node.name.clone()).into())
         }
-        // It was a primary, or an earlier return failed.
+        // It was a primary, or an earlier rejoin failed.
         _ if !is_standby(node) || node.reported.forked || model.has_diverged(node) => rejoin(),
         _ if !node.runs() => rejoin(),
         Some(up) if up == primary && still_ms >= STUCK_MS && !streams(model, node) => rejoin(),
@@ -73,21 +73,21 @@ fn streams(model: Model, node: &Node) -> bool {
     model.rung(node).link == Link::Connected(Stream::Streaming)
 }
 
-/// An error unless the lab is whole, by samples begun after `since`: no fault, and every node answers and streams on the primary's timeline.
+/// An error unless the lab is healthy in samples started after `since`: no fault, and every node responds and streams on the primary's timeline.
 pub fn whole(model: Model, since: Stamp) -> Result<(), String> {
     if let Some(op) = model.shared.ops.values().next() {
         let what = op.command.as_ref().map_or_else(|| "bring-up".to_owned(), ToString::to_string);
-        return Err(format!("`{what}` has not ended"));
+        return Err(format!("`{what}` has not finished"));
     }
     if !model.faults().is_empty() {
-        return Err(format!("{} faults are in force", model.faults().len()));
+        return Err(format!("{} faults are active", model.faults().len()));
     }
     let primary = model.primary_node().ok_or("there is no primary")?;
     for node in &model.nodes {
         let name = &node.name;
         let sample = node.sample.as_ref().filter(|_| node.answers()).ok_or_else(|| format!("{name} doesn't answer"))?;
         if node.look_began().is_none_or(|began| began < since) {
-            return Err(format!("{name} has not been looked at since"));
+            return Err(format!("{name} has not been sampled since"));
         }
         let timeline = primary.sample.as_ref().map(|s| s.timeline);
         match (sample.role, name == &primary.name) {
@@ -118,12 +118,12 @@ fn link_in_words(model: Model, node: &Node) -> String {
     }
 }
 
-/// An error unless, by samples begun after `since`, the lab is whole, no write is under way, and every standby has replayed everything.
+/// An error unless, in samples started after `since`, the lab is healthy, no write is in flight, and every standby has replayed everything.
 pub fn level(model: Model, since: Stamp) -> Result<(), String> {
     whole(model, since)?;
     let pending = model.ledger.counts().pending;
     if pending > 0 {
-        return Err(format!("{pending} writes are still under way"));
+        return Err(format!("{pending} writes are still in flight"));
     }
     match model.ladder().into_iter().find(|r| r.behind != Some(0)) {
         Some(r) => {

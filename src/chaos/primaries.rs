@@ -1,6 +1,6 @@
 //! Chaos between groups that subscribe to each other and change the same rows: seeded rounds of faults, written as the
-//! steps of a scenario, each with what must hold once the faults are healed. The copies may differ then, because conflicts
-//! do that: the lab has to find these rows, and to give both servers one copy. Which writes conflict is up to the cluster.
+//! steps of a scenario, each with the invariants that must hold once the faults are healed. Conflicts may leave the copies
+//! different: the lab must find those rows and make both servers converge. Which writes conflict depends on the cluster.
 
 use crate::chaos::dice::Dice;
 use crate::chaos::{FAULTS, command, with_settings};
@@ -31,7 +31,7 @@ const KINDS: [&str; 9] = [
     "isolate {a}",
 ];
 
-/// A scenario with so many primaries, each with so many standbys, that takes about `length_ms`.
+/// A scenario of about `length_ms`, with the given number of primaries and of standbys for each.
 pub fn draft(seed: u64, (primaries, followers): (usize, usize), length_ms: u64) -> Draft {
     let topology = with_settings(Topology::with_primaries(primaries, followers));
     let names: Vec<String> = topology.groups().into_iter().flatten().map(|group| group.to_string()).collect();
@@ -41,7 +41,7 @@ pub fn draft(seed: u64, (primaries, followers): (usize, usize), length_ms: u64) 
         round(&mut entries, &mut Dice::new(seed, number), number, &names);
     }
     Draft {
-        title: format!("Chaos of seed {seed}, {primaries} primaries"),
+        title: format!("Chaos, seed {seed}, {primaries} primaries"),
         summary: "Faults between primaries that replicate to each other. After each round no acknowledged write may be missing, and the copies must be equal".to_owned(),
         topology,
         writer: WriterPlan { rate: Rate::PerSecond(40), ..WriterPlan::default() },
@@ -53,10 +53,10 @@ pub fn draft(seed: u64, (primaries, followers): (usize, usize), length_ms: u64) 
 fn round(entries: &mut Vec<Entry>, dice: &mut Dice, number: u32, names: &[String]) {
     let settling = dice.pick(&Settling::ALL).copied().unwrap_or_default();
     let faults: Vec<String> = (0..dice.between(FAULTS.0, FAULTS.1)).filter_map(|_| fault(dice, names)).collect();
-    entries.push(Entry::Say(format!("# Round {number}\nConflicts: settle {settling}. Faults: {}.", faults.join(", "))));
+    entries.push(Entry::Say(format!("# Round {number}\nConflict policy: {settling}. Faults: {}.", faults.join(", "))));
     entries.push(must(vec![command(&format!("settle {settling}"))]));
     for fault in &faults {
-        // A primary that is down already can't be killed: the round goes on all the same.
+        // A primary that is down already can't be killed: the round continues anyway.
         entries.push(Entry::Do { commands: vec![command(fault)], together: false, may_fail: true });
         entries.push(Entry::Pause(dice.between(HOLD_MS.0, HOLD_MS.1)));
     }
@@ -105,7 +105,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Whatever the dice say is a scenario that can be played, and the same for the same seed.
+        /// Every seed gives a valid scenario, and the same seed gives the same one.
         #[test]
         fn every_seed_gives_a_scenario(seed: u64, primaries in 2_usize..5, followers in 0_usize..2) {
             let text = draft(seed, (primaries, followers), 30_000).text();

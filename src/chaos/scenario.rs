@@ -1,4 +1,4 @@
-//! Keeps a run's commands and pauses as a scenario: a seed that failed can be played again, looked at on the screen, and shortened by hand.
+//! Logs a run's commands and pauses as a scenario, so that a failing seed can be replayed, watched on the screen, and minimised by hand.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +8,9 @@ use crate::model::lab::messages::WriterPlan;
 use crate::model::nodes::topology::{NodePlan, Topology};
 use crate::scenario::draft::{Draft, Entry};
 
-/// The most steps of such a scenario, fewer than any scenario may have: the oldest rounds are left out.
+/// The step limit, below that of scenarios in general. The oldest rounds are dropped.
 const STEPS_MAX: usize = 900;
-/// A command that takes longer hangs, in chaos and when it is played again.
+/// A command that takes longer counts as hung, both in chaos and on replay.
 pub const COMMAND_WITHIN_MS: u64 = 30_000;
 /// Shorter pauses are not worth a step.
 const PAUSE_MIN_MS: u64 = 5;
@@ -21,7 +21,7 @@ struct Chapter {
     entries: Vec<Entry>,
 }
 
-/// The diary of a run.
+/// The command log of a run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Diary {
     seed: u64,
@@ -31,12 +31,11 @@ pub struct Diary {
 }
 
 impl Diary {
-    /// An empty diary.
     pub fn new(seed: u64, settings: BTreeMap<String, String>, writer: WriterPlan) -> Self {
         Self { seed, settings, writer, chapters: Vec::new() }
     }
 
-    /// Begins a round, on a cluster without faults.
+    /// Starts a round, on a cluster without faults.
     pub fn round(&mut self, number: u32, heading: &str, cast: Cast) {
         let entries = vec![Entry::Say(format!("# Round {number}\n{heading}"))];
         self.chapters.push(Chapter { cast, entries });
@@ -61,11 +60,11 @@ impl Diary {
 
     /// Adds a command that the lab accepted.
     pub fn commanded(&mut self, command: &Command) {
-        // When it is played again, the cluster may be in another state and refuse it: the chaos goes on all the same.
+        // On replay the cluster may be in another state and refuse the command; the run continues anyway.
         self.add(Entry::Do { commands: vec![command.clone()], together: false, may_fail: true });
     }
 
-    /// Adds a command that was given while other nodes still came back: such commands become one step, where no other came between them.
+    /// Adds a command issued while other nodes were still rejoining. Consecutive rejoins become one step.
     pub fn commanded_beside(&mut self, command: &Command) {
         let returns = |c: &Command| c.facts().is_return();
         match self.chapters.last_mut().and_then(|chapter| chapter.entries.last_mut()) {
@@ -77,18 +76,18 @@ impl Diary {
         }
     }
 
-    /// Demands that so many standbys stream, and that writes go on. No names: when the scenario is played again, another node may be elected.
+    /// Expects that many standbys to stream, and writes to continue. Names no nodes, since a replay may elect another one.
     pub fn must_be_whole(&mut self, standbys: usize, within_ms: u64) {
         self.add(Entry::Wait { condition: format!("streaming = {standbys}"), within_ms });
         self.add(Entry::Wait { condition: "commits_per_s > 0".to_owned(), within_ms });
     }
 
-    /// Demands that every standby catches up.
+    /// Expects that every standby catches up.
     pub fn must_be_level(&mut self, within_ms: u64) {
         self.add(Entry::Wait { condition: "lagging = 0".to_owned(), within_ms });
     }
 
-    /// Demands a sound verdict from the `verify` just before, and what else is judged with it (chaos/judge.rs).
+    /// Expects a sound verdict from the preceding `verify`, and the other invariants (chaos/invariants.rs).
     pub fn must_be_sound(&mut self) {
         for condition in ["verdict = sound", "elections_safe = yes", "strays = 0", "differing = 0"] {
             self.add(Entry::Expect(condition.to_owned()));
@@ -100,7 +99,7 @@ impl Diary {
         let Some(first) = self.chapters.first() else { return String::new() };
         let entries = self.chapters.iter().flat_map(|c| &c.entries);
         let draft = Draft {
-            title: format!("Chaos of seed {}", self.seed),
+            title: format!("Chaos, seed {}", self.seed),
             summary: why.to_owned(),
             topology: Topology { nodes: first.cast.plan(), settings: self.settings.clone(), ..Topology::default() },
             writer: self.writer.clone(),
@@ -151,7 +150,7 @@ mod tests {
     }
 
     proptest! {
-        /// What is written reads back as a scenario, with every command in its place.
+        /// The log parses as a scenario, with every command in order.
         #[test]
         fn a_diary_is_a_scenario(seed: u64, rounds in 1u32..40) {
             let diary = diary(seed, rounds);

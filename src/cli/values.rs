@@ -1,4 +1,4 @@
-//! What options take: texts in, values out, and what is wrong with them.
+//! Value parsers for command-line options.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(super) fn setting(text: &str) -> Result<(String, String), String> {
     if is_setting_name(name) {
         Ok((name.to_ascii_lowercase(), value.to_owned()))
     } else {
-        Err(format!("`{name}` is not the name of a setting"))
+        Err(format!("`{name}` is not a valid setting name"))
     }
 }
 
@@ -28,28 +28,28 @@ pub(super) fn length(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| "a time from 1s to 24h, for example 30s or 2m".to_owned())
 }
 
-/// A file for a report, which can be written later.
+/// A report file, checked now because it is written later.
 pub(super) fn report_file(text: &str) -> Result<PathBuf, String> {
     report::file(text).and_then(|_| writable(text))
 }
 
-/// A file that can be written later: its folder is there, and open to this user.
+/// A file that can be written later: its directory exists and is writable by this user.
 pub(super) fn writable(text: &str) -> Result<PathBuf, String> {
     let path = PathBuf::from(text);
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let file = if path.exists() { &path } else { folder };
     match access(file, Access::WRITE_OK) {
-        Ok(()) if path.is_dir() => Err("this is a folder".to_owned()),
-        Ok(()) if !folder.is_dir() => Err(format!("{} is no folder", folder.display())),
+        Ok(()) if path.is_dir() => Err("this is a directory".to_owned()),
+        Ok(()) if !folder.is_dir() => Err(format!("{} is not a directory", folder.display())),
         Ok(()) => Ok(path),
         Err(why) => Err(format!("{}: {}", file.display(), std::io::Error::from(why))),
     }
 }
 
-/// A moment of a recording.
+/// A position in a recording.
 pub(super) fn moment(text: &str) -> Result<Stamp, String> {
     let parsed = text.parse::<jiff::SignedDuration>().ok().and_then(|d| u64::try_from(d.as_micros()).ok());
-    parsed.map(Stamp).ok_or_else(|| "a moment since the lab began, for example 12.5s or 1m3s".to_owned())
+    parsed.map(Stamp).ok_or_else(|| "a time since the lab started, for example 12.5s or 1m3s".to_owned())
 }
 
 pub(super) fn columns_and_rows(text: &str) -> Result<(u16, u16), String> {
@@ -88,12 +88,12 @@ mod tests {
 
     #[test]
     fn a_file_that_cannot_be_written_later_is_refused_at_once() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let at = |name: &str| folder.path().join(name).to_string_lossy().into_owned();
         assert_eq!(report_file(&at("r.json")), Ok(folder.path().join("r.json")));
         assert!(report_file("r.md").is_ok() && report_file(&at("r.exe")).is_err());
         assert!(report_file(&at("nowhere/r.json")).unwrap_err().contains("No such file"));
-        std::fs::create_dir(folder.path().join("x.json")).expect("made");
+        std::fs::create_dir(folder.path().join("x.json")).expect("created");
         assert!(report_file(&at("x.json")).is_err());
     }
 

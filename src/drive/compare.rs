@@ -1,4 +1,4 @@
-//! `compare`: ways to do one thing, tried in turn on the lab's own servers, in a table that exists only meanwhile. Each result is shown at once.
+//! `compare`: benchmarks alternatives in turn on the lab's servers, using a temporary table. Each result is shown immediately.
 
 pub mod cleanup;
 mod load;
@@ -29,7 +29,7 @@ use load::{Client, Job};
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
 const CATCH_UP_EVERY: Duration = Duration::from_millis(10);
 
-/// A comparison under way.
+/// A comparison in progress.
 struct Comparing<'a, R: Power> {
     op: &'a Operation<R>,
     lab: &'a Context<R>,
@@ -49,7 +49,7 @@ impl<R: Power> Comparing<'_, R> {
         }
     }
 
-    /// Adds a result and shows it. What could not be measured has no figure.
+    /// Adds a result and shows it. Metrics that could not be measured are omitted.
     async fn add(&mut self, name: &str, label: &str, mut figures: Vec<(Column, f64)>) -> Result<()> {
         figures.retain(|(_, value)| value.is_finite());
         let name = name.parse().map_err(|error| Failure(format!("{name}: {error}")))?;
@@ -99,7 +99,7 @@ pub async fn measure(op: &Operation<impl Power>, subject: Subject, bench: &Bench
     let (lab, found) = (&op.lab, Comparison { subject, cases: Vec::new(), notes: Vec::new() });
     let mut comparing = Comparing { op, lab, bench, found };
     if subject == Subject::Rules && lab.runtime.relays_beside().is_some() {
-        comparing.note("a container carries the links, and hears of a cut a moment later: a few more writes may be lost than the table says");
+        comparing.note("the relays run in a sidecar, which applies a cut slightly later: a few more writes may be lost than the table says");
     }
     op.reached(Reached::Compared(comparing.found.clone())).await;
     *locked(&lab.comparison) = Some((subject, bench.clone()));
@@ -108,13 +108,13 @@ pub async fn measure(op: &Operation<impl Power>, subject: Subject, bench: &Bench
     let undone = cleanup::undo(lab).await;
     if let (Err(why), Err(_)) = (&done, &undone) {
         let left = if subject == Subject::Rules { ", and the rule that was tried stays until then" } else { "" };
-        return Err(Failure(format!("{why}; {} is put in order when it starts again{left}", bench.primary)));
+        return Err(Failure(format!("{why}; {} is cleaned up when it restarts{left}", bench.primary)));
     }
     done.and(undone)?;
     Ok(Happened::Compared(comparing.found))
 }
 
-/// Runs texts, each in its own transaction, in a separate session whose commits wait for no standby; the rows of the last result.
+/// Runs each text in its own transaction, in a separate session whose commits wait for no standby. Returns the rows of the last result.
 async fn ask(lab: &Context<impl Nodes>, node: &NodeName, texts: &[&str]) -> Result<Texts> {
     let mut console = lab.control(node)?.console(Rights::Owner, Limits::default().time).await?;
     let mut rows = Texts::new();

@@ -1,4 +1,4 @@
-//! What all acts of a lab share.
+//! State shared by all actions of a lab.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,26 +24,23 @@ use crate::pg::secret::{Passwords, Secret, TemplateKey};
 use crate::runtime::versions::major_of;
 use crate::runtime::{NodePath, Nodes, RuntimeError};
 
-/// What the lab keeps of each node.
+/// Per-node state.
 #[derive(Clone, Debug)]
 pub(super) struct Handle {
     pub(super) control: Control,
-    /// Ends its sampler.
+    /// Stops its sampler.
     pub(super) watched: CancellationToken,
     /// The node that it follows, for its link and its slot.
     pub(super) upstream: Option<NodeName>,
 }
 
-/// One lab: its runtime, and everything that its acts share.
+/// One lab: its runtime, and everything that its actions share.
 #[derive(Debug)]
 pub struct Context<R: Nodes> {
     /// Runs the nodes.
     pub runtime: R,
-    /// The lab's id.
     pub id: String,
-    /// Its passwords.
     pub passwords: Passwords,
-    /// The template's key.
     pub key: TemplateKey,
     /// Sends messages to the model.
     pub out: mpsc::Sender<Msg>,
@@ -54,17 +51,17 @@ pub struct Context<R: Nodes> {
     pub(super) clients: Clients,
     pub(super) subscriptions: Subscriptions,
     pub(super) consoles: Mutex<Consoles>,
-    /// The comparison that is under way, or not undone yet.
+    /// The comparison that is in progress, or not cleaned up yet.
     pub(super) comparison: Mutex<Option<(Subject, Bench)>>,
 }
 
-/// The nodes, and what holds for all of them.
+/// The nodes and cluster-wide state.
 #[derive(Debug, Default)]
 pub(super) struct Cluster {
     nodes: Mutex<BTreeMap<NodeName, Handle>>,
     pub(super) settings: Mutex<Vec<Setting>>,
     pub(super) has_groups: AtomicBool,
-    /// Whether a bring-up is under way: it checks late standbys itself, so the firewall check leaves them alone.
+    /// Whether a bring-up is in progress: it checks late standbys itself, so the firewall check leaves them alone.
     pub(super) is_starting: AtomicBool,
     /// Slots of these names are the lab's own, on every node.
     pub(super) own_slots: Mutex<BTreeSet<String>>,
@@ -101,7 +98,7 @@ impl<R: Nodes> Context<R> {
         self.nodes().get(node)?.upstream.clone()
     }
 
-    /// Notes whom a node follows now; gives the upstream that it has left, if any.
+    /// Records a node's upstream; returns the previous one if it changed.
     pub(super) fn set_upstream(&self, node: &NodeName, upstream: Option<&NodeName>) -> Option<NodeName> {
         let old = std::mem::replace(&mut self.nodes().get_mut(node)?.upstream, upstream.cloned());
         old.filter(|old| Some(old) != upstream)
@@ -117,7 +114,7 @@ impl<R: Nodes> Context<R> {
         [control, writer, replication, lesson, &self.key.secret]
     }
 
-    /// The passwords that may open a server of this lab, in the order to try them.
+    /// The passwords that may be valid on a server of this lab, in the order to try them.
     pub(super) fn keys(&self) -> Vec<Secret> {
         vec![self.passwords.control.clone(), self.key.secret.clone()]
     }
@@ -152,7 +149,7 @@ impl<R: Nodes> Context<R> {
         control.ok_or_else(|| Failure(format!("{node} has never been started")))
     }
 
-    /// The same after a new start of the node: its port may have changed.
+    /// Like [`Self::control`], after a restart of the node: its port may have changed.
     pub(super) async fn control_anew(&self, node: &NodeName) -> Result<Control> {
         let control = self.control(node)?;
         control.set_address(self.runtime.control_address(node).await?).await;
@@ -175,7 +172,7 @@ impl<R: Nodes> Context<R> {
         self.tell(Msg::Phase(Some(node.clone()), text.to_owned())).await;
     }
 
-    /// Samples a node at once, so that the effect of an act is on the screen before the next sample is due.
+    /// Samples a node at once, so that the effect of an action is on the screen before the next sample is due.
     pub(super) async fn look(&self, node: &NodeName) {
         if let Ok(control) = self.control(node)
             && let Ok(sample) = control.sample().await
@@ -184,13 +181,13 @@ impl<R: Nodes> Context<R> {
         }
     }
 
-    /// The same for all nodes at once.
+    /// Samples all nodes concurrently.
     pub(super) async fn look_around(&self) {
         join_all(self.node_names().iter().map(|node| self.look(node))).await;
     }
 }
 
-/// Why an act failed, in words for a person, with the next step where one is known.
+/// Why an action failed, as a message for the user, with the next step if known.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Failure(pub String);

@@ -1,4 +1,4 @@
-//! Moves the role of the primary: failover and switchover. The model has decided; the order of the steps here loses no writes and no time.
+//! Failover and switchover. The model makes the decisions; the steps here are ordered to avoid data loss and minimise downtime.
 
 pub mod poll_standbys;
 pub mod probes;
@@ -24,7 +24,7 @@ const FOLLOW_LIMIT: Duration = Duration::from_secs(5);
 /// Once the old primary has stopped, its standby has everything in moments.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(10);
 const CATCH_UP_EVERY: Duration = Duration::from_millis(2);
-/// A failed promotion has usually come to its end within this.
+/// A failed promotion has usually finished within this.
 const SETTLE_LIMIT: Duration = Duration::from_secs(2);
 
 /// A standby, and its link to the new primary.
@@ -78,7 +78,7 @@ pub async fn switch_over(
     handed_over(op, node, &control, repointed).await
 }
 
-/// The links to the new primary are made during the promotion, so that nothing else is waited for.
+/// Links to the new primary are created during the promotion, to save time.
 async fn routes<'a>(lab: &Context<impl Nodes>, followers: &'a [NodeName], primary: &NodeName) -> Vec<Route<'a>> {
     let links = join_all(followers.iter().map(|follower| link::open(lab, follower, primary))).await;
     followers.iter().zip(links).collect()
@@ -139,11 +139,11 @@ async fn until_caught_up(op: &Operation<impl Runtime>, old: &NodeName, node: &No
     if replayed <= end {
         return Err(Failure(format!("{node} has replayed up to {replayed} only; {old}'s last record is at {end}")));
     }
-    op.steps.note(format!("{node}: replayed up to {replayed}, by its own word"));
+    op.steps.note(format!("{node}: replayed up to {replayed} (self-reported)"));
     Ok(())
 }
 
-/// If `node` became a primary all the same, that is reported; else `old` is started again.
+/// If `node` became a primary anyway, that is reported; else `old` is started again.
 async fn after_failed_promotion(op: &Operation<impl Power>, old: &NodeName, node: &NodeName, why: Failure) -> Failure {
     if !has_left_recovery(&op.lab, node).await {
         return restart_old_primary(op, old, why).await;
@@ -154,7 +154,7 @@ async fn after_failed_promotion(op: &Operation<impl Power>, old: &NodeName, node
     ))
 }
 
-/// Waits a little, because the promotion may still be under way.
+/// Waits a little, because the promotion may still be in progress.
 async fn has_left_recovery(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
     let Ok(control) = lab.control(node) else { return false };
     let is_primary = || async { Ok::<_, Failure>(control.is_in_recovery().await == Ok(false)) };
@@ -164,6 +164,6 @@ async fn has_left_recovery(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
 async fn restart_old_primary(op: &Operation<impl Power>, old: &NodeName, why: Failure) -> Failure {
     match node::start(op, old).await {
         Ok(()) => Failure(format!("{why}; {old} is started again and stays the primary")),
-        Err(also) => Failure(format!("{why}; {old} was stopped for it and doesn't come up again: {also}")),
+        Err(also) => Failure(format!("{why}; {old} was stopped for it and failed to restart: {also}")),
     }
 }

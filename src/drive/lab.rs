@@ -1,4 +1,4 @@
-//! The lab as a whole: bring-up from the template, reset, the rows for the verdict, the end.
+//! Lab lifecycle: startup from the template, reset, verification and shutdown.
 
 pub mod consoles;
 pub mod keep_running;
@@ -25,11 +25,11 @@ use crate::pg::conf::{self, Setting};
 use crate::runtime::{Nodes, Runtime, Template};
 use startup::Startup;
 
-/// With this setting a server knows when a row was written, and by which origin (manual 19.6.1).
+/// With this setting a server knows when a row was written, and by which origin (manual, "Replication").
 const TIMES_OF_COMMITS: &str = "track_commit_timestamp";
 /// PostgreSQL's default is ten. Other limits are in the template, but versions before 18 don't know this one.
 const ORIGINS_ALLOWED: &str = "40";
-/// What a standby needs to copy its primary's slots (manual 47.2.3), besides a slot of its own and a database in `primary_conninfo`.
+/// What a standby needs to copy its primary's slots (manual, "Replication Slot Synchronization"), besides a slot of its own and a database in `primary_conninfo`.
 const SYNCED_SLOTS: [&str; 2] = [conf::SYNC_SLOTS, "hot_standby_feedback"];
 
 pub async fn bring_up(op: &Operation<impl Runtime>, topology: &Topology) -> Done {
@@ -83,7 +83,7 @@ async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> Don
     })
 }
 
-/// Notes the settings of all servers, and the places of nodes and clients.
+/// Records the settings of all servers and the regions of nodes and clients.
 fn configure(lab: &Context<impl Nodes>, topology: &Topology) -> Result<()> {
     // The lab reads the servers' logs, so the language that is set is for sessions only (`Startup`).
     let settings = topology.settings.iter().filter(|(name, _)| *name != conf::LANGUAGE);
@@ -142,7 +142,7 @@ pub async fn reset(op: &Operation<impl Runtime>, topology: &Topology) -> Done {
     let gone = join_all(names.iter().map(|name| lab.runtime.destroy(name))).await;
     gone.into_iter().collect::<Result<(), _>>()?;
     for name in &names {
-        op.steps.node(name, "rm -f -v", "stopped and its folder removed");
+        op.steps.node(name, "rm -f -v", "stopped and its directory removed");
     }
     let done = bring_up(op, topology).await;
     lab.start_writers(topology.groups().len())?;

@@ -35,7 +35,7 @@ const COUNT_EVERY: Duration = Duration::from_millis(500);
 pub struct Network {
     /// One per standby and upstream, and one per node whose link to the clients is slow or has a fault.
     links: Mutex<BTreeMap<Pair, Arc<Link>>>,
-    /// Addresses of nodes for other programs than the lab's; none before a program asks.
+    /// Node addresses for external applications; created on first request.
     endpoints: Mutex<Endpoints>,
     /// Held while a node's address is asked for and passed to the relays, so that the latest answer wins.
     dialling: tokio::sync::Mutex<()>,
@@ -81,7 +81,7 @@ pub async fn open(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &Node
     Ok(from)
 }
 
-/// How `standby` will connect to `upstream`: directly, or through a relay, made here if missing. A new relay lets nothing through before [`dial`].
+/// How `standby` will connect to `upstream`: directly, or through a relay, created here if missing. A new relay lets nothing through before [`dial`].
 pub async fn lay(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Result<Upstream> {
     if lab.direct().is_none() {
         match lab.runtime.relay_host().await {
@@ -114,7 +114,7 @@ pub async fn avoid_firewall(
     standby: &NodeName,
     upstream: &NodeName,
 ) -> Result<bool> {
-    // A relay on the nodes' network can't be moved nearer: then the standby's log tells more.
+    // A relay on the nodes' network can't be moved nearer: then the standby's log has the details.
     let Some(link) = between(lab, standby, upstream).filter(|link| link.relay.helper().is_none()) else {
         return Ok(false);
     };
@@ -128,7 +128,7 @@ pub async fn avoid_firewall(
     let why = format!("no connection of {standby} reaches this host at {host} port {port}");
     if let Err(refusal) = lab.runtime.move_relays(&why).await {
         *lab.direct() = Some(format!(
-            "{why}; a firewall probably drops them. a container beside the nodes can't carry the links either: {}. Allow TCP \
+            "{why}; a firewall probably drops them. A relay sidecar can't be used either: {}. Allow TCP \
              from the lab's network to this host{allow}, then `reset`",
             refusal.why
         ));
@@ -139,7 +139,7 @@ pub async fn avoid_firewall(
     Ok(true)
 }
 
-/// How often a standby has connected to its relay; None where their link has a fault, or where no firewall can be in the way.
+/// How often a standby has connected to its relay; None where their link has a fault, or where no firewall can interfere.
 pub fn arrivals(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Option<u64> {
     lab.runtime.firewall_command()?;
     let (from, to) = pair(standby, upstream);
@@ -180,7 +180,7 @@ pub async fn dial(lab: &Context<impl Nodes>, upstream: &NodeName) -> Result<()> 
 /// A node has ended or started, perhaps without the lab: relays that had its address get the current one.
 /// While it is down they get none, because an engine gives its address to the next container that starts.
 pub async fn dial_again(lab: &Context<impl Nodes>, upstream: &NodeName) {
-    // Bring-up is in a hurry, and the engine takes time to answer.
+    // Startup is latency-sensitive, and engine calls are slow.
     let is_dialled = lab.links().iter().any(|((_, to), link)| to.node() == Some(upstream) && link.is_dialled());
     if !is_dialled && !lab.has_endpoints_to(upstream) {
         return;
@@ -211,7 +211,7 @@ pub fn ended(lab: &Context<impl Nodes>, node: &NodeName) {
     lab.for_endpoints_to(node, |link| link.relay.hang_up());
 }
 
-/// Tells the relays that a node which was started answers now.
+/// Notifies the relays that a started node now responds.
 pub fn answers(lab: &Context<impl Nodes>, upstream: &NodeName) {
     for_links_to(lab, upstream, |link| link.relay.upstream_answers());
 }
@@ -225,7 +225,7 @@ fn for_links_to(lab: &Context<impl Nodes>, upstream: &NodeName, act: impl Fn(&Li
     lab.for_endpoints_to(upstream, act);
 }
 
-/// Puts these faults in force, and no others; does nothing where a later act has set others already.
+/// Replaces the active faults; does nothing if a later action has already set others.
 pub async fn set_faults(op: &Operation<impl Nodes>, faults: &Links) -> Done {
     {
         let mut conditions = op.lab.conditions();
@@ -254,7 +254,7 @@ pub async fn until_in_force(op: &Operation<impl Nodes>) -> Done {
     Ok(Happened::Plain)
 }
 
-/// Lets nothing pass between two nodes for a moment, whatever their faults are; or puts their own faults in force again.
+/// Temporarily blocks all traffic between two nodes, or restores their configured faults.
 pub async fn hold(lab: &Context<impl Nodes>, [a, b]: &[NodeName; 2], held: bool) {
     let cut = |lane| Lane { cut: true, ..lane };
     for link in [restore(lab, a, b), restore(lab, b, a)].into_iter().flatten() {
@@ -266,7 +266,7 @@ pub async fn hold(lab: &Context<impl Nodes>, [a, b]: &[NodeName; 2], held: bool)
     }
 }
 
-/// As if the upstream had lost its power: this standby's connections end, what was on its way is lost, and new ones are refused. Or ends that.
+/// Simulates power loss on the upstream: connections close, in-flight data is lost and new connections are refused. `severed = false` reverts it.
 pub fn sever(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName, severed: bool) {
     if let Some(link) = restore(lab, standby, upstream).filter(|_| severed) {
         let faults = link.relay.faults();
@@ -274,7 +274,7 @@ pub fn sever(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName,
     }
 }
 
-/// A link, with its own faults in force again.
+/// Restores a link's configured faults and returns it.
 fn restore(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Option<Arc<Link>> {
     let link = between(lab, standby, upstream)?;
     link.apply(&pair(standby, upstream), &lab.conditions());

@@ -1,4 +1,4 @@
-//! Changes who belongs to the cluster: another upstream, a standby from a base backup, a fresh server, removal.
+//! Cluster membership: repointing a standby, adding one from a base backup, adding a fresh server, and removal.
 
 pub mod rejoin;
 mod slots;
@@ -112,7 +112,7 @@ pub async fn launch(
     Ok(control)
 }
 
-/// The same, and waits until it answers.
+/// Like [`launch`], but waits until the node responds.
 async fn start(lab: &Context<impl Power>, node: &NodeName, upstream: Option<&NodeName>) -> Result<Control> {
     let control = launch(lab, node, upstream, lab.keys()).await?;
     node::until_ready(lab, node, &control).await?;
@@ -129,12 +129,12 @@ pub fn watch(lab: &Context<impl Nodes>, node: &NodeName) {
 
 async fn undo_add(lab: &Context<impl Runtime>, name: &NodeName, upstream: Option<&NodeName>) {
     if let Err(why) = remove_node(lab, name, upstream).await {
-        tracing::warn!(%name, %why, "what a failed add left could not be removed");
+        tracing::warn!(%name, %why, "could not clean up after a failed add");
     }
 }
 
 pub async fn remove(op: &Operation<impl Runtime>, node: &NodeName, upstream: Option<&NodeName>) -> Done {
-    op.steps.node(node, "rm -f -v", "stopped and its folder removed");
+    op.steps.node(node, "rm -f -v", "stopped and its directory removed");
     if let Some(upstream) = upstream {
         op.steps.sql(upstream, sql::drop_slot(node.as_str()));
     }

@@ -1,4 +1,4 @@
-//! Acts on one node: stops, kills, freezes and starts it, and changes its settings, its files and its replay.
+//! Actions on one node: stop, kill, freeze and start, and changes to its settings, files and replay.
 
 use std::time::Duration;
 
@@ -92,7 +92,7 @@ async fn start_server(lab: &Context<impl Power>, node: &NodeName) -> Result<()> 
     Ok(())
 }
 
-/// Waits for the server's last log lines: they are still on their way, and belong to the failure.
+/// Waits for the server's last log lines: they are still in transit, and belong to the failure.
 async fn ended_early(node: &NodeName) -> Failure {
     sleep(LOOK_EVERY).await;
     Failure(format!("{node} ended while it started; its log says why"))

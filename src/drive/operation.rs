@@ -1,4 +1,4 @@
-//! One act under way, and the exact steps that it has taken.
+//! An action in progress and the exact steps it has taken.
 
 use std::fmt::Display;
 use std::sync::{Arc, Mutex};
@@ -9,7 +9,7 @@ use crate::model::{ExactStep, NodeName, OpId, locked};
 use crate::pg::sql;
 use crate::runtime::{Job, NodeFile, NodePath, Nodes};
 
-/// One act under way.
+/// An action in progress.
 pub struct Operation<R: Nodes> {
     pub lab: Arc<Context<R>>,
     pub id: OpId,
@@ -27,7 +27,7 @@ impl<R: Nodes> Operation<R> {
         Self::new(&self.lab, self.id)
     }
 
-    /// Reports how far it has come.
+    /// Reports progress.
     pub async fn reached(&self, reached: Reached) {
         self.lab.tell(Msg::Reached(self.id, reached)).await;
     }
@@ -52,7 +52,7 @@ impl Steps {
         locked(&self.all).push(step);
     }
 
-    /// SQL exactly as it is sent, without prose: a person may paste it.
+    /// SQL exactly as it is sent, without prose: the user may paste it.
     pub fn sql(&self, node: &NodeName, text: impl Display) {
         self.push(ExactStep::Sql { node: node.clone(), text: text.to_string() });
     }

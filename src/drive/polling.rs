@@ -1,4 +1,4 @@
-//! Waits for what PostgreSQL doesn't report, by asking again and again.
+//! Polling for state changes that PostgreSQL doesn't announce.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use crate::drive::{Failure, Result};
 use crate::model::nodes::sample::Sample;
 use crate::pg::control::Control;
 
-/// How often a server is asked, where nothing speaks for another pace.
+/// The default polling interval.
 pub const ASK_EVERY: Duration = Duration::from_millis(5);
 pub const SAMPLE_EVERY: Duration = Duration::from_millis(4);
 /// A sample shows a reload within this.
 pub const RELOAD_LIMIT: Duration = Duration::from_secs(2);
 
-/// Asks until the answer is `good`, or until `limit` is over; gives the last answer.
+/// Polls until `accept` holds or `limit` expires; returns the last result.
 pub async fn poll<T, E, F>(
     limit: Duration,
     every: Duration,
@@ -34,7 +34,7 @@ where
     }
 }
 
-/// Asks until the answer is yes; false where it is still no after `limit`.
+/// Polls until the result is true; false on timeout.
 pub async fn until<E, F>(limit: Duration, every: Duration, ask: impl Fn() -> F) -> Result<bool, E>
 where
     F: Future<Output = Result<bool, E>>,
@@ -42,14 +42,14 @@ where
     poll(limit, every, ask, |yes| *yes).await
 }
 
-/// The first sample that is `good`. Samples may fail until `limit` is over.
+/// The first sample that satisfies `accept`. Errors are ignored until `limit` expires.
 pub async fn sample_until(control: &Control, limit: Duration, good: impl Fn(&Sample) -> bool) -> Result<Sample> {
     let end = Instant::now() + limit;
     loop {
         match control.sample().await {
             Ok(sample) if good(&sample) => return Ok(sample),
             _ if Instant::now() < end => sleep(SAMPLE_EVERY).await,
-            Ok(_) => return Err(Failure(format!("not so after {} s; see the node's log", limit.as_secs()))),
+            Ok(_) => return Err(Failure(format!("timed out after {} s; see the node's log", limit.as_secs()))),
             Err(error) => return Err(error.into()),
         }
     }

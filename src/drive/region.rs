@@ -1,4 +1,4 @@
-//! The distances between places.
+//! The distances between regions.
 
 use crate::drive::{Done, Operation, link};
 use crate::model::network::places::Places;

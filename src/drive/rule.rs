@@ -15,7 +15,7 @@ pub const SETTING: &str = "synchronous_standby_names";
 /// On a busy disk a checkpoint delays a new rule for seconds.
 const FOLLOW_LIMIT: Duration = Duration::from_secs(30);
 
-/// `nudge`: also makes a small local write, so that standbys reply: commits that wait under the old rule are looked at again
+/// `nudge`: also makes a small local write, so that standbys reply: commits that wait under the old rule are rechecked
 /// only at the next reply (facts, "Lag and detection"). The nudge is part of the heartbeat, and is left out while that is off.
 pub async fn apply(op: &Operation<impl Nodes>, node: &NodeName, rule: &SyncRule, nudge: bool) -> Done {
     let control = op.lab.control(node)?;
@@ -23,7 +23,7 @@ pub async fn apply(op: &Operation<impl Nodes>, node: &NodeName, rule: &SyncRule,
     op.steps.setting(node, SETTING, Some(&names));
     if nudge {
         op.steps.sql(node, sql::NUDGE);
-        op.steps.note("(the nudge makes standbys reply, so that waiting commits are looked at again)");
+        op.steps.note("(the nudge makes standbys reply, so that waiting commits are rechecked)");
         control.set_rule(&names).await?;
     } else {
         control.alter_system(SETTING, Some(&names)).await?;
@@ -39,7 +39,7 @@ pub async fn apply(op: &Operation<impl Nodes>, node: &NodeName, rule: &SyncRule,
     Ok(Happened::Rule { names })
 }
 
-/// Waits until a server can follow its new rule; false when the time is up.
+/// Waits until the new rule takes effect; false on timeout.
 pub async fn until_followed(control: &Control, limit: Duration) -> Result<bool, ControlError> {
     until(limit, SAMPLE_EVERY, || control.has_row(sql::CHECKPOINTER_LISTENS)).await
 }

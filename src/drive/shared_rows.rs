@@ -1,4 +1,4 @@
-//! The lab's own rows that groups share: makes conflicts on them, compares two copies, and gives both servers one of them.
+//! Rows shared between groups: provokes conflicts, compares two copies, and reconciles them.
 
 pub mod diff;
 pub mod markers;
@@ -31,10 +31,10 @@ const COUNT_EVERY: Duration = Duration::from_millis(50);
 /// How many rows both sides change at once, for as long as [`CONTEST`].
 const CONTESTED: i32 = 3;
 const CONTEST: Duration = Duration::from_secs(2);
-/// So many rows that differ are shown.
+/// The maximum number of differing rows shown.
 const SHOWN: usize = 20;
 
-/// One of the two servers; `gets`: its subscription to the other one.
+/// One of the two servers; `subscription`: its subscription to the other one.
 struct Side<'a> {
     name: &'a NodeName,
     control: Control,
@@ -103,7 +103,7 @@ pub async fn conflict(op: &Operation<impl Nodes>, kind: ConflictKind, pair: &Pai
     Ok(ConflictOutcome { copies, stopped, counted: counted(&after), counts, left, refused })
 }
 
-/// The statements of both sides in turn: the first side begins.
+/// The statements of both sides, alternating, starting with the first.
 fn statements(kind: ConflictKind, id: i32, a: &NodeName, b: &NodeName) -> Vec<String> {
     use shared_rows::{delete, insert, update};
     let code = format!("code {id}");
@@ -117,7 +117,7 @@ fn statements(kind: ConflictKind, id: i32, a: &NodeName, b: &NodeName) -> Vec<St
     }
 }
 
-/// Writes one after the other, so that it is known which write is the later one. Gives the first refusal, if any.
+/// Writes one after the other, so that it is known which write is the later one. Returns the first refusal, if any.
 async fn write_in_turn(
     op: &Operation<impl Nodes>,
     sides: &Sides<'_>,
@@ -136,7 +136,7 @@ async fn write_in_turn(
     Ok(refused)
 }
 
-/// Makes every conflict under every way to settle it; copies that differ are repaired before the next one.
+/// Provokes every conflict under every conflict policy; diverged copies are repaired in between.
 pub async fn rehearse(op: &Operation<impl Nodes>, pair: &Pair, nodes: &[NodeName], before: Settling) -> Done {
     let all = rehearse_each(op, pair, nodes).await;
     subscriptions::settle(op, nodes, before).await?;
@@ -224,7 +224,7 @@ pub async fn diff_items(op: &Operation<impl Nodes>, pair: &Pair) -> Done {
     Ok(Happened::Diffed(compare(&sides, &before, SHOWN).await?))
 }
 
-/// Reads both copies until each row is known to be equal or not. The result lists `most` of the rows that differ.
+/// Reads both copies until each row is known to be equal or not. The result lists at most `max_rows` differing rows.
 async fn compare(sides: &Sides<'_>, before: &Counters, most: usize) -> Result<DiffResult> {
     let versions =
         |row: &RowDifference| (row.id, row.sides.each_ref().map(|side| Some(side.as_ref()?.version.clone())));
@@ -260,7 +260,7 @@ async fn drain(lab: &Context<impl Nodes>, Pair { nodes: [a, b], .. }: &Pair) -> 
     try_join(markers::drain(lab, a, b, DRAIN_LIMIT), markers::drain(lab, b, a, DRAIN_LIMIT)).await.map(drop)
 }
 
-/// The same, but gives up where a side can't apply a change, or after a while. Whether the writes of the first side arrived, and those of the second.
+/// Like [`drain`], but gives up where a side can't apply a change, or after a while. Whether the writes of the first side arrived, and those of the second.
 async fn drain_or_fail(sides: &Sides<'_>, before: &Counters) -> Result<[bool; 2]> {
     let ([a, b], began) = (sides, Instant::now());
     let (of_a, of_b) = try_join(a.control.mark(a.name), b.control.mark(b.name)).await?;
@@ -276,13 +276,13 @@ async fn drain_or_fail(sides: &Sides<'_>, before: &Counters) -> Result<[bool; 2]
     Ok(came)
 }
 
-/// Gives both sides the rows of one. Where a change can't be applied, the rows in its way are first deleted on both sides: then it arrives.
+/// Gives both sides the rows of one. Where a change can't be applied, the conflicting rows are first deleted on both sides: then it arrives.
 pub async fn resolve_items(op: &Operation<impl Nodes>, pair: &Pair, keep: usize) -> Done {
     let sides = sides(&op.lab, pair)?;
     let copies = compare(&sides, &counters(&sides).await?, usize::MAX).await?;
     let all = both_copies(&sides).await?;
     let stuck = copies.drained != [true; 2];
-    // A third server may have sent the row in the way: then the copies are equal, and replication has stopped all the same.
+    // A third server may have sent the conflicting row: then the copies are equal, and replication has stopped all the same.
     let ids: Vec<i32> = if stuck { all } else { copies.apart }.iter().map(|row| row.id).collect();
     // Whole rows, including columns that were added later.
     let ([mut one, mut other], shared) = tables::open(&op.lab, &pair.nodes, "replab.items").await?;
@@ -296,7 +296,7 @@ pub async fn resolve_items(op: &Operation<impl Nodes>, pair: &Pair, keep: usize)
             side.control.execute(&sql::enable_subscription(side.gets, true)).await?;
         }
         if let Err(why) = drain(&op.lab, pair).await {
-            // Something else is in the way: both sides get back the rows that they had.
+            // Something else is blocking it: both sides get back the rows that they had.
             for (side, text) in sides.iter().zip(&texts) {
                 side.mend(op, text).await?;
             }

@@ -1,4 +1,4 @@
-//! Makes and ends subscriptions between groups: slots, then subscriptions, then the wait until they stream.
+//! Creates and drops subscriptions between groups: first slots, then subscriptions, then waits for streaming.
 
 pub mod ddl;
 pub mod failover;
@@ -40,7 +40,7 @@ impl Subscriptions {
     }
 }
 
-/// Makes all subscriptions of a topology. Nothing has been written yet, so there are no rows to copy.
+/// Creates all subscriptions of a topology. Nothing has been written yet, so there are no rows to copy.
 pub async fn create_all(op: &Operation<impl Nodes>, topology: &Topology) -> Result<()> {
     let place = |plan: &Subscription| {
         let (publisher, subscriber) =
@@ -56,7 +56,7 @@ pub async fn create_all(op: &Operation<impl Nodes>, topology: &Topology) -> Resu
     create(op, &placed).await
 }
 
-/// Makes subscriptions between groups that already run.
+/// Creates subscriptions between running groups.
 pub async fn join(op: &Operation<impl Nodes>, placed: &[PlacedSubscription], settling: Settling) -> Done {
     for PlacedSubscription { plan, publisher, .. } in placed {
         // An old slot would send old changes.
@@ -95,7 +95,7 @@ async fn create(op: &Operation<impl Nodes>, placed: &[PlacedSubscription]) -> Re
     for_all(placed, |one| &one.publisher, |one| until_streaming(lab, one)).await
 }
 
-/// Works at once on different servers, and one after another on the same: a new slot waits for the transactions that run there.
+/// Runs concurrently across servers but sequentially on each: a new slot waits for running transactions.
 async fn for_all<'a, F: Future<Output = Result<()>>>(
     placed: &'a [PlacedSubscription],
     server: fn(&PlacedSubscription) -> &NodeName,
@@ -136,12 +136,12 @@ async fn until_streaming(lab: &Context<impl Nodes>, subscription: &PlacedSubscri
     let (control, names) = (lab.control(from)?, [plan.name()]);
     if !until(STREAM_LIMIT, ASK_EVERY, || control.streams_to(&names)).await? {
         let limit = STREAM_LIMIT.as_secs();
-        return Err(Failure(format!("{to} gets nothing of what {from} writes after {limit} s; its log says why")));
+        return Err(Failure(format!("{to} has received no changes from {from} after {limit} s; its log says why")));
     }
     Ok(())
 }
 
-/// Ends subscriptions. A server that doesn't answer holds up nothing: what is left there is reported, and can be ended later.
+/// Drops subscriptions. An unresponsive server blocks nothing: leftovers are reported and can be dropped later.
 pub async fn leave(op: &Operation<impl Nodes>, placed: &[PlacedSubscription]) -> Done {
     let mut missed = Vec::new();
     for subscription in placed {
@@ -154,13 +154,13 @@ pub async fn leave(op: &Operation<impl Nodes>, placed: &[PlacedSubscription]) ->
     }
     let still_joined = servers(&op.lab.subscriptions.all());
     for node in servers(placed).into_iter().filter(|node| !still_joined.contains(node)) {
-        // A server without subscriptions has no conflicts to settle.
+        // A server without subscriptions needs no conflict policy.
         drop(settle(op, &[node], Settling::Off).await);
     }
     Ok(Happened::Reconnected { led: Vec::new(), anew: Vec::new(), missed })
 }
 
-/// Ends a subscription without asking its publisher, which may be gone, and then drops its slot. Says what is left, and why.
+/// Drops a subscription without contacting its publisher, which may be gone, and then drops its slot. Says what is left, and why.
 async fn drop_subscription(op: &Operation<impl Nodes>, subscription: &PlacedSubscription) -> Vec<String> {
     let PlacedSubscription { plan, publisher, subscriber } = subscription;
     let (name, mut left) = (plan.name(), Vec::new());
@@ -174,7 +174,7 @@ async fn drop_subscription(op: &Operation<impl Nodes>, subscription: &PlacedSubs
     left
 }
 
-/// Sets how the servers settle conflicts by themselves.
+/// Sets the conflict policy of these servers.
 pub async fn settle(op: &Operation<impl Nodes>, nodes: &[NodeName], settling: Settling) -> Done {
     for node in nodes {
         op.execute(node, &shared_rows::settle(settling)).await?;

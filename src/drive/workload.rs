@@ -18,7 +18,7 @@ use crate::model::{NodeName, locked};
 use crate::runtime::Nodes;
 use crate::workload::{self, Readers, Writers};
 
-/// How long a move of clients waits for writes under way. A commit that waits for a standby takes longer.
+/// How long a move of clients waits for writes in flight. A commit that waits for a standby takes longer.
 const SETTLE: Duration = Duration::from_millis(500);
 /// How long a move waits for log-ins: a server that is down or frozen accepts none.
 const LOG_IN: Duration = Duration::from_secs(1);
@@ -65,7 +65,7 @@ impl<R: Nodes> Context<R> {
         locked(&self.clients.running)
     }
 
-    /// Starts the clients of so many groups. Their numbers begin at 1, and one million later in
+    /// Starts the clients of `groups` groups. Their numbers start at 1, and one million later in
     /// each next group. No table of this cluster has rows of earlier clients with the same numbers.
     pub fn start_writers(&self, groups: usize) -> std::io::Result<()> {
         for group in 0..groups.max(1) {
@@ -89,13 +89,13 @@ impl<R: Nodes> Context<R> {
         }
     }
 
-    /// Whether any clients write by themselves now.
+    /// Whether any client is currently writing continuously.
     pub(super) fn is_written_to(&self) -> bool {
         let writes = |plan: workload::WriterPlan| !(plan.paused || plan.held || plan.clients == 0);
         self.running().iter().any(|group| writes(group.writers.plan()))
     }
 
-    /// Makes a group's clients write so many rows in addition to their plan.
+    /// Makes a group's clients write `count` rows in addition to their plan.
     pub fn burst(&self, group: usize, count: u32) {
         if let Some(group) = self.running().get(group) {
             group.writers.burst(u64::from(count));
@@ -164,7 +164,7 @@ impl<R: Nodes> Context<R> {
         self.send_write_plan(orders, orders.writes.paused);
     }
 
-    /// Waits until `good`, with the number of connected clients and of writes under way, or until `limit` is over.
+    /// Waits until `accept(connected, in_flight)` holds or `limit` expires.
     async fn until_writers(&self, orders: &Orders, limit: Duration, good: impl Fn(usize, usize) -> bool) {
         let end = Instant::now() + limit;
         let counts = || self.running().get(orders.group).map(|group| group.writers.counts(orders.address()));

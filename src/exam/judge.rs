@@ -1,4 +1,4 @@
-//! Judges a trial by what the program's connections showed. All times are milliseconds since the exam began.
+//! Evaluates a trial from the events on the program's connections. All times are milliseconds since the exam started.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -7,13 +7,13 @@ use crate::model::NodeName;
 use crate::model::basics::text::{micros, one_or, plural};
 use crate::model::work::exam::{Grade, Trial};
 
-/// A program has recovered when it has worked for so long without a refused write.
+/// A program has recovered when it has worked this long without a refused write.
 const STEADY_MS: u64 = 1_000;
 /// `read_only_sql_transaction`.
 const READ_ONLY: &str = "25006";
 /// `undefined_table`.
 const NO_TABLE: &str = "42P01";
-/// So many commits are remembered, to know whether the program's writes differ from each other.
+/// How many commits are remembered, to detect whether the program's writes are distinguishable.
 const REMEMBERED: usize = 100_000;
 
 /// What one run of the program has done.
@@ -23,7 +23,7 @@ pub struct Evidence {
     pub opened: u64,
     /// Whether it has opened one at the address of the standby.
     pub uses_standby: bool,
-    /// Whether it gave up connections for want of encryption. False once it has spoken without: some drivers connect anew for that.
+    /// Whether it abandoned connections for lack of encryption. False once it has connected without: some drivers reconnect for that.
     pub needs_encryption: Option<bool>,
     /// When it last changed its schema.
     pub altered: Option<u64>,
@@ -35,7 +35,7 @@ pub struct Evidence {
     pub committed: Option<(u64, NodeName)>,
     /// When it last read from each node, and which queries it has run there.
     pub reads: BTreeMap<NodeName, (u64, BTreeSet<u64>)>,
-    /// How often each SQLSTATE came since the last fault began.
+    /// How often each SQLSTATE occurred since the last fault started.
     pub errors: BTreeMap<String, u64>,
     connections: BTreeMap<u64, Connection>,
     commits: HashSet<u64>,
@@ -73,7 +73,7 @@ fn lasted(ms: u64) -> String {
 }
 
 impl Evidence {
-    /// Takes in what happened on a connection to a node.
+    /// Records an event on a connection to a node.
     pub fn note(&mut self, now: u64, number: u64, node: &NodeName, seen: Seen) {
         let new = || Connection { node: node.clone(), waits_since: None, refused_since: None };
         let connection = self.connections.entry(number).or_insert_with(new);
@@ -133,7 +133,7 @@ impl Evidence {
         }
     }
 
-    /// A fault of this node begins. `read` is a standby that the program reads from: these reads must come back, too.
+    /// Records the start of a fault on this node. `read` is a standby that the program reads from; those reads must recover too.
     pub fn begin(&mut self, now: u64, node: &NodeName, read: Option<&NodeName>) {
         let reads =
             read.and_then(|standby| self.reads.get(standby)).map(|(_, queries)| queries.clone()).unwrap_or_default();
@@ -146,7 +146,7 @@ impl Evidence {
         self.fault.refused.is_some() || self.committed.as_ref().is_some_and(|(_, node)| node == primary)
     }
 
-    /// The cluster takes writes again, at this node: the program's time runs from here.
+    /// The cluster accepts writes again, at this node. The program's recovery time starts now.
     pub fn ready(&mut self, now: u64, primary: &NodeName) {
         self.fault.ready = Some(now);
         self.fault.node.take_if(|failed| failed == primary);
@@ -158,7 +158,7 @@ impl Evidence {
         let ready = self.fault.ready?;
         let figures = self.figures(ready);
         let failure = match ended {
-            Some(how) => Some((format!("The program {how}"), "Catch the error, connect again, and go on trying.")),
+            Some(how) => Some((format!("The program {how}"), "Catch the error, reconnect, and keep retrying.")),
             None => self.failure(trial, now, limit_ms, &figures),
         };
         let is_steady = failure.is_none() && self.fault.recovered.is_some_and(|at| now >= at + STEADY_MS);
@@ -214,20 +214,20 @@ impl Evidence {
         if is_late || figures.hanging_connections > 0 {
             let advice = match trial {
                 _ if self.errors.contains_key(NO_TABLE) => {
-                    "A table is missing on the new primary: --schema makes it on all of them."
+                    "A table is missing on the new primary: --schema creates it on all of them."
                 }
                 Trial::Cut => "Set tcp_user_timeout and keepalives (JDBC: socketTimeout), and connect_timeout.",
                 Trial::Frozen => {
-                    "Give statements a time limit in the client (JDBC: socketTimeout), and set connect_timeout. \
+                    "Set a client-side statement timeout (JDBC: socketTimeout), and set connect_timeout. \
                      The kernel of a frozen server still answers keepalives."
                 }
-                _ => "Connect again after an error, to the address that follows the primary or to a list of all hosts.",
+                _ => "Reconnect after an error, to the address that follows the primary or to a list of all hosts.",
             };
             let writes = if is_late { "No write" } else { "Only some writes" };
             return Some((format!("{writes} succeeded within {limit}.{}", hanging(figures)), advice));
         }
         (!self.fault.reads.is_empty()).then(|| {
-            let advice = "Let readers connect again, and take any server: target_session_attrs=prefer-standby.";
+            let advice = "Let readers reconnect and accept any server: target_session_attrs=prefer-standby.";
             (format!("Writes succeed, but no read did within {limit}."), advice)
         })
     }
@@ -235,7 +235,7 @@ impl Evidence {
     fn doubled(&self) -> Option<(String, &'static str)> {
         (self.fault.is_doubled && !self.repeats).then(|| {
             let why = "A commit got no answer, and the program sent it again. Both were committed: the same row was inserted twice.";
-            (why.to_owned(), "Give the row a key that the client chooses, and repeat it with ON CONFLICT DO NOTHING.")
+            (why.to_owned(), "Give the row a key that the client chooses, and retry with ON CONFLICT DO NOTHING.")
         })
     }
 }
@@ -247,14 +247,14 @@ fn hanging(figures: &Figures) -> String {
     }
 }
 
-/// What there is to know of a trial that was passed.
+/// The summary of a passed trial.
 fn remarks(figures: &Figures) -> String {
     let unknown = format!(" {} got no answer", plural(figures.unknown_commits as u64, "commit"));
     let commits = match figures.sent_again {
         _ if figures.unknown_commits == 0 => String::new(),
         Some(0) => format!("{unknown}."),
         Some(again) => format!("{unknown}, and the program sent {again} again."),
-        None => format!("{unknown}. The program's writes look alike, so a repetition can't be seen."),
+        None => format!("{unknown}. The program's writes are identical, so a retry can't be detected."),
     };
     format!("Writes succeed again.{commits}")
 }

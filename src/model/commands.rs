@@ -1,7 +1,7 @@
-//! The commands: everything that a person, a script or a lesson can ask of the lab.
+//! The commands: everything that a user, a script or a lesson can ask of the lab.
 //!
 //! `kill p` reads the same in a lesson, at the `:` prompt, on the command line, in the journal and in a recording. Each family of commands
-//! has a file here: its table of spellings, [`Facts`], checks, the work that begins, and the sentence that reports the end.
+//! has a file here: its syntax table, [`Facts`], validation, the action to run, and the message that reports the result.
 
 use std::fmt;
 use std::str::FromStr;
@@ -84,19 +84,19 @@ macro_rules! families {
 }
 
 families! {
-    Rule RuleCommand rule "Of the synchronous rule.";
-    Workload WorkloadCommand workload "Of the writer.";
-    Node NodeCommand node "Of one node.";
-    Handover HandoverCommand handover "Of who is the primary.";
-    Member MemberCommand member "Of who belongs to the cluster.";
-    Link LinkCommand link "Of links.";
-    SharedRows SharedRowsCommand shared_rows "Of the rows that groups share.";
-    Subscriptions SubscriptionCommand subscriptions "Of what groups get of each other.";
-    Region RegionCommand region "Of places.";
-    Compare CompareCommand compare "Of what is measured side by side.";
-    Exam ExamCommand exam "Of a program that meets a trial.";
-    Lab LabCommand lab "Of the lab as a whole.";
-    Aimed AimedCommand for_group "For one group of several.";
+    Rule RuleCommand rule "Changes the synchronous rule.";
+    Workload WorkloadCommand workload "Controls the workload.";
+    Node NodeCommand node "Acts on one node.";
+    Handover HandoverCommand handover "Changes the primary.";
+    Member MemberCommand member "Changes cluster membership.";
+    Link LinkCommand link "Injects or heals link faults.";
+    SharedRows SharedRowsCommand shared_rows "Acts on the rows that groups share.";
+    Subscriptions SubscriptionCommand subscriptions "Manages subscriptions between groups.";
+    Region RegionCommand region "Acts on regions.";
+    Compare CompareCommand compare "Runs a benchmark comparison.";
+    Exam ExamCommand exam "Runs an exam trial.";
+    Lab LabCommand lab "Acts on the whole lab.";
+    Aimed AimedCommand for_group "Targets one of several groups.";
 }
 
 /// The table of all commands: parsing, help, completion and docs use it.
@@ -111,7 +111,7 @@ pub enum BadCommand {
     #[error("type a command, for example `stop s1`")]
     Empty,
     /// There is no such verb.
-    #[error("there is no command `{verb}`{}", .near.map(|n| format!("; did you mean `{n}`?")).unwrap_or_default())]
+    #[error("unknown command `{verb}`{}", .near.map(|n| format!("; did you mean `{n}`?")).unwrap_or_default())]
     Verb {
         /// What was typed.
         verb: String,
@@ -131,9 +131,9 @@ pub enum BadCommand {
 }
 
 impl Command {
-    /// Brings the lab back to its first state.
+    /// Restores the lab's initial state.
     pub const RESET: Self = Self::Lab(LabCommand::Reset);
-    /// Ends every fault.
+    /// Heals every fault.
     pub const HEAL: Self = Self::Link(LinkCommand::HealAll);
     /// Reads every node, and compares the rows with the ledger.
     pub const VERIFY: Self = Self::Lab(LabCommand::Verify);
@@ -191,7 +191,7 @@ pub fn nearest<'a>(word: &str, among: impl Iterator<Item = &'a str>) -> Option<&
 /// Where a command came from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Origin {
-    /// The person at the keys or the prompt.
+    /// The user, by key or at the prompt.
     You,
     /// A step of a lesson.
     Script,

@@ -1,4 +1,4 @@
-//! From one primary to the next: failure detection, election, promotion, and the standbys and clients that follow.
+//! Failover and switchover: failure detection, election, promotion, and repointing of standbys and clients.
 
 pub(crate) mod client_failover;
 pub mod detector;

@@ -1,4 +1,4 @@
-//! Lessons as they play: their steps and conditions, and what moves them on.
+//! Lesson playback: steps, conditions, and what advances them.
 
 pub mod condition;
 pub(crate) mod playing;

@@ -1,4 +1,4 @@
-//! Links between servers and clients, their faults and timeouts, and the distances between places.
+//! Links between servers and clients, their faults and timeouts, and the distances between regions.
 
 pub mod links;
 pub mod places;

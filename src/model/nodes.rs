@@ -1,4 +1,4 @@
-//! Servers: the wanted topology, what a look at a server shows, and what is derived from it.
+//! Servers: the desired topology, samples of their state, and what is derived from them.
 
 pub(crate) mod clean_stop;
 pub(crate) mod disk;

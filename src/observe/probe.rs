@@ -15,9 +15,9 @@ use crate::pg::probe::{NoLine, ProbeLine};
 const LOG_IN_LIMIT: Duration = Duration::from_secs(1);
 /// A connection without an answer for this long may never answer again: it is replaced.
 const HANGS: Duration = Duration::from_secs(5);
-/// The pause after a broken connection: short, so that a dead server is noticed at once.
+/// The pause after a broken connection: short, so that a dead server is noticed quickly.
 const AGAIN: Duration = Duration::from_millis(2);
-/// A port that closes so many connections in a row without a word has no server behind it.
+/// After this many consecutive connections close without a response, the port has no server behind it.
 const WORDLESS: u32 = 3;
 
 /// Probes a node for ever. `address` is called before each connection.
@@ -62,6 +62,6 @@ async fn follow(mut line: ProbeLine, node: &NodeName, every: Duration, out: &mps
 }
 
 async fn tell(out: &mpsc::Sender<Msg>, node: &NodeName, probe: Probe) {
-    // Nothing receives messages any more: the lab ends, and so does this task.
+    // The receiver is gone only when the lab is shutting down.
     drop(out.send(Msg::Probed(node.clone(), probe)).await);
 }

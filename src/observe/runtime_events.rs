@@ -1,4 +1,4 @@
-//! What the runtime reports of a lab: nodes that start and end, their logs, the free space on their disk.
+//! Forwards runtime events: node starts and exits, logs, and free disk space.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,11 +10,11 @@ use crate::model::lab::messages::Msg;
 use crate::model::nodes::sample::{Look, NodeState, Observation};
 use crate::runtime::{Nodes, RuntimeEvent};
 
-/// Between two looks a flat-out writer fills some ten megabytes.
+/// An unthrottled writer fills about 10 MB between two samples.
 const ROOM_EVERY: Duration = Duration::from_millis(500);
 const ROOM_LIMIT: Duration = Duration::from_secs(5);
 
-/// Reports the free space on the data's disk. Looks take at most a hundredth of the time: an engine on another machine is slow to ask.
+/// Reports free space on the data disk. Sampling takes at most 1% of the time, because a remote engine is slow to query.
 pub fn room<R: Nodes>(lab: &Arc<Context<R>>) {
     let lab = Arc::clone(lab);
     tokio::spawn(async move {

@@ -1,7 +1,7 @@
-//! What a server's answer to one write means: a state machine over protocol messages.
+//! Classifies the server's response to one write: a state machine over protocol messages.
 //!
 //! One write is Bind, Execute and Sync of one INSERT, a transaction of its own. In the extended protocol the server sends `CommandComplete` before
-//! it commits: the commit, and the wait for synchronous standbys, happen at Sync (manual 55.2.3; `exec_execute_message` in postgres.c). So only the
+//! it commits: the commit, and the wait for synchronous standbys, happen at Sync (manual, "Extended Query"; `exec_execute_message` in postgres.c). So only the
 //! `ReadyForQuery` after it acknowledges the write. The test `the_classifiers_table_on_a_real_server` proves it by a terminated backend:
 //! `CommandComplete` arrives, then WARNING 57P01, then the end. What arrives after `ReadyForQuery`, such as a FATAL, is about no write at all.
 
@@ -11,10 +11,10 @@ use crate::pg::control::ServerError;
 
 /// The routine that says that a commit no longer waits for a standby (syncrep.c). The message is translated, this name isn't.
 const WAIT_ENDED: &str = "SyncRepWaitForLSN";
-/// One row, inserted (manual 55.7, `CommandComplete`).
+/// One row, inserted (manual, "Message Formats", `CommandComplete`).
 const EXPECTED_TAG: &[u8] = b"INSERT 0 1\0";
 
-/// One message of the server (manual 55.7).
+/// One message of the server (manual, "Message Formats").
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Frame<'a> {
     /// The type byte.
@@ -23,10 +23,9 @@ pub struct Frame<'a> {
     pub body: &'a [u8],
 }
 
-/// What became of one write.
+/// The outcome of one write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// The class.
     pub ack: Ack,
     /// The server's error, or its last warning.
     pub said: Option<Box<ServerError>>,
@@ -42,7 +41,7 @@ pub struct Classifier {
 }
 
 impl Classifier {
-    /// Takes the next message. Some: the write is decided, whatever comes later.
+    /// Consumes the next message. Some: the write is decided, whatever comes later.
     pub fn take(&mut self, frame: Frame<'_>) -> Option<Outcome> {
         match frame.tag {
             b'C' => self.inserted = frame.body == EXPECTED_TAG,
@@ -87,7 +86,7 @@ impl Classifier {
     }
 }
 
-/// Reads the fields of an `ErrorResponse` or `NoticeResponse` (manual 55.8). `V` is the severity that is never translated.
+/// Reads the fields of an `ErrorResponse` or `NoticeResponse` (manual, "Error and Notice Message Fields"). `V` is the severity that is never translated.
 pub fn read_fields(body: &[u8]) -> ServerError {
     let mut error = ServerError::default();
     for field in body.split(|byte| *byte == 0) {

@@ -9,7 +9,7 @@ use crate::pg::secret::{Passwords, Secret, TemplateKey};
 use crate::pg::sql;
 use crate::runtime::{Job, NodeFile, NodePath, Template};
 
-/// The name of the [`passfile`] in a node's private place.
+/// The name of the [`passfile`] in a node's private directory.
 pub const PASSFILE: &str = "passfile";
 const SUPERUSER_FILE: &str = "superuser";
 /// The setting that makes a standby keep copies of its upstream's logical slots (from 17 on).
@@ -19,9 +19,9 @@ pub const LANGUAGE: &str = "lc_messages";
 /// TLS and GSS are off: a server without them would only refuse each request.
 const CONNINFO_OPTIONS: &str = "connect_timeout=5 sslmode=disable gssencmode=disable";
 
-/// Settings of every server. The address to listen at isn't here: the runtime gives it on the command line.
+/// Settings of every server. The listen address isn't here: the runtime gives it on the command line.
 ///
-/// Sources: manual 19 for each name; facts "Limits to set in the template" (the defaults end at 1+10 nodes and at a mesh of four), "Rejoining the
+/// Sources: manual, "Server Configuration", for each name; facts "Limits to set in the template" (the defaults end at 1+10 nodes and at a mesh of four), "Rejoining the
 /// old primary" (`wal_log_hints`, `wal_keep_size`) and "Cutting the network" (`wal_retrieve_retry_interval`). `lc_messages` gives log lines that the
 /// lab can read. GMT is the only time zone for which a server opens no file (`pg_tzset` in its source): in a container it would read the list of all
 /// zones, a tenth of what its start costs the engine. `jit` is off by default from 19 on, and only some installations have it.
@@ -55,8 +55,8 @@ wal_retrieve_retry_interval = 500ms
 include_if_exists = 'replab.conf'
 ";
 
-/// Every host logs in by password. `local` is for a person who is the server's own user on its machine or in its container, and for relays that
-/// connect to a Unix socket. The runtime has its own rules while it makes the template (manual 21.1).
+/// Every host logs in by password. `local` is for the server's OS user on its machine or in its container, and for relays that
+/// connect to a Unix socket. The runtime has its own rules while it creates the template (manual, "The pg_hba.conf File").
 const HBA: &str = "\
 # Laid down by replab.
 local all         postgres                 peer
@@ -135,7 +135,7 @@ impl std::str::FromStr for Setting {
 /// The file that ALTER SYSTEM writes.
 pub const AUTO_CONF: &str = "postgresql.auto.conf";
 
-/// The settings of the whole lab (`--set`). They are beside the template, so that one template serves all labs. ALTER SYSTEM overrides them.
+/// The settings of the whole lab (`--set`). They are separate from the template, so that one template serves all labs. ALTER SYSTEM overrides them.
 fn overrides_file(settings: &[Setting]) -> NodeFile {
     data("replab.conf", lines(settings))
 }
@@ -145,7 +145,6 @@ fn overrides_file(settings: &[Setting]) -> NodeFile {
 pub struct Upstream {
     /// Host name or address as the node reaches it: of a relay, or of the other server itself.
     pub host: String,
-    /// Port.
     pub port: u16,
     /// The slot on the upstream, if the standby uses one.
     pub slot: Option<String>,
@@ -162,7 +161,7 @@ impl Upstream {
     }
 }
 
-/// The value of `primary_conninfo` (manual 19.6.3), without a password. `application_name` is the node's name, which the synchronous rule matches.
+/// The value of `primary_conninfo` (manual, "Replication"), without a password. `application_name` is the node's name, which the synchronous rule matches.
 /// The database is for copies of the primary's logical slots (17).
 pub fn primary_conninfo(node: &NodeName, upstream: &Upstream, passfile: &str) -> String {
     let (login, name) = (login_with_passfile(upstream, passfile), conninfo_value(node.as_str()));
@@ -184,7 +183,7 @@ fn login_with_passfile(upstream: &Upstream, passfile: &str) -> String {
     format!("{} passfile={}", upstream.login(), conninfo_value(passfile))
 }
 
-/// The files of a node that begins as primary: its name, the lab's settings, and the passfile that it needs as soon as it becomes a standby. `own`
+/// The files of a node that starts as primary: its name, the lab's settings, and the passfile that it needs as soon as it becomes a standby. `own`
 /// are settings of this server alone. The last one of a name wins.
 pub fn primary_files(node: &NodeName, passwords: &Passwords, lab: &[Setting], own: &[Setting]) -> Vec<NodeFile> {
     vec![overrides_file(lab), auto_conf(node, &lines(own)), passfile(&passwords.replication)]
@@ -218,7 +217,7 @@ pub fn hba_file() -> NodeFile {
     data("pg_hba.conf", HBA)
 }
 
-/// A server's own settings, kept in its private place while its data directory may not have them. [`own_settings`] reads it.
+/// A server's own settings, kept in its private directory while its data directory may not have them. [`own_settings`] reads it.
 pub fn kept_file(own: &[Setting]) -> NodeFile {
     private("settings", lines(own))
 }
@@ -276,12 +275,12 @@ fn auto_conf(node: &NodeName, lines: &str) -> NodeFile {
     data(AUTO_CONF, format!("# Laid down by replab; ALTER SYSTEM writes here too.\n{name}{lines}"))
 }
 
-/// The passfile (manual 34.16): the replication role's password, for any host.
+/// The passfile (manual, "The Password File"): the replication role's password, for any host.
 pub fn passfile(replication: &Secret) -> NodeFile {
     private(PASSFILE, passfile_line(sql::REPL_ROLE, replication))
 }
 
-/// The text of a passfile for programs other than the lab's own: they have the rights of a lesson.
+/// The text of a passfile for external applications: they have the rights of a lesson.
 pub fn program_passfile(lesson: &Secret) -> String {
     passfile_line(sql::LESSON_ROLE, lesson)
 }
@@ -328,7 +327,7 @@ fn job(program: &str, args: &[&str], limit: Duration) -> Job {
     Job { program: program.to_owned(), args: args.iter().map(ToString::to_string).collect(), limit, ..Job::default() }
 }
 
-/// Makes a cluster with a system identifier of its own (`add x fresh`). It needs [`superuser_file`] before and [`fresh_files`] after.
+/// Creates a cluster with a system identifier of its own (`add x fresh`). It needs [`superuser_file`] before and [`fresh_files`] after.
 pub fn initdb_job(key: &TemplateKey) -> Job {
     let (user, file) = (format!("--username={}", sql::CONTROL_ROLE), format!("--pwfile={{private}}/{SUPERUSER_FILE}"));
     let mut initdb = job("initdb", &["-D", "{data}", &user, &file, "--auth=scram-sha-256"], Duration::from_mins(1));
@@ -341,7 +340,7 @@ pub fn superuser_file(passwords: &Passwords) -> NodeFile {
     private(SUPERUSER_FILE, format!("{}\n", passwords.control.reveal()))
 }
 
-/// The files of a server that [`initdb_job`] made. It has no role but the control role, and no lab tables.
+/// The files of a server that [`initdb_job`] created. It has no role but the control role, and no lab tables.
 pub fn fresh_files(node: &NodeName, passwords: &Passwords, lab: &[Setting], own: &[Setting]) -> Vec<NodeFile> {
     let mut files = primary_files(node, passwords, lab, own);
     files.extend([data("postgresql.conf", CONF), hba_file()]);
@@ -398,7 +397,7 @@ mod tests {
         let auto = file(&files, "postgresql.auto.conf");
         assert!(!auto.contains("primary_conninfo") && auto.contains(r"'it''s a\\b'"), "{auto}");
         assert!(auto.contains("recovery_target_timeline = 'current'"), "{auto}");
-        assert_eq!(own_settings(auto), own, "what is added for the while doesn't stay");
+        assert_eq!(own_settings(auto), own, "temporary settings are not kept");
         assert_eq!(own_settings(&kept_file(&own).text), own);
         assert!(!file(&files, "pg_hba.conf").contains("replication"));
     }

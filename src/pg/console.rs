@@ -1,4 +1,4 @@
-//! Runs SQL text of a person or a lesson on a connection of its own, and returns what the server said, in order.
+//! Runs SQL from the user or a lesson on a dedicated connection and returns the server's messages in order.
 //!
 //! The session has the server's defaults, so its commits wait for standbys like any other. `statement_timeout` ends what runs too long. It doesn't
 //! fire while a plain commit waits (facts, first table): then the answer says that the time is over and that the statement may still commit.
@@ -33,7 +33,7 @@ impl Default for Limits {
     }
 }
 
-/// One thing that the server said, safe for a terminal.
+/// One server message, sanitized for a terminal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Said {
     /// A result.
@@ -53,16 +53,16 @@ pub enum Said {
     Error(ServerError),
 }
 
-/// Everything that the server said.
+/// The server's complete response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answer {
-    /// In the order it came.
+    /// In order of arrival.
     pub said: Vec<Said>,
-    /// The time was over, or the connection lost, before the server was ready. What was running may go on there, and may commit.
+    /// The request timed out, or the connection was lost, before the server was ready. The statement may still be running, and may commit.
     pub unfinished: bool,
     /// Why the connection was lost, if it was.
     pub lost: Option<String>,
-    /// The transaction's state afterwards (manual 55.7, `ReadyForQuery`).
+    /// The transaction's state afterwards (manual, "Message Formats", `ReadyForQuery`).
     pub standing: SessionState,
 }
 
@@ -90,9 +90,9 @@ pub struct Console {
 /// The rights of a session.
 #[derive(Clone, Copy, Debug)]
 pub enum Rights<'a> {
-    /// A person's: they may do everything.
+    /// The user's: unrestricted.
     Owner,
-    /// A lesson's, with its role's password: the role owns only what it makes in the lab's database.
+    /// A lesson's, with its role's password: the role owns only what it creates in the lab's database.
     Lesson(&'a Secret),
 }
 
@@ -115,12 +115,12 @@ impl Control {
         Ok(Console { wire: wire.map_err(|error| ControlError::from(error).while_connecting(self.address()))? })
     }
 
-    /// Logs in with the first password that works. A person gets database `postgres` where there is no `lab`.
+    /// Logs in with the first password that works. The user gets database `postgres` where there is no `lab`.
     async fn log_in(&self, rights: Rights<'_>, timeout: &str) -> Result<Wire, WireError> {
         let mut settings = vec![("statement_timeout", timeout), ("datestyle", "iso")];
         let (user, application, passwords, databases) = match rights {
             Rights::Owner => {
-                // A person who types `orders` gets the table that lessons see by that name, not one of the lab's own.
+                // A user who types `orders` gets the table that lessons see by that name, not one of the lab's own.
                 settings.push(("search_path", "public, replab"));
                 (sql::CONTROL_ROLE, "replab prompt", self.keys(), vec![sql::DATABASE, sql::DATABASE_OF_ALL])
             }
@@ -152,13 +152,13 @@ impl Console {
         match tokio::time::timeout(limits.time, self.ask(text, limits, &mut answer)).await {
             Ok(Ok(())) => Ok(answer),
             Ok(Err(error)) if answer.said.is_empty() => Err(error),
-            // The server ended the session after it had said something: that is the answer.
+            // The server ended the session after sending messages: they are the response.
             Ok(Err(error)) => Ok(Answer { unfinished: true, lost: Some(error.to_string()), ..answer }),
             Err(_) => Ok(Answer { unfinished: true, ..answer }),
         }
     }
 
-    /// Waits, while nothing runs, for the session to end. Returns the server's last words, if any. Cancel-safe.
+    /// Waits, while nothing runs, for the session to end. Returns the server's last message, if any. Cancel-safe.
     pub async fn ended(&mut self) -> Option<String> {
         match self.wire.ended().await {
             WireError::Lost(_) => None,
@@ -182,7 +182,7 @@ impl Console {
                     };
                     return Ok(());
                 }
-                // COPY FROM STDIN: there is nothing to send (manual 55.2.6).
+                // COPY FROM STDIN: there is nothing to send (manual, "COPY Operations").
                 b'G' => {
                     let mut refusal = BytesMut::new();
                     frontend::copy_fail("the lab's prompt has no data to copy", &mut refusal).map_err(shape)?;
@@ -253,6 +253,6 @@ mod tests {
         let row = [&[0, 2][..], &[0xff; 4], &[0, 0, 0, 5], b"hello"].concat();
         assert_eq!(values(&row, 3), [None, Some("hel…".to_owned())]);
         assert_eq!(values(&row, 5), [None, Some("hello".to_owned())]);
-        assert_eq!(values(&[0, 1, 0, 0, 0, 99, b'x'], 5), [Some("x".to_owned())], "a lie about the length");
+        assert_eq!(values(&[0, 1, 0, 0, 0, 99, b'x'], 5), [Some("x".to_owned())], "incorrect length field");
     }
 }

@@ -3,7 +3,7 @@
 //! - Every call has a deadline. A call that misses it discards the connection: its statement may still run (facts: a frozen server hangs clients).
 //! - The session has `synchronous_commit = local`, so none of the lab's own statements ever waits for a standby.
 //! - It connects when first needed. During the backoff after a failure, calls fail at once with the last reason.
-//! - What takes long (CHECKPOINT, reading all writes) has a connection of its own, so that samples go on.
+//! - Slow operations (CHECKPOINT, reading all writes) use a separate connection, so that sampling continues.
 
 mod acts;
 mod error;
@@ -30,9 +30,9 @@ const DEADLINE: Duration = Duration::from_secs(2);
 const BUSY_DEADLINE: Duration = Duration::from_secs(20);
 /// How long connecting may take, log-in included.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
-/// The same for long work: a machine under load is slow to make a session, and the work is done once.
+/// The connect timeout for slow operations: a loaded machine is slow to open a session, and they aren't retried.
 const LONG_CONNECT_LIMIT: Duration = Duration::from_secs(10);
-/// More frequent attempts would take from the server what it needs to start: each costs it a process.
+/// More frequent attempts would slow the server's startup: each one forks a process.
 const TRY_EVERY: Duration = Duration::from_millis(10);
 /// A server that has no free connection slot for this long is up, and serves others.
 const FULL_LIMIT: Duration = Duration::from_secs(3);
@@ -48,7 +48,7 @@ pub struct Control {
 
 #[derive(Debug)]
 struct Shared {
-    /// Locked for moments only.
+    /// Held only briefly.
     access: Mutex<Access>,
     /// Locked while connecting, so that two callers don't both connect.
     line: AsyncMutex<Line>,
@@ -70,14 +70,14 @@ struct Line {
 }
 
 impl Control {
-    /// Connects to `address` when first needed. `keys` are passwords of role `replab`, tried in order. For a copy of the template they are the
+    /// Connects to `address` when first needed. `passwords` are those of role `replab`, tried in order. For a copy of the template they are the
     /// template's key and the lab's password (see [`secret`](super::secret)).
     pub fn new(address: SocketAddr, keys: Vec<Secret>) -> Self {
         let access = Mutex::new(Access { address, keys });
         Self { shared: Arc::new(Shared { access, line: AsyncMutex::default() }), deadline: DEADLINE }
     }
 
-    /// The same connection with a longer deadline: while a lab comes up, its servers have to share the machine.
+    /// The same connection with a longer deadline: while a lab starts, its servers have to share the machine.
     #[must_use]
     pub fn patient(&self) -> Self {
         Self { shared: Arc::clone(&self.shared), deadline: BUSY_DEADLINE }
@@ -89,7 +89,6 @@ impl Control {
         self.reset().await;
     }
 
-    /// The server's address.
     pub fn address(&self) -> SocketAddr {
         self.access().address
     }

@@ -1,4 +1,4 @@
-//! Reads along what a program and a server say to each other (manual 55.2), and tells reads, commits and errors. It changes no byte.
+//! Passively decodes the traffic between an application and a server (manual, "Message Flow") and reports reads, commits and errors.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use crate::exam::{Seen, Writes};
 use crate::pg::framing::Framer;
 
-/// So many bytes of a message are looked at.
+/// The maximum number of bytes inspected per message.
 const KEPT: usize = 64 << 10;
 /// The codes of `SSLRequest` and `GSSENCRequest`.
 const ENCRYPTION: [[u8; 4]; 2] = [80_877_103_u32.to_be_bytes(), 80_877_104_u32.to_be_bytes()];
@@ -17,7 +17,7 @@ const WRITES: [&str; 5] = ["insert", "update", "delete", "merge", "call"];
 /// One connection.
 #[derive(Debug, Default)]
 pub struct Conversation {
-    /// Functions that write, in lower case: the wire doesn't tell that of a query.
+    /// Functions that write, in lower case: the wire doesn't reveal whether a query writes.
     functions: Vec<String>,
     up: MessageReader,
     down: MessageReader,
@@ -27,7 +27,7 @@ pub struct Conversation {
     was_denied: bool,
     prepared: HashMap<Vec<u8>, Statement>,
     portals: HashMap<Vec<u8>, Statement>,
-    /// What the server has still to answer.
+    /// Requests that await a response.
     asked: VecDeque<Request>,
     writes: Option<Writes>,
     /// The hash of the last write: a query with several writes counts once.
@@ -118,7 +118,7 @@ impl Conversation {
         Self { functions: functions.iter().map(bare).collect(), ..Self::default() }
     }
 
-    /// Takes bytes of the program.
+    /// Consumes bytes sent by the client.
     pub fn client_says(&mut self, mut bytes: &[u8]) -> Vec<Seen> {
         if !self.has_begun && self.up.framer.is_at_boundary() && bytes.first() == Some(&HANDSHAKE) {
             self.was_denied = true;
@@ -149,7 +149,7 @@ impl Conversation {
         vec![Seen::Asked]
     }
 
-    /// Takes bytes of the server.
+    /// Consumes bytes sent by the server.
     pub fn server_says(&mut self, mut bytes: &[u8]) -> Vec<Seen> {
         let mut seen = Vec::new();
         if std::mem::take(&mut self.wants_encryption) {
@@ -209,7 +209,7 @@ impl Conversation {
         seen.extend(self.asked.is_empty().then_some(Seen::Answered));
     }
 
-    /// No more bytes will pass: tells what stays unanswered.
+    /// The connection has closed: reports the unanswered requests.
     pub fn end(&mut self) -> Vec<Seen> {
         let mut seen = Vec::from_iter((self.was_denied && !self.has_begun).then_some(Seen::NeedsEncryption));
         for request in std::mem::take(&mut self.asked) {

@@ -1,4 +1,4 @@
-//! A client as an application has one: the driver tokio-postgres, with a lesson's rights. `compare` measures through it.
+//! An application-style client: tokio-postgres with a lesson's privileges. `compare` uses it for measurements.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -19,9 +19,9 @@ const LOG_IN: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Driver(Connection);
 
-/// Ways to write or read 100 rows.
+/// Methods to write or read 100 rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each is told in TECHNIQUES")]
+#[expect(missing_docs, reason = "each is described in TECHNIQUES")]
 pub enum Technique {
     Single,
     Transaction,
@@ -33,7 +33,7 @@ pub enum Technique {
     Join,
 }
 
-/// Each way with its name in conditions and its name on the screen.
+/// Each method with its name in conditions and its name on the screen.
 pub const TECHNIQUES: [(Technique, &str, &str); 8] = [
     (Technique::Single, "inserts", "100 INSERTs"),
     (Technique::Transaction, "one_transaction", "in 1 transaction"),
@@ -60,17 +60,16 @@ impl Driver {
         Ok(self.0.batch_execute(text).await?)
     }
 
-    /// Prepares a statement.
     pub async fn prepare(&self, text: &str) -> Result<Statement, ControlError> {
         Ok(self.0.prepare(text).await?)
     }
 
-    /// Runs a prepared statement with two numbers. Returns how many rows it gave or changed.
+    /// Runs a prepared statement with two numbers. Returns how many rows it returned or changed.
     pub async fn execute(&self, statement: &Statement, numbers: [i32; 2]) -> Result<u64, ControlError> {
         Ok(self.0.execute(statement, &[&numbers[0], &numbers[1]]).await?)
     }
 
-    /// Writes or reads 100 rows this way. Returns the statement that it prepared, if any: dropping it sends one more message.
+    /// Writes or reads 100 rows with this method. Returns the statement that it prepared, if any: dropping it sends one more message.
     pub async fn go(&self, way: Technique) -> Result<Option<Statement>, ControlError> {
         match way {
             Technique::Single => self.each(compare::insert).await?,

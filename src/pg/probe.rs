@@ -1,4 +1,4 @@
-//! The failure detector's own connection to one server, without a deadline. It tells a refused connection from a silent one.
+//! The failure detector's own connection to one server, without a deadline. It distinguishes a refused connection from a silent one.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -17,13 +17,13 @@ use crate::pg::sql;
 /// Why there is no connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoLine {
-    /// Nobody listens there.
+    /// Nothing is listening.
     Refused(String),
-    /// The connection was accepted and closed without a word: the server behind the port is gone, or just going.
+    /// The connection was accepted and closed without a response: the server behind the port has stopped or is stopping.
     Closed,
     /// The server works, but has no free connection slot.
     Full(String),
-    /// The server is starting or shutting down, or the network is in the way.
+    /// The server is starting or shutting down, or the network is failing.
     NotNow(String),
 }
 
@@ -50,7 +50,7 @@ impl ProbeLine {
         Ok(Self { client, question })
     }
 
-    /// Asks once. None: the server answered with an error, as it does when it is promoted during the question.
+    /// Probes once. None: the server answered with an error, as it does when it is promoted during the question.
     pub async fn ask(&self) -> Result<Option<Probe>, NoLine> {
         let row = match self.client.query_one(&self.question, &[]).await {
             Ok(row) => row,

@@ -11,12 +11,12 @@ pub fn literal(text: &str) -> String {
     escape_literal(text).trim_start().to_owned()
 }
 
-/// A value of a `key=value` connection string (manual 34.1.1.1): always quoted, `'` and `\` escaped by a backslash.
+/// A value of a `key=value` connection string (manual, "Connection Strings"): always quoted, `'` and `\` escaped by a backslash.
 pub fn conninfo_value(value: &str) -> String {
     format!("'{}'", value.replace('\\', "\\\\").replace('\'', "\\'"))
 }
 
-/// A field of a passfile (manual 34.16): `:` and `\` escaped by a backslash.
+/// A field of a passfile (manual, "The Password File"): `:` and `\` escaped by a backslash.
 pub fn passfile_field(value: &str) -> String {
     value.replace('\\', "\\\\").replace(':', "\\:")
 }

@@ -2,14 +2,14 @@
 //!
 //! # How a copy of the shared template gets its own passwords
 //!
-//! Every lab has its own passwords, but its servers begin as copies of one template, and the lab must be able to log in to set them. Weighed:
+//! Every lab has its own passwords, but its servers begin as copies of one template, and the lab must be able to log in to set them. Alternatives:
 //!
-//! - A password in the template that everybody knows: for some 20 ms any user of the machine could log in as superuser, and stay. Refused.
+//! - A password in the template that everybody knows: for some 20 ms any user of the machine could log in as superuser, and stay. Rejected.
 //! - `postgres --single` on each lab's primary before its first start: 40 ms (measured, PostgreSQL 15), and with Docker a whole container run more.
 //! - `trust` or `peer` on the Unix socket: the lab connects by TCP, and can't reach a container's socket.
 //! - `cert`: needs TLS on every control connection and a certificate authority for each lab.
 //!
-//! Chosen: a [`TemplateKey`], random for each cache folder (that is, each user of the machine), in one file of mode 0600 beside the templates. The
+//! Chosen: a [`TemplateKey`], random for each cache directory (that is, each user of the machine), in one file of mode 0600 beside the templates. The
 //! template has only its SCRAM verifier, with which nobody can log in. The first control connection uses the key and at once sets this lab's
 //! passwords, again as verifiers ([`Passwords::statements`]): one round trip, and the WAL takes them to the standbys. Until then no other role has a
 //! password, so only the control connection works. A standby keeps the template's verifier until it has replayed the change: its control connection
@@ -56,7 +56,7 @@ impl Secret {
         &self.0
     }
 
-    /// What the server stores instead of the password (manual 53.8 `pg_authid.rolpassword`, RFC 5803): `SCRAM-SHA-256$1:…`.
+    /// What the server stores instead of the password (manual, `pg_authid.rolpassword`, RFC 5803): `SCRAM-SHA-256$1:…`.
     ///
     /// It has one round of hashing. Thousands protect passwords that people chose, but nobody guesses 142 random bits, and 4,096 rounds cost each
     /// log-in of a server or of psql some 10 ms of CPU (measured, PostgreSQL 15).
@@ -93,7 +93,7 @@ pub struct Passwords {
     pub control: Secret,
     /// Of `replab_writer`.
     pub writer: Secret,
-    /// Of `replab_lesson`, the role of lessons and of programs other than the lab's own.
+    /// Of `replab_lesson`, the role of lessons and of external applications.
     pub lesson: Secret,
     /// Of `replab_repl`, the role of standbys, base backups and rewinds.
     pub replication: Secret,
@@ -135,7 +135,7 @@ impl TemplateKey {
         Ok(Self { secret, verifier })
     }
 
-    /// The key of the cache folder `cache`, made at the first call. Two first calls at once agree on one key.
+    /// The key of the cache directory `cache`, created at the first call. Two first calls at once agree on one key.
     pub fn load_or_create(cache: &Path) -> io::Result<Self> {
         let file = cache.join("template-key");
         match Self::load(&file) {
@@ -165,7 +165,7 @@ impl TemplateKey {
         {
             return Ok(Self { secret: Secret::new(secret), verifier: Secret::new(verifier) });
         }
-        let why = format!("{} is damaged: remove it, and the template is made anew", file.display());
+        let why = format!("{} is damaged: remove it, and the template is rebuilt", file.display());
         Err(io::Error::new(io::ErrorKind::InvalidData, why))
     }
 }

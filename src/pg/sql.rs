@@ -1,5 +1,5 @@
 //! All SQL text of the lab, for PostgreSQL 15 to 19 unless a comment names a version. It runs on a primary and, where it only reads, on a standby.
-//! The statements behind a person's commands are public and contain their values: the lab shows the very text that it sent.
+//! The statements behind the user's commands are public and contain their values: the lab shows the very text that it sent.
 
 use super::quote::{ident, literal};
 use crate::model::Lsn;
@@ -50,7 +50,7 @@ CREATE DATABASE {DATABASE} OWNER {CONTROL_ROLE};
     )
 }
 
-/// The heartbeat has a table of its own, outside the ledger and row figures (facts "Limits to set in the template"). It is published with the
+/// The heartbeat has a table of its own, outside the ledger and row metrics (facts "Limits to set in the template"). It is published with the
 /// writes: its age at a subscriber shows how late everything is there. A beat updates its group's row. The rows exist from the beginning, because
 /// PostgreSQL drops the update of a missing row and counts it as a conflict.
 const TABLES: &str = "\
@@ -89,7 +89,7 @@ pub fn speak(language: &str) -> String {
     format!("ALTER DATABASE {DATABASE} SET lc_messages = {};", literal(language))
 }
 
-/// How every control session begins. `synchronous_commit = local`: the lab's own statements never wait for a standby. `search_path` has nothing that
+/// How every control session starts. `synchronous_commit = local`: the lab's own statements never wait for a standby. `search_path` has nothing that
 /// a lesson's SQL can make: this role must call PostgreSQL's own functions. No `jit`, no parallel workers: the statements are small, and compiling
 /// them would cost more than running them. These aren't startup options, which would appear where [`DEFAULT_LEVEL`] looks for the server's own.
 pub(super) const SESSION: &str = "\
@@ -98,7 +98,7 @@ SET idle_in_transaction_session_timeout = '60s'; SET search_path = pg_catalog, p
 SET client_min_messages = warning; SET datestyle = iso";
 
 /// Everything for a [`Sample`](crate::model::nodes::sample::Sample) in one row, whatever the role. Functions that fail in the wrong role are in a
-/// CASE arm (manual 9.28: `pg_current_wal_lsn` fails during recovery, `pg_get_wal_replay_pause_state` outside of it). The functions behind the views
+/// CASE arm (manual, "System Administration Functions": `pg_current_wal_lsn` fails during recovery, `pg_get_wal_replay_pause_state` outside of it). The functions behind the views
 /// `pg_stat_replication`, `pg_stat_wal_receiver` and `pg_replication_slots` are called directly, because the views join `pg_authid` and
 /// `pg_database` too. A lost slot goes through JSON, where a column that only 17 and later have is NULL before that. The list of backends is
 /// expensive: it is read only where there is a rule that a commit can wait for.
@@ -212,7 +212,7 @@ SELECT s.subname::text, s.subenabled,
     to_jsonb(pg_stat_get_subscription_stats(s.oid))::text, 'pg_' || s.oid
 FROM pg_subscription s WHERE s.subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())
 ORDER BY 1";
-/// Creates a subscription's slot. A row if it was created. If `synced` (from 17 on), standbys may keep a copy for their promotion (manual 47.2.3).
+/// Creates a subscription's slot. A row if it was created. If `synced` (from 17 on), standbys may keep a copy for their promotion (manual, "Replication Slot Synchronization").
 pub fn create_logical_slot(name: &str, synced: bool) -> String {
     let synced = if synced { ", failover => true" } else { "" };
     let name = literal(name);
@@ -235,7 +235,7 @@ pub fn create_subscription(name: &str, conninfo: &str, origin: &str, synced: boo
 pub fn enable_subscription(name: &str, on: bool) -> String {
     format!("ALTER SUBSCRIPTION {} {}", ident(name), if on { "ENABLE" } else { "DISABLE" })
 }
-/// Sets whether a change that can't be applied disables the subscription. Otherwise it is tried again and again (manual, CREATE SUBSCRIPTION).
+/// Sets whether a change that can't be applied disables the subscription. Otherwise it is retried indefinitely (manual, CREATE SUBSCRIPTION).
 pub fn disable_on_error(name: &str, on: bool) -> String {
     format!("ALTER SUBSCRIPTION {} SET (disable_on_error = {on})", ident(name))
 }
@@ -258,7 +258,7 @@ pub fn end_subscription(name: &str) -> String {
         "ALTER SUBSCRIPTION {name} DISABLE; ALTER SUBSCRIPTION {name} SET (slot_name = NONE); DROP SUBSCRIPTION {name}"
     )
 }
-/// Makes a subscription skip the transaction that ends at `end` (manual 29.7).
+/// Makes a subscription skip the transaction that ends at `end` (manual, logical replication, "Conflicts").
 pub fn skip_transaction(name: &str, end: Lsn) -> String {
     format!("ALTER SUBSCRIPTION {} SKIP (lsn = '{end}')", ident(name))
 }
@@ -266,7 +266,7 @@ pub fn skip_transaction(name: &str, end: Lsn) -> String {
 /// reads none while it makes files durable (facts "Lag and detection"). A stopped checkpointer isn't noticed.
 pub const CHECKPOINTER_LISTENS: &str = "SELECT backend_type::text FROM pg_stat_activity \
 WHERE backend_type = 'checkpointer' AND wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay')";
-/// A row if nothing is left to skip: PostgreSQL clears the order once it is done (manual, pg_subscription, `subskiplsn`).
+/// A row if nothing is left to skip: PostgreSQL clears the request once it is done (manual, pg_subscription, `subskiplsn`).
 pub fn has_skipped(name: &str) -> String {
     format!("SELECT subname::text FROM pg_subscription WHERE subname = {} AND subskiplsn = '0/0'", literal(name))
 }
@@ -284,14 +284,14 @@ pub fn end_worker(name: &str) -> String {
 pub(super) fn has_subscription(name: &str) -> String {
     format!("SELECT subname::text FROM pg_subscription WHERE subname = {}", literal(name))
 }
-/// Makes a subscription receive its publisher's changes again from `to` on (manual 48.3). It must be disabled.
+/// Makes a subscription receive its publisher's changes again from `to` on (manual, "Replication Progress Tracking"). It must be disabled.
 pub fn turn_back(name: &str, to: Lsn) -> String {
     format!(
         "SELECT pg_replication_origin_advance(o.external_id, '{to}') FROM {PROGRESS} WHERE s.subname = {}",
         literal(name)
     )
 }
-/// Subscriptions with their origins, which show how far each has come (manual 52.54).
+/// Subscriptions with their origins, which show their progress (manual, `pg_replication_origin_status`).
 const PROGRESS: &str = "pg_subscription s JOIN pg_replication_origin_status o ON o.external_id = 'pg_' || s.oid";
 /// Changes the connection string of a subscription.
 pub fn move_subscription(name: &str, conninfo: &str) -> String {
@@ -300,7 +300,7 @@ pub fn move_subscription(name: &str, conninfo: &str) -> String {
 pub(super) fn mark(lab: &str) -> String {
     format!("WITH old AS (DELETE FROM replab.marker) INSERT INTO replab.marker (lab) VALUES ({})", literal(lab))
 }
-/// A transaction of a few bytes that changes no table (manual 9.28.6). Its WAL makes every standby reply, and a reply releases waiting commits after
+/// A transaction of a few bytes that changes no table (manual, "Replication Management Functions"). Its WAL makes every standby reply, and a reply releases waiting commits after
 /// a change of the rule (facts "Lag and detection"). Does nothing on a standby.
 pub const NUDGE: &str =
     "SELECT CASE WHEN NOT pg_is_in_recovery() THEN pg_logical_emit_message(true, 'replab', 'nudge') END";
@@ -308,9 +308,7 @@ pub const NUDGE: &str =
 pub const RELOAD: &str = "SELECT pg_reload_conf()";
 /// Starts a promotion without waiting for it: the waiting form polls every 100 ms (facts "Speed").
 pub const PROMOTE: &str = "SELECT pg_promote(wait => false)";
-/// Pauses replay.
 pub const REPLAY_PAUSE: &str = "SELECT pg_wal_replay_pause()";
-/// Resumes replay.
 pub const REPLAY_RESUME: &str = "SELECT pg_wal_replay_resume()";
 /// A row if a setting takes effect only when the server starts.
 pub fn needs_restart(name: &str) -> String {
@@ -347,7 +345,7 @@ pub fn drop_slot(name: &str) -> String {
          AND NOT (pg_is_in_recovery() AND to_jsonb(s) ->> 'synced' IS NOT DISTINCT FROM 'true')"
     )
 }
-/// Terminates the connection that uses a slot, and waits up to a second for its end (manual 9.28.2).
+/// Terminates the connection that uses a slot, and waits up to a second for its end (manual, "Server Signaling Functions").
 pub fn free_slot(name: &str) -> String {
     format!(
         "SELECT pg_terminate_backend(active_pid, 1000) FROM pg_replication_slots WHERE slot_name = {} AND active",
@@ -368,7 +366,7 @@ pub(super) const INSERT_POSITION: &str = "SELECT pg_current_wal_insert_lsn()";
 /// More rights for programs that have a cluster of their own: their tests create schemas, databases and extensions.
 pub const OWN_CLUSTER: [&str; 2] =
     ["GRANT CREATE ON DATABASE lab TO replab_lesson", "ALTER ROLE replab_lesson CREATEDB CREATEROLE"];
-/// Gives programs the tables that the lab's own role has made for them.
+/// Gives programs the tables that the lab's own role has created for them.
 pub const SHARE_TABLES: &str = "GRANT ALL ON ALL TABLES IN SCHEMA public TO replab_lesson; \
                                 GRANT ALL ON ALL SEQUENCES IN SCHEMA public TO replab_lesson";
 /// Leaves programs no connection: new ones get SQLSTATE 53300, as from a server that is full.
@@ -376,9 +374,8 @@ pub const NO_CONNECTIONS: [&str; 2] = [
     "ALTER ROLE replab_lesson CONNECTION LIMIT 0",
     "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename = 'replab_lesson'",
 ];
-/// Takes that back.
+/// Reverts [`NO_CONNECTIONS`].
 pub const ANY_CONNECTIONS: &str = "ALTER ROLE replab_lesson CONNECTION LIMIT -1";
-/// A checkpoint.
 pub const CHECKPOINT: &str = "CHECKPOINT";
 /// The rows of each client as ranges of consecutive numbers (gaps and islands), in order.
 pub(super) const LEDGER: &str = "\
@@ -386,7 +383,7 @@ SELECT client, min(seq), max(seq)
 FROM (SELECT client, seq, seq - row_number() OVER (PARTITION BY client ORDER BY seq) AS island
       FROM replab.writes) numbered
 GROUP BY client, island ORDER BY 1, 2";
-/// The history file of a timeline: a line for each ancestor, with its number and where it was left (manual 26.3.6 "Timelines"). No row without it.
+/// The history file of a timeline: a line for each ancestor, with its number and where it was left (manual, "Timelines"). No row without it.
 pub(super) fn history(timeline: u32) -> String {
     format!(
         "SELECT line FROM regexp_split_to_table(pg_read_file('pg_wal/{timeline:08X}.history', 0, 1000000, true), E'\\n') line \

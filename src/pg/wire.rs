@@ -1,4 +1,4 @@
-//! A small client on the protocol's own messages (manual 55): one send and one receive for each write, no allocation.
+//! A minimal wire protocol client (manual, "Frontend/Backend Protocol"): one send and one receive for each write, no allocation.
 //!
 //! Every read is cancel-safe: what has arrived stays in the inbox. After an error or an abandoned write the connection must be dropped.
 
@@ -30,13 +30,9 @@ const READING: &str = "r";
 /// Where to connect, and as what.
 #[derive(Clone, Debug)]
 pub struct Login<'a> {
-    /// The server.
     pub address: SocketAddr,
-    /// Role.
     pub user: &'a str,
-    /// Its password.
     pub password: &'a Secret,
-    /// Database.
     pub database: &'a str,
     /// `application_name`.
     pub application: &'a str,
@@ -47,13 +43,13 @@ pub struct Login<'a> {
 /// Why the connection can't be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// The connection couldn't be made, or it ended.
+    /// The connection couldn't be established, or it ended.
     #[error("{0}")]
     Lost(String),
     /// The server refused.
     #[error("{0}")]
     Server(Box<ServerError>),
-    /// The server said something that this client doesn't understand.
+    /// The server sent a message that this client doesn't understand.
     #[error("unexpected answer: {0}")]
     Protocol(String),
 }
@@ -137,7 +133,7 @@ impl Wire {
         Ok(wire)
     }
 
-    /// Answers the server's requests until it is ready (manual 55.2.1, 55.3.1).
+    /// Answers the server's requests until it is ready (manual, "Start-up" and "SCRAM-SHA-256 Authentication").
     async fn log_in(&mut self, password: &Secret) -> Result<(), WireError> {
         let mut scram = None;
         loop {
@@ -196,7 +192,7 @@ impl Wire {
         }
     }
 
-    /// Waits, while nothing is asked, for the server to end the connection, and returns why. Ignores all messages but the error or the warning that
+    /// Waits, while idle, for the server to end the connection, and returns why. Ignores all messages but the error or the warning that
     /// comes last: a server that ends all its sessions, because one of its processes died, warns them.
     pub async fn ended(&mut self) -> WireError {
         let mut last_words = None;
@@ -212,7 +208,7 @@ impl Wire {
         }
     }
 
-    /// Prepares the writers' statement with int4, int8 and text parameters, in place of the one before.
+    /// Prepares the writers' statement with int4, int8 and text parameters, replacing the previous one.
     pub async fn prepare_write(&mut self, mix: Option<Mix>) -> Result<(), WireError> {
         frontend::close(b'S', STATEMENT, &mut self.outbox)?;
         frontend::parse(STATEMENT, &sql::shared_rows::write(mix), [23, 20, 25], &mut self.outbox)?;
@@ -277,7 +273,7 @@ impl Wire {
     }
 }
 
-/// The values in a `DataRow` (manual 55.7): a count, then for each a length (-1: NULL) and that many bytes.
+/// The values in a `DataRow` (manual, "Message Formats"): a count, then for each a length (-1: NULL) and that many bytes.
 pub(super) fn row_values(body: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     let mut rest = body.get(2..).unwrap_or_default();
     std::iter::from_fn(move || {
@@ -388,7 +384,7 @@ mod tests {
     }
 
     proptest! {
-        /// However the stream is cut into pieces, the same messages come out.
+        /// Any fragmentation of the stream yields the same messages.
         #[test]
         fn pieces_make_no_difference(sizes in prop::collection::vec(0_usize..20_000, 1..8), cut in 1_usize..9_000) {
             let mut stream = Vec::new();

@@ -1,4 +1,4 @@
-//! Makes a scenario of what a person did in a recorded lab: the cluster, the commands with the pauses between them, and the verdict.
+//! Converts the user's actions in a recorded lab to a scenario: the cluster, the commands with the pauses between them, and the verdict.
 
 use crate::model::commands::admit::admit;
 use crate::model::commands::{Command, Origin};
@@ -8,7 +8,7 @@ use crate::model::{Lab, OpId, Stage, Stamp, update};
 use crate::recording::Header;
 use crate::scenario::draft::{Draft, Entry};
 
-/// The most steps of such a scenario: fewer than any scenario may have.
+/// The step limit, below that of scenarios in general.
 const STEPS_MAX: usize = 950;
 /// Shorter pauses are not worth a step.
 const PAUSE_MIN_MS: u64 = 50;
@@ -16,7 +16,6 @@ const PAUSE_MIN_MS: u64 = 50;
 /// A recording as a scenario.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ByHand {
-    /// The scenario.
     pub draft: Draft,
     /// The lesson that was played meanwhile; its own commands are not in the scenario.
     pub lesson: Option<String>,
@@ -24,14 +23,14 @@ pub struct ByHand {
     pub cut: bool,
 }
 
-/// Makes the scenario; the error says why there is none.
+/// Builds the scenario; the error says why there is none.
 pub fn scenario(header: &Header, messages: impl Iterator<Item = (Stamp, Msg)>) -> Result<ByHand, String> {
     let mut transcript = Transcript::default();
     for (at, msg) in messages {
         transcript.take(at, msg);
     }
     transcript.close_batch();
-    let opening = transcript.opening.ok_or("nothing is in this recording")?;
+    let opening = transcript.opening.ok_or("this recording is empty")?;
     if transcript.entries.iter().all(|entry| !matches!(entry, Entry::Do { .. })) {
         return Err(match opening.script {
             Some(script) => format!("nothing was done by hand in this recording; it shows the lesson {}", script.name),
@@ -56,17 +55,17 @@ pub fn scenario(header: &Header, messages: impl Iterator<Item = (Stamp, Msg)>) -
     Ok(ByHand { draft, lesson: opening.script.map(|script| script.name), cut })
 }
 
-/// Commands that were given while the one before was still under way.
+/// Commands that were issued while the previous one was still in progress.
 #[derive(Default)]
 struct Batch {
     commands: Vec<Command>,
     ops: Vec<OpId>,
     failed: bool,
-    /// When the last of them was done; None while one is under way.
+    /// When the last of them finished; None while one is in progress.
     ended: Option<Stamp>,
 }
 
-/// Replays a recording, and writes down what a person did.
+/// Replays a recording and collects the user's commands.
 #[derive(Default)]
 struct Transcript {
     lab: Lab,
@@ -86,7 +85,7 @@ impl Transcript {
             Msg::Command(command, Origin::You | Origin::Outside(_)) if admit(self.lab.first(), command).is_ok() => {
                 Some(command.clone())
             }
-            // To jump in a lesson means a new cluster.
+            // A jump in a lesson creates a new cluster.
             Msg::Play(Playback::Jump(_) | Playback::Step(_) | Playback::Restart) if !self.lab.shared.is_resetting() => {
                 Some(Command::RESET)
             }
@@ -116,7 +115,7 @@ impl Transcript {
         batch.ops.extend((first..self.lab.shared.next_op).map(OpId));
     }
 
-    /// Notes when the batch's operations have ended, and whether one failed.
+    /// Records when the batch's operations finished, and whether one failed.
     fn note_ended(&mut self, at: Stamp) {
         let Some(batch) = self.batch.as_mut().filter(|batch| batch.ended.is_none()) else { return };
         batch.failed |= batch.ops.iter().any(|id| self.lab.shared.ended.get(id).is_some_and(Option::is_some));
@@ -127,7 +126,7 @@ impl Transcript {
 
     fn close_batch(&mut self) {
         let Some(batch) = self.batch.take() else { return };
-        // A command that was still under way at the end may wait for something that never came.
+        // A command that was still in progress at the end may wait for something that never came.
         let may_fail = batch.failed || batch.ended.is_none();
         self.idle = batch.ended.or(self.idle);
         let verified = batch.commands.contains(&Command::VERIFY) && batch.ended.is_some();

@@ -1,5 +1,5 @@
-//! Converts recordings of format 1 to today's format, in memory. In format 1 members
-//! have no ties, commands are JSON values, and the steps of an act are lines of text.
+//! Converts recordings of format 1 to the current format, in memory. In format 1 members
+//! have no chain links, commands are JSON values, and the steps of an action are lines of text.
 
 use flate2::Compression;
 use serde::Deserialize;
@@ -16,12 +16,12 @@ use command::Command;
 struct Head {
     #[serde(flatten)]
     header: Header,
-    /// Whether a complete file ends with an empty member, which tells it from one that was cut off.
+    /// Whether a complete file ends with an empty member, which distinguishes it from a truncated one.
     #[serde(default)]
     end_marked: bool,
 }
 
-/// A recording of format 1 in today's format; any other file unchanged. From a damaged member on nothing is converted: the reader reports the damage.
+/// Converts a format 1 recording to the current format, and returns any other file unchanged. Stops at a corrupt member, which the reader reports.
 pub fn migrated(bytes: Vec<u8>) -> Vec<u8> {
     let Some((old, mut from)) = read_head(&bytes) else { return bytes };
     let mut film = head(&Header { replab_recording: FORMAT, ..old.header });
@@ -86,7 +86,7 @@ fn reword(command: &mut Value) {
     }
 }
 
-/// A step of an act. Only SQL follows a node's name and begins with a word in capitals.
+/// Classifies a step of an action. Only SQL follows a node's name and starts with a word in capitals.
 fn exact_step(text: &str) -> ExactStep {
     if let Some((node, sql)) = text.split_once(": ")
         && let Ok(node) = node.parse()

@@ -1,5 +1,5 @@
-//! Finds any moment of a recording: now and then it keeps a keyframe (the packed model), and replays the messages from
-//! there. When there are too many keyframes, every other one goes, so memory stays bounded however long a lab runs.
+//! Seeking in a recording: stores periodic keyframes (the compressed model) and replays the messages from the nearest
+//! one. When there are too many keyframes, every other one is dropped, so memory stays bounded however long a lab runs.
 
 use flate2::Compression;
 
@@ -8,18 +8,18 @@ use crate::model::lab::messages::Msg;
 use crate::model::{Lab, Shared, Stage, Stamp, update};
 use crate::recording::{Chain, Header, NotReadable, PartIndex, Read, pack, read_head, read_part, unpack};
 
-/// The most keyframes: each takes some ten thousand bytes, and more of them make jumps shorter.
+/// Each keyframe takes tens of kilobytes; more of them make seeks faster.
 const KEYFRAMES: usize = 256;
-/// Parts between two keyframes, at first.
+/// The initial number of chunks between two keyframes.
 const SPACING: usize = 8;
-/// The player replays up to a moment so many milliseconds ahead; further away it starts from a keyframe.
+/// The player replays forward up to this many milliseconds; for a longer seek it starts from a keyframe.
 const NEAR_MS: u64 = 20_000;
 
 const NO_END: &str = "it has no end: the lab still runs, or replab was killed, or the file was cut off";
 
 /// The bytes of a recording, in memory or in a file.
 pub trait Film {
-    /// The bytes of one part.
+    /// The bytes of one chunk.
     fn part(&self, place: &PartIndex) -> std::io::Result<Vec<u8>>;
 }
 
@@ -27,55 +27,51 @@ impl Film for Vec<u8> {
     fn part(&self, place: &PartIndex) -> std::io::Result<Vec<u8>> {
         let from = usize::try_from(place.offset).unwrap_or(usize::MAX);
         let end = from.saturating_add(place.len);
-        self.get(from..end).map(<[u8]>::to_vec).ok_or_else(|| std::io::Error::other("the recording has become shorter"))
+        self.get(from..end).map(<[u8]>::to_vec).ok_or_else(|| std::io::Error::other("the recording was truncated"))
     }
 }
 
-/// A moment to jump to: a command of a person, or a chapter of the lesson.
+/// A position to jump to: a user's command, or a chapter of the lesson.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mark {
-    /// Its time.
     pub at: Stamp,
     /// The command or the chapter.
     pub text: String,
-    /// Whether it is a chapter.
     pub is_chapter: bool,
 }
 
-/// The model before a part.
+/// The model before a chunk.
 #[derive(Clone, Debug)]
 struct Keyframe {
     part: usize,
     packed: Box<[u8]>,
 }
 
-/// The parts of a recording, its keyframes and its marks. Grows while a lab runs.
+/// The chunks of a recording, its keyframes and its marks. Grows while a lab runs.
 #[derive(Clone, Debug, Default)]
 pub struct Reel {
-    /// The recording's header.
     pub header: Header,
     /// Where it is damaged, and how, if it is: nothing after that can be shown.
     pub damage: Option<String>,
-    /// How many bytes of it are undamaged.
+    /// The length of the undamaged prefix, in bytes.
     pub whole: usize,
-    /// Moments to jump to, oldest first.
+    /// Positions to jump to, oldest first.
     pub marks: Vec<Mark>,
     pub(super) places: Vec<PartIndex>,
     keyframes: Vec<Keyframe>,
     /// How often every other keyframe was dropped.
     thinned: u32,
-    /// How many journal entries and chapters have been looked at for marks.
+    /// How many journal entries and chapters have been scanned for marks.
     entries_seen: usize,
     chapters_seen: usize,
 }
 
 impl Reel {
-    /// An empty reel.
     pub fn new(header: Header) -> Self {
         Self { header, ..Self::default() }
     }
 
-    /// Reads a whole recording of today's format, up to the first damage; also gives the model at its end.
+    /// Reads a whole recording in the current format, up to the first damage; also returns the final state.
     pub fn load(bytes: &[u8]) -> Result<(Self, Lab), NotReadable> {
         let (header, mut offset) = read_head(bytes)?;
         let (mut reel, mut model) = (Self::new(header), Lab::default());
@@ -111,7 +107,7 @@ impl Reel {
         Ok((reel, model))
     }
 
-    /// Begins the next part; `before`: the model before the part's first message.
+    /// Starts the next chunk. `before` is the state before the chunk's first message.
     pub fn begin(&mut self, before: &Lab) {
         let part = self.places.len();
         if !part.is_multiple_of(SPACING << self.thinned)
@@ -129,17 +125,17 @@ impl Reel {
         }
         match serde_json::to_vec(before) {
             Ok(text) => self.keyframes.push(Keyframe { part, packed: pack(&text, Compression::fast()).into() }),
-            // A jump then starts from the keyframe before, and takes longer.
+            // A seek then starts from the previous keyframe, and takes longer.
             Err(error) => tracing::warn!(%error, "no keyframe"),
         }
     }
 
-    /// Adds the part that was begun, with its place in the file.
+    /// Adds the chunk that was started, with its location in the file.
     pub fn push(&mut self, place: PartIndex) {
         self.places.push(place);
     }
 
-    /// Adds marks for new journal entries, and for chapters of the lesson that have begun.
+    /// Adds marks for new journal entries, and for chapters of the lesson that have started.
     pub fn note(&mut self, lab: &Shared) {
         let known = self.marks.len();
         let asked = lab.journal.since(self.entries_seen).filter(|entry| entry.who != Who::Lab);
@@ -165,7 +161,7 @@ impl Reel {
         self.keyframes.iter().map(|frame| frame.packed.len()).sum()
     }
 
-    /// The next mark after a moment, or the last one before it.
+    /// The next mark after a position, or the last one before it.
     pub fn mark(&self, from: Stamp, forward: bool) -> Option<&Mark> {
         if forward {
             self.marks.iter().find(|mark| mark.at > from)
@@ -174,7 +170,7 @@ impl Reel {
         }
     }
 
-    /// The last keyframe no later than a moment: the number of the part that it precedes, and the model.
+    /// The last keyframe at or before `at`: the number of the chunk that it precedes, and the model.
     fn keyframe(&self, at: Stamp) -> (usize, Lab) {
         let part = self.places.partition_point(|place| place.from <= at).saturating_sub(1);
         let mut frames = self.keyframes.iter().rev().filter(|frame| frame.part <= part);
@@ -186,7 +182,7 @@ impl Reel {
     }
 }
 
-/// The model after a part's messages, or why they can't come next: time never goes back, and the ledger's sums fall only at a bring-up or a reset.
+/// Applies a chunk's messages, or says why they are invalid: time never goes back, and ledger totals decrease only at startup or on a reset.
 fn apply_part(before: &Lab, messages: Vec<(Stamp, Msg)>) -> Result<Lab, String> {
     let mut model = before.clone();
     for (at, msg) in messages {
@@ -196,7 +192,7 @@ fn apply_part(before: &Lab, messages: Vec<(Stamp, Msg)>) -> Result<Lab, String> 
         let (sums, anew) = (ledger_sums(&model), model.shared.stage == Stage::Starting || model.shared.is_resetting());
         update(&mut model, at, msg);
         if !anew && sums.iter().zip(ledger_sums(&model)).any(|(before, now)| now < *before) {
-            return Err("a sum of its books goes down, and no reset is under way".to_owned());
+            return Err("a ledger total decreases without a reset".to_owned());
         }
     }
     Ok(model)
@@ -207,24 +203,22 @@ fn ledger_sums(lab: &Lab) -> [u64; 5] {
     [c.tried, c.acked, c.acked_with_warning, c.failed, c.unknown]
 }
 
-/// A position in a recording, and the model at that moment. By default it is at the beginning.
+/// A position in a recording, and the lab's state at that time. Defaults to the start.
 #[derive(Debug, Default)]
 pub struct Player {
-    /// The model at that moment.
     pub model: Lab,
     at: Stamp,
-    /// The next part to read, and (`rest`) what is left of the current one, last message first.
+    /// The next chunk to read, and (`rest`) what is left of the current one, last message first.
     next: usize,
     rest: Vec<(Stamp, Msg)>,
 }
 
 impl Player {
-    /// The current moment.
     pub fn at(&self) -> Stamp {
         self.at
     }
 
-    /// Goes to a moment, at most to the recording's end.
+    /// Seeks to a position, clamped to the recording's end.
     pub fn seek(&mut self, reel: &Reel, film: &impl Film, to: Stamp) -> Result<(), String> {
         let to = to.min(reel.end());
         if to < self.at || to.ms_since(self.at) > NEAR_MS {
@@ -243,7 +237,7 @@ impl Player {
         Ok(())
     }
 
-    /// Goes to the next message that changes more than the clock and the charts; false where there is none.
+    /// Advances to the next message that changes more than the clock and the charts; false where there is none.
     pub fn step(&mut self, reel: &Reel, film: &impl Film) -> Result<bool, String> {
         while let Some((at, msg)) = self.next_message(reel, film)? {
             let news = !msg.is_routine();

@@ -1,4 +1,4 @@
-//! Recordings that come with the program, for machines where nothing is installed. `assets/recordings/record.sh` makes them.
+//! Recordings that ship with the program, for machines where nothing is installed. `assets/recordings/record.sh` creates them.
 
 use crate::scenario::is_called;
 

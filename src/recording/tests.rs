@@ -1,4 +1,4 @@
-//! Recordings written, read, damaged and searched, without a server.
+//! Tests of writing, reading, corrupting and seeking recordings, without a server.
 
 use keyframes::Film as _;
 use proptest::prelude::*;
@@ -35,7 +35,7 @@ pub(super) fn up(id: u64) -> Msg {
     Msg::Done(OpId(id), Outcome { result: Ok(up), steps: Vec::new() })
 }
 
-/// A lab of so many seconds: writes all the time, and every ten seconds somebody asks for something.
+/// The messages of a lab that writes continuously, with a user command every ten seconds.
 fn messages(seconds: u64) -> Vec<(Stamp, Msg)> {
     let mut all = vec![(Stamp(0), Msg::Open(Box::new(opening(2)))), (Stamp(500_000), up(0))];
     for tenth in 6..seconds * 10 {
@@ -77,7 +77,7 @@ fn model_of(messages: &[(Stamp, Msg)], until: Stamp) -> Lab {
     model
 }
 
-/// Whether the first few of these messages make this model.
+/// Whether some prefix of these messages produces this model.
 fn is_of_a_prefix(model: &Lab, messages: &[(Stamp, Msg)]) -> bool {
     let mut so_far = Lab::default();
     let mut grown = messages.iter().map(|(at, msg)| {
@@ -177,7 +177,7 @@ fn a_film_that_became_shorter_is_an_error() {
 }
 
 proptest! {
-    /// Cut off or damaged anywhere: what comes before is replayed, and the damage is told.
+    /// After truncation or corruption anywhere, the prefix is replayed and the damage is reported.
     #[test]
     fn damage_costs_only_what_comes_after(at in 0.0..1.0_f64, cut in any::<bool>(), flip in 1..=255_u8) {
         let messages = messages(12);
@@ -185,16 +185,16 @@ proptest! {
         let mut bytes = whole.clone();
         let place = (at * bytes.len() as f64) as usize;
         if cut { bytes.truncate(place) } else { bytes[place] ^= flip }
-        // A damaged head is no recording; a checksum doesn't cover all of a member's own head (its time, for one).
+        // A corrupt header makes the file unreadable; the checksum doesn't cover all of a gzip header (its timestamp, for example).
         if let Ok((reel, model)) = Reel::load(&bytes) {
-            prop_assert!(is_of_a_prefix(&model, &messages), "what is replayed is the beginning of what was");
+            prop_assert!(is_of_a_prefix(&model, &messages), "the replay is a prefix of the original");
             let all = reel.end() == messages.last().unwrap().0;
             prop_assert!(reel.damage.is_some() || (all && !cut) || bytes == whole);
         }
     }
 }
 
-/// The bytes of each part, the head's before and the end's after them.
+/// The bytes of each member: the header, the chunks and the end marker.
 fn parts(bytes: &[u8]) -> Vec<Vec<u8>> {
     let (reel, _) = Reel::load(bytes).unwrap();
     let mut cuts: Vec<usize> = reel.places.iter().map(|place| place.offset as usize).collect();
@@ -204,7 +204,7 @@ fn parts(bytes: &[u8]) -> Vec<Vec<u8>> {
     all.windows(2).map(|ends| bytes[ends[0]..ends[1]].to_vec()).collect()
 }
 
-/// Each part knows the one before it: the first that is missing, comes twice or stands elsewhere is damage, and so is all after it.
+/// Each chunk links to the previous one: the first missing, duplicated or misplaced chunk is damage, as is everything after it.
 #[test]
 fn a_part_that_is_missing_doubled_or_swapped_is_damage() {
     let messages = messages(30);
@@ -226,7 +226,7 @@ fn a_part_that_is_missing_doubled_or_swapped_is_damage() {
             assert!(is_of_a_prefix(&model, &messages), "{what} at {at}: what comes before is shown");
         }
     }
-    // One of another recording with the same number.
+    // A chunk with the same number from another recording.
     let mut strange = whole.clone();
     strange[3] = parts(&file(&self::messages(31)[4..]))[3].clone();
     let damage = Reel::load(&strange.concat()).unwrap().0.damage.unwrap();
@@ -240,18 +240,18 @@ fn a_recording_whose_time_goes_backward_is_damaged() {
     assert!(Reel::load(&file(&back)).unwrap().0.damage.unwrap().contains("its time goes backward"));
 }
 
-/// Books begin anew when a lab is brought up or reset, and never else.
+/// The ledger restarts only at startup or on a reset.
 #[test]
 fn a_recording_whose_ledger_shrinks_is_damaged() {
     let (reset, end) = (Msg::Command(Command::RESET, Origin::You), Stamp(30_000_000));
     let mut honest = messages(30);
     honest.extend([(end, reset), (end, up(1))]);
     let (reel, model) = Reel::load(&file(&honest)).unwrap();
-    assert_eq!((reel.damage, model.first().ledger.counts().tried), (None, 0), "a reset empties the books");
+    assert_eq!((reel.damage, model.first().ledger.counts().tried), (None, 0), "a reset empties the ledger");
     let mut false_start = messages(30);
     false_start.extend([(end, Msg::Open(Box::new(opening(2)))), (end, up(1))]);
     let damage = Reel::load(&file(&false_start)).unwrap().0.damage.unwrap();
-    assert!(damage.contains("a sum of its books goes down"), "{damage}");
+    assert!(damage.contains("a ledger total decreases"), "{damage}");
 }
 
 #[test]

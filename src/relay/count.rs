@@ -8,20 +8,20 @@ use crate::model::network::links::Passed;
 use crate::relay::locked;
 use crate::relay::talk::{Direction, Heard};
 
-/// The counts at one moment.
+/// A snapshot of a relay's counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reading {
     /// From the connecting side to the upstream.
     pub up: Passed,
     /// From the upstream to the connecting side.
     pub down: Passed,
-    /// How often bytes from the upstream followed bytes to it: a question and its answer.
+    /// How often bytes from the upstream followed bytes to it: a request and its response.
     pub round_trips: u64,
     /// Connections ever accepted.
     pub opened: u64,
     /// Connections open now.
     pub open: u64,
-    /// Open connections with a question that isn't answered yet.
+    /// Open connections with an unanswered request.
     pub waiting: u64,
 }
 
@@ -75,7 +75,7 @@ impl Counts {
         counts.waiting = counts.waiting + u64::from(heard.asks) - u64::from(heard.turn);
     }
 
-    /// A connection has ended before its last question was answered.
+    /// Records that a connection closed with a request unanswered.
     pub(super) fn gives_up(&self) {
         locked(&self.0).waiting -= 1;
     }

@@ -1,7 +1,7 @@
 //! The delay line: what was read waits here until it is due, in order.
 //!
-//! Each piece has its own due time, so a delay adds latency and leaves throughput alone. Memory is bounded by [`MEMORY`] for each direction of a
-//! connection: a program that sends more has to wait, as with a full TCP window. Timers count milliseconds, so a piece may be one late.
+//! Each segment has its own due time, so a delay adds latency and leaves throughput alone. Memory is bounded by [`MEMORY`] for each direction of a
+//! connection: a program that sends more has to wait, as with a full TCP window. Timers count milliseconds, so a segment may be 1 ms late.
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,9 +11,9 @@ use tokio::time::Instant;
 
 use crate::model::network::links::Slow;
 
-/// The most bytes under way: 80 ms at 50 MB/s.
+/// Maximum bytes in flight: 80 ms at 50 MB/s.
 const MEMORY: usize = 4 * 1024 * 1024;
-/// Memory of a piece beside its bytes.
+/// Memory overhead per segment, in bytes.
 const OVERHEAD: usize = 64;
 
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub(super) enum Piece {
 #[derive(Debug, Default)]
 pub(super) struct DelayLine {
     pieces: VecDeque<(Instant, Piece)>,
-    /// Bytes of the first piece that were handed on.
+    /// Bytes of the first segment already forwarded.
     done: usize,
     size: usize,
     ended: bool,
@@ -37,14 +37,14 @@ impl DelayLine {
         self.pieces.is_empty()
     }
 
-    /// Whether more may be read. Without a delay: only when everything was handed on.
+    /// Whether more may be read. Without a delay: only when everything was forwarded.
     pub(super) fn takes_more(&self, slow: Option<Slow>) -> bool {
         !self.ended && if slow.is_some() { self.size < MEMORY } else { self.pieces.is_empty() }
     }
 
     pub(super) fn push(&mut self, piece: Piece, slow: Option<Slow>) {
         let wanted = Instant::now() + slow.map_or(Duration::ZERO, |slow| self.random_delay(slow));
-        // No piece overtakes the one before it.
+        // No segment overtakes the one before it.
         let due = self.pieces.back().map_or(wanted, |(last, _)| wanted.max(*last));
         match &piece {
             Piece::Bytes(bytes) => self.size += bytes.len() + OVERHEAD,
@@ -58,7 +58,7 @@ impl DelayLine {
         Duration::from_micros(self.random.u64(low..=high))
     }
 
-    /// The delay has changed: nothing under way takes longer than the new delay allows.
+    /// Applies a changed delay: nothing in flight waits longer than the new delay allows.
     pub(super) fn retime(&mut self, slow: Option<Slow>) {
         let latest = Instant::now() + slow.map_or(Duration::ZERO, |s| Duration::from_micros(s.delay_us + s.jitter_us));
         for (due, _) in &mut self.pieces {
@@ -66,7 +66,7 @@ impl DelayLine {
         }
     }
 
-    /// The next piece and when it is due. No bytes: the end.
+    /// The next segment and its due time. No bytes means end of stream.
     pub(super) fn next(&self) -> Option<(Instant, Option<&[u8]>)> {
         self.pieces.front().map(|(due, piece)| match piece {
             Piece::Bytes(bytes) => (*due, Some(&bytes[self.done..])),
@@ -74,7 +74,7 @@ impl DelayLine {
         })
     }
 
-    /// Counts bytes of the next piece as handed on. Returns the piece when it is complete.
+    /// Marks bytes of the next segment as forwarded. Returns the segment once it is complete.
     pub(super) fn handed_on(&mut self, count: usize) -> Option<Piece> {
         self.done += count;
         let is_complete =
@@ -94,7 +94,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Whatever the delays, pieces come out in the order they went in, none before its time, and none is lost.
+        /// Whatever the delays, segments come out in the order they went in, none before its time, and none is lost.
         #[test]
         fn order_is_kept(delays in prop::collection::vec((1_u64..100_000, 0_u64..100), 1..60)) {
             let mut line = DelayLine::default();

@@ -1,5 +1,5 @@
 //! How a relay reaches its upstream: by a Unix socket where there is one on this machine, because that costs less than TCP over the loopback
-//! (figures: docs/decisions/04-links.md). The server shows such a connection as local, with `client_addr` NULL.
+//! (measurements: docs/decisions/04-links.md). The server shows such a connection as local, with `client_addr` NULL.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,13 +15,12 @@ use super::limit_buffers;
 use super::streams::{Tunnel, Tunnels};
 
 /// How long connecting may take. An address that is just going away (a container's, during a restart) may never answer, and a standby waits for its
-/// relay without end. After this time its connection is closed, and it tries again.
+/// relay indefinitely. After this time its connection is closed, and it tries again.
 pub(super) const DIAL_LIMIT: Duration = Duration::from_secs(1);
 
 /// Where an upstream listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Dialled {
-    /// At a TCP address.
     Tcp(SocketAddr),
     /// At a Unix socket of this machine.
     File(PathBuf),

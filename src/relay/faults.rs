@@ -20,7 +20,7 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Silence both ways.
+    /// Cuts both directions.
     pub fn cut() -> Self {
         let lane = Lane { cut: true, ..Lane::default() };
         Self { up: lane, down: lane }
@@ -31,7 +31,7 @@ impl Faults {
         self.up.cut || self.down.cut
     }
 
-    /// Whether connections are to be reset. Not during a cut: nobody could learn of the reset.
+    /// Whether connections are to be reset. Not during a cut: the reset couldn't reach the peers.
     pub(super) fn refuses(&self) -> bool {
         self.up.refuse && !self.is_cut()
     }
@@ -47,7 +47,7 @@ pub(super) async fn until(faults: &watch::Sender<Faults>, holds: impl Fn(&Faults
     drop(faults.subscribe().wait_for(holds).await);
 }
 
-/// Returns `wait` after `since`, by the newest faults. Goes on waiting while `wait` gives None.
+/// Returns `wait` after `since`, by the newest faults. Keeps waiting while `wait` gives None.
 async fn until_due(faults: &watch::Sender<Faults>, since: Instant, wait: impl Fn(&Faults) -> Option<Duration>) {
     let mut changes = faults.subscribe();
     loop {
@@ -70,7 +70,7 @@ pub(super) async fn handshake(faults: &watch::Sender<Faults>) {
     until_due(faults, Instant::now(), |now| (!now.is_cut()).then(|| now.round_trip())).await;
 }
 
-/// Returns when a connection that opens now is too old, as for some firewalls. Not during a cut: nobody could learn of the reset.
+/// Returns when a connection that opens now is too old, as for some firewalls. Not during a cut: the reset couldn't reach the peers.
 pub(super) async fn expiry(faults: &watch::Sender<Faults>) {
     until_due(faults, Instant::now(), |now| now.up.expires_us.filter(|_| !now.is_cut()).map(Duration::from_micros))
         .await;

@@ -1,8 +1,8 @@
-//! Relays in a container on the nodes' network (the helper), for nodes that can't reach this host.
+//! Relays in a sidecar container on the nodes' network (the helper), for nodes that can't reach this host.
 //!
-//! One stream leads to the helper. It carries what each relay shall be (`orders`), what has passed it, and connections to addresses that only the
-//! helper reaches (`streams`). An order is a relay's whole state, and only the newest one is sent: so a new helper gets everything that holds, and
-//! nothing waits for an outdated order. The helper ends with the stream.
+//! One stream connects to the helper. It carries each relay's desired state, its counters, and connections to addresses that only the
+//! helper can reach (`streams`). Only the latest complete state of a relay is sent, so a restarted helper catches up and nothing waits
+//! for a stale update. The helper exits when the stream closes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,18 +32,18 @@ pub use server::main;
 const FIRST_PORT: u16 = 10_000;
 const HEARD_LIMIT: Duration = Duration::from_secs(1);
 
-/// The helper, whether it is running or not.
+/// A handle to the relay sidecar, whether or not it is running.
 #[derive(Clone, Debug, Default)]
 pub struct Helper(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
     relays: Mutex<BTreeMap<u16, Arc<Link>>>,
-    /// How many relays there ever were.
+    /// Number of relays ever added.
     begun: AtomicU16,
-    /// Goes up with each change of a relay and with each question.
+    /// Incremented on each relay change and each sync request.
     changes: watch::Sender<u64>,
-    /// The numbers of the last question, and of the last one that was answered.
+    /// Sequence numbers of the last sync request and the last acknowledged one.
     asked: AtomicU64,
     answered: watch::Sender<u64>,
     tunnels: Tunnels,
@@ -112,7 +112,7 @@ impl Helper {
         Ok((port, thread()?.spawn(registration.report_changes(Arc::clone(link)))))
     }
 
-    /// Returns true when the helper has carried out all changes made so far, false when it is away.
+    /// Returns true once the helper has applied all changes so far, false if it is down.
     pub async fn heard(&self) -> bool {
         let number = self.0.asked.fetch_add(1, Ordering::Relaxed) + 1;
         let mut answered = self.0.answered.subscribe();
@@ -125,7 +125,7 @@ impl Helper {
         let mut changes = self.0.changes.subscribe();
         loop {
             changes.borrow_and_update();
-            // Read before the relays' states: so these have every change that was made before the question.
+            // Read before the relay states, so that they include every change made before the sync request.
             let question = self.0.asked.load(Ordering::Relaxed);
             let wanted: BTreeMap<u16, Wanted> =
                 self.relays().iter().map(|(port, link)| (*port, Wanted::of(link))).collect();
@@ -144,7 +144,7 @@ impl Helper {
         }
     }
 
-    /// Takes in the counts. A new helper counts from zero: what passed before is added.
+    /// Receives the counters. A restarted helper counts from zero, so earlier totals are added.
     async fn receive_counts(&self, from: impl AsyncRead + Unpin) -> io::Result<()> {
         let before: BTreeMap<u16, Reading> =
             self.relays().iter().map(|(port, link)| (*port, link.counts.reading())).collect();

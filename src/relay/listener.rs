@@ -27,9 +27,9 @@ pub struct Door {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Guests {
     All,
-    /// All, by every interface: this program is only on networks that are the lab's alone.
+    /// Any peer on any interface: the process is attached only to the lab's own network.
     Neighbours,
-    /// Those that come from the very address that they go to.
+    /// Peers whose source address equals the destination address.
     Own,
     Of(Subnet),
 }
@@ -42,7 +42,6 @@ pub struct Subnet {
 }
 
 impl Subnet {
-    /// Whether this address is in the subnet.
     pub fn holds(&self, address: IpAddr) -> bool {
         let differ = match (self.first, address.to_canonical()) {
             (IpAddr::V4(first), IpAddr::V4(other)) => u128::from(first.to_bits() ^ other.to_bits()) << 96,
@@ -63,7 +62,7 @@ impl FromStr for Subnet {
         };
         match parts() {
             Some((first, bits)) if bits <= if first.is_ipv4() { 32 } else { 128 } => Ok(Self { first, bits }),
-            _ => Err(format!("{text:?} is no subnet")),
+            _ => Err(format!("{text:?} is not a subnet")),
         }
     }
 }
@@ -77,7 +76,7 @@ impl Door {
 
     /// At this machine's address in a network of its own, for connections from that network. An address of one interface is reached by all of them,
     /// so others may arrive too: they are reset. A forged sender address gets no connection, because the answer goes to the real one. The address
-    /// may become this machine's later: some engines make a network's bridge with its first container.
+    /// may become this machine's later: some engines create a network's bridge with its first container.
     pub fn near(at: SocketAddr, network: Subnet) -> Self {
         Self { at, guests: Guests::Of(network), shuts: false }
     }
@@ -94,14 +93,14 @@ impl Door {
         Self { at: SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), guests: Guests::Neighbours, shuts: false }
     }
 
-    /// The same, closed while the upstream is known to be down: the system refuses connections then, as for a server that is down. Only after a
-    /// refusal do drivers that know several servers go on to the next one.
+    /// Closes the listener while the upstream is known to be down, so that connections are refused as by a stopped server. Only after a
+    /// refusal do multi-host drivers try the next host.
     #[must_use]
     pub fn shutting(self) -> Self {
         Self { shuts: true, ..self }
     }
 
-    /// The same at the address that this connection came to, with port 0.
+    /// The same policy at the local address of this connection, with port 0.
     #[must_use]
     pub fn where_came(self, guest: &TcpStream) -> Self {
         let here = SocketAddr::new(self.at.ip(), 0);
@@ -112,7 +111,6 @@ impl Door {
         }
     }
 
-    /// The address to listen at.
     pub fn address(&self) -> SocketAddr {
         self.at
     }
@@ -136,7 +134,7 @@ impl Door {
     pub fn socket(&self) -> io::Result<TcpSocket> {
         let socket = if self.at.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         socket.set_reuseaddr(true)?;
-        // Two sockets share the port: one listens while the door is open, the other keeps the port from other programs.
+        // Two sockets share the port: one listens while the upstream is up, the other reserves the port.
         #[cfg(unix)]
         socket.set_reuseport(self.shuts)?;
         self.bind(&socket)?;
@@ -162,12 +160,12 @@ impl Door {
     }
 }
 
-/// Listens at a door, and owns the tasks of the connections: they end with it.
+/// Listens at an address and owns the connection tasks, which end when it is dropped.
 pub(super) struct Listener {
     door: Door,
-    /// None while it is shut.
+    /// None while closed.
     open: Option<TcpListener>,
-    /// Holds the port of a door that shuts, and never listens.
+    /// Reserves the port while the listener is closed. Never listens.
     _keeper: Option<TcpSocket>,
     connections: JoinSet<()>,
 }
@@ -193,7 +191,7 @@ impl Listener {
         self.open = None;
     }
 
-    /// Listens again if it was shut.
+    /// Listens again if it was closed.
     pub(super) async fn reopen(&mut self) -> &TcpListener {
         loop {
             match self.open.take().map_or_else(|| listen(self.door), Ok) {
@@ -204,13 +202,13 @@ impl Listener {
         }
     }
 
-    /// Runs `carry` for each new connection, without end. Cancel-safe: the connections go on.
+    /// Runs `carry` for each new connection, forever. Cancel-safe: open connections continue.
     pub(super) async fn accept<F: Future<Output = ()> + Send + 'static>(&mut self, carry: impl Fn(TcpStream) -> F) {
         self.reopen().await;
         while let Some(open) = &self.open {
             tokio::select! {
                 accepted = open.accept() => match accepted {
-                    // From beyond this machine: not let in, and not counted.
+                    // From another machine: rejected and not counted.
                     Ok((stream, _)) if !self.door.lets_in(&stream) => reset(stream),
                     Ok((stream, _)) => drop(self.connections.spawn(carry(stream))),
                     Err(error) => {
@@ -245,7 +243,7 @@ mod tests {
         let listener = all.listen(1).expect("it listens");
         let (came, went) = tokio::join!(listener.accept(), TcpStream::connect((Ipv4Addr::LOCALHOST, port)));
         assert!(came.is_ok() && went.is_ok());
-        // A bridge that isn't there yet (RFC 5737: nobody's).
+        // A bridge that isn't there yet (RFC 5737: reserved for documentation).
         let late = "203.0.113.0/24".parse().unwrap();
         assert!(Door::near((Ipv4Addr::new(203, 0, 113, 7), 0).into(), late).socket().is_ok());
     }
@@ -272,7 +270,7 @@ mod tests {
         }
     }
 
-    /// Who of those addresses comes in by this door, which is at the first one.
+    /// Which of the source addresses are accepted at this listen address.
     async fn let_in(door: Door, here: Ipv4Addr, from: [Ipv4Addr; 3]) -> [bool; 3] {
         let socket = door.socket().expect("bound");
         assert_eq!(socket.device().expect("known"), None);
@@ -291,7 +289,7 @@ mod tests {
         may
     }
 
-    /// Somebody beyond this machine has another address at their end.
+    /// A remote peer has a different source address.
     #[tokio::test]
     async fn an_own_address_lets_in_who_comes_from_it() {
         let [here, other, third] = [7, 8, 1].map(|last| Ipv4Addr::new(127, 0, 0, last));
@@ -299,7 +297,7 @@ mod tests {
         assert_eq!(let_in(door, here, [here, other, third]).await, [true, false, false]);
     }
 
-    /// An address of one interface is reached by every other: who comes by those isn't of its network.
+    /// An interface's address is reachable through every other interface, from outside its network.
     #[tokio::test]
     async fn a_networks_address_lets_in_who_comes_from_the_network() {
         let [here, beside, beyond] = [7, 2, 8].map(|last| Ipv4Addr::new(127, 0, 0, last));

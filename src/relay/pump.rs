@@ -1,6 +1,6 @@
-//! Moves the bytes of one connection both ways, as the link's faults allow.
+//! Moves the bytes of one connection in both directions, as the link's faults allow.
 //!
-//! Each direction asks the throttle before it reads, puts what it read on the delay line, and hands on what is due. A cut stops all of that. On a
+//! Each direction asks the throttle before it reads, puts what it read on the delay line, and forwards what is due. A cut stops all of that. On a
 //! healthy link bytes are written at once. Reads and writes are single cancel-safe calls: a fault between them loses and reorders nothing.
 //!
 //! The end or the failure of one side travels with the bytes, after those sent before it. If the relay hangs up, the bytes are lost.
@@ -42,7 +42,7 @@ pub(super) async fn both_ways(
     }
 }
 
-/// When it ends, its last question no longer counts as waiting.
+/// Dropping it removes its unanswered request from the waiting count.
 struct Connection<'a> {
     talk: Mutex<Talk>,
     link: &'a Link,
@@ -92,11 +92,11 @@ impl Connection<'_> {
             let (reads, allowed) = (line.takes_more(now.slow), bucket.allows(now.rate, CHUNK));
             tokio::select! {
                 biased;
-                // A cut comes first: nobody hears through it that the other end is gone.
+                // A cut takes priority: it hides that the other end is gone.
                 _ = faults.changed() => line.retime(own_lane(&faults.borrow()).slow),
                 _ = hung_up.changed() => return to.shutdown().await,
                 written = hand_on(&mut to, &line), if !line.is_empty() => {
-                    // The other direction notices an error by itself, after it has delivered what is still under way there.
+                    // The other direction detects the error itself, after delivering what is still in flight.
                     let Ok(count) = written else { return Ok(()) };
                     if let Some((_, Some(bytes))) = line.next() {
                         self.count(direction, &bytes[..count]);
@@ -109,7 +109,7 @@ impl Connection<'_> {
                 read = from.read(&mut chunk[..allowed.unwrap_or(0)]), if reads && allowed.is_ok() => match read {
                     Ok(count @ 1..) => {
                         bucket.took(now.rate, count);
-                        // Written at once, where no delay and no earlier bytes are in the way.
+                        // Write immediately if there is no delay and nothing is queued.
                         let free = now.slow.is_none() && line.is_empty() && !faults.has_changed().unwrap_or(true);
                         let written = if free { to.write(&chunk[..count]).now_or_never() } else { None };
                         // What wasn't written, for whatever reason, is tried again from the line.

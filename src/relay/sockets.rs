@@ -5,17 +5,15 @@ use std::net::{IpAddr, SocketAddr};
 /// One end of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Socket {
-    /// Its own address.
     pub local: SocketAddr,
-    /// That of the other end.
     pub peer: SocketAddr,
     /// Bytes that it has sent or is to send, and that aren't acknowledged.
     pub unacknowledged: u64,
-    /// Its number among the files of a process.
+    /// The socket's inode number.
     pub inode: u64,
 }
 
-/// All that are established; none on other systems. The list may miss one while others come and go.
+/// All established connections; none on other systems. The list may miss one while others come and go.
 pub fn established() -> Vec<Socket> {
     let table =
         ["/proc/net/tcp", "/proc/net/tcp6"].map(|file| std::fs::read_to_string(file).unwrap_or_default()).concat();

@@ -18,7 +18,7 @@ pub type Tunnel = Compat<yamux::Stream>;
 const MOST: usize = 16 * 1024;
 /// How many new connections may wait to be taken.
 const WAITING: usize = 256;
-/// A frame's header and its bytes travel in one piece, because each piece costs the engine a turn.
+/// A frame's header and payload are written together, because each write costs the engine a round trip.
 const PIECE: usize = 64 * 1024;
 
 /// Opens connections. Only the lab does that.
@@ -51,7 +51,7 @@ impl Tunnels {
         self.0.send_replace(opener);
     }
 
-    /// A connection from the helper to this address. Waits while the helper is away.
+    /// A connection from the helper to this address. Waits while the helper is down.
     pub(super) async fn connect(&self, to: SocketAddr) -> io::Result<Tunnel> {
         let mut there = self.0.subscribe();
         let opener = there.wait_for(Option::is_some).await.ok().and_then(|opener| opener.clone());

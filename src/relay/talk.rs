@@ -1,6 +1,6 @@
-//! Counts the protocol messages and the round trips of one connection. Reads only each message's type and length (manual 55.7).
+//! Counts the protocol messages and the round trips of one connection. Reads only each message's type and length (manual, "Message Formats").
 //!
-//! A round trip is an answer after a question: bytes up, then bytes down. In a stream of WAL these are turns of the conversation, not waits.
+//! A round trip is a response after a request: bytes up, then bytes down. In a stream of WAL these are turns of the conversation, not waits.
 
 use crate::pg::framing::{Framer, MessageHeader};
 
@@ -15,9 +15,9 @@ const LONGEST: u32 = 0x4000_0000;
 pub(super) struct Heard {
     /// Messages that began in these bytes; None: they can't be counted any more.
     pub messages: Option<u64>,
-    /// Whether the bytes answered a question.
+    /// Whether the bytes complete a round trip.
     pub turn: bool,
-    /// Whether they ask something while no earlier question is open.
+    /// Whether they start a request while none is pending.
     pub asks: bool,
 }
 
@@ -45,7 +45,7 @@ struct HalfStream {
 pub(super) struct Talk {
     up: HalfStream,
     down: HalfStream,
-    /// Whether a question is open.
+    /// Whether a request is pending.
     pub asked: bool,
     /// Whether the upstream has ever answered.
     pub answered: bool,
@@ -88,7 +88,7 @@ impl Talk {
         (phase != Phase::Lost).then_some(messages)
     }
 
-    /// The server's letter: N means that the connection goes on unencrypted.
+    /// The server's letter: N means that the connection continues unencrypted.
     fn take_letter(&mut self, letter: u8) {
         if matches!(letter, b'N' | b'E') {
             self.down.phase = Phase::Messages;

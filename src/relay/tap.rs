@@ -1,7 +1,7 @@
-//! The addresses of a program in an exam. Each passes connections on to a node, reads along, and can stop at a chosen answer.
+//! The addresses that an application uses in an exam. Each tap forwards to a node, inspects the traffic, and can hold back a chosen response.
 //!
 //! Unlike other relays, a tap that gets another node keeps its open connections, as a name in DNS does. And its cut drops packets in the kernel,
-//! so that the program's `tcp_user_timeout` and keepalives work as on a real network.
+//! so that the application's `tcp_user_timeout` and keepalives work as on a real network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -29,11 +29,11 @@ use crate::pg::conversation::Conversation;
 pub const STANDBY: &str = "REPLAB_STANDBY";
 /// The tap that leads to the primary.
 pub const PRIMARY: &str = "REPLAB_PRIMARY";
-/// The time between two looks at the program's sockets behind a cut.
+/// Interval for polling the application's sockets during a cut.
 const LOOK: Duration = Duration::from_millis(200);
 const CHUNK: usize = 32 << 10;
 
-/// The network as the program meets it.
+/// The network as the application sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Network {
     /// The node that each tap leads to, by the tap's name.
@@ -44,13 +44,13 @@ pub struct Network {
     pub down: BTreeSet<NodeName>,
     /// The node that no packet reaches.
     pub cut: Option<NodeName>,
-    /// What the next such answer of this node sets off. The tap takes it out then.
+    /// The trap that this node's next matching response triggers. It fires once.
     pub trap: Option<(NodeName, Trap)>,
     /// Whether a trap holds an answer back.
     pub holds: bool,
 }
 
-/// Lets a fault meet the program at the same point each time.
+/// Injects a fault at the same point of the application's work each time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trap {
     /// The answer to a commit is held back, and then lost with its connection.
@@ -66,13 +66,13 @@ pub enum Trap {
 /// What all taps of an exam share.
 #[derive(Debug)]
 pub struct Taps {
-    /// Changes hold at once.
+    /// Changes apply immediately.
     pub network: watch::Sender<Network>,
     evidence: Mutex<Evidence>,
     began: Instant,
     connections: AtomicU64,
     functions: Vec<String>,
-    /// The last look at this machine's sockets, which all connections behind a cut share.
+    /// The last snapshot of this machine's sockets, which all connections behind a cut share.
     sockets: Mutex<Option<(Instant, Vec<Socket>)>>,
 }
 
@@ -93,7 +93,7 @@ impl Taps {
         self.began.elapsed().as_millis() as u64
     }
 
-    /// The program's end of a connection, while it keeps that open.
+    /// The application's end of a connection, while it keeps that open.
     fn other_end(&self, near: &TcpStream) -> Option<Socket> {
         let ends = (near.peer_addr().ok()?, near.local_addr().ok()?);
         let mut last = locked(&self.sockets);
@@ -121,7 +121,7 @@ impl Taps {
             };
             let accept = async {
                 if network.down.contains(node) && !is_cut {
-                    // Drivers go on to their next host only after a refusal.
+                    // Drivers try their next host only after a refusal.
                     listener.shut();
                     return pending().await;
                 }
@@ -194,7 +194,7 @@ impl Connection {
         self.note(vec![Seen::Closed]);
     }
 
-    /// No packet tells what the program does behind a cut, but its socket is on this machine. Returns when it has given that up.
+    /// No packets arrive during a cut, but the application's socket is on this machine. Returns when the application closes it.
     async fn watch_program(&self, near: &TcpStream) {
         let mut missed = 0;
         while missed < 3 {
@@ -217,7 +217,7 @@ impl Connection {
             while let count @ 1.. = questions.read(&mut chunk).await? {
                 let seen = locked(&self.talk).client_says(&chunk[..count]);
                 self.note(seen);
-                // The server's last words may still be on their way.
+                // The server's final messages may still be in flight.
                 drop(to_server.write_all(&chunk[..count]).await);
             }
             Ok(())
@@ -245,7 +245,7 @@ impl Connection {
         }
     }
 
-    /// Notes an answer, and returns the trap that it has set off.
+    /// Records a response and returns the trap that it triggered.
     fn spring(&self, seen: Vec<Seen>) -> Option<Trap> {
         let commit = seen.iter().find_map(|seen| if let Seen::Committed(writes) = seen { Some(*writes) } else { None });
         let fits = |(node, trap): &mut (NodeName, Trap)| match trap {

@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::basics::text::plural;
 
-/// A run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ChaosReport {
     /// The seed: the same one with the same kinds and standbys gives the same rounds.
@@ -17,15 +16,14 @@ pub struct ChaosReport {
     pub for_ms: u64,
     /// The time limit from the heal until all standbys stream; twice that if a node had to be rebuilt.
     pub within_ms: u64,
-    /// The rounds, oldest first; the last one may have broken off.
+    /// The rounds, oldest first; the last one may have been aborted.
     pub rounds: Vec<RoundReport>,
     /// The invariant that was broken; null if all held.
     pub failure: Option<String>,
-    /// The scenario that plays a failed run again.
+    /// The scenario that replays a failed run.
     pub replay: Option<String>,
 }
 
-/// A round.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RoundReport {
     /// Its number, from 1.
@@ -40,11 +38,11 @@ pub struct RoundReport {
     pub level: String,
     /// The kinds of its faults.
     pub kinds: Vec<String>,
-    /// The commands that made the faults.
+    /// The commands that injected the faults.
     pub acts: Vec<ActReport>,
     /// The commands that repaired the cluster.
     pub mends: Vec<ActReport>,
-    /// From the heal until all standbys streamed and writes went on; null if that didn't happen.
+    /// From the heal until all standbys streamed and writes resumed; null if that didn't happen.
     pub whole_after_ms: Option<u64>,
     /// Whether a node had to be rebuilt.
     pub rebuilt: bool,
@@ -52,10 +50,10 @@ pub struct RoundReport {
     pub acked: u64,
     /// Those of `acked` that the primary lacks.
     pub lost: u64,
-    /// Those of `acked` that a synchronous rule promised to keep, so that their loss would be found.
+    /// Those of `acked` that a synchronous rule guaranteed to keep, so that their loss would be found.
     #[serde(default)]
     pub promised: u64,
-    /// "sound", "unknown" or "broken"; null if the round broke off before.
+    /// "sound", "unknown" or "broken"; null if the round was aborted first.
     pub verdict: Option<String>,
 }
 
@@ -68,7 +66,7 @@ pub struct ActReport {
     pub command: String,
     /// How long it took, in milliseconds.
     pub ms: u64,
-    /// "done", "refused" (nothing happened), "failed", or "under way" (the run broke off before its end).
+    /// "done", "refused" (nothing happened), "failed", or "under way" (the run was aborted before its end).
     pub outcome: String,
     /// Why it was refused or failed.
     pub why: Option<String>,
@@ -82,8 +80,8 @@ impl RoundReport {
             outcome => format!("{} ({outcome})", a.command),
         };
         let acts = self.acts.iter().map(act).collect::<Vec<_>>().join("; ");
-        let whole = self.whole_after_ms.map_or("not whole again".to_owned(), |ms| {
-            format!("whole after {:.2} s{}", ms as f64 / 1e3, if self.rebuilt { " with a rebuild" } else { "" })
+        let whole = self.whole_after_ms.map_or("not recovered".to_owned(), |ms| {
+            format!("recovered after {:.2} s{}", ms as f64 / 1e3, if self.rebuilt { " with a rebuild" } else { "" })
         });
         let verdict = self.verdict.as_deref().unwrap_or("no verdict");
         format!(
@@ -111,7 +109,7 @@ impl ChaosReport {
         let rebuilt = self.rounds.iter().filter(|r| r.rebuilt).count();
         let slowest = self.rounds.iter().filter_map(|r| r.whole_after_ms).max().unwrap_or_default();
         format!(
-            "seed {}: {}, {}, {} with a rebuild, whole again after {:.2} s at most: {}",
+            "seed {}: {}, {}, {} with a rebuild, recovered within {:.2} s: {}",
             self.seed,
             plural(self.rounds.len() as u64, "round"),
             plural(acts as u64, "command"),

@@ -38,7 +38,7 @@ pub(super) struct Chart {
     scale: Scale,
     /// The end of the time axis, in seconds.
     end: f64,
-    /// The end of the other axis: the greatest value, rounded up to a figure that is easily read.
+    /// The end of the other axis: the greatest value, rounded up to a round number.
     top: f64,
 }
 

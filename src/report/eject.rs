@@ -8,7 +8,7 @@ use crate::model::nodes::topology::{NodePlan, Topology};
 
 /// The first node's port on this machine; each other node has the next one.
 const PORT: usize = 15_432;
-/// Where the volume is mounted, whatever the image's version. The data is in a folder below it, which a finished base backup can replace.
+/// Where the volume is mounted, whatever the image's version. The data is in a directory below it, which a finished base backup can replace.
 const VOLUME: &str = "/data";
 /// PostgreSQL's defaults for the limits of [`Topology::needs`], in its order.
 const DEFAULT_LIMITS: [u64; 5] = [10, 10, 10, 4, 8];
@@ -18,7 +18,7 @@ const SPARE: u64 = 2;
 /// A file to write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
-    /// Its path in the folder.
+    /// Its path in the output directory.
     pub path: String,
     /// Its whole text.
     pub text: String,
@@ -26,7 +26,7 @@ pub struct File {
     pub mode: u32,
 }
 
-/// What the files are made of.
+/// The input from which the files are generated.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan<'a> {
     /// The cluster, its rules and the settings of single nodes.
@@ -103,7 +103,7 @@ impl Plan<'_> {
 
     fn compose(&self) -> String {
         let mut text =
-            format!("# PostgreSQL {} as replab had it. README.md says how to begin.\nservices:\n", self.major);
+            format!("# PostgreSQL {} as replab had it. README.md explains how to start.\nservices:\n", self.major);
         for (number, node) in self.topology().nodes.iter().enumerate() {
             let NodePlan { name, upstream, .. } = node;
             let (image, port, group) = (self.image, PORT + number, self.primary_of(node));
@@ -158,7 +158,7 @@ impl Plan<'_> {
     /// How to add a table later: a subscription ignores it until it is refreshed.
     fn new_table(&self) -> String {
         let psql = |node: &NodeName, sql: &str| format!("    docker compose exec {node} psql -U postgres{sql}\n");
-        let mut text = "\n## A new table\n\nMake it on every primary, and tell the subscriptions, before the first row is written:\n\n".to_owned();
+        let mut text = "\n## A new table\n\nCreate it on every primary, and refresh the subscriptions, before the first row is written:\n\n".to_owned();
         let primaries: Vec<&NodeName> = self.topology().primaries().collect();
         text.extend(primaries.iter().map(|node| psql(node, " -c 'CREATE TABLE t (id int PRIMARY KEY)'")));
         for node in primaries {
@@ -171,15 +171,15 @@ impl Plan<'_> {
                 text += &psql(node, &all);
             }
         }
-        text += "\nWhere a row comes for a table that isn't there, the subscription stops, and its publisher keeps all WAL from then on. \
-                 The same commands let it go on. Rows written before that may be missing there.\n";
+        text += "\nIf a row arrives for a missing table, the subscription stops, and its publisher keeps all WAL from then on. \
+                 The same commands resume it. Rows written before that may be missing there.\n";
         text
     }
 
     fn readme(&self) -> String {
         let first = self.topology().primary().map_or("p", |name| name.as_str());
         let mut text = format!(
-            "# A cluster of your own\n\nPostgreSQL {}, with Docker Compose. replab is not needed.\n\n    docker compose up -d        # or docker-compose up -d\n",
+            "# Your cluster\n\nPostgreSQL {}, with Docker Compose. replab is not needed.\n\n    docker compose up -d        # or docker-compose up -d\n",
             self.major
         );
         if self.has_subscriptions() {
@@ -190,13 +190,13 @@ impl Plan<'_> {
              | node | port on 127.0.0.1 | follows |\n|---|---|---|\n"
         );
         for (number, node) in self.topology().nodes.iter().enumerate() {
-            let follows = node.upstream.as_ref().map_or("nobody: a primary", |name| name.as_str());
+            let follows = node.upstream.as_ref().map_or("none (primary)", |name| name.as_str());
             text += &format!("| {} | {} | {follows} |\n", node.name, PORT + number);
         }
         for distance in &self.topology().distances {
             let ([a, b], ms) = (&distance.between, distance.round_trip_us as f64 / 1e3);
             text += &format!(
-                "\nIn the lab a round trip between {a} and {b} took {ms} ms. Here all nodes are side by side.\n"
+                "\nIn the lab a round trip between {a} and {b} took {ms} ms. Here there is no added latency.\n"
             );
         }
         text += &include_str!("../../assets/eject/later.md").replace("PROJECT", self.project);
@@ -207,7 +207,7 @@ impl Plan<'_> {
             );
         }
         if self.has_subscriptions() {
-            text += "\nSubscriptions don't follow a promotion: create them anew.\n";
+            text += "\nSubscriptions don't follow a promotion: recreate them.\n";
             text += &self.new_table();
         }
         text

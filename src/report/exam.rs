@@ -1,4 +1,4 @@
-//! The result of an exam in each form of a report.
+//! Renders an exam result in each report format.
 
 use super::junit::{self, Case, Fate};
 use super::sections::{Row, Sheet, section};
@@ -8,7 +8,7 @@ use crate::model::lab::journal::Tone;
 use crate::model::work::exam::Grade;
 
 /// The heads of the columns of [`cells`].
-pub const HEAD: [&str; 5] = ["trial", "result", "outage", "then writes after", "errors"];
+pub const HEAD: [&str; 5] = ["trial", "result", "outage", "recovery time", "errors"];
 
 /// A trial's row in the table.
 pub fn cells(report: &TrialReport) -> [String; 5] {
@@ -27,7 +27,7 @@ pub fn summary(report: &ExamReport) -> String {
     format!("{} (seed {}, PostgreSQL {})", counts.join(", "), report.seed, report.postgres)
 }
 
-/// The report in this form.
+/// The report in this format.
 pub fn text(report: &ExamReport, form: Form) -> String {
     match form {
         Form::Json => format!("{:#}\n", serde_json::json!(report)),

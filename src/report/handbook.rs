@@ -8,8 +8,8 @@ use crate::scenario::Scenario;
 
 /// The list of all pages.
 pub fn contents(lessons: &[Scenario]) -> String {
-    let mut text = "# The course\n\nEvery lesson as it is read on the screen, for preparing a class or for reading on. `replab play NUMBER` plays one on real \
-                    servers. [A class of 90 minutes](../class.md) says what to play when. [The pages for browsers](../pages.md) have the moving picture, too.\n\nThe pages from 41 on tell the cause and a solution: \
+    let mut text = "# The course\n\nEvery lesson as it appears on the screen, for preparing a class or for reference. `replab play NUMBER` plays one on real \
+                    servers. [A class of 90 minutes](../class.md) says what to play when. [The pages for browsers](../pages.md) also have the animations.\n\nThe pages from 41 on reveal the cause and a solution: \
                     play these exercises first. There are no lessons 35 to 40.\n"
         .to_owned();
     for part in lessons.chunk_by(|a, b| a.level == b.level) {
@@ -44,7 +44,7 @@ pub fn page(lesson: &Scenario) -> String {
         }
         ways = if step.solves { ways + 1 } else { 0 };
         if ways == 1 {
-            text += "\nOne way there:\n";
+            text += "\nOne solution:\n";
         }
         text += &step_text(script, step);
     }

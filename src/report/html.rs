@@ -1,4 +1,4 @@
-//! The report as one HTML page, with nothing from elsewhere. It is well-formed XML too, so that a program can read it.
+//! The report as a self-contained HTML page. It is well-formed XML too, so that a program can read it.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,7 @@ const SHORT: usize = 16;
 /// These tables are long, and few readers need them.
 const FOLDED: [&str; 2] = ["Steps and expectations", "What happened"];
 
-/// `film` is the player of the lab's recording, with its style sheet.
+/// The last argument is the player of the lab's recording, with its style sheet.
 pub(crate) fn page(report: &Report, lab: &Lab, film: Option<(Markup, &'static str)>) -> String {
     let sheet = sections::of(report, lab);
     let (player, style) = film.unwrap_or_default();
@@ -111,7 +111,7 @@ fn cells(page: &mut Markup, row: &Row) {
     page.open("tr", &[("class", &class(row.tone))]);
     let last = row.cells.len().saturating_sub(1);
     for (n, cell) in row.cells.iter().enumerate() {
-        // A figure and its unit stay together, and so does a name.
+        // A number and its unit stay together, and so does a name.
         page.open("td", if cell.chars().count() <= SHORT { &[("class", &"short")] } else { &[] });
         if row.prose {
             page.prose(cell);
@@ -148,14 +148,14 @@ fn charts(page: &mut Markup, model: Model) {
     let latencies = vec![
         series("median", &points, |p| p.p50_us.map(|us| us as f64 / 1e3)),
         series("99th percentile", &points, |p| p.p99_us.map(|us| us as f64 / 1e3)),
-        series("oldest under way", &points, |p| (p.oldest_us > 0).then_some(p.oldest_us as f64 / 1e3)),
+        series("oldest in progress", &points, |p| (p.oldest_us > 0).then_some(p.oldest_us as f64 / 1e3)),
     ];
     draw("Commit latency", latencies, Scale::Log(0.1), milliseconds);
     let commits = series("commits", &points, |p| Some(p.commits_per_s));
     draw("Throughput, commits per second", vec![commits], Scale::Linear, |n| format!("{n:.0}/s"));
     let stale = series("stale reads", &points, |p| p.stale);
     if stale.has_values() {
-        draw("Stale reads, of 100", vec![stale], Scale::Linear, |n| format!("{n:.0}"));
+        draw("Stale reads, percent", vec![stale], Scale::Linear, |n| format!("{n:.0}"));
     }
 }
 

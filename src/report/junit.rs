@@ -1,4 +1,4 @@
-//! The report as JUnit's XML for CI systems: a test case for each step, for the bring-up, the verdict, and a run that broke off.
+//! The report as JUnit's XML for CI systems: a test case for each step, for the bring-up, the verdict, and an aborted run.
 
 use super::Report;
 use super::chaos::ChaosReport;

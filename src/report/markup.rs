@@ -1,4 +1,4 @@
-//! Builds XML and HTML piece by piece, so that no foreign text can become markup.
+//! Builds XML and HTML piece by piece, so that no untrusted text can become markup.
 
 use std::fmt::Display;
 
@@ -17,7 +17,7 @@ pub(crate) struct Markup {
 }
 
 impl Markup {
-    /// Begins with this line, unescaped.
+    /// Starts with this line, unescaped.
     pub(crate) fn beginning(line: &'static str) -> Self {
         Self { text: line.to_owned(), open: Vec::new() }
     }
@@ -96,7 +96,7 @@ impl Markup {
         self
     }
 
-    /// Adds a part that was built by itself.
+    /// Adds a part that was built separately.
     pub(crate) fn append(&mut self, part: Self) -> &mut Self {
         self.text.push_str(&part.finish());
         self

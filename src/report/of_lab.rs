@@ -1,4 +1,4 @@
-//! Makes the report from the model: one for each group, and their sums if the lab has several.
+//! Builds the report from the model: one for each group, and their sums if the lab has several.
 
 use crate::model::failover::handover::{Handover, Kind, Timeline};
 use crate::model::failover::lineage::Rejoined;

@@ -1,4 +1,4 @@
-//! The content of a report for people, whatever its form: sections of texts and tables.
+//! The human-readable content of a report, independent of its format: sections of text and tables.
 
 use std::iter::{once, repeat_n};
 
@@ -92,10 +92,10 @@ fn verdicts(lab: &Lab) -> (Tone, String) {
     (worst, texts.join("; "))
 }
 
-/// The durability promises, in the words and colours of the screen: lost writes are never shown in green.
+/// The durability guarantees, in the words and colours of the screen: lost writes are never shown in green.
 fn verdict(verification: Option<&Verification>) -> (Tone, String) {
     let Some(v) = verification else {
-        return (Tone::Warn, "Not known whether a promise was broken: the nodes were not read".to_owned());
+        return (Tone::Warn, "Unknown whether writes are lost: the nodes were not read".to_owned());
     };
     let tone = match v.verdict {
         Verdict::Sound if v.is_well() => Tone::Good,
@@ -128,8 +128,8 @@ fn about(report: &Report, lab: &Lab) -> Section {
         ("Summary", or_empty(lab.shared.lesson().map(|script| &script.summary))),
         ("PostgreSQL", format!("{}, {}, {}", report.postgres, report.runtime, lab.shared.source)),
         ("Nodes", nodes),
-        ("Came up", report.bring_up_ms.map_or("not at all".to_owned(), |ms| format!("in {}", seconds(ms)))),
-        ("Lasted", moment(lab.shared.now)),
+        ("Startup", report.bring_up_ms.map_or("failed".to_owned(), |ms| format!("in {}", seconds(ms)))),
+        ("Duration", moment(lab.shared.now)),
         ("Expectations", expectations),
         ("replab", report.replab.clone()),
     ];
@@ -154,7 +154,7 @@ fn chapters(script: &Script) -> Section {
         let name = script.chapter_of(*step).map_or("", |(_, name)| name);
         Row::plain([name, &moment(*began), scene])
     });
-    section("Chapters", &["Chapter", "Began at", "The cluster then"], rows)
+    section("Chapters", &["Chapter", "Started at", "The cluster then"], rows)
 }
 
 /// The questions whose answers were shown, with what the learner answered.
@@ -167,7 +167,7 @@ fn questions(script: &Script) -> Section {
         Some(Row { prose: true, ..Row::new(tone, [asked, answer, question.right(), &question.why]) })
     };
     let revealed = script.steps.iter().take(script.results.len()).filter_map(Step::reveals);
-    section("Questions and answers", &["Question", "Answered", "Right", "Why"], revealed.filter_map(row))
+    section("Questions and answers", &["Question", "Answered", "Correct", "Why"], revealed.filter_map(row))
 }
 
 fn steps(report: &Report) -> Section {
@@ -221,12 +221,12 @@ fn reads(model: Model) -> Section {
         "Back in time",
         "Most writes missing",
         "Oldest of them",
-        "99 of 100 show all writes after",
+        "All writes visible after (p99)",
     ];
     section(&of_group("Reads", model), &head, model.readers.nodes.iter().map(row))
 }
 
-/// A table of `compare`. Notes on how to read the figures come last.
+/// A table of `compare`. Notes on how to read the numbers come last.
 fn compared(table: &Comparison) -> Section {
     let columns = table.columns();
     let row =
@@ -244,14 +244,14 @@ fn nodes(report: &Report) -> Section {
         let unreadable = or_empty(n.unreadable.as_ref());
         Row::new(tone, [n.node.clone(), figure(n.rows), figure(n.present), figure(n.missing), unreadable])
     };
-    let head = ["Node", "Rows of the writer", "Acknowledged ones there", "Missing", "Could not be read"];
+    let head = ["Node", "Rows of the writer", "Acknowledged and present", "Missing", "Could not be read"];
     section("Each node at the last reading", &head, report.nodes.iter().map(row))
 }
 
 fn handovers(report: &Report) -> Section {
     let part = |ms: Option<f64>| ms.map_or("–".to_owned(), |ms| format!("{ms:.0} ms"));
     let row = |h: &HandoverReport| {
-        let [old, new] = [&h.old, &h.new].map(|name| name.as_deref().unwrap_or("nobody"));
+        let [old, new] = [&h.old, &h.new].map(|name| name.as_deref().unwrap_or("none"));
         let s = &h.split;
         let mut cells = vec![h.kind.clone(), h.cause.clone(), format!("{old} → {new}"), h.from.clone()];
         cells.extend([s.detection_ms, s.election_ms, s.promotion_ms, s.first_ack_ms, s.rto_ms, s.repoint_ms].map(part));
@@ -284,8 +284,8 @@ fn rejoins(report: &Report) -> Section {
             r.thrown_away.as_ref().map_or("could not be counted".to_owned(), |ids| ledger::count(ids).to_string());
         Row::plain([&r.node, &seconds(r.at_ms), &r.road, &away, &or_empty(r.detour.as_ref())])
     };
-    let head = ["Node", "At", "How", "Rows of the writer thrown away", "Why not shorter"];
-    section("Nodes that came back", &head, report.rejoins.iter().map(row))
+    let head = ["Node", "At", "How", "Rows of the writer discarded", "Fallback reason"];
+    section("Rejoined nodes", &head, report.rejoins.iter().map(row))
 }
 
 fn sides(report: &Report) -> Section {
@@ -304,14 +304,14 @@ fn rounds(chaos: &ChaosReport) -> Section {
             seconds(r.at_ms),
             format!("{}, {}", r.rule, r.level),
             r.acts.iter().map(|a| format!("{} ({})", a.command, a.outcome)).collect::<Vec<_>>().join("; "),
-            r.whole_after_ms.map_or("not again".to_owned(), seconds),
+            r.whole_after_ms.map_or("never".to_owned(), seconds),
             or_empty(r.verdict.as_ref()),
         ],
         prose: false,
         more: r.mends.iter().map(|a| format!("{} {}: {}", seconds(a.at_ms), a.command, a.outcome)).collect(),
     };
     let failure = chaos.failure.as_deref().map(|why| Row::new(Tone::Bad, ["failed", "", "", why, "", ""]));
-    let head = ["Round", "At", "Rule", "Faults", "Whole after", "Verdict"];
+    let head = ["Round", "At", "Rule", "Faults", "Recovered after", "Verdict"];
     section("Rounds of chaos", &head, chaos.rounds_with_failure().map(row).chain(failure))
 }
 

@@ -1,4 +1,4 @@
-//! Runs nodes as Docker containers; bollard is used only here. Everything made carries the lab's labels
+//! Runs nodes as Docker containers; bollard is used only here. Everything created carries the lab's labels
 //! (`labels`), and nothing without them is touched.
 
 use std::path::PathBuf;
@@ -73,9 +73,9 @@ pub struct DockerRuntime {
     owner: Owner,
     image: Image,
     nodes: Table,
-    /// The engine's data folder, if this machine can see it; asked once.
+    /// The engine's data directory, if this machine can see it; asked once.
     root: OnceCell<Option<PathBuf>>,
-    /// Work that makes or removes something. It must end before the lab's things are removed.
+    /// Tasks that create or remove resources. They must finish before the lab is torn down.
     tasks: TaskTracker,
     /// Whether a node was started since `prepare`. Locked by a node's first start, see `start_with_script`.
     any_started: tokio::sync::Mutex<bool>,
@@ -95,7 +95,7 @@ pub struct DockerRuntime {
     _watch: AbortOnDropHandle<()>,
 }
 
-/// What `prepare` made.
+/// What `prepare` created.
 #[derive(Clone, Debug)]
 struct Prepared {
     /// The first template; its account, version and freezer hold for all.
@@ -106,7 +106,7 @@ struct Prepared {
 }
 
 impl DockerRuntime {
-    /// A lab on this engine with nodes made from this image. Starts to watch the engine, so call it inside tokio.
+    /// A lab on this engine with nodes created from this image. Starts to watch the engine, so call it inside tokio.
     pub fn new(owner: Owner, engine: Engine, image: Image) -> Self {
         let (nodes, (events, receiver)) = (Table::default(), Events::new());
         let watch = watch::Watch::new(engine.docker.clone(), &owner.lab, nodes.clone(), events.clone());

@@ -33,7 +33,7 @@ impl Events {
         self.send(RuntimeEvent::State(node.clone(), state)).await;
     }
 
-    /// Reports log lines, and never waits: lines that don't fit are counted in `thinned`, and the next batch begins with a line that says how many.
+    /// Reports log lines, and never waits: lines that don't fit are counted in `thinned`, and the next batch starts with a line that says how many.
     pub fn log(&self, node: &NodeName, mut lines: Vec<LogLine>, thinned: &mut usize) {
         if lines.is_empty() {
             return;

@@ -6,7 +6,7 @@ use crate::model::safe_text;
 /// Longer lines are cut: the server may log whole statements.
 const LINE_CHARS: usize = 4 * 1024;
 
-/// The words before a message (manual, 19.8.2), besides DEBUG1 to DEBUG5.
+/// Severity labels (manual, "Message Severity Levels") and detail labels, besides DEBUG1 to DEBUG5.
 const SEVERITIES: [&str; 12] =
     ["LOG", "WARNING", "ERROR", "FATAL", "PANIC", "NOTICE", "INFO", "DETAIL", "HINT", "CONTEXT", "STATEMENT", "QUERY"];
 
@@ -20,7 +20,7 @@ pub fn read(line: &str) -> LogLine {
 }
 
 fn split_severity(line: &str) -> Option<(&str, &str)> {
-    // Continuation lines begin with a tab and have no severity, whatever they quote.
+    // Continuation lines start with a tab and have no severity, whatever they quote.
     if line.starts_with('\t') {
         return None;
     }

@@ -1,7 +1,7 @@
 //! Finds nodes and follows what happens to them: the first of a runtime's three parts.
 //!
-//! Every backend provides this part. A cluster that exists provides this part alone: the lab watches its servers and runs SQL on them,
-//! but can't start, stop or make them.
+//! Every backend provides this part. An existing cluster provides this part alone: the lab watches its servers and runs SQL on them,
+//! but can't start, stop or create them.
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::model::NodeName;
 use crate::model::nodes::sample::{LogLine, NodeState};
 use crate::relay::{Dialled, Site};
 
-/// Something that happened to a node or to the engine, by itself or on request. Events come in order, and only log lines may be left out.
+/// Something that happened to a node or to the engine, spontaneously or on request. Events come in order, and only log lines may be left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuntimeEvent {
     /// A node's container or process tree changed state.
@@ -30,7 +30,7 @@ pub enum RuntimeEvent {
     Relays(Option<String>),
 }
 
-/// Knows where a lab's nodes are and what happens to them. That is enough to watch them, to run SQL and to lay links.
+/// Knows where a lab's nodes are and what happens to them. That is enough to watch them, to run SQL and to set up links.
 pub trait Nodes: Debug + Send + Sync + 'static {
     /// The server's version, "17.11", known after `prepare`.
     fn postgres(&self) -> String;
@@ -38,7 +38,7 @@ pub trait Nodes: Debug + Send + Sync + 'static {
     fn is_up(&self, node: &NodeName) -> impl Future<Output = Result<bool>> + Send;
     /// Where the lab's own connections go: a port of 127.0.0.1 that may change after a restart.
     fn control_address(&self, node: &NodeName) -> impl Future<Output = Result<SocketAddr>> + Send;
-    /// For commands that a person could type: the engine's program, and what the names of its nodes begin with. None if it has no program.
+    /// For commands that the user could type: the engine's program, and the prefix of its node names. None if it has no program.
     fn command_line(&self) -> Option<(&'static str, String)> {
         None
     }
@@ -56,7 +56,7 @@ pub trait Nodes: Debug + Send + Sync + 'static {
     fn relay_host(&self) -> impl Future<Output = Result<(Site, String)>> + Send;
     /// Runs relays in a container on the nodes' network from now on, because nodes can't reach this host (`why`). An error says why that fails.
     fn move_relays(&self, why: &str) -> impl Future<Output = Result<()>> + Send {
-        let refusal = RuntimeError::new("run relays beside the nodes", why);
+        let refusal = RuntimeError::new("run relays in a sidecar", why);
         async { Err(refusal) }
     }
     /// Why relays run in a container and not in this process, if they do.
@@ -67,7 +67,7 @@ pub trait Nodes: Debug + Send + Sync + 'static {
     fn firewall_command(&self) -> Option<&'static str> {
         None
     }
-    /// The real path of a place as the server sees it (for `passfile=` in primary_conninfo).
+    /// The real path of a node's file as the server sees it (for `passfile=` in primary_conninfo).
     fn path(&self, node: &NodeName, place: &NodePath) -> String;
     /// Bytes free where the nodes' data is; None if that can't be found out.
     fn free_bytes(&self) -> impl Future<Output = Option<u64>> + Send;

@@ -1,4 +1,4 @@
-//! Identifies the process that owns a lab, and tells whether it still runs.
+//! Identifies the process that owns a lab, and checks whether it still runs.
 //!
 //! Process ids are reused, so the start time and the kernel's boot id go with them. So does the PID namespace, because an
 //! id means nothing outside of it: a replab in a container may share the host's engine. Without `/proc` (systems other
@@ -219,9 +219,9 @@ mod tests {
         assert!(alive(&elsewhere), "nothing is known of another machine's processes");
     }
 
-    /// Some processes as /proc tells of them: id, ids in all namespaces, start time, namespace.
+    /// Some processes as /proc lists them: id, ids in all namespaces, start time, namespace.
     fn processes(all: &[(&str, &str, u64, &str)]) -> tempfile::TempDir {
-        let proc = tempfile::tempdir().expect("a folder");
+        let proc = tempfile::tempdir().expect("a directory");
         for (pid, ids, start, namespace) in all {
             let one = proc.path().join(pid);
             fs::create_dir_all(one.join("ns")).expect("folders");
@@ -239,13 +239,13 @@ mod tests {
         let here = ("1", "1", 0, FIRST_NAMESPACE);
         for (other, lives) in [
             (("40", "40\t7", 99, "pid:[5]"), true),
-            // Its namespace can't be seen by everybody, and its start time may be told otherwise in it.
+            // Its namespace may be unreadable, and a time namespace may shift its start time.
             (("40", "40\t7", 99, ""), true),
             (("40", "40\t7", 12, "pid:[5]"), true),
             (("40", "40\t3\t7", 99, "pid:[5]"), true),
             (("40", "40\t7", 12, "pid:[6]"), false),
             (("40", "40\t8", 99, "pid:[5]"), false),
-            // No container's.
+            // Not in a container.
             (("7", "7", 99, FIRST_NAMESPACE), false),
         ] {
             let namespace = if other.3.is_empty() { "hidden" } else { other.3 };

@@ -85,7 +85,7 @@ fn below_outgoing() -> Range<u16> {
 mod tests {
     use super::*;
 
-    /// Two labs share five ports, one of which is somebody else's; what a lab gives back, or takes along, is free again.
+    /// Two labs share five ports, one of which is in use. A port is free again once its lab releases it or is dropped.
     #[test]
     fn no_lab_takes_anothers_port() {
         // Below those that other tests' labs take.

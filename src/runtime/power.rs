@@ -1,14 +1,14 @@
 //! Starts and stops nodes: the second of a runtime's three parts.
 //!
-//! A failover manager such as Patroni provides [`Nodes`] and this part: it makes its nodes itself, and the lab only breaks them. An engine
-//! provides it too; a cluster that exists doesn't.
+//! A failover manager such as Patroni provides [`Nodes`] and this part: it creates its nodes itself, and the lab only breaks them. An engine
+//! provides it too; an existing cluster doesn't.
 
 use std::time::Duration;
 
 use super::{Nodes, Result};
 use crate::model::NodeName;
 
-/// Starts, stops and freezes nodes, whoever made them.
+/// Starts, stops and freezes nodes, regardless of what created them.
 pub trait Power: Nodes {
     /// Starts the server; returns when its process exists, not when it accepts connections.
     fn start(&self, node: &NodeName) -> impl Future<Output = Result<()>> + Send;

@@ -1,5 +1,5 @@
 //! The process runtime: PostgreSQL servers of this machine as child processes.
-//! A lab is one folder: `lab.json` (the owner), `nodes/<name>/{data,private,log}`, and `trash` with destroyed nodes.
+//! A lab is one directory: `lab.json` (the owner), `nodes/<name>/{data,private,log}`, and `trash` with destroyed nodes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
@@ -75,23 +75,23 @@ pub struct ProcessRuntime {
 }
 
 impl ProcessRuntime {
-    /// Makes the lab's folder, and nothing else yet.
+    /// Creates the lab's directory, and nothing else yet.
     pub fn new(owner: Owner, dirs: &Dirs, programs: Programs) -> Result<Self> {
         if !super::owner::is_lab_id(&owner.lab) {
-            return Err(failed("make the lab", "its id isn't 8 hexadecimal digits"));
+            return Err(failed("create the lab", "its id isn't 8 hexadecimal digits"));
         }
         let account = Account::pick()?;
         if !account.may_enter(programs.folder()).unwrap_or(false) {
             let why = format!("the servers' user may not enter {}", programs.folder().display());
-            return Err(failed("make the lab", why).hinted("run replab as the user who owns these programs"));
+            return Err(failed("create the lab", why).hinted("run replab as the user who owns these programs"));
         }
         let dirs = folders::choose(dirs, &account)?;
         let lab = folders::labs(&dirs).join(&owner.lab);
         let mode = account.open_mode();
-        folders::make_folder(&lab, mode).failed(format!("make {}", lab.display()))?;
+        folders::make_folder(&lab, mode).failed(format!("create {}", lab.display()))?;
         LabFile::write(&owner, &lab)?;
         for below in ["nodes", "trash"] {
-            folders::make_folder(&lab.join(below), mode).failed("make the lab's folders")?;
+            folders::make_folder(&lab.join(below), mode).failed("create the lab's directories")?;
         }
         let (events, receiver) = Events::new();
         Ok(Self {
@@ -106,7 +106,6 @@ impl ProcessRuntime {
         })
     }
 
-    /// The lab's folder.
     pub fn folder(&self) -> &Path {
         &self.lab
     }
@@ -117,7 +116,7 @@ impl ProcessRuntime {
     }
 }
 
-/// Kills the servers, so that none outlives its lab unnoticed. The folder is left to `replab clean`.
+/// Kills the servers, so that none outlives its lab unnoticed. The directory is left to `replab clean`.
 impl Drop for ProcessRuntime {
     fn drop(&mut self) {
         if self.kept.load(Ordering::Relaxed) {

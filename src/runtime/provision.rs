@@ -1,14 +1,14 @@
-//! Makes and removes nodes, with their files: the third of a runtime's three parts.
+//! Creates and removes nodes, with their files: the third of a runtime's three parts.
 //!
-//! Only an engine provides this part: containers and processes today, and a new one such as Kubernetes. A cluster that exists and a
-//! failover manager such as Patroni don't, because the lab doesn't make their nodes.
+//! Only an engine provides this part: containers and processes today, and a new one such as Kubernetes. An existing cluster and a
+//! failover manager such as Patroni don't, because the lab doesn't create their nodes.
 
 use std::time::Duration;
 
 use super::{Nodes, Progress, Result};
 use crate::model::NodeName;
 
-/// Whether a server with this exit code failed by itself: 1 is a fatal error or a failed startup process, 2 a
+/// Whether a server with this exit code failed on its own: 1 is a fatal error or a failed startup process, 2 a
 /// missing configuration. (A clean stop gives 0, a killed server none or one from 128 on.)
 pub(super) fn is_own_failure(code: i64) -> bool {
     matches!(code, 1 | 2)
@@ -17,9 +17,7 @@ pub(super) fn is_own_failure(code: i64) -> bool {
 /// A file to write into a node before it starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFile {
-    /// Where it goes.
     pub place: NodePath,
-    /// Its whole text.
     pub text: String,
 }
 
@@ -33,19 +31,19 @@ pub enum NodePath {
 }
 
 impl NodePath {
-    /// The file's name below its folder.
+    /// The file's name below its directory.
     pub(super) fn name(&self) -> &str {
         let (Self::Data(name) | Self::Private(name)) = self;
         name
     }
 
-    /// Whether the name stays inside its folder.
+    /// Whether the name stays inside its directory.
     pub(super) fn is_inside(&self) -> bool {
         self.name().split('/').all(|part| !matches!(part, "" | "." | ".."))
     }
 }
 
-/// How the cluster template is made. Its hash is the cache key, together with the server's version and the recipe.
+/// How the cluster template is built. Its hash is the cache key, together with the server's version and the recipe.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Template {
     /// Arguments for initdb besides the runtime's own (`-D`, `-U postgres`, `-A trust`, encoding, locale), e.g. `--wal-segsize=1`.
@@ -73,7 +71,7 @@ pub enum Origin {
 pub struct Job {
     /// E.g. `pg_basebackup`.
     pub program: String,
-    /// Its arguments; `{data}` and `{private}` stand for the node's folders.
+    /// Its arguments; `{data}` and `{private}` stand for the node's directories.
     pub args: Vec<String>,
     /// Environment, e.g. PGPASSFILE; placeholders as in `args`. Never a password.
     pub env: Vec<(String, String)>,
@@ -98,11 +96,11 @@ pub struct JobOutput {
     pub output: String,
 }
 
-/// Makes the nodes of a lab, fills and changes their files, and removes them.
+/// Creates the nodes of a lab, fills and changes their files, and removes them.
 pub trait Provision: Nodes {
-    /// Makes the templates that the cache lacks: one per version, settings and recipe.
+    /// Builds the templates that the cache lacks: one per version, settings and recipe.
     fn prepare(&self, templates: &[Template], progress: &Progress) -> impl Future<Output = Result<()>> + Send;
-    /// Makes a node with these files, but doesn't start it.
+    /// Creates a node with these files, but doesn't start it.
     fn create(&self, node: &NodeName, origin: Origin, files: &[NodeFile]) -> impl Future<Output = Result<()>> + Send;
     /// Adds or replaces files; the node may be running or not.
     fn put(&self, node: &NodeName, files: &[NodeFile]) -> impl Future<Output = Result<()>> + Send;
@@ -113,12 +111,12 @@ pub trait Provision: Nodes {
     /// Writes these files and starts the server for a moment: it will soon be stopped, worked on by `run`
     /// and started again, so a runtime may keep ready what that needs.
     fn start_to_rework(&self, node: &NodeName, files: &[NodeFile]) -> impl Future<Output = Result<()>> + Send;
-    /// Whether the server that `start_to_rework` started has failed by itself: it ended with PostgreSQL's exit code of
+    /// Whether the server that `start_to_rework` started has failed on its own: it ended with PostgreSQL's exit code of
     /// a failure, not by a signal or a clean stop, and the container, if it has one, still runs.
     fn gave_up(&self, node: &NodeName) -> impl Future<Output = Result<bool>> + Send;
     /// Removes the node, running or not, with all its data.
     fn destroy(&self, node: &NodeName) -> impl Future<Output = Result<()>> + Send;
-    /// Removes everything of this lab: nodes, network, folders. Templates and images stay.
+    /// Removes everything of this lab: nodes, network, directories. Templates and images stay.
     fn destroy_all(&self) -> impl Future<Output = Result<()>> + Send;
     /// Lets the nodes outlive this program: dropping the runtime no longer kills them.
     fn keep_running(&self) {}

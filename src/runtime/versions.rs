@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-/// The versions that the lab's SQL and settings are made for. Tested are 17, 18 and 19 (a release candidate) in
+/// The versions that the lab's SQL and settings support. Tested are 17, 18 and 19 (a release candidate) in
 /// containers and, as processes, the version that the machine has (15 on Debian 12). No test runs 16.
 pub const MADE_FOR: RangeInclusive<u32> = 15..=19;
 
@@ -27,7 +27,7 @@ impl Wanted {
         self.exact.is_none_or(|exact| major == exact) && self.least.is_none_or(|least| major >= least)
     }
 
-    /// Whether any version that replab is made for is accepted.
+    /// Whether any version that replab supports is accepted.
     pub fn is_known(self) -> bool {
         MADE_FOR.clone().any(|major| self.fits(major))
     }

@@ -1,4 +1,4 @@
-//! Turns a file's tree into a topology: nodes with their groups, places with their distances.
+//! Turns a file's tree into a topology: nodes with their groups, regions with their distances.
 
 use crate::model::NodeName;
 use crate::model::nodes::topology::{Distance, NodePlan, PlaceName, Subscription, Topology};
@@ -18,7 +18,7 @@ pub fn read(reader: &mut Reader<'_>, file: &Table<'_>) -> Topology {
             reader.wrong(key, "either standbys = N or [[cluster.node]], not both");
         }
     } else if let Some(key) = ["clients", "distance", "subscription"].iter().find_map(|field| cluster.key_span(field)) {
-        reader.wrong(key, "places and groups belong to nodes: [[cluster.node]] with place = \"eu\" or group = \"a\"");
+        reader.wrong(key, "regions and groups belong to nodes: [[cluster.node]] with region = \"eu\" or group = \"a\"");
     }
     match cluster.number("standbys") {
         None if cluster.has("node") => of_nodes(reader, &cluster),
@@ -38,7 +38,7 @@ pub fn of_nodes(reader: &mut Reader<'_>, cluster: &Table<'_>) -> Topology {
     topology
 }
 
-/// The name of a node, group or place in this field.
+/// The name of a node, group or region in this field.
 fn name(reader: &mut Reader<'_>, table: &Table<'_>, field: &str) -> Option<(NodeName, Span)> {
     reader.parse(table.text(field)?)
 }
@@ -56,9 +56,9 @@ fn subscriptions(reader: &mut Reader<'_>, cluster: &Table<'_>, nodes: &[NodePlan
         };
         let (Some((from, _)), Some((to, place))) = (group("from"), group("to")) else { continue };
         if from == to {
-            reader.wrong(place, format!("{to} subscribes to {from}: a group has its own writes already"));
+            reader.wrong(place, format!("{to} subscribes to {from}: a group can't subscribe to itself"));
         } else if found.iter().any(|s| s.from == from && s.to == to) {
-            reader.wrong(place, format!("{to} subscribes to {from}: that subscription is told already"));
+            reader.wrong(place, format!("{to} subscribes to {from}: that subscription is already defined"));
         } else {
             found.push(Subscription { from, to, forwards: item.text("origin").is_some_and(|t| t.text == "any") });
         }
@@ -73,18 +73,18 @@ fn distances(reader: &mut Reader<'_>, cluster: &Table<'_>) -> Vec<Distance> {
         let places: Vec<PlaceName> = texts.iter().filter_map(|text| Some(reader.parse(text.clone())?.0)).collect();
         let Ok([a, b]) = <[PlaceName; 2]>::try_from(places) else {
             if texts.len() != 2 {
-                reader.wrong(place, "a distance is between two places: between = [\"eu\", \"us\"]");
+                reader.wrong(place, "a distance is between two regions: between = [\"eu\", \"us\"]");
             }
             continue;
         };
         if a == b {
-            reader.wrong(place, format!("{a} and {b}: a place has no distance to itself"));
+            reader.wrong(place, format!("{a} and {b}: a region has no distance to itself"));
         } else if found.iter().any(|d| d.is_between(&a, &b)) {
-            reader.wrong(place, format!("{a} and {b}: their distance is told already"));
+            reader.wrong(place, format!("{a} and {b}: their distance is already defined"));
         } else if let Some(round_trip) = item.text("round_trip") {
             match table::time(&round_trip.text) {
                 Some(ms @ 1..=ROUND_TRIP_MAX) => found.push(Distance { between: [a, b], round_trip_us: ms * 1_000 }),
-                Some(_) => reader.wrong(round_trip.span, "a round trip takes 1ms to 2s here"),
+                Some(_) => reader.wrong(round_trip.span, "a round trip must be between 1ms and 2s"),
                 None => {}
             }
         }
@@ -92,7 +92,7 @@ fn distances(reader: &mut Reader<'_>, cluster: &Table<'_>) -> Vec<Distance> {
     found
 }
 
-/// If places are used, every node has one, and every two of them a distance.
+/// If regions are used, every node has one, and every two of them a distance.
 fn check_distances(reader: &mut Reader<'_>, topology: &Topology, at: &Span) {
     let mut places: Vec<&PlaceName> = Vec::new();
     for place in topology.nodes.iter().filter_map(|n| n.place.as_ref()).chain(&topology.clients) {
@@ -102,19 +102,19 @@ fn check_distances(reader: &mut Reader<'_>, topology: &Topology, at: &Span) {
     }
     let lost = topology.nodes.iter().find(|n| n.place.is_none()).filter(|_| !places.is_empty());
     if let Some(node) = lost {
-        reader.wrong(at.clone(), format!("where others have a place {} needs one too: place = \"…\"", node.name));
+        reader.wrong(at.clone(), format!("other nodes have a region, so {} needs one too: region = \"…\"", node.name));
     }
     let pairs = places.iter().enumerate().flat_map(|(i, a)| places[i + 1..].iter().map(move |b| (*a, *b)));
     for (a, b) in pairs.filter(|(a, b)| !topology.distances.iter().any(|d| d.is_between(a, b))) {
         let example = format!("[[distance]] with between = [\"{a}\", \"{b}\"], round_trip = \"80ms\"");
-        reader.wrong(at.clone(), format!("how far are {a} and {b} apart? {example}"));
+        reader.wrong(at.clone(), format!("the distance between {a} and {b} is missing: add {example}"));
     }
 }
 
 fn nodes(reader: &mut Reader<'_>, cluster: &Table<'_>) -> Vec<NodePlan> {
     let mut plans: Vec<NodePlan> = Vec::new();
     if let Some(more) = cluster.items("node").get(NODES_MAX) {
-        reader.wrong(more.span(), format!("a lab begins with at most {NODES_MAX} nodes"));
+        reader.wrong(more.span(), format!("a lab starts with at most {NODES_MAX} nodes"));
         return plans;
     }
     for item in cluster.tables("node") {
@@ -131,10 +131,10 @@ fn nodes(reader: &mut Reader<'_>, cluster: &Table<'_>) -> Vec<NodePlan> {
         let group = own_group.as_ref().map(|(group, _)| group.clone()).or_else(|| above?.group.clone());
         if item.text("follows").is_none() {
             if plans.iter().any(|p| p.upstream.is_none() && p.group == group) {
-                let why = "and its group has a primary already: add follows = \"…\", or another group = \"…\"";
-                reader.wrong(span, format!("{node} follows nobody, {why}"));
+                let why = "and its group already has a primary: add follows = \"…\", or another group = \"…\"";
+                reader.wrong(span, format!("{node} has no upstream, {why}"));
             } else if plans.iter().any(|p| p.group.is_some() != group.is_some()) {
-                let why = format!("where there are several groups each has a name: {node} and others, group = \"…\"");
+                let why = format!("with several groups, each needs a name: {node} and others, group = \"…\"");
                 reader.wrong(span, why);
             }
         }

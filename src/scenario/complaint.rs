@@ -1,4 +1,4 @@
-//! Complaints about a file: file:line:column, the line with a caret, what was expected.
+//! Diagnostics for a file: file:line:column, the line with a caret, what was expected.
 
 use std::fmt;
 use std::ops::Range;
@@ -7,7 +7,7 @@ use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 
 use crate::model::basics::text::{is_risky, plural};
 
-/// How serious a complaint is.
+/// The severity of a diagnostic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weight {
     /// The file can be played, but may not say what its author meant. Only `check` reports it.
@@ -26,12 +26,10 @@ impl Weight {
     }
 }
 
-/// A complaint about a file.
+/// An error or warning at a position in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Complaint {
-    /// How serious it is.
     pub weight: Weight,
-    /// The file.
     pub file: String,
     /// Line, from 1.
     pub line: usize,
@@ -43,7 +41,7 @@ pub struct Complaint {
 }
 
 impl Complaint {
-    /// A complaint about the bytes `span` of a file's text.
+    /// A diagnostic for the bytes `span` of a file's text.
     pub(super) fn new(weight: Weight, file: &str, text: &str, span: Range<usize>, message: &str) -> Self {
         let start = text.floor_char_boundary(span.start);
         let before = &text[..start];
@@ -65,14 +63,14 @@ fn picture(number: usize, text: &str, span: Range<usize>) -> String {
     let first = if text.len() > LONGEST { text.floor_char_boundary(span.start.saturating_sub(LONGEST / 4)) } else { 0 };
     let line = &text[first..text.floor_char_boundary(first + LONGEST)];
     let safe = tame(line.trim_end_matches('\r'));
-    // `tame` keeps the number of characters, not of bytes: find the positions again by counting characters.
+    // `sanitize` keeps the number of characters, not of bytes: find the positions again by counting characters.
     let place = |byte: usize| {
         let characters = line[..line.floor_char_boundary(byte - first)].chars().count();
         safe.char_indices().nth(characters).map_or(safe.len(), |(at, _)| at)
     };
     let caret = AnnotationKind::Primary.span(place(span.start)..place(span.end));
     let snippet = Snippet::source(&safe).line_start(number).annotation(caret);
-    // Without a title: the message is said before it.
+    // Without a title: the message is printed before it.
     Renderer::plain().render(&[Group::with_level(Level::ERROR).element(snippet)])
 }
 
@@ -89,17 +87,17 @@ impl fmt::Display for Complaint {
     }
 }
 
-/// All complaints about a file, in its order.
+/// All diagnostics for a file, in file order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Complaints {
-    /// The complaints that are shown.
+    /// The diagnostics that are shown.
     pub shown: Vec<Complaint>,
     /// How many more were only counted.
     pub more: usize,
 }
 
 impl Complaints {
-    /// Whether one of them is a mistake, so that the file can't be played.
+    /// Whether one of them is an error, so that the file can't be played.
     pub fn refuse(&self) -> bool {
         self.shown.iter().any(|complaint| complaint.weight == Weight::Mistake)
     }
@@ -108,8 +106,8 @@ impl Complaints {
     pub fn count(&self) -> Option<String> {
         let count = |weight| self.shown.iter().filter(|complaint| complaint.weight == weight).count();
         let some = |n: usize, word: &str| (n > 0).then(|| plural(n as u64, word));
-        let shown = [some(count(Weight::Mistake), "mistake"), some(count(Weight::Doubt), "warning")];
-        let untold = (self.more > 0).then(|| format!("{} more not told", self.more));
+        let shown = [some(count(Weight::Mistake), "error"), some(count(Weight::Doubt), "warning")];
+        let untold = (self.more > 0).then(|| format!("{} more not shown", self.more));
         let all: Vec<String> = shown.into_iter().chain([untold]).flatten().collect();
         (!all.is_empty()).then(|| all.join(", "))
     }
@@ -121,7 +119,7 @@ impl fmt::Display for Complaints {
             write!(f, "{complaint}\n\n")?;
         }
         let file = self.shown.first().map_or("", |complaint| &complaint.file);
-        write!(f, "{file}: {}", self.count().unwrap_or_else(|| "no mistakes".to_owned()))
+        write!(f, "{file}: {}", self.count().unwrap_or_else(|| "no errors".to_owned()))
     }
 }
 

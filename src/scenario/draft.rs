@@ -58,7 +58,7 @@ impl Draft {
         self.text_without(&BTreeMap::new()).0
     }
 
-    /// The text, with a comment instead of each step that `check` refuses, and a list of those. The error is a mistake outside of the steps.
+    /// The text, with a comment instead of each step that `check` refuses, and a list of those. The error is an error outside the steps.
     pub fn checked(&self) -> Result<(String, Vec<String>), String> {
         let mut left_out = BTreeMap::new();
         loop {
@@ -68,14 +68,14 @@ impl Draft {
                 let reasons = left_out.iter().map(|(n, why)| format!("{}: {why}", in_words(&self.entries[*n])));
                 return Ok((text, reasons.collect()));
             };
-            // The last entry that begins before the mistake. Each is left out once, so the loop ends.
+            // The last entry that starts before the error. Each is left out once, so the loop ends.
             let entry = lines.partition_point(|first| *first <= mistake.line).checked_sub(1);
             let entry = entry.filter(|n| !left_out.contains_key(n)).ok_or_else(|| mistake.to_string())?;
             left_out.insert(entry, mistake.message.clone());
         }
     }
 
-    /// The text, and the line at which each entry begins. `left_out` has indices of entries, with the reasons.
+    /// The text, and the line at which each entry starts. `left_out` has indices of entries, with the reasons.
     fn text_without(&self, left_out: &BTreeMap<usize, String>) -> (String, Vec<usize>) {
         let mut text = self.head();
         let (mut line, mut lines) = (text.lines().count() + 1, Vec::new());

@@ -13,7 +13,7 @@ use crate::scenario::table::{Span, Table};
 use crate::scenario::tree::Reader;
 use crate::scenario::vars::Vars;
 
-/// At most so many versions of PostgreSQL may change a lesson's steps.
+/// At most this many versions of PostgreSQL may change a lesson's steps.
 const CHANGES_MAX: usize = 4;
 /// Bytes of text that a lesson may have, each repetition of a step counted: four times what a file may have.
 const TEXT_MAX: usize = 4 << 20;
@@ -55,10 +55,10 @@ pub(super) fn majors(reader: &mut Reader<'_>, steps: &[Table<'_>]) -> BTreeSet<u
         let (since, until) = (step.number("since"), step.number("until"));
         let place = step.key_span(if until.is_some() { "until" } else { "since" }).unwrap_or(0..0);
         if since.zip(until).is_some_and(|(since, until)| since > until) {
-            reader.wrong(place, "a step that ends with a version before the one it begins with never comes");
+            reader.wrong(place, "this step never runs: `until` is earlier than `since`");
             continue;
         }
-        // A number that is no version has its complaint from `check_shape` already.
+        // A number that is not a version was already reported by `check_shape`.
         let version = |number: &u32| (10..100).contains(number);
         majors.extend(since.filter(version).into_iter().chain(until.filter(version).map(|last| last + 1)));
         if majors.len() > CHANGES_MAX {
@@ -70,16 +70,16 @@ pub(super) fn majors(reader: &mut Reader<'_>, steps: &[Table<'_>]) -> BTreeSet<u
     majors
 }
 
-/// The number of built-in solutions. Complains if one of them has no steps.
+/// The number of built-in solutions. Reports an error if one of them has no steps.
 pub(super) fn ways(reader: &mut Reader<'_>, steps: &[Table<'_>]) -> u32 {
     let first = |field| steps.iter().find_map(|step| step.key_span(field));
     let numbers: BTreeSet<u32> = steps.iter().flat_map(|step| step.numbers("way")).collect();
     let last = numbers.last().copied().unwrap_or(0).min(WAYS_MAX);
     if let Some(missing) = (1..last).find(|way| !numbers.contains(way)) {
-        reader.wrong(first("way").unwrap_or(0..0), format!("there is a way {last} and no way {missing}"));
+        reader.wrong(first("way").unwrap_or(0..0), format!("there is a solution {last} but no solution {missing}"));
     }
     if let (0, Some(task)) = (last, first("task")) {
-        reader.doubtful(task, "nothing shows that this can be done: add the steps of a way there, with way = 1");
+        reader.doubtful(task, "this task has no solution: add the steps that solve it, with solution = 1");
     }
     last
 }
@@ -117,7 +117,7 @@ pub(super) fn read(
     sequences.into_iter().map(|(edition, sequence)| (edition, sequence.finish(reader))).collect()
 }
 
-/// The steps of one edition so far, and what waits for its place among them.
+/// The steps of one edition so far, and the items still to be inserted.
 #[derive(Default)]
 struct Sequence {
     steps: Vec<Placed>,
@@ -144,11 +144,11 @@ impl Sequence {
         if !step.solves {
             self.steps.extend(self.goal.take());
         } else if self.goal.is_none() {
-            reader.wrong(placed.span.clone(), "this step is a way to a goal, and there is no task before it");
+            reader.wrong(placed.span.clone(), "this step is part of a solution, but there is no task before it");
         }
         if step.is_text() {
             if step.solves {
-                reader.wrong(placed.span.clone(), "nobody reads a text that belongs to a way: put it after the goal");
+                reader.wrong(placed.span.clone(), "a text in a solution is never shown: put it after the goal");
             }
             self.reveal(Some(&placed.span));
         }

@@ -1,4 +1,4 @@
-//! Every field of the format: what it holds, and what it belongs to. The reader, the JSON schema and the documents are made from these tables.
+//! Every field of the format: what it holds, and what it belongs to. The reader, the JSON schema and the documents are generated from these tables.
 
 use crate::model::basics::terms::CommitLevel;
 
@@ -123,12 +123,12 @@ pub static LESSON: Shape = Shape {
     fields: &[
         must("title", Kind::Text, "what it is called"),
         must("summary", Kind::Text, "what one will see, in a line"),
-        may("level", Kind::Text, "for whom"),
+        may("level", Kind::Text, "the intended audience"),
         may("minutes", Kind::Whole(1, 600), "how long it takes, with reading"),
         may("requires", Kind::Whole(10, 99), "the major version of PostgreSQL that it needs at least"),
         may("cluster", Kind::Table(&CLUSTER), "the nodes; p with two standbys when left out"),
         may("settings", Kind::Scalars, "PostgreSQL settings of every node"),
-        may("writer", Kind::Table(&WRITER), "the writer as it begins"),
+        may("writer", Kind::Table(&WRITER), "the writer's initial settings"),
         may("vars", Kind::Scalars, "what ${name} stands for in the texts of the steps"),
         may("step", Kind::Tables(&STEP), "the steps, in order"),
     ],
@@ -149,7 +149,7 @@ pub static TOPOLOGY: Shape = Shape {
 static CLUSTER: Shape = Shape {
     what: "the cluster",
     fields: &[
-        may("standbys", Kind::Whole(0, 16), "primary p and so many standbys s1, s2, ..."),
+        may("standbys", Kind::Whole(0, 16), "primary p and this many standbys s1, s2, ..."),
         may("node", Kind::Tables(&NODE), "or node by node, upstream first"),
         CLIENTS,
         DISTANCES,
@@ -173,14 +173,14 @@ static SUBSCRIPTION: Shape = Shape {
     ],
 };
 
-const CLIENTS: Field = may("clients", Kind::Text, "the place of the clients; where the primary begins when left out");
-const DISTANCES: Field = may("distance", Kind::Tables(&DISTANCE), "how far the nodes' places are apart");
+const CLIENTS: Field = may("clients", Kind::Text, "the clients' region; default: that of the initial primary");
+const DISTANCES: Field = may("distance", Kind::Tables(&DISTANCE), "the distances between regions");
 
 static DISTANCE: Shape = Shape {
     what: "a distance",
     fields: &[
-        must("between", Kind::List, "the two places"),
-        must("round_trip", Kind::Time, "what a message and its answer take, up to 2s"),
+        must("between", Kind::List, "the two regions"),
+        must("round_trip", Kind::Time, "the round-trip time, up to 2s"),
     ],
 };
 
@@ -188,9 +188,9 @@ static NODE: Shape = Shape {
     what: "a node",
     fields: &[
         must("name", Kind::Text, "its name: a-z, 0-9 and _, a letter first"),
-        may("follows", Kind::Text, "the node it follows; the primary follows nobody"),
+        may("follows", Kind::Text, "the node it follows; omit for the primary"),
         may("group", Kind::Text, "its group, where the lab has several: each has a primary and clients of its own"),
-        may("place", Kind::Text, "where it is; where the node is that it follows when left out"),
+        may("place", Kind::Text, "its region; default: that of its upstream"),
     ],
 };
 
@@ -200,7 +200,7 @@ static WRITER: Shape = Shape {
         may("clients", Kind::Whole(0, 64), "how many clients write"),
         may("rate", Kind::Rate, "writes per second over all clients, or \"max\""),
         may("commit", Kind::Word(CommitLevel::WORDS), "synchronous_commit of its sessions"),
-        may("paused", Kind::Flag, "whether it rests at first"),
+        may("paused", Kind::Flag, "whether it starts paused"),
     ],
 };
 
@@ -209,39 +209,39 @@ pub static STEP: Shape = Shape {
     what: "a step",
     fields: &[
         may("say", Kind::Text, "narration in markdown; the first line is its heading"),
-        may("look", Kind::Text, "what an act has made of the cluster, in markdown: it stays until it was read"),
+        may("look", Kind::Text, "highlights the effect of an action, in markdown; stays until it is read"),
         may("do", Kind::Texts, "commands, each when the one before it is done"),
-        may("wait", Kind::Text, "goes on when the condition holds; if it doesn't in time, the lesson ends there"),
+        may("wait", Kind::Text, "continues when the condition holds; if it doesn't in time, the lesson ends there"),
         may("expect", Kind::Text, "the condition must hold: now, within a time, and then during a time"),
-        may("ask", Kind::Text, "a question, told when the next text or the end comes: predict, watch, compare"),
+        may("ask", Kind::Text, "a question, answered before the next text or at the end: predict, watch, compare"),
         may("sql", Kind::Text, "SQL on a node, and what it must give; an error that isn't expected ends the lesson"),
-        may("pause", Kind::Time, "nothing for that long; the cluster goes on"),
+        may("pause", Kind::Time, "waits that long; the cluster keeps running"),
         may("task", Kind::Text, "what the learner is to reach, in markdown: it stays until the goal is reached"),
-        may("chapter", Kind::Text, "a chapter of that name begins here"),
+        may("chapter", Kind::Text, "a chapter of that name starts here"),
         may("hint", Kind::Texts, "hints for the learner, the mildest first"),
-        may("note", Kind::Text, "for the presenter's eyes only"),
+        may("note", Kind::Text, "shown only to the presenter"),
         may("name", Kind::Text, "what the step is called in reports"),
-        may("since", Kind::Whole(10, 99), "the step comes only on this major version of PostgreSQL and later ones"),
-        may("until", Kind::Whole(10, 99), "the step comes only on this major version of PostgreSQL and earlier ones"),
+        may("since", Kind::Whole(10, 99), "the step runs only on this major version of PostgreSQL and later ones"),
+        may("until", Kind::Whole(10, 99), "the step runs only on this major version of PostgreSQL and earlier ones"),
         may(
             "way",
             Kind::Wholes(1, WAYS_MAX),
-            "the step belongs to this way to the goal of the task above, or to these; learners find their own",
+            "the step belongs to this solution (or these solutions) of the task above; learners find their own",
         ),
-        may("repeat", Kind::Whole(1, 1000), "the step comes so many times; ${n} is the number, from 1"),
-        may("each", Kind::List, "the step comes once for each; ${it} is the text"),
+        may("repeat", Kind::Whole(1, 1000), "the step runs this many times; ${n} is the number, from 1"),
+        may("each", Kind::List, "the step runs once for each; ${it} is the text"),
         of(&TEXTS, "at", Kind::List, "what to look at: nodes and parts of the screen; of ask: with the answer"),
         of(
             &TEXTS,
             "show",
             Kind::List,
-            "the figures that the text speaks of, shown with it: \"waiting\", \"lsn(p)\"; of ask: with the answer",
+            "the metrics that the text mentions, shown with it: \"waiting\", \"lsn(p)\"; of ask: with the answer",
         ),
         of(
             &["look", "ask"],
             "holds",
             Kind::Text,
-            "what must be so while the text is read; of ask: while the answer is",
+            "a condition that must hold while the text is read; of ask: while the answer is",
         ),
         of(
             &["do"],
@@ -257,27 +257,27 @@ pub static STEP: Shape = Shape {
         ),
         of(&["do"], "together", Kind::Flag, "all the commands at once"),
         of(&["do", "sql"], "refused", Kind::Text, "a part of the message with which the lab or PostgreSQL must refuse"),
-        of(&["do"], "may_fail", Kind::Flag, "commands may be refused or fail; the lesson goes on"),
+        of(&["do"], "may_fail", Kind::Flag, "commands may be refused or fail; the lesson continues"),
         of(
             &["task"],
             "hides_journal",
             Kind::Flag,
-            "what the journal told before stays hidden until the goal is reached",
+            "earlier journal entries stay hidden until the goal is reached",
         ),
         of(&["task"], "goal", Kind::Texts, "conditions: the goal is reached when all of them hold at once"),
         of(
             &["do", "wait", "expect", "sql", "task"],
             "within",
             Kind::Time,
-            "the time it may take; of do: each command; of task: the goal, after the last step of a way",
+            "the time it may take; of do: each command; of task: the goal, after the last step of a solution",
         ),
         of(&["expect", "task"], "during", Kind::Time, "how long it must then hold"),
         of(&["ask"], "choices", Kind::List, "what can be answered, 2 to 9"),
         of(&["ask"], "answer", Kind::Whole(1, 9), "which of them is right, from 1"),
-        of(&["ask"], "why", Kind::Text, "why, in markdown: told with the answer"),
+        of(&["ask"], "why", Kind::Text, "the explanation, in markdown: shown with the answer"),
         of(&["sql"], "on", Kind::Text, "the node; a session that is open knows it"),
-        of(&["sql"], "session", Kind::Text, "the session it runs in, which is kept; without it, one of its own"),
-        of(&["sql"], "background", Kind::Flag, "the lesson goes on while it runs; needs a session"),
+        of(&["sql"], "session", Kind::Text, "the persistent session it runs in; default: a temporary one"),
+        of(&["sql"], "background", Kind::Flag, "the lesson continues while it runs; needs a session"),
         of(&["sql"], "value", Kind::Scalar, "it must give one row with this one value"),
         of(&["sql"], "rows", Kind::Rows, "it must give exactly these rows"),
         of(&["sql"], "error", Kind::Text, "it must fail with this SQLSTATE"),

@@ -11,7 +11,7 @@ use crate::scenario::table::{Table, scalar, unquoted};
 use crate::scenario::tree::Reader;
 use crate::scenario::{Complaints, Scenario, cluster, fields, flow, settings, vars};
 
-/// Reads a lesson with the steps of this edition; None if there is a mistake. The complaints are about the steps of all editions:
+/// Reads a lesson with the steps of this edition; None if there is an error. The diagnostics cover the steps of all editions:
 /// of every PostgreSQL version and of every built-in solution.
 pub fn scenario(name: &str, source: &str, edition: Edition) -> (Option<Scenario>, Complaints) {
     let mut reader = Reader::new(name, source);
@@ -80,7 +80,7 @@ fn with_settings(reader: &mut Reader<'_>, file: &Table<'_>, topology: Topology) 
         } else if let Err((weight, why)) = settings::check_value(name, &value, When::Start) {
             reader.complain(span.clone(), why, weight);
         }
-        // A value that no server accepts has its complaint already.
+        // A value that no server accepts was already reported.
         if let Some(low) = too_low.iter().find(|low| low.setting.eq_ignore_ascii_case(name))
             && settings::check_value(name, &low.value.to_string(), When::Start).is_ok()
         {

@@ -36,13 +36,13 @@ pub fn check(reader: &mut Reader<'_>, topology: &Topology, steps: &mut [Placed])
     leaves_an_act(reader, steps);
 }
 
-/// A lesson that tells of acts and leaves none to the learner is watched, not played.
+/// Warns if a lesson has actions but leaves none of them to the learner.
 fn leaves_an_act(reader: &mut Reader<'_>, steps: &[Placed]) {
     let is_lesson = steps.iter().any(|placed| placed.step.is_text());
     let is_played = |placed: &&Placed| placed.step.you || matches!(placed.step.kind, StepKind::Task(_));
     let first = steps.iter().find(|placed| matches!(placed.step.kind, StepKind::Do(_)));
     if let Some(first) = first.filter(|_| is_lesson && !steps.iter().any(|placed| is_played(&placed))) {
-        let text = "no act is left to the learner: add you = true to the `do` that matters most";
+        let text = "no action is left to the learner: add you = true to the `do` that matters most";
         reader.doubtful(first.span.clone(), text);
     }
 }
@@ -130,7 +130,7 @@ impl Walk<'_, '_> {
                     |n| format!("did you mean `{n}`?"),
                 );
                 self.reader.wrong(span.clone(), format!("session {session} is used before it is opened; {hint}"));
-                // One complaint is enough: assume from here on that it is on the primary.
+                // One diagnostic is enough: assume from here on that it is on the primary.
                 if let Some(primary) = self.topology.primary() {
                     node.clone_from(primary);
                     self.sessions.insert(session.clone(), primary.clone());
@@ -165,7 +165,7 @@ impl Walk<'_, '_> {
         if let Some(session) = condition.of_session() {
             if !self.sessions.contains_key(session) {
                 let place = self.reader.part(span, session.as_str());
-                self.reader.wrong(place, format!("session {session} is asked of before it is opened"));
+                self.reader.wrong(place, format!("session {session} is queried before it is opened"));
             } else if condition.is() == Some("closed") {
                 self.closed.insert(session.clone());
             }
@@ -180,7 +180,7 @@ impl Walk<'_, '_> {
         match condition.group().map(NodeName::as_str) {
             Some(_) if names.is_empty() => Some(format!("`{quantity}` takes no node")),
             Some(name) if !names.contains(&name) => {
-                Some(format!("there is no group {name}; there are {}", names.join(", ")))
+                Some(format!("there is no group {name}; the groups are {}", names.join(", ")))
             }
             None if condition.is_of_a_group() && !names.is_empty() => {
                 let choices: Vec<String> = names.iter().map(|name| format!("`{quantity}({name})`")).collect();
@@ -196,8 +196,8 @@ impl Walk<'_, '_> {
         let near = nearest(node, names.iter().copied()).map_or(String::new(), |n| format!("; did you mean `{n}`?"));
         let node: String = node.chars().take(40).collect();
         let gone = self.run.ever.iter().any(|known| known.as_str() == node);
-        let gone = if gone { "no node any more called" } else { "no node" };
-        self.reader.wrong(place, format!("there is {gone} {node}; there are {}{near}", names.join(", ")));
+        let gone = if gone { "no longer a node" } else { "no node" };
+        self.reader.wrong(place, format!("there is {gone} {node}; the nodes are {}{near}", names.join(", ")));
     }
 
     /// A command that may fail may name a node that was removed.

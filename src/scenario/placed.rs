@@ -1,4 +1,4 @@
-//! Steps with their positions in the file, for complaints.
+//! Steps with their positions in the file, for diagnostics.
 
 use crate::model::commands::nearest;
 use crate::model::lessons::script::{PARTS, Spot, Step};
@@ -40,7 +40,7 @@ pub struct Marks {
 /// A node that a text names.
 pub struct Named {
     pub node: String,
-    /// The position of the name, or of the figure with the name.
+    /// The position of the name, or of the metric with the name.
     pub span: Span,
     /// The part of the screen that may have been meant.
     pub part: Option<&'static str>,

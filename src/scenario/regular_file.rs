@@ -16,7 +16,7 @@ pub fn open(path: &Path) -> io::Result<File> {
 
 fn name_of(kind: FileType) -> &'static str {
     match kind {
-        kind if kind.is_dir() => "a folder",
+        kind if kind.is_dir() => "a directory",
         kind if kind.is_fifo() => "a pipe",
         kind if kind.is_socket() => "a socket",
         _ => "a device",

@@ -83,7 +83,7 @@ pub fn check_name(name: &str) -> Result<(), String> {
     }
     let lower = name.to_ascii_lowercase();
     if KEPT_FROM_LESSONS.contains(&lower.as_str()) {
-        return Err(format!("`{name}` is not a lesson's to set: it runs programs, loads code or moves the server"));
+        return Err(format!("`{name}` can't be set by a lesson: it runs programs, loads code or moves the server"));
     }
     Err(match nearest(&lower, SETTINGS.keys().copied()) {
         Some(near) => format!("PostgreSQL has no setting `{name:.40}`; did you mean `{near}`?"),
@@ -97,7 +97,7 @@ pub fn check_value(name: &str, value: &str, when: When) -> Result<(), (Weight, S
     let Some(setting) = SETTINGS.get(name.as_str()) else { return Ok(()) };
     let mistake = |why: &str| Err((Weight::Mistake, format!("`{name}` {why}")));
     match (setting.change, when, setting.kind) {
-        ("fixed", ..) => mistake("can't be set: it is fixed when a server is built or its data made"),
+        ("fixed", ..) => mistake("can't be set: it is fixed when a server is built or initialised"),
         ("restart", When::Reload, _) => {
             mistake("changes with a restart only; give it in [settings], for the whole lesson")
         }
@@ -105,7 +105,7 @@ pub fn check_value(name: &str, value: &str, when: When) -> Result<(), (Weight, S
         (.., "integer" | "real") => {
             setting.check_number(value.trim()).or_else(|wanted| mistake(&format!("is {wanted}, not `{value:.30}`")))
         }
-        // Only a doubt: servers accept words that they don't list.
+        // Only a warning: servers accept words that they don't list.
         (.., "enum") if !is_bool(value) && !setting.words.split(',').any(|word| word.eq_ignore_ascii_case(value)) => {
             Err((Weight::Doubt, format!("`{name}` is one of {}, not `{value:.30}`", setting.words.replace(',', ", "))))
         }

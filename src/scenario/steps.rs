@@ -26,7 +26,7 @@ const WITHIN_MS: u64 = 10_000;
 pub struct Parsed {
     pub trimmings: Trimmings,
     pub has_action: bool,
-    /// None if it has no action, or a mistake.
+    /// None if it has no action, or an error.
     pub placed: Option<Placed>,
     /// For a task: the step that checks its goal.
     pub goal: Option<Placed>,
@@ -52,7 +52,7 @@ impl Trimmings {
     }
 }
 
-/// One time that a step comes. A repeated step has the variable `n` or `it`, with this value.
+/// One repetition of a step. A repeated step has the variable `n` or `it`, with this value.
 type Round = Option<(&'static str, String)>;
 
 pub fn rounds(reader: &mut Reader<'_>, step: &Table<'_>) -> Vec<Round> {
@@ -61,7 +61,7 @@ pub fn rounds(reader: &mut Reader<'_>, step: &Table<'_>) -> Vec<Round> {
             reader.wrong(each, "either repeat or each, not both");
             Vec::new()
         }
-        // One more than a lesson may have is enough for the complaint.
+        // One more than a lesson may have is enough for the diagnostic.
         (Some(n), None) => (1..=n).take(STEPS_MAX + 1).map(|n| Some(("n", n.to_string()))).collect(),
         (None, Some(_)) => {
             let texts = step.texts("each");
@@ -131,7 +131,7 @@ impl Parser<'_, '_> {
         texts.into_iter().filter_map(|text| self.reader.parse(text)).unzip()
     }
 
-    /// A wrong time has its complaint from `check_shape` already, unless a variable made it wrong.
+    /// An invalid time was already reported by `check_shape`, unless a variable made it wrong.
     fn time(&mut self, field: &str) -> Option<u64> {
         let has_variables = self.table.text(field)?.text.contains("${");
         let text = self.text(field)?;
@@ -142,13 +142,13 @@ impl Parser<'_, '_> {
         time
     }
 
-    /// The step's one action. Complains if it has none or several, and about fields that belong to other actions.
+    /// The step's one action. Reports none or several, and fields that belong to other actions.
     fn action(&mut self) -> Option<&'static str> {
         let table = self.table;
         let actions: Vec<&str> = ACTIONS.into_iter().filter(|action| table.has(action)).collect();
         let [action] = actions[..] else {
             let keys: Vec<&str> = table.fields.keys().map(|key| key.get_ref().as_ref()).collect();
-            // An unknown field may be the action, misspelt: it has its complaint already.
+            // An unknown field may be the action, misspelt: it was already reported.
             let misspelt = actions.is_empty() && keys.iter().any(|key| STEP.field(key).is_none());
             let only_trimmings = !keys.is_empty() && keys.iter().all(|key| TRIMMINGS.contains(key));
             if !misspelt && !only_trimmings {
@@ -274,7 +274,7 @@ impl Parser<'_, '_> {
         let choices: Vec<String> = self.texts("choices").into_iter().map(|t| t.text).collect();
         let why = self.trimmed("why");
         if text.is_empty() {
-            self.reader.wrong(span.clone(), "nothing is asked here");
+            self.reader.wrong(span.clone(), "the question is empty");
         }
         let lacks: Vec<&str> = ["choices", "answer", "why"].into_iter().filter(|f| !self.table.has(f)).collect();
         if !lacks.is_empty() {
@@ -288,7 +288,7 @@ impl Parser<'_, '_> {
                 self.reader.wrong(place, "a question has 2 to 9 choices");
             }
         }
-        // The answer 0 has its complaint from `check_shape` already.
+        // The answer 0 was already reported by `check_shape`.
         let (answer, why) = (self.table.number("answer")?.checked_sub(1)? as usize, why?);
         if answer >= choices.len() {
             let message = format!("there are {} choices; answer is one of 1 to {0}", choices.len());
@@ -308,7 +308,7 @@ impl Parser<'_, '_> {
         let node = self.text("on").map(|text| Some(self.reader.parse(text)?.0));
         let background = table.flag("background");
         if background && !table.has("session") {
-            let why = "what runs in the background needs a session, by which it is asked of later";
+            let why = "background SQL needs a session, so that it can be checked later";
             self.reader.wrong(table.key_span("background")?, why);
         }
         if node.is_none() && !table.has("session") {
@@ -318,7 +318,7 @@ impl Parser<'_, '_> {
         let wanted = self.wanted(span);
         let expects = ["value", "rows", "error", "notice", "within"].iter().find_map(|field| table.key_span(field));
         if background && let Some(place) = expects {
-            let why = "what runs in the background is expected of later: expect = \"session_value(a) = …\"";
+            let why = "check the result of background SQL in a later step: expect = \"session_value(a) = …\"";
             self.reader.wrong(place, why);
         }
         // If only the session is named, `flow` fills in its node.
@@ -351,7 +351,7 @@ impl Parser<'_, '_> {
         let error = self.text("error");
         if let Some(Text { text, span }) = &error {
             if rows.is_some() {
-                self.reader.wrong(span.clone(), "what fails gives no rows: either error or value and rows");
+                self.reader.wrong(span.clone(), "a failing statement returns no rows: either error or value and rows");
             }
             if !is_sqlstate(text) {
                 self.reader.wrong(span.clone(), "an SQLSTATE has five of 0-9 and A-Z, like \"25006\"");

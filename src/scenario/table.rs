@@ -1,4 +1,4 @@
-//! The tables and values of a file's TOML, with their positions. A field of the wrong kind reads as missing: `Reader::check_shape` complains of it.
+//! The tables and values of a file's TOML, with their positions. A field of the wrong kind reads as missing: `Reader::check_shape` reports it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

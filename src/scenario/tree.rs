@@ -1,4 +1,4 @@
-//! Reads a file as a tree of values, and checks its shape. Complaints are collected, so that all of them can be reported at once.
+//! Reads a file as a tree of values, and checks its shape. Diagnostics are collected, so that all of them can be reported at once.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -12,16 +12,16 @@ use crate::scenario::complaint::{Complaint, Complaints, Weight};
 use crate::scenario::fields::{ALIASES, Field, Kind, Shape};
 use crate::scenario::table::{Span, Text, number, scalar, time, unquoted};
 
-/// Complaints shown about one file; more are only counted.
+/// Diagnostics shown for one file; more are only counted.
 const SHOWN_MAX: usize = 50;
 
-/// Reads a file and collects the complaints about it.
+/// Reads a file and collects its diagnostics.
 #[derive(Debug)]
 pub struct Reader<'a> {
     name: &'a str,
     text: &'a str,
     complaints: Complaints,
-    /// Position and message of each complaint: the repetitions and editions of a step would repeat it.
+    /// Position and message of each diagnostic: the repetitions and editions of a step would repeat it.
     seen: BTreeSet<(usize, String)>,
 }
 
@@ -30,7 +30,7 @@ impl<'a> Reader<'a> {
         Self { name, text, complaints: Complaints::default(), seen: BTreeSet::new() }
     }
 
-    /// The file's tree, checked against `shape`. None if it isn't TOML, with a mistake for each error.
+    /// The file's tree, checked against `shape`. None if it isn't TOML, with a diagnostic for each syntax error.
     pub fn tree(&mut self, shape: &Shape) -> Option<DeTable<'a>> {
         let (tree, errors) = DeTable::parse_recoverable(self.text);
         for error in &errors {
@@ -42,17 +42,17 @@ impl<'a> Reader<'a> {
         Some(tree)
     }
 
-    /// Adds a mistake: the file can't be played.
+    /// Adds an error: the file can't be played.
     pub fn wrong(&mut self, span: Span, message: impl Into<String>) {
         self.complain(span, message.into(), Weight::Mistake);
     }
 
-    /// Adds a doubt: the file can be played, but may not mean this.
+    /// Adds a warning: the file can be played, but may not mean this.
     pub fn doubtful(&mut self, span: Span, message: impl Into<String>) {
         self.complain(span, message.into(), Weight::Doubt);
     }
 
-    /// Adds a complaint, unless it is there already.
+    /// Adds a diagnostic, unless it is there already.
     pub fn complain(&mut self, span: Span, message: String, weight: Weight) {
         let key = (span.start, message);
         if self.seen.contains(&key) {
@@ -60,7 +60,7 @@ impl<'a> Reader<'a> {
         }
         if self.complaints.shown.len() >= SHOWN_MAX {
             self.count_unshown();
-            // The first mistake is shown in any case.
+            // The first error is shown in any case.
             if weight == Weight::Doubt || self.has_mistakes() {
                 return;
             }
@@ -75,7 +75,7 @@ impl<'a> Reader<'a> {
         self.complaints.refuse()
     }
 
-    /// Whether further mistakes are only counted. They then need no message: the search for a similar name takes time.
+    /// Whether further errors are only counted. They then need no message: the search for a similar name takes time.
     pub fn only_counts(&self) -> bool {
         self.complaints.shown.len() >= SHOWN_MAX && self.has_mistakes()
     }
@@ -84,13 +84,13 @@ impl<'a> Reader<'a> {
         self.complaints.more += 1;
     }
 
-    /// What was read, unless the file has a mistake; and all complaints, in the order of the file.
+    /// What was read, unless the file has an error; and all diagnostics, in the order of the file.
     pub fn finish<T>(mut self, read: Option<T>) -> (Option<T>, Complaints) {
         self.complaints.shown.sort_by_key(|c| (c.line, c.column));
         (read.filter(|_| !self.has_mistakes()), self.complaints)
     }
 
-    /// Parses a text, or complains about it. Returns the value with the text's position.
+    /// Parses a text, or reports an error. Returns the value with the text's position.
     pub fn parse<T: FromStr<Err: ToString>>(&mut self, Text { text, span }: Text) -> Option<(T, Span)> {
         let value = text.parse().map_err(|why: T::Err| self.wrong(span.clone(), why.to_string())).ok()?;
         Some((value, span))
@@ -102,7 +102,7 @@ impl<'a> Reader<'a> {
         found.map_or(span.clone(), |at| span.start + at..span.start + at + word.len())
     }
 
-    /// Complains about unknown fields, wrong values and missing fields. Missing ones are reported at `heading`.
+    /// Reports unknown fields, wrong values and missing fields. Missing ones are reported at `heading`.
     fn check_shape(&mut self, table: &DeTable<'_>, shape: &Shape, heading: Span) {
         for (key, value) in table {
             let name = key.get_ref().as_ref();
@@ -113,7 +113,7 @@ impl<'a> Reader<'a> {
                     let names = shape.fields.iter().map(|f| f.name);
                     let hint = match nearest(name, names.clone()) {
                         Some(near) => format!("did you mean `{near}`?"),
-                        None => format!("there are {}", names.collect::<Vec<_>>().join(", ")),
+                        None => format!("the fields are {}", names.collect::<Vec<_>>().join(", ")),
                     };
                     self.wrong(key.span(), format!("{} has no field `{name:.40}`; {hint}", shape.what));
                 }

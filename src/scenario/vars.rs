@@ -26,7 +26,7 @@ pub fn read(reader: &mut Reader<'_>, file: &Table<'_>) -> Vars {
     vars.scalars().into_iter().map(|(name, value)| (name.into(), value.into())).collect()
 }
 
-/// Complains if the value of a variable names another one.
+/// Reports an error if the value of a variable names another one.
 pub fn refuse_nested(reader: &mut Reader<'_>, Text { text, span }: &Text) {
     if text.match_indices("${").any(|(at, _)| !text[..at].ends_with('$')) {
         reader.wrong(span.clone(), "a variable is not expanded inside another one: write its value out");
@@ -44,7 +44,7 @@ pub fn expand<'t>(text: &'t str, vars: &Vars) -> Result<String, (&'t str, String
             continue;
         }
         let Some((name, after)) = after.split_once('}') else {
-            return Err(("${", "a variable is written ${name}; the } lacks".to_owned()));
+            return Err(("${", "a variable is written ${name}; the } is missing".to_owned()));
         };
         out.push_str(vars.get(name).ok_or_else(|| (name, unknown(name, vars)))?);
         if out.len() > LONGEST {
@@ -59,8 +59,8 @@ fn unknown(name: &str, vars: &Vars) -> String {
     let names: Vec<&str> = vars.keys().map(AsRef::as_ref).collect();
     match nearest(name, names.iter().copied()) {
         Some(near) => format!("there is no variable `{name:.30}`; did you mean `{near}`?"),
-        None if names.is_empty() => format!("there is no variable `{name:.30}`; [vars] is where they are given"),
-        None => format!("there is no variable `{name:.30}`; there are {}", names.join(", ")),
+        None if names.is_empty() => format!("there is no variable `{name:.30}`; define it in [vars]"),
+        None => format!("there is no variable `{name:.30}`; the variables are {}", names.join(", ")),
     }
 }
 

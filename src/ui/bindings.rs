@@ -1,4 +1,4 @@
-//! All keys of the main screen, one row each: what it is called, what it does, and how the help says it. The hint line, the help,
+//! The key bindings of the main screen, one row each: label, handler and help text. The hint line, the help,
 //! docs/keys.md and the dispatch of keys (`input`) all read this table.
 
 use crate::keys::{EJECT, Intent, Key};
@@ -31,24 +31,24 @@ pub const TABLE: &[Row] = &[
         .hint(2)
         .help("kill it, as a crash would (SIGKILL)"),
     Node.row(&[C('f')], "freeze", Act(freeze)).hint(3).help("freeze it (connected, but silent), or thaw it"),
-    Node.row(&[C('x')], "cut", Act(cut)).hint(4).help("cut the link to its upstream (silent, both ways), or heal it"),
+    Node.row(&[C('x')], "cut", Act(cut)).hint(4).help("cut the link to its upstream (silent, both directions), or heal it"),
     Node.row(&[C('p')], "promote", Act(|m, v| Ok(HandoverCommand::Promote(name(m, v)?).into())))
         .hint(5)
         .help("make this standby a primary; the rule doesn't move with it"),
     Node.row(&[C('o')], "stop", Act(stop_or_start)).hint(11).help("off and on: shut it down cleanly, or start it"),
     Node.row(&[C('z')], "replay", Act(replay))
-        .help("pause replay on this standby (it goes on receiving), or resume it"),
+        .help("pause replay on this standby (it keeps receiving), or resume it"),
     Node.row(&[C('n')], "link", Open(|m, v| Ok(Box::new(LinkWindow::new(name(m, v)?)))))
         .offers(&["cut", "refuse", "slow", "throttle", "expire", "isolate", "heal"])
         .help("its links: cut one way, refuse, slow, throttle, isolate, heal; their traffic"),
     Node.row(&[C('j')], "rejoin", Act(|m, v| Ok(MemberCommand::Rejoin { node: name(m, v)?, way: None }.into())))
-        .help("bring it back as a standby: by pg_rewind, else by pg_basebackup (asks)"),
+        .help("rejoin it as a standby: by pg_rewind, else by pg_basebackup (asks)"),
     Node.row(&[C('P')], "switchover", Act(|m, v| Ok(HandoverCommand::Switchover(name(m, v)?).into())))
-        .help("hand the primary's part over to this standby, planned: nothing is lost"),
+        .help("planned switchover to this standby: no write is lost"),
     Node.row(&[C('F')], "follow", Open(FollowWindow::open)).help("repoint this standby to another upstream"),
     Node.row(&[C('a')], "add", Act(add)).hint(14).help("add a standby that follows it, by pg_basebackup"),
     Node.row(&[C('d')], "remove", Act(|m, v| Ok(MemberCommand::Remove(name(m, v)?).into())))
-        .help("take it away with all its data (asks)"),
+        .help("remove it and all its data (asks)"),
     Node.row(&[C('i')], "SQL", Open(|m, v| Ok(Box::new(SqlWindow::new(name(m, v)?))))).hint(16).help("run SQL on it"),
     Node.row(&[C('e')], "files", Send(FilesWindow::open))
         .help("which lines of its files differ from PostgreSQL's defaults, and what each means"),
@@ -59,13 +59,13 @@ pub const TABLE: &[Row] = &[
         .help("its server log, filtered"),
     Rule.row(&[C('S')], "rule", Act(next_rule))
         .hint(6)
-        .help("the next rule: off, FIRST 1, FIRST 2, ANY 1, with the standbys there are"),
+        .help("cycle synchronous_standby_names: off, FIRST 1, FIRST 2, ANY 1"),
     Rule.row(&[C('s')], "edit rule", Open(|m, _| Ok(Box::new(RuleWindow::new(m)))))
         .hint(12)
         .offers(&["sync"])
         .help("edit the synchronous rule, with what it means"),
     Rule.row(&[C('l')], "commit level", Act(|m, _| Ok(WorkloadCommand::Commit(m.writer.plan.level.next()).into())))
-        .help("the next synchronous_commit of the writer: off, local, remote_write, on, remote_apply"),
+        .help("cycle the writer's synchronous_commit: off, local, remote_write, on, remote_apply"),
     Rule.row(&[C('c')], "cancel", Act(cancel))
         .help("cancel the commits that wait for a standby; they stay committed on the primary"),
     Writes
@@ -73,7 +73,7 @@ pub const TABLE: &[Row] = &[
         .hint(7)
         .offers(&["clients", "rate", "commit"])
         .help("clients, rate and level of the writer"),
-    Writes.row(&[C('W')], "pause", Act(|m, _| Ok(pause(m)))).help("pause the writer, or let it go on"),
+    Writes.row(&[C('W')], "pause", Act(|m, _| Ok(pause(m)))).help("pause or resume the writer"),
     Writes.row(&[C('1')], "one write", Act(|_, _| Ok(WorkloadCommand::Write(1).into()))).hint(13).help("one write now"),
     Writes.row(&[C('!')], "burst", Act(|_, _| Ok(WorkloadCommand::Write(100).into()))).help("a burst of 100 writes"),
     Writes
@@ -89,33 +89,33 @@ pub const TABLE: &[Row] = &[
     Writes
         .row(&[C('G')], "copies", Open(SharedRowsWindow::open))
         .offers(&["diff", "conflict", "resolve", "settle"])
-        .help("the rows that groups share: compare them, make a conflict, settle it"),
+        .help("the rows that groups share: compare them, create a conflict, resolve it"),
     Lesson.row(&[C(' '), C('.')], "next", Send(next_step)).hint(1).continuing_lesson().help("go on with the lesson"),
     Lesson
         .row(DIGITS, "answer", Send(|_, _| Err("no question is asked now".to_owned())))
         .help("answer the lesson's question; while one is asked, 1 does that too"),
     Lesson.row(&[C('H')], "hint", Send(hint)).help("a hint, where the lesson has one for this step"),
-    Lesson.row(&[Key::Backspace], "reread", Send(reread)).help("back to the text before, to read it once more"),
+    Lesson.row(&[Key::Backspace], "reread", Send(reread)).help("go back to the previous text"),
     Lesson
         .row(&[C('['), C(']')], "chapter", Send(|m, _| script(m).and(Err("there is no chapter after this one".into()))))
-        .help("to the beginning of this chapter, or to the next one; the cluster is made anew and taken there"),
+        .help("to the start of this chapter, or to the next one; the cluster is rebuilt to that point"),
     Lesson
-        .row(&[C('A')], "auto-play", Send(auto))
-        .help("let the lesson go on by itself after a reading time, or wait again; questions always wait"),
+        .row(&[C('A')], "autoplay", Send(auto))
+        .help("toggle autoplay: the lesson continues after a reading time; questions always wait"),
     Lesson
         .row(&[C('<'), C('>')], "speed", Send(|m, _| script(m).map(|_| None)))
-        .help("slower or faster auto-play: 0.5 to 4 times the usual reading pace"),
+        .help("slower or faster autoplay: 0.5 to 4 times the usual reading pace"),
     Lesson
         .row(&[C('C')], "contents", Open(ContentsWindow::open))
         .help("all steps: what is done, where the lesson is, what comes; Enter goes to a step"),
     Lesson
         .row(&[C('N')], "next lesson", Send(next_lesson))
         .help("after the end: close this lab and open the next lesson"),
-    Lesson.row(&[C('X')], "leave", Send(leave)).help("leave the lesson (the lab stays), or come back to it"),
-    Looking.row(&[Key::Up, Key::Left], "up", Look(|m, v| move_cursor(m, v, -1))).help("the node, entry or line before"),
+    Lesson.row(&[C('X')], "leave", Send(leave)).help("leave the lesson (the lab stays), or return to it"),
+    Looking.row(&[Key::Up, Key::Left], "up", Look(|m, v| move_cursor(m, v, -1))).help("the previous node, entry or line"),
     Looking
         .row(&[Key::Down, Key::Right], "down", Look(|m, v| move_cursor(m, v, 1)))
-        .help("the node, entry or line after"),
+        .help("the next node, entry or line"),
     Looking.row(&[Key::PageUp], "page up", Look(|m, v| page(m, v, -1))).help("a page up; during a lesson, in its text"),
     Looking
         .row(&[Key::PageDown], "page down", Look(|m, v| page(m, v, 1)))
@@ -123,18 +123,18 @@ pub const TABLE: &[Row] = &[
     Looking.row(&[Key::Home], "first", Look(|m, v| move_cursor(m, v, -10_000))).help("the first one"),
     Looking
         .row(&[Key::End], "last", Look(|m, v| move_cursor(m, v, 10_000)))
-        .help("the last one, and follow what comes"),
+        .help("the last one, and follow new entries"),
     Looking
         .row(&[Key::Tab], "next panel", Look(|m, v| move_focus(m, v, 1)))
-        .help("focus the next panel; where panels share a place, bring it to the front"),
-    Looking.row(&[Key::BackTab], "panel before", Look(|m, v| move_focus(m, v, -1))).help("focus the panel before"),
+        .help("focus the next panel; where panels share a pane, bring it to the front"),
+    Looking.row(&[Key::BackTab], "prev panel", Look(|m, v| move_focus(m, v, -1))).help("focus the previous panel"),
     Looking
         .row(&[C('+'), C('='), C('-')], "zoom", Look(|_, v| v.zoom = !v.zoom))
         .hint(16)
-        .help("give the focused panel the whole screen, or take it back"),
+        .help("maximise the focused panel, or restore it"),
     Looking
         .row(&[C('Z')], "large type", Look(|_, v| v.large = !v.large))
-        .help("for the last row of a room: one sentence in large letters, and the focused panel"),
+        .help("for a projector: one sentence in large letters, and the focused panel"),
     Looking
         .row(&[Key::Enter], "details", Look(details))
         .help("the exact steps behind a journal entry; elsewhere zooms"),
@@ -142,34 +142,34 @@ pub const TABLE: &[Row] = &[
     Looking.row(&[Key::Esc], "back", Look(back)).help("back out: window, zoom, selection"),
     Looking
         .row(&[C('J')], "steps", Open(|m, v| Ok(Box::new(StepsWindow::new(m, v)))))
-        .help("the exact SQL, file lines and engine calls behind the last act"),
+        .help("the exact SQL, file lines and engine calls behind the last action"),
     Looking
         .row(&[C('y')], "copy", Send(copy))
-        .help("copy the lesson's SQL, else the steps behind the chosen journal entry or the last act"),
+        .help("copy the lesson's SQL, else the steps behind the selected journal entry or the last action"),
     Looking
         .row(&[C('m')], "mouse", Send(|_, v| Ok(Some(mouse(v)))))
-        .help("let the mouse go, so that text can be selected, or take it back"),
+        .help("release the mouse to select text, or capture it again"),
     Lab.row(&[C(':')], "command", Open(|_, _| Ok(Box::new(CommandWindow::default())))).hint(9).help("type a command"),
     Lab.row(&[C('B')], "heal all", Act(heal_all))
         .hint(8)
-        .help("heal everything: thaw, start, mend links, resume replay"),
+        .help("heal everything: thaw, start, restore links, resume replay"),
     Lab.row(&[C('t')], "time", Send(past))
         .hint(10)
-        .help("go back in time while the lab goes on: arrows move, space plays, t returns to now"),
+        .help("go back in time while the lab keeps running: arrows move, space plays, t returns to now"),
     Lab.row(&[C('h')], "heartbeat", Act(|m, _| Ok(LabCommand::Heartbeat(!m.heartbeat).into())))
         .help("switch the lab's small write every 100 ms off, or on"),
-    Lab.row(&[C('R')], "reset", Act(|_, _| Ok(Command::RESET))).help("bring the lab back to its first state (asks)"),
+    Lab.row(&[C('R')], "reset", Act(|_, _| Ok(Command::RESET))).help("reset the lab to its initial state (asks)"),
     Lab.row(&[C('E')], "eject", Open(|_, _| Ok(Box::new(CommandWindow::with(format!("{EJECT} mycluster"))))))
         .help("write this cluster as plain files for Docker Compose: it runs there without replab"),
     Lab.row(&[C('U')], "share", Send(|_, _| Ok(Some(Intent::Share(String::new())))))
-        .help("let browsers in the room see the lab; then its address, and the list of pairs"),
+        .help("share the lab with browsers; then shows its address and the list of pairs"),
     Lab.row(&[C('u')], "stuck", Send(stuck))
         .help("after --join: tell the teacher that you are stuck, or no longer are"),
     Lab.row(&[C('?')], "help", Open(|_, _| Ok(Box::new(HelpWindow::new(TABLE)))))
-        .help("all keys, with the reason why one can't act now; Tab: the words on the screen, explained"),
-    Lab.row(&[Key::Ctrl('l')], "redraw", Send(|_, _| Ok(Some(Intent::Redraw)))).help("draw everything anew"),
+        .help("all keys, with the reason why one is unavailable now; Tab: the glossary"),
+    Lab.row(&[Key::Ctrl('l')], "redraw", Send(|_, _| Ok(Some(Intent::Redraw)))).help("redraw the screen"),
     Lab.row(&[Key::Ctrl('z')], "suspend", Send(|_, _| Ok(Some(Intent::Suspend))))
-        .help("stop replab and give the terminal back (`fg` goes on); links and the writer stand still meanwhile"),
+        .help("suspend replab (`fg` resumes); links and the writer are frozen meanwhile"),
     Lab.row(&[C('q'), Key::Ctrl('c')], "quit", Open(|m, v| Ok(Box::new(ConfirmWindow::quit(m, v)))))
         .hint(18)
         .help("quit, or go back to the start screen; asks what should happen to the servers"),

@@ -1,4 +1,4 @@
-//! A class: lessons in the order that its teacher chose, each with its part of the time; and what the room says.
+//! A class: its lessons in the teacher's order, each with a share of the time, and the audience's feedback.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub struct Schedule {
     pub from_min: u64,
     /// The minute of the class in which it should end.
     pub to_min: u64,
-    /// How long the class had gone on when this lesson's lab began, in microseconds.
+    /// How long the class had been running when this lesson's lab started, in microseconds.
     pub before_us: u64,
 }
 
@@ -57,12 +57,12 @@ impl Schedule {
     }
 }
 
-/// What the presenter knows of the room while the lab is shared.
+/// What the presenter knows about the audience while the lab is shared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Room {
-    /// The address for browsers, with its word.
+    /// The address for browsers, with its access word.
     pub url: String,
-    /// How many browsers follow now.
+    /// How many browsers are connected.
     pub viewers: usize,
     /// For the step of each question: how many took each choice, which count from 0.
     pub votes: BTreeMap<usize, BTreeMap<usize, usize>>,
@@ -95,7 +95,7 @@ pub struct Pair {
 }
 
 impl Room {
-    /// How the room voted on the question that is asked or answered now. `openly`: by choice also before the answer, which would sway the room.
+    /// How the audience voted on the question that is asked or answered now. `openly`: by choice also before the answer, which would sway the vote.
     pub fn vote(&self, script: &Script, openly: bool) -> Option<String> {
         let at = script.text_at()?;
         let step = if let StepKind::Reveal(of) = script.steps.get(at)?.kind { of } else { at };
@@ -141,7 +141,7 @@ impl Room {
 impl Pair {
     fn in_words(&self) -> String {
         let Self { lesson, text, reached, goals, .. } = self;
-        let way = if self.was_shown { "the lab's own way".to_owned() } else { self.way.join("; ") };
+        let way = if self.was_shown { "the lab's solution".to_owned() } else { self.way.join("; ") };
         let away = if self.is_away { " (away)" } else { "" };
         match reached {
             _ if lesson.is_empty() => format!("has no lesson open{away}"),

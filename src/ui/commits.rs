@@ -65,18 +65,18 @@ fn local_flush(wait: &Wait, wide: bool) -> &'static str {
     match (wait.listed, wide) {
         (true, true) => "✔ flushed locally",
         (true, false) => "✔ local",
-        (false, true) => "? not known",
+        (false, true) => "? unknown",
         (false, false) => "?",
     }
 }
 
-/// `whom`: the standbys whose answers commits need.
+/// The second argument names the standbys whose answers commits need.
 fn reason(wait: &Wait, whom: &str, model: Model, wide: bool) -> String {
     match (whom.is_empty(), wide) {
         _ if !wait.listed => format!("waits for an answer from {}", server_name(model)),
-        (true, _) => "no rule holds it any more".to_owned(),
+        (true, _) => "no longer blocked by a rule".to_owned(),
         (false, true) => format!("waits for {whom} to {}", confirms(model.writer.plan.level, false)),
-        (false, false) => format!("waits for {whom}"),
+        (false, false) => format!("needs {whom}"),
     }
 }
 
@@ -107,7 +107,7 @@ fn commit_steps(model: Model) -> Vec<String> {
     let level = model.writer.plan.level;
     let rule = model.serving_rule().unwrap_or_default();
     let asked = || match model.sync_candidates(&rule).as_slice() {
-        [] => "none that is here".to_owned(),
+        [] => "no connected standby".to_owned(),
         all => all.iter().map(|c| c.name.as_str()).collect::<Vec<_>>().join(", "),
     };
     let commit = "COMMIT".to_owned();
@@ -148,9 +148,9 @@ fn none_waiting(model: Model) -> String {
         // Clients that waited there have lost their connections.
         NodeState::Exited(_) => format!("{name} is down. The commits that waited there got no answer."),
         NodeState::Frozen => format!("{name} is frozen: no commit returns there."),
-        _ if !server.answers() => format!("{name} does not answer: whether commits wait there is not known."),
+        _ if !server.answers() => format!("{name} does not answer: unknown whether commits are blocked."),
         _ if is_off() => "None: commits don't wait for standbys now.".to_owned(),
-        _ => "None has waited for half a second.".to_owned(),
+        _ => "No commit is blocked.".to_owned(),
     }
 }
 
@@ -192,7 +192,7 @@ fn after_drop(model: Model, dropped: &str) -> String {
     }
 }
 
-/// Why commits wait where nothing counts down.
+/// Why commits wait when no timeout is running.
 fn why_held(model: Model) -> Option<String> {
     let server = model.serving_node()?;
     if !server.answers() {

@@ -1,4 +1,4 @@
-//! The last comparison: a bar for the figure that matters most, the others as far as there is room, and what one must know to read them.
+//! The last comparison: a bar for the main metric, the other metrics as far as they fit, and notes on how to read them.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -13,7 +13,7 @@ use crate::ui::widgets::{self, Cell};
 
 /// The narrowest and the widest bar.
 const BAR: (u16, u16) = (8, 40);
-/// Below this width figures come before bars: they say more.
+/// Below this width numbers come before bars: they say more.
 const NARROW: u16 = 60;
 /// The widest name.
 const NAME: usize = 26;
@@ -28,7 +28,7 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
         return widgets::placeholder(
             buf,
             inner,
-            "Nothing was compared yet. `compare statements` is one way to begin.",
+            "No comparison yet. Try `compare statements`.",
             theme,
         );
     };
@@ -72,7 +72,7 @@ impl Widths {
         let mut columns = Vec::new();
         for column in table.columns() {
             let need = need(column) + 1;
-            // The first figure and its bar come before all others.
+            // The first metric and its bar come before all others.
             let bar_room = if columns.is_empty() || width < NARROW { 0 } else { BAR.0 + 1 };
             if left < need + bar_room {
                 break;
@@ -83,7 +83,7 @@ impl Widths {
         Self { name, columns, bar: left.saturating_sub(1).min(BAR.1) }
     }
 
-    /// A row: the name, the first figure, its bar where there is room, and the other figures.
+    /// A row: the name, the first metric, its bar if it fits, and the other metrics.
     fn cells<'a>(&self, name: &'a str, figures: impl Iterator<Item = Cell<'a>>, bar: Span<'a>) -> Vec<Cell<'a>> {
         let mut cells: Vec<Cell> = std::iter::once(Cell::new(self.name, name, Style::new())).chain(figures).collect();
         if cells.len() > 1 && self.bar >= BAR.0 {

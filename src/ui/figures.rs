@@ -1,10 +1,10 @@
-//! Numbers with their units: the one place that spells bytes, times, counts and moments.
+//! Formats numbers with their units: bytes, durations, counts and timestamps.
 
 use crate::model::Stamp;
 pub(crate) use crate::model::basics::text::{micros, size as bytes};
 use crate::model::basics::text::{minutes, things};
 
-/// A time that goes on: in seconds with one decimal, so that its unit doesn't change while it is watched.
+/// A running duration: in seconds with one decimal, so that its unit doesn't change while it is watched.
 pub(crate) fn lasted(ms: u64) -> String {
     if ms < 59_950 { format!("{:.1} s", ms as f64 / 1e3) } else { minutes(ms / 1_000) }
 }

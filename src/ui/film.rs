@@ -1,4 +1,4 @@
-//! A film for a page in a browser: pictures as differences, in JSON that `src/app/page/screen.js` draws.
+//! An animation for a browser page: frames as diffs, in JSON that `src/app/page/screen.js` draws.
 
 use ratatui::buffer::Buffer;
 use serde_json::{Value, json};
@@ -9,31 +9,31 @@ use super::theme::Theme;
 
 /// Stands for the second cell of a wide character.
 const COVERED: char = '\u{1}';
-/// So many unchanged cells between two changed ones are sent again: that is shorter than a new place.
+/// Up to this many unchanged cells between two changed ones are sent again: that is shorter than a new run.
 const BRIDGED: usize = 3;
 
-/// A film under construction.
+/// Encodes frames incrementally.
 #[derive(Debug)]
 pub struct Film {
     themes: [Theme; 2],
-    /// Each look in both themes.
+    /// Each style in both themes.
     looks: Vec<[Look; 2]>,
     before: Vec<(char, usize)>,
 }
 
 impl Film {
-    /// An empty film for dark and for light pages. Its cells have no look yet, so that the first picture is sent whole.
+    /// An empty animation for dark and light pages. Its cells have no style yet, so the first frame is sent in full.
     pub fn new((width, height): (u16, u16), themes: [Theme; 2]) -> Self {
         let cells = usize::from(width) * usize::from(height);
         Self { themes, looks: Vec::new(), before: vec![(' ', usize::MAX); cells] }
     }
 
-    /// Forgets the last picture, so that the next one is sent whole.
+    /// Forgets the last frame, so that the next one is sent in full.
     pub fn forget(&mut self) {
         self.before.fill((' ', usize::MAX));
     }
 
-    /// Takes a picture in the first theme, and returns what has changed. `other` draws it in the second one, for looks that are new.
+    /// Takes a frame in the first theme and returns what changed. `other` draws it in the second theme, for new styles.
     pub fn add(&mut self, picture: &Buffer, other: impl Fn() -> Buffer) -> Value {
         let mut second = None;
         let mut now: Vec<(char, usize)> = Vec::with_capacity(self.before.len());
@@ -54,7 +54,7 @@ impl Film {
         changes
     }
 
-    /// The colours and kinds of type that the pictures name by number.
+    /// The colours and text attributes that frames refer to by number.
     pub fn looks(&self) -> Vec<Value> {
         let one = |[a, b]: &[Look; 2]| {
             let kind: u8 = KINDS.iter().enumerate().map(|(n, (one, ..))| u8::from(a.kind.contains(*one)) << n).sum();
@@ -64,7 +64,7 @@ impl Film {
     }
 }
 
-/// `[cells passed over, look, text, ...]`: what has changed, run by run.
+/// `[cells skipped, style, text, ...]`: what has changed, run by run.
 fn changes(before: &[(char, usize)], now: &[(char, usize)]) -> Value {
     let (mut all, mut end, mut at): (Vec<Value>, usize, usize) = (Vec::new(), 0, 0);
     while at < now.len() {

@@ -1,4 +1,4 @@
-//! The words that a beginner can't know, as docs/glossary.md explains them.
+//! The glossary terms, parsed from docs/glossary.md.
 
 /// The file: headings, and a line for each word.
 pub const TEXT: &str = include_str!("../../docs/glossary.md");

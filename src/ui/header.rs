@@ -21,7 +21,7 @@ use crate::ui::windows::command::CommandWindow;
 use crate::ui::windows::sql::SqlWindow;
 use crate::ui::{figures, node_badge, prose, rule_text};
 
-/// For so many milliseconds a refusal is shown whole, where the journal has no room for it.
+/// How long a refusal is shown in full when it doesn't fit into the journal, in milliseconds.
 const WHOLE_MS: u64 = 10_000;
 
 /// The last spans of the state, which matter least: the heartbeat, auto-failover, and two running commands with a gap each.
@@ -101,7 +101,7 @@ pub(super) fn status(buf: &mut Buffer, screen: &Screen, model: Model, view: &Vie
     if let Some((since, why)) = &model.shared.engine_down {
         let engine = if model.shared.runtime.is_empty() { "The engine" } else { &model.shared.runtime };
         let time = figures::lasted(model.shared.now.ms_since(*since));
-        // Only "may": nodes that go on still answer SQL.
+        // Only "may": running nodes still answer SQL.
         let text = format!(" ▲ What you see may be old: {engine} has not answered for {time}: {why}");
         buf.set_style(area, theme.badge_bad);
         widgets::lines(buf, area, prose::wrap(&text, theme.badge_bad, width));
@@ -154,7 +154,7 @@ impl Message {
     }
 }
 
-/// The answer to the last key; else the journal's last entry, where the journal has no room for it.
+/// The answer to the last key; else the journal's last entry, where the journal can't fit it.
 fn message(screen: &Screen, model: Model, view: &View) -> Option<Message> {
     if let Some(toast) = &view.toast {
         let text = format!("{} {}", sign(toast.tone), toast.text).trim_start().to_owned();
@@ -164,7 +164,7 @@ fn message(screen: &Screen, model: Model, view: &View) -> Option<Message> {
     let newest = model.shared.journal.written().saturating_sub(1);
     let last =
         model.shared.journal.entries().next_back().filter(|_| hidden.is_none_or(|hidden| !hidden.has(newest)))?;
-    // The lesson itself tells why one of its commands was refused, and what goes wrong in its lab.
+    // The lesson itself explains why one of its commands was refused, and what goes wrong in its lab.
     let is_the_lessons =
         last.who == Who::Script || (last.who == Who::Lab && model.shared.script.as_ref().is_some_and(|s| !s.over()));
     let whole = last.tone == Tone::Bad && !is_the_lessons && model.shared.now.ms_since(last.at) < WHOLE_MS;
@@ -187,7 +187,7 @@ fn is_shown_elsewhere(text: &str, screen: &Screen, model: Model) -> bool {
         || (waits && model.anybody_waits() && screen.place(Panel::Commits).is_some())
 }
 
-/// An answer or a refusal that the status has no room for, over the panels; but not over what the lesson's text points at.
+/// An answer or a refusal that the status can't fit, over the panels; but not over what the lesson's text points at.
 pub(super) fn long_message(buf: &mut Buffer, screen: &Screen, model: Model, view: &View, marked: &[Rect]) {
     let is_live = model.shared.stage == Stage::Live;
     let Some(message) = message(screen, model, view).filter(|message| message.whole && is_live) else { return };
@@ -224,7 +224,7 @@ fn state(model: Model, view: &View, width: usize) -> Vec<Span<'static>> {
     let mut spans = vec![Span::raw(" ")];
     if let Some(free) = model.shared.disk_free.filter(|_| model.shared.disk_low) {
         let (free, floor) = (figures::bytes(free), figures::bytes(model.shared.disk_floor));
-        let text = format!("▲ disk: {free} free, less than {floor}: the writer is held");
+        let text = format!("▲ disk: {free} free, less than {floor}: the writer is paused");
         spans.extend([badge(&text, theme.badge_bad), Span::raw(" ")]);
     }
     if let Some(text) = split_brain(model).or_else(|| election(model)) {
@@ -244,7 +244,7 @@ fn state(model: Model, view: &View, width: usize) -> Vec<Span<'static>> {
     for op in model.shared.ops.values().filter(|op| !op.again).take(ops) {
         let what = op.command.as_ref().map_or_else(|| "starting".to_owned(), ToString::to_string);
         let text = if op.put_off {
-            format!("{what} waits for a look")
+            format!("{what} waits for a sample")
         } else {
             format!("{} {what} {}", spinner(model.shared.now), figures::lasted(model.shared.now.ms_since(op.since)))
         };
@@ -272,7 +272,7 @@ fn election(model: Model) -> Option<String> {
     Some(format!("{primary} {why}: failover in {}", figures::lasted(left)))
 }
 
-/// As many badges as fit into `room`; with the number of the others, they take at most `left` columns.
+/// As many badges as fit into the given width; with the number of the others, they take at most `left` columns.
 fn faults(model: Model, theme: &Theme, room: usize, left: usize) -> Vec<Span<'static>> {
     let faults = model.faults();
     if faults.is_empty() {

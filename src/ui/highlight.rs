@@ -61,7 +61,7 @@ fn mark_row(buf: &mut Buffer, area: Rect, style: Style) {
     }
 }
 
-/// The last place in a row, within the columns of `area`, where a text covers only cells with this symbol.
+/// The last position in a row, within the columns of `area`, where a text covers only cells with this symbol.
 fn label_place(buf: &Buffer, area: Rect, y: u16, text: &str, symbol: &str) -> Option<Rect> {
     let width = prose::width(text) as u16;
     let mut places = (area.x..=area.right().checked_sub(width)?).rev().map(|x| Rect::new(x, y, width, 1));

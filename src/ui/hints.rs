@@ -1,4 +1,4 @@
-//! The last line: the keys that matter now, from `bindings::TABLE`. Those that can't act now are dimmed.
+//! The last line: the keys that matter now, from `bindings::TABLE`. Unavailable ones are dimmed.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -9,7 +9,7 @@ use crate::ui::bindings::row::Row;
 use crate::ui::view::View;
 use crate::ui::{prose, widgets};
 
-/// The key with the last place (quit) is always shown, the others as far as they fit; on a narrow screen only those that can act.
+/// The last key (quit) is always shown, the others as far as they fit; a narrow screen shows only available ones.
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let placed = TABLE.iter().map(|row| (row.place(model, view), row));

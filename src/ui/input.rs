@@ -11,7 +11,7 @@ use crate::ui::windows::confirm::{ConfirmWindow, Question};
 use crate::ui::{journal, layout, past, topology};
 
 impl View {
-    /// Changes the view, and returns what the app has to do. While the past is shown, keys move in time or look around, and nothing acts.
+    /// Changes the view, and returns what the app has to do. While the past is shown, keys only seek or navigate; commands are refused.
     pub fn key(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
         let Some(live) = self.past.as_ref().map(|past| past.live) else { return self.input(lab, input) };
         let key = if let KeyInput::Key(key) = input { Some(key).filter(|_| self.windows.is_empty()) } else { None };
@@ -19,7 +19,7 @@ impl View {
             self.toast = None;
             return Some(Intent::Wind(wind));
         }
-        // A key that acts is refused before the model is asked: that it is the past is the first reason.
+        // Refuse action keys before consulting the model: being in the past is the main reason.
         let acts = key.and_then(row_of).is_some_and(|row| matches!(row.does, Does::Act(_)));
         let intent = if acts { None } else { self.input(lab, input) };
         if acts || matches!(intent, Some(Intent::Command(_) | Intent::Play(_) | Intent::Share(_))) {
@@ -51,7 +51,7 @@ impl View {
         None
     }
 
-    /// Focuses the panel or the tab under the mouse, found through the same layout that is drawn. Returns its place as it was.
+    /// Focuses the panel or the tab under the mouse, found through the same layout that is drawn. Returns its pane as it was.
     fn focus_at(&mut self, lab: &Lab, x: u16, y: u16) -> Option<Place> {
         let places = layout::last_screen(lab.nth(self.group), self).places;
         let place = places.into_iter().find(|place| place.area.contains((x, y).into()))?;
@@ -112,7 +112,7 @@ impl View {
 
     fn act(&mut self, lab: &Lab, row: &Row) -> Option<Intent> {
         let model = lab.nth(self.group);
-        // The key that goes on turns the page first, where the text is longer than its panel.
+        // The continue key turns the page first, where the text is longer than its panel.
         if let Some(line) = layout::next_page(model, self).filter(|_| row.goes_on()) {
             self.scroll.insert(Panel::Lesson, line);
             return None;

@@ -1,4 +1,4 @@
-//! The journal: what happened, in whole sentences, with the exact steps behind each where there is room.
+//! The journal: what happened, in whole sentences, with the exact steps behind each if they fit.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;

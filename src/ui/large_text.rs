@@ -35,7 +35,7 @@ fn sentence(model: Model, view: &View) -> (String, Style) {
 fn own_sentence(model: Model, view: &View) -> (String, Style) {
     let theme = &view.theme;
     if model.shared.engine_down.is_some() {
-        return ("The engine is silent".to_owned(), theme.bad);
+        return ("The engine does not answer".to_owned(), theme.bad);
     }
     if let Some(step) = model.shared.script.as_ref().filter(|script| !script.over()).and_then(Script::text_step) {
         return lesson_sentence(model, step, view);
@@ -63,7 +63,7 @@ fn lost_writes(lost: u64) -> String {
     format!("{} {} lost", plural(lost, "acknowledged write"), one_or(lost, "is", "are"))
 }
 
-/// After an act the figure that counts. Else of a question the sentence that asks, of its answer the right choice, else the heading.
+/// After an action, the key metric. Else of a question the sentence that asks, of its answer the right choice, else the heading.
 fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
     let theme = &view.theme;
     let was_verified = model.shared.script.as_ref().is_some_and(verified);
@@ -110,7 +110,7 @@ fn with_choices(text: &str, model: Model, area: Rect) -> Option<Vec<String>> {
     (!choices.is_empty() && lines.len() <= usize::from(area.height / LETTER.1)).then_some(lines)
 }
 
-/// The lines of the sentence that fit into an area; the last one ends in `...` where it goes on.
+/// The lines of the sentence that fit into an area; the last one ends in `...` if it is truncated.
 fn letter_lines(text: &str, area: Rect) -> Vec<String> {
     let columns = usize::from(area.width / LETTER.0).max(1);
     let room = usize::from((area.height / LETTER.1).clamp(1, LINES));

@@ -15,21 +15,21 @@ pub(super) const SMALLEST: (u16, u16) = (60, 16);
 /// Lines that a lesson's text takes with all that belongs to it.
 const PAGE: u16 = 16;
 
-/// Lines of a shared place that two parts can share at the same time.
+/// Lines of a shared pane that two parts can share at the same time.
 const TWO_PARTS: u16 = 10;
 
 /// Lines of charts at least; and of the panels above them, without the rows of the table of standbys.
 const CHARTS: u16 = 9;
 const ABOVE_CHARTS: u16 = 6;
 
-/// From this width on the journal has a place beside the lesson.
+/// From this width on the journal has a pane next to the lesson.
 const BESIDE: u16 = 150;
 
 /// The whole screen.
 pub(super) struct Screen {
     /// What runs, the rule, the clock.
     pub header: Rect,
-    /// Faults, running commands and the last answer: two rows where there is room.
+    /// Faults, running commands and the last answer: two rows if they fit.
     pub status: Rect,
     /// The sentence in large letters.
     pub large: Rect,
@@ -98,12 +98,12 @@ fn columns(area: Rect, width: u16) -> (Rect, Rect) {
     (Rect { width, ..area }, Rect { x: area.x + width, width: area.width - width, ..area })
 }
 
-/// The places that are given out so far.
+/// The panes assigned so far.
 struct Places<'a> {
     given: Vec<Place>,
     model: Model<'a>,
     view: &'a View,
-    /// What the lesson points at is shown in a shared place, unless the user has chosen another panel there.
+    /// What the lesson points at is shown in a shared pane, unless the user has chosen another panel there.
     pointed_at: Vec<Panel>,
 }
 
@@ -117,15 +117,15 @@ impl Places<'_> {
         [Panel::Compared, Panel::Reads].into_iter().filter(|panel| panel.is_there(self.model))
     }
 
-    /// Gives several panels one place.
+    /// Gives several panels one pane.
     fn share(&mut self, panels: &[Panel], area: Rect) {
         let mut deck: Vec<Panel> = self.asked_for().filter(|panel| !panels.contains(panel)).collect();
         deck.extend(panels);
-        // The lesson's text gives way to nothing.
+        // The lesson's text is never displaced.
         let free = !deck.contains(&self.view.focus) && !deck.contains(&Panel::Lesson);
         let mut all = self.pointed_at.iter().copied().filter(|panel| free && deck.contains(panel));
         let (first, second) = (all.next(), all.next());
-        // Two parts that the text points at are both seen, if there is room.
+        // Two parts that the text points at are both seen, if they fit.
         if let Some((first, second)) = first.zip(second).filter(|_| area.height >= TWO_PARTS) {
             let (upper, lower) = rows(area, area.height / 2);
             self.put(first, upper);
@@ -174,7 +174,7 @@ impl Places<'_> {
         // Without standbys there are only subscriptions, and no commit waits.
         let (lines, share) = if standbys == 0 && table > 0 { (2, 70) } else { (standbys.max(1) * 2 + 4, 55) };
         let (above, charts) = rows(right, right.height - (right.height * 34 / 100).clamp(CHARTS, 16));
-        // A line for each standby comes before room for waiting commits.
+        // A line for each standby comes before space for waiting commits.
         let least = (standbys + table + 3).min(above.height.saturating_sub(4));
         let (replication, commits) = rows(above, (lines + table).min((above.height * share / 100).max(least)));
         self.put(Panel::Replication, replication);
@@ -221,7 +221,7 @@ impl Places<'_> {
         self.put(P::Lesson, rest);
     }
 
-    /// Returns the room beside the cluster. Boxes beside each other need more than a list; the subscriptions of several groups need that room.
+    /// Returns the area next to the cluster. Side-by-side boxes need more width than a list; the subscriptions of several groups need that area.
     fn cluster_at_left(&mut self, area: Rect) -> Rect {
         let (cluster, beside) = columns(area, area.width * if self.has_groups() { 43 } else { 45 } / 100);
         self.put(Panel::Cluster, cluster);

@@ -31,13 +31,13 @@ impl Page {
         let inner = widgets::inset(area.inner(Margin::new(1, 1)), 2);
         let mut lines = markdown::render(&text::narration(script), usize::from(inner.width), &view.theme);
         let mut foot = foot(script, model, inner, &lines, view);
-        // The keys that would go on act on the present.
+        // The keys that would continue apply to the present.
         if let Some(last) = foot.last_mut().filter(|_| view.past.is_some() && script.over()) {
             last.spans.truncate(1);
         }
         let tall = (foot.len() as u16 + 1).min(inner.height.saturating_sub(2));
         let text = Rect { height: inner.height - tall, ..inner };
-        // Where room is short, the blank line below the heading goes.
+        // When space is short, drop the blank line below the heading.
         if lines.len() > usize::from(text.height) && has_gap(&lines) {
             lines.remove(1);
         }
@@ -85,7 +85,7 @@ fn page_of(height: usize) -> usize {
     height.saturating_sub(2).max(1)
 }
 
-/// The first line shown in auto-play, where pages turn by themselves as the reading time passes.
+/// The first line shown in autoplay, where pages turn automatically as the reading time passes.
 fn auto_page(script: &Script, model: Model, lines: usize, height: usize) -> usize {
     let Some((left, whole)) = script.goes_on_in(model.shared.now).filter(|(_, whole)| *whole > 0) else { return 0 };
     let pages = 1 + lines.saturating_sub(height).div_ceil(page_of(height)) as u64;
@@ -135,7 +135,7 @@ fn choices(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     text::choices(script).flat_map(one).collect()
 }
 
-/// The figures that the text speaks of, as they are now. Of a goal: what is reached, and what is still to be done.
+/// The metrics that the text refers to, as they are now. Of a goal: what is reached, and what is still to be done.
 fn figures_of(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let goal = script.goal();
@@ -152,7 +152,7 @@ fn figures_of(script: &Script, model: Model, width: usize, view: &View) -> Vec<L
         if !spans.is_empty() {
             spans.push(Span::raw("  "));
         }
-        // Blanks that don't break keep a figure on one line, if it fits into one.
+        // Blanks that don't break keep a metric on one line, if it fits into one.
         let text = if prose::width(&text) + 2 <= width { text.replace(' ', "\u{a0}") } else { text };
         spans.extend([Span::styled(sign, style), Span::styled(text, theme.strong)]);
     }
@@ -163,7 +163,7 @@ fn figures_of(script: &Script, model: Model, width: usize, view: &View) -> Vec<L
     lines
 }
 
-/// What stays on the screen however long the text is: figures, choices, the last check, and what happens now.
+/// What stays on the screen however long the text is: metrics, choices, the last check, and what happens now.
 fn foot(script: &Script, model: Model, area: Rect, text: &[Line<'_>], view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let (width, height) = (usize::from(area.width), area.height);
@@ -182,7 +182,7 @@ fn foot(script: &Script, model: Model, area: Rect, text: &[Line<'_>], view: &Vie
         lines.extend(evidence);
     }
     if script.tells_of_the_past(model.shared.now) {
-        lines.push(Line::styled("▲ This is over now: the cluster has gone on.", theme.warn));
+        lines.push(Line::styled("▲ Out of date: the cluster has changed since.", theme.warn));
     }
     match (script.stopped_at(), script.reread) {
         (Some(at), None) => lines.extend(stopped(script, at, width, theme)),
@@ -198,11 +198,11 @@ fn foot(script: &Script, model: Model, area: Rect, text: &[Line<'_>], view: &Vie
 /// The keys that help are a span after the first: in the past they are cut off.
 fn stopped(script: &Script, at: usize, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let badge = widgets::badge(&format!("✖ Stopped at step {} of {}", at + 1, script.steps.len()), theme.badge_bad);
-    let offer = "[ begins the chapter anew, X leaves";
+    let offer = "[ restarts the chapter, X leaves";
     match width {
         ..60 => vec![Line::from(badge), line!["", Span::styled(offer, theme.key)]],
         60..100 => vec![line![badge, span!(theme.key; " {offer}")]],
-        _ => vec![line![badge, span!(theme.key; " What it has left to tell is not so. {offer}")]],
+        _ => vec![line![badge, span!(theme.key; " The remaining text does not apply. {offer}")]],
     }
 }
 
@@ -210,7 +210,7 @@ fn finished(script: &Script, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let (good, bad) = script.tally();
     let (sign, style) = if bad == 0 { ("✔", theme.badge_good) } else { ("✖", theme.badge_bad) };
-    let held = format!("{sign} Finished: {good} of {} checks held", good + bad);
+    let held = format!("{sign} Finished: {good} of {} checks passed", good + bad);
     let score = match script.score() {
         (_, 0) => String::new(),
         (right, asked) => format!("{right} of {asked} questions right"),

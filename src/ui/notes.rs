@@ -1,4 +1,4 @@
-//! What a presenter reads in a second terminal. The lab's own process makes it from the model, and another one shows it: so it is a value.
+//! The presenter's notes, shown in a second terminal. The lab's process builds them and another process displays them, so they are plain data.
 
 use ratatui::Frame;
 use ratatui::buffer::Buffer;
@@ -56,7 +56,7 @@ pub struct Notes {
 }
 
 impl Notes {
-    /// The notes of the lesson that plays; None without one.
+    /// The notes of the lesson that is running; None without one.
     pub fn of(lab: &Shared) -> Option<Self> {
         let script = lab.script.as_ref()?;
         let at = script.stands_at();
@@ -81,7 +81,7 @@ impl Notes {
         })
     }
 
-    /// How long the lesson has gone on, in minutes and seconds; `now` is the age of its lab in microseconds.
+    /// How long the lesson has been running, in minutes and seconds; `now` is the age of its lab in microseconds.
     pub fn clock(&self, now: u64) -> String {
         Stamp(now.saturating_sub(self.began_us.unwrap_or(now))).clock()
     }
@@ -131,16 +131,16 @@ fn state(script: &Script, now: Stamp) -> &'static str {
         _ if script.stopped_at().is_some() => "stopped: it failed",
         _ if script.over() => "over",
         _ if script.reread.is_some() => "an earlier text is read again",
-        _ if script.skims() => "on the way there",
+        _ if script.skims() => "fast-forwarding",
         _ if script.stands_by(now).is_some() => {
-            "stands by while the learner goes another way; Space brings the cluster back"
+            "paused while the learner experiments; Space resets the lab"
         }
         Progress::Yours(_) => "waits for the learner to do it; Space lets the lab do it",
-        Progress::Reading(_) if script.auto.is_some() => "goes on by itself after a reading time",
+        Progress::Reading(_) if script.auto.is_some() => "continues automatically after a reading time",
         Progress::Reading(_) => "waits for Space",
         Progress::Asking(_) => "waits for an answer",
         _ if !script.goal().is_empty() => "waits until the goal is reached",
-        _ => "goes on by itself when it is done",
+        _ => "continues automatically when it is done",
     }
 }
 
@@ -163,7 +163,7 @@ fn head(buf: &mut Buffer, text: &str, theme: &Theme) {
     widgets::line(buf, head, prose::clipped(text, theme.strong, usize::from(head.width).saturating_sub(9)));
 }
 
-/// Draws the last lines, and returns the room between them and the head.
+/// Draws the last lines, and returns the area between them and the head.
 fn foot(buf: &mut Buffer, texts: &[&str], style: Style) -> Rect {
     let (area, above) = (buf.area, buf.area.height.saturating_sub(texts.len() as u16));
     let lines = texts.iter().map(|text| prose::clipped(text, style, usize::from(area.width)));
@@ -181,7 +181,7 @@ fn draw(buf: &mut Buffer, lab: &str, notes: Option<&Notes>, now: u64, theme: &Th
         "  Space next   Backspace back   1-9 answer   H hint   [ ] chapter   q quits",
         "  projector: Z large  t past  J steps  i SQL  Tab panel  U share  N next lesson",
     ];
-    let title = notes.map_or("no lesson plays", |notes| &notes.title);
+    let title = notes.map_or("no lesson is running", |notes| &notes.title);
     head(buf, &format!(" notes · {title} · lab {}", safe_text(lab)), theme);
     let Some(notes) = notes else { return };
     widgets::at_right(buf, buf.area, Line::styled(format!(" {} ", notes.clock(now)), theme.strong));

@@ -1,4 +1,4 @@
-//! The past of a recording or of a running lab: its clock, its timeline, and the keys that move in it. All other keys look around as ever, and none acts.
+//! Time travel in a recording or a running lab: its clock, timeline and seek keys. Navigation keys work as usual; action keys are refused.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -80,30 +80,30 @@ const fn row(keys: &'static [Key], label: &'static str, help: &'static str, wind
 
 /// All rows, in the order of the hint line.
 pub(super) const PAST: &[PastRow] = &[
-    row(&[C('t'), Key::Esc], "back to now", "back to now; a recording is left (`q` too)", Wind::Leave),
-    row(&[C(' ')], "play", "time goes on, or stands", Wind::Play),
+    row(&[C('t'), Key::Esc], "back to now", "back to now; closes a recording (`q` too)", Wind::Leave),
+    row(&[C(' ')], "play", "play or pause", Wind::Play),
     row(&[Key::Left], "5 s back", "five seconds back", Wind::By(-5)),
-    row(&[Key::Right], "on", "five seconds on", Wind::By(5)),
+    row(&[Key::Right], "fwd", "five seconds forward", Wind::By(5)),
     row(
         &[C('[')],
-        "act before",
-        "to the act before: what a person or a lesson asked for",
+        "prev action",
+        "to the previous action: a command from the user or a lesson",
         Wind::Mark { forward: false },
     ),
-    row(&[C(']')], "next act", "to the next act", Wind::Mark { forward: true }),
-    row(&[C('.')], "next event", "on to the next event", Wind::Step),
+    row(&[C(']')], "next action", "to the next action", Wind::Mark { forward: true }),
+    row(&[C('.')], "next event", "to the next event", Wind::Step),
     row(&[C('>')], "faster", "faster, up to 64 times", Wind::Pace { faster: true }),
     row(&[C('<')], "slower", "slower, down to a quarter", Wind::Pace { faster: false }),
     row(&[Key::Home], "start", "the beginning", Wind::Home),
     row(&[Key::End], "end", "the end", Wind::End),
     row(&[Key::PageUp], "minute back", "a minute back", Wind::By(-60)),
-    row(&[Key::PageDown], "minute on", "a minute on", Wind::By(60)),
+    row(&[Key::PageDown], "minute fwd", "a minute forward", Wind::By(60)),
 ];
 
-/// These open windows that are there to act, which can't be done in the past.
+/// These open windows whose purpose is to run commands, which is impossible in the past.
 const FOR_ACTS: [Key; 3] = [C('F'), C('i'), C(':')];
 
-/// The keys of a row of the main table that work in the past as ever; none where the row acts.
+/// The keys of a row of the main table that work in the past as usual; none if the row runs a command.
 pub(super) fn as_ever(row: &Row, live: bool) -> Vec<Key> {
     let looks = match row.does {
         Does::Look(_) => true,

@@ -1,4 +1,4 @@
-//! A place on the screen, and the tabs of the panels that share it.
+//! A pane of the screen, and the tabs of the panels that share it.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -8,12 +8,12 @@ use ratatui::text::Span;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets;
 
-/// A place on the screen. Several panels may share it.
+/// A region of the screen. Several panels may share it.
 pub(super) struct Place {
     /// The panel shown.
     pub panel: Panel,
     pub area: Rect,
-    /// All panels that share the place; empty where there is one.
+    /// All panels that share the pane; empty where there is one.
     pub deck: Vec<Panel>,
 }
 

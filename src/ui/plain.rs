@@ -1,4 +1,4 @@
-//! Last passes over the finished picture: drop what a terminal would act on, replace characters it lacks, drop colours, or grey all of it.
+//! Last passes over the finished frame: drop what a terminal would act on, replace characters it lacks, drop colours, or grey all of it.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;

@@ -43,7 +43,7 @@ pub(super) fn keep_lines(lines: &mut Vec<Line<'static>>, most: usize, width: usi
     }
 }
 
-/// Ends a line in `…`: there is no room for the lines after it.
+/// Ends a line in `…`: the lines after it don't fit.
 pub(crate) fn end_in_ellipsis(line: &mut Line<'static>, width: usize) {
     let all = line.width();
     if let Some(last) = line.spans.last_mut() {

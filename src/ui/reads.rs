@@ -1,4 +1,4 @@
-//! What reads lack, for each server that clients read from: how many were stale, how old, and after what time a write is seen.
+//! Read staleness for each server that clients read from: how many reads were stale, by how much, and how soon a write is visible.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -21,12 +21,12 @@ pub(super) fn title(model: Model) -> String {
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let Some(plan) = &model.readers.plan else {
-        return widgets::placeholder(buf, inner, "No client reads. `readers 4 from standbys` starts four.", theme);
+        return widgets::placeholder(buf, inner, "No readers. `readers 4 from standbys` starts four.", theme);
     };
     let inner = widgets::inset(inner, 1);
     let width = usize::from(inner.width);
     let from = model.readers.orders.nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
-    let from = if from.is_empty() { "from nobody: no server answers".to_owned() } else { format!("from {from}") };
+    let from = if from.is_empty() { "(no server answers)".to_owned() } else { format!("from {from}") };
     let took = model.readers.pulse.p50_us.map_or(String::new(), |us| format!(" · p50 {}", figures::micros(us)));
     let head = [
         Span::styled(figures::per_second(model.readers.per_second()), theme.strong),

@@ -1,4 +1,4 @@
-//! How far each standby has received, written, flushed and replayed the WAL of its upstream; old figures come with their age.
+//! How far each standby has received, written, flushed and replayed the WAL of its upstream; stale values show their age.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -20,10 +20,10 @@ use crate::ui::{detection, figures, node_badge, prose, subscriptions, widgets};
 const PIECES: [(&str, &str); 5] =
     [("█", "replayed"), ("▓", "flushed"), ("▒", "written"), ("░", "sent"), ("·", "not sent")];
 
-/// The bar shows at least so many bytes, so that a few don't look like a lot.
+/// The bar shows at least this many bytes, so that a few don't look like a lot.
 const SMALLEST_SPAN: u64 = 64 * 1024;
 
-/// Lines of a standby in the zoomed panel: its row, one for each step, and an empty one.
+/// Lines of a standby in the zoomed panel: its row, one for each stage, and an empty one.
 const WHOLE: u16 = 6;
 
 const STEPS: [&str; 4] = ["sent", "write", "flush", "replay"];
@@ -85,17 +85,17 @@ pub(super) fn render(buf: &mut Buffer, place: &Place, model: Model, view: &View)
     }
 }
 
-/// What matters more than the lag: which end will give up on a silent link, and when; else that WAL which the standby needs may go.
+/// What matters more than the lag: which end will give up on a silent link, and when; else that WAL which the standby needs may be removed.
 fn trouble_line(model: Model, standby: &NodeName, width: u16, theme: &Theme) -> Option<Line<'static>> {
     let node = model.node(standby)?;
     let both: Vec<_> = model.sender_countdown(node).into_iter().chain(model.receiver_countdown(node)).collect();
     if !both.is_empty() {
         return Some(Line::styled(detection::line(&both, usize::from(width)), theme.warn));
     }
-    // What a silent upstream reported last may be over.
+    // What a silent upstream reported last may be stale.
     let upstream = model.node(node.upstream.as_ref()?).filter(|up| up.answers())?;
     if model.impostors_that_count(upstream).iter().any(|row| row.name.eq_ignore_ascii_case(standby.as_str())) {
-        let text = format!("another connection is called {standby} too: which one confirms a commit isn't known");
+        let text = format!("another connection is also named {standby}: either one may confirm a commit");
         return Some(prose::clipped(&text, theme.warn, usize::from(width)));
     }
     slot_line(&model.slot_of(node)?, width, theme)
@@ -104,7 +104,7 @@ fn trouble_line(model: Model, standby: &NodeName, width: u16, theme: &Theme) -> 
 fn slot_line(slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'static>> {
     let (name, status) = (&slot.row.name, slot.row.wal_status?);
     let text = match (status, slot.kept(), slot.limit) {
-        (WalStatus::Lost, ..) => format!("slot {name} is lost: {name} must be made anew"),
+        (WalStatus::Lost, ..) => format!("slot {name} is lost: {name} must be rebuilt"),
         (WalStatus::Unreserved, Some(kept), Some(limit)) => {
             format!("slot {name} unreserved: keeps {} of {}", figures::bytes(kept), figures::bytes(limit))
         }
@@ -126,7 +126,7 @@ fn title(model: Model, rungs: &[Rung]) -> String {
     if from.is_empty() { "Replication".to_owned() } else { format!("Replication from {}", from.join(", ")) }
 }
 
-/// The standby's name; with its upstream, which all figures compare it with, where that isn't the server that the clients write to.
+/// The standby's name; with its upstream, which all values compare it with, where that isn't the server that the clients write to.
 fn row_name(rung: &Rung, model: Model) -> String {
     match &rung.upstream {
         Some(up) if model.serving() != Some(up) => format!("{}←{up}", rung.name),
@@ -148,7 +148,7 @@ fn span(rungs: &[Rung]) -> u64 {
     gaps.fold(SMALLEST_SPAN, u64::max)
 }
 
-/// Widths; 0 where a column has no room.
+/// Widths; 0 where a column doesn't fit.
 struct Columns {
     name: u16,
     state: u16,
@@ -165,7 +165,7 @@ impl Columns {
         if width < c.used() {
             c.name = (c.name + width).saturating_sub(c.used()).min(longest).max(6);
         }
-        // "heard 58.2 s ago" has room still.
+        // "heard 58.2 s ago" still fits.
         c.state -= u16::from(width < c.used());
         if width >= c.used() + 9 {
             c.lag = 8;
@@ -173,7 +173,7 @@ impl Columns {
         if width >= c.used() + 27 {
             c.bar = width - c.used() - 1;
         }
-        // Room for "last heard 58.2 s ago".
+        // Space for "last heard 58.2 s ago".
         if c.bar > 14 {
             (c.state, c.bar) = (c.state + 4, c.bar - 4);
         }
@@ -219,7 +219,7 @@ fn fresh(rung: &Rung) -> bool {
     matches!(rung.link, Link::Connected(_))
 }
 
-/// Old figures are dim.
+/// Stale values are dimmed.
 fn value_style(rung: &Rung, theme: &Theme) -> Style {
     if fresh(rung) { Style::new() } else { theme.dim }
 }
@@ -254,7 +254,7 @@ fn bar_line(rung: &Rung, width: u16, span: u64, theme: &Theme) -> Line<'static> 
     let Some(wal) = rung.wal.filter(|_| rung.steps.iter().any(Option::is_some)) else {
         let why = match rung.link {
             Link::Forked => "another history: not comparable",
-            Link::Unseen => "nothing known",
+            Link::Unseen => "no data",
             _ => "nothing to compare with",
         };
         return prose::clipped(why, theme.dim, usize::from(width));
@@ -275,7 +275,7 @@ fn bar_line(rung: &Rung, width: u16, span: u64, theme: &Theme) -> Line<'static> 
     Line::from(spans)
 }
 
-/// The position of each step, and how far it is behind in bytes and time: PostgreSQL has no time for what was sent.
+/// The position of each stage, and how far it is behind in bytes and time: PostgreSQL has no time for what was sent.
 fn step_lines(rung: &Rung, theme: &Theme) -> Vec<Line<'static>> {
     let value = value_style(rung, theme);
     let lags = [None, rung.lags_us[0], rung.lags_us[1], rung.lag_us];

@@ -1,4 +1,4 @@
-//! Which rows of a table are shown where not all fit: first those that the lesson's text speaks of. The last line says how many are left.
+//! Which rows of a table are shown where not all fit: first those that the lesson's text mentions. The last line says how many are left.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::ui::widgets;
 pub(super) struct Mentions(BTreeSet<String>);
 
 impl Mentions {
-    /// What the lesson speaks of now.
+    /// What the lesson mentions now.
     pub fn of(model: Model) -> Self {
         let Some(script) = &model.shared.script else { return Self(BTreeSet::new()) };
         let mut words = words_of(&text::text(script));

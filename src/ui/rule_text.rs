@@ -23,7 +23,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     widgets::page(buf, inner, wrapped, view.scrolled(Panel::Words));
 }
 
-/// The server that the clients write to, where it must be named: beside another primary.
+/// The server that the clients write to, if it must be named because there is another primary.
 pub(super) fn server_to_name(model: Model<'_>) -> Option<&NodeName> {
     model.group.serving().filter(|_| model.has_other_primary())
 }

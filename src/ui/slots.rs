@@ -32,7 +32,7 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     widgets::line(buf, widgets::last_row(inner), disk(model, usize::from(inner.width), theme));
 }
 
-/// Widths; 0 where a column has no room.
+/// Widths; 0 where a column doesn't fit.
 struct Columns {
     name: u16,
     status: u16,
@@ -103,10 +103,10 @@ fn gauge(slot: &Slot, width: u16, style: Style, theme: &Theme) -> Line<'static> 
 
 fn disk(model: Model, width: usize, theme: &Theme) -> Line<'static> {
     let free = model.shared.disk_free.map(figures::bytes);
-    let free = free.map_or_else(|| "free room not known".to_owned(), |size| format!("{size} free"));
+    let free = free.map_or_else(|| "free space unknown".to_owned(), |size| format!("{size} free"));
     let floor = match model.shared.disk_floor {
         0 => "no floor".to_owned(),
-        floor if model.shared.disk_low => format!("writer held (floor {})", figures::bytes(floor)),
+        floor if model.shared.disk_low => format!("writer paused (floor {})", figures::bytes(floor)),
         floor => format!("floor {}", figures::bytes(floor)),
     };
     let style = if model.shared.disk_low { theme.bad } else { theme.dim };

@@ -1,4 +1,4 @@
-//! The start screen: the sandbox, the course, and what earlier labs left. It has a small model and keys of its own.
+//! The start screen: the sandbox, the course, and leftovers of earlier labs. It has a small model and keys of its own.
 
 use ratatui::Frame;
 use ratatui::buffer::Buffer;
@@ -26,7 +26,6 @@ const BELOW: usize = 7;
 /// What an entry opens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Opens {
-    /// The sandbox.
     Sandbox,
     /// A lesson, by its name.
     Lesson(String),
@@ -45,7 +44,6 @@ pub struct Entry {
     pub group: String,
     /// A lesson's number.
     pub number: Option<u32>,
-    /// Its title.
     pub title: String,
     /// What the user will see, in one line.
     pub line: String,
@@ -55,7 +53,6 @@ pub struct Entry {
     pub done: bool,
 }
 
-/// The menu.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StartMenu {
     /// The entries: the next lesson and the sandbox first, or recordings where no lab can run.
@@ -64,9 +61,9 @@ pub struct StartMenu {
     pub picked: usize,
     /// The digits typed so far of a lesson's number.
     pub typed: String,
-    /// What `replab doctor` found, each with the command that mends it.
+    /// What `replab doctor` found, each with the command that fixes it.
     pub notes: Vec<(Tone, String)>,
-    /// What labs run on: "docker, postgres:18" or "processes, " and the programs' folder.
+    /// What labs run on: "docker, postgres:18" or "processes, " and the programs' directory.
     pub machine: String,
 }
 
@@ -77,9 +74,8 @@ pub enum StartIntent {
     Open(Opens),
     /// Explain the keys and the words on the screen.
     Help,
-    /// Quit.
     Quit,
-    /// Draw everything anew.
+    /// Redraw the whole screen.
     Redraw,
     /// Suspend the program.
     Suspend,
@@ -139,7 +135,6 @@ impl StartMenu {
     }
 }
 
-/// Draws the screen.
 pub fn render(frame: &mut Frame, menu: &StartMenu, view: &View) {
     super::canvas(frame.buffer_mut(), view, |buf| {
         draw(buf, menu, &view.theme);
@@ -165,7 +160,7 @@ fn draw(buf: &mut Buffer, menu: &StartMenu, theme: &Theme) {
     entries(buf, list, menu, theme);
     let lines = menu.notes.iter().flat_map(|(t, text)| note(*t, text, inner.width, widgets::tone(theme, *t)));
     widgets::lines(buf, said, lines);
-    let keys = [("↑↓", "choose"), ("08", "by number"), ("Enter", "open"), ("?", "help"), ("q", "quit")];
+    let keys = [("↑↓", "select"), ("0-9", "type a number"), ("Enter", "open"), ("?", "help"), ("q", "quit")];
     let spans = keys.into_iter().flat_map(|(key, word)| [Span::styled(key, theme.key), span!(theme.dim; " {word}   ")]);
     widgets::line(buf, widgets::last_row(inner), spans.collect::<Line>());
 }

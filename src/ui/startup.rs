@@ -57,9 +57,9 @@ fn node<'a>(node: &'a Node, model: Model, theme: &Theme) -> Line<'a> {
     let (glyph, word, style) = match (node.phase.as_deref(), &node.state) {
         (Some(phase), _) if model.shared.stage == Stage::Starting => (spinner, phase, theme.info),
         (Some(phase), _) => ("✖", phase, theme.bad),
-        (None, _) if node.sample.is_some() => ("✔", "answers", theme.good),
+        (None, _) if node.sample.is_some() => ("✔", "ready", theme.good),
         (None, NodeState::Running) => (spinner, "starting", theme.info),
-        _ => ("·", "waits", theme.dim),
+        _ => ("·", "waiting", theme.dim),
     };
     let follows = node.upstream.as_ref().map_or_else(|| "primary".to_owned(), |u| format!("follows {u}"));
     line![

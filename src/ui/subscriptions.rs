@@ -18,7 +18,7 @@ const ROOMY: u16 = 78;
 const WIDE: u16 = 70;
 const NARROW: u16 = 44;
 
-/// `verify` counts what is missing. After this time rows have come and gone: the figure says when it was counted, or goes.
+/// `verify` counts missing rows. After this time the count is stale: it is shown with its timestamp, or hidden.
 const LIVE_MS: u64 = 5_000;
 
 /// How a subscription is drawn.
@@ -59,7 +59,7 @@ pub(super) fn lines(model: Model) -> u16 {
     if model.shared.subscription_status.is_empty() { 0 } else { 1 + model.shared.subscription_status.len() as u16 }
 }
 
-/// A row for each subscription: `?` is a figure that isn't known, or not any more; `–` one that PostgreSQL doesn't count.
+/// A row for each subscription: `?` is an unknown or stale value; `–` one that PostgreSQL doesn't count.
 pub(super) fn table(buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
     let widths = match area.width {
         ROOMY.. => [9, 13, 8, 13, 7, 7, 15],
@@ -68,7 +68,7 @@ pub(super) fn table(buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
         _ => [6, 12, 7, 8, 0, 0, 0],
     };
     let late = if area.width >= ROOMY { "not arrived" } else { "missing" };
-    let way = if area.width < NARROW { "way" } else { "from → to" };
+    let way = if area.width < NARROW { "link" } else { "from → to" };
     let heads = [way, "state", "newest", late, "errors", "no row", "origin differs"];
     widgets::row(buf, area, &widgets::cells(&widths, 2, heads.map(|head| Span::styled(head, theme.dim))));
     // Those of the group shown come first.

@@ -1,4 +1,4 @@
-//! A finished picture as SVG: every character in its cell of a grid, in the colours it has on the screen.
+//! A rendered frame as SVG: every character in its cell of a grid, in the colours it has on the screen.
 
 use ratatui::buffer::{Buffer, Cell};
 use ratatui::style::{Color, Modifier};
@@ -9,7 +9,7 @@ use crate::report::markup::{Attribute, Markup};
 /// The size of a character's cell, in the picture's units.
 const WIDTH: f64 = 8.4;
 const HEIGHT: f64 = 18.0;
-/// The line that characters stand on, from the top of their cell.
+/// The text baseline, from the top of their cell.
 const FOOT: f64 = 13.5;
 
 /// The terminal's sixteen colours in their order, as xterm has them.
@@ -32,7 +32,7 @@ const SIXTEEN: [(Color, u32); 16] = [
     (Color::White, 0xff_ffff),
 ];
 
-/// The kinds of type that a picture shows, each with its attribute in SVG.
+/// The supported text modifiers, each with its attribute in SVG.
 pub(super) const KINDS: [(Modifier, &str, &str); 4] = [
     (Modifier::BOLD, "font-weight", "bold"),
     (Modifier::ITALIC, "font-style", "italic"),
@@ -40,7 +40,7 @@ pub(super) const KINDS: [(Modifier, &str, &str); 4] = [
     (Modifier::DIM, "opacity", "0.6"),
 ];
 
-/// How a cell looks: the colours as 24 bits, reversed ones already turned round.
+/// A cell's style: 24-bit colours, already swapped if the cell is reversed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Look {
     pub ink: u32,
@@ -55,7 +55,7 @@ pub fn svg(buffer: &Buffer, theme: &Theme) -> String {
     page.finish()
 }
 
-/// Several pictures of one size in one, each shown for so many seconds, again and again.
+/// A looping animation of frames of one size, each shown for `seconds`.
 pub fn moving(buffers: &[Buffer], theme: &Theme, seconds: u32) -> String {
     let Some(first) = buffers.first() else { return String::new() };
     let (count, whole) = (buffers.len() as u32, buffers.len() as u32 * seconds);
@@ -100,7 +100,7 @@ fn draw(page: &mut Markup, buffer: &Buffer, theme: &Theme) {
     }
 }
 
-/// Adjacent cells that look alike.
+/// Adjacent cells with identical style.
 struct Run<'a> {
     first: usize,
     look: Look,
@@ -126,7 +126,7 @@ impl Run<'_> {
         page.empty("rect", &[("x", &x), ("y", &y), ("width", &width), ("height", &HEIGHT), ("fill", &fill)]);
     }
 
-    /// Word by word: a renderer may know only the first of an element's places (librsvg does).
+    /// Word by word: a renderer may know only the first of an element's positions (librsvg does).
     fn text(&self, page: &mut Markup, y: usize) {
         let mut first = self.first;
         for cells in self.cells.chunk_by(|a, b| is_blank(a) == is_blank(b)) {
@@ -137,11 +137,11 @@ impl Run<'_> {
         }
     }
 
-    /// Every character has a place of its own, so that no font's widths move the next one.
+    /// Every character has its own position, so that no font's widths move the next one.
     fn word(&self, page: &mut Markup, y: usize) {
         let (mut places, mut text) = (Vec::new(), String::new());
         for (n, cell) in self.cells.iter().enumerate() {
-            // A letter and its accent, which are two characters, share one place.
+            // A letter and its accent, which are two characters, share one position.
             let here = place(self.first + n);
             places.extend(std::iter::repeat_n(here, cell.symbol().chars().count()));
             text.push_str(cell.symbol());

@@ -78,7 +78,7 @@ impl Shade {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say what each is for")]
 pub struct Theme {
-    /// Whether colours are dropped from the finished picture.
+    /// Whether colours are dropped from the finished frame.
     pub mode: ColourMode,
     pub base: Style,
     pub dim: Style,
@@ -226,7 +226,7 @@ const BLUE_NAMED: Theme = sixteen(&Named {
     steps: [Color::LightBlue, Color::Cyan, Color::Yellow, Color::Magenta],
 });
 
-/// Green, cyan and yellow can't be read on white, nor white on them: blue, magenta and red are left. Glyphs tell the bar's steps apart.
+/// Green, cyan and yellow can't be read on white, nor white on them: blue, magenta and red are left. Glyphs tell the bar's stages apart.
 const LIGHT_NAMED: Theme = sixteen(&Named {
     good: Color::Blue,
     amber: Color::Magenta,

@@ -1,4 +1,4 @@
-//! The cluster panel: nodes, their upstreams, and the links between them. A drawing where there is room, else a tree of lines.
+//! The cluster panel: nodes, their upstreams, and the links between them. A drawing if it fits, else a tree of lines.
 
 use std::cell::OnceCell;
 
@@ -32,7 +32,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
         let text = format!("{}, {count}", figures::plural(lab.count(), "group"));
         widgets::corner(buf, area, Line::styled(text, view.theme.dim));
         if !mesh::render(buf, inner, lab, view) {
-            widgets::corner_below(buf, area, Line::styled("no room to draw them", view.theme.dim));
+            widgets::corner_below(buf, area, Line::styled("too small to draw them", view.theme.dim));
         }
         return;
     }
@@ -97,13 +97,13 @@ fn forks_in_words(model: Model, forks: &[&Timeline]) -> String {
     text
 }
 
-/// A timeline by its number; with the node that began it, where another timeline has that number too.
+/// A timeline by its number; with the node that started it, where another timeline has that number too.
 fn timeline_name(model: Model, timeline: &Timeline) -> String {
     let alone = model.timelines.iter().filter(|t| t.id == timeline.id).count() == 1;
     if alone { timeline.id.to_string() } else { format!("{} of {}", timeline.id, timeline.node) }
 }
 
-/// Where the timeline that this primary began forked off, unless the panel's header shows it.
+/// Where the timeline that this primary started forked off, unless the panel's header shows it.
 fn fork_of(model: Model, node: &Node, header: &str) -> Option<String> {
     let timeline = node.sample.as_ref().filter(|s| s.role == Role::Primary)?.timeline;
     let began = model.timelines.iter().rev().find(|t| t.id == timeline && t.node == node.name)?;
@@ -159,7 +159,7 @@ struct Branch<'a> {
 struct Tree<'a> {
     model: Model<'a>,
     branches: Vec<Branch<'a>>,
-    /// How the standbys stand. Only drawing needs that, and placing doesn't.
+    /// The standbys' replication status. Only drawing needs it; layout doesn't.
     rungs: OnceCell<Vec<Rung>>,
 }
 
@@ -298,7 +298,7 @@ fn remark(model: Model, up: &End, below: &End, room: usize, is_used: bool) -> Op
     Some(faults(model, up, below, room)).filter(|text| !text.is_empty()).or_else(distance)
 }
 
-/// What is wrong with a link, worst first. A fault of one direction has an arrow: down from the upper end, or up to it. Beside a cut the
+/// What is wrong with a link, worst first. A fault of one direction has an arrow: down from the upper end, or up to it. With a cut, the
 /// others are shown only if all fit: they matter when the cut is healed.
 fn faults(model: Model, up: &End, below: &End, room: usize) -> String {
     let (down, back) = (model.shared.links.lane(up, below), model.shared.links.lane(below, up));
@@ -317,9 +317,9 @@ struct Card {
     /// The node that began the timeline, where another timeline has the same number.
     began_by: String,
     note: String,
-    /// The style of its figures: dim where they are old.
+    /// The style of its values: dimmed if they are stale.
     value: Style,
-    /// The style of the note, where the figures are old or commits wait there.
+    /// The style of the note, where the values are stale or commits wait there.
     warning: Option<Style>,
 }
 
@@ -333,7 +333,7 @@ impl Card {
         let own = |s: &Sample| if s.role == Role::Primary { s.wal } else { s.replayed.unwrap_or(s.wal) };
         let lsn = streams.or_else(|| sample.map(own));
         let waits = if model.serving() == Some(&node.name) { model.waits().len() } else { 0 };
-        // A node that is named after its place needs no more.
+        // A node that is named after its region needs no suffix.
         let place = model.shared.places.place(&node.name).filter(|place| **place != node.name);
         let place = place.map_or(String::new(), |place| format!(" ({place})"));
         Self {
@@ -380,7 +380,7 @@ fn activity(model: Model, node: &Node, rung: Option<&Rung>, waits: usize) -> Str
 /// Of the primary that the clients write to.
 fn load(model: Model, waits: usize) -> String {
     match waits {
-        // Only the lab's own writes are counted: "0 writes/s" would be untrue beside a program that writes.
+        // Only the lab's own writes are counted: "0 writes/s" would be wrong while an application writes.
         0 if model.shared.has_programs && model.writer.plan.paused => String::new(),
         // "0 writes/s" alone would not say why.
         1.. if writes::rate(model) < 1.0 => figures::plural(waits, "commit") + one_or(waits as u64, " waits", " wait"),

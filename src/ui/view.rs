@@ -1,4 +1,4 @@
-//! What the user looks at: focus, selection, windows, scroll. Never recorded, nor part of the model: looking at the past moves no cursor.
+//! View state: focus, selection, windows, scroll. Never recorded, nor part of the model: looking at the past moves no cursor.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ pub enum Panel {
     Writes,
     /// How stale reads are.
     Reads,
-    /// The figures of the last `compare`.
+    /// The results of the last `compare`.
     Compared,
     /// The chart of commit latency.
     Latency,
@@ -41,12 +41,10 @@ pub enum Panel {
     Slots,
     /// What happened.
     Journal,
-    /// The lesson.
     Lesson,
 }
 
 impl Panel {
-    /// All panels.
     pub const ALL: [Self; 12] = [
         Self::Cluster,
         Self::Replication,
@@ -109,7 +107,6 @@ impl Panel {
         }
     }
 
-    /// Its title.
     pub fn title(self) -> &'static str {
         match self {
             Self::Cluster => "Cluster",
@@ -128,15 +125,13 @@ impl Panel {
     }
 }
 
-/// What a key makes, or why it can't.
+/// The result of a key handler, or why the key is unavailable.
 pub type Made<T> = Result<T, String>;
 
-/// What comes of a key in a window: whether the window stays, and what it asks of the app.
+/// The result of a key in a window: whether the window stays open, and its intent for the app.
 #[derive(Debug)]
 pub enum Outcome {
-    /// The window stays.
     Stay(Option<Intent>),
-    /// The window closes.
     Close(Option<Intent>),
 }
 
@@ -151,12 +146,12 @@ pub trait Window: Any + Debug + Send {
     /// Takes a key. Meanwhile the window isn't among those of the view.
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome;
 
-    /// Gives the line that takes pasted text, if there is one.
+    /// Returns the line that takes pasted text, if there is one.
     fn input(&mut self) -> Option<&mut InputLine> {
         None
     }
 
-    /// Tells whether Esc does something else now than closing the window.
+    /// Whether Esc currently does something other than close the window.
     fn keeps_esc(&self) -> bool {
         false
     }
@@ -165,26 +160,24 @@ pub trait Window: Any + Debug + Send {
 /// A short answer to the last key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Toast {
-    /// Its tone.
     pub tone: Tone,
-    /// The sentence.
     pub text: String,
 }
 
-/// What a picture is made for, which decides what is on it.
+/// The output medium, which decides what is drawn.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Medium {
     /// A terminal: everything.
     #[default]
     Terminal,
-    /// A film or a picture in a file: no keys.
+    /// An animation or image file: no key hints.
     Film,
-    /// A page that has the lesson's words and the timeline beside the picture: neither is in it, and no keys.
+    /// A web page that shows the lesson text and the timeline outside the frame: the frame has neither, and no key hints.
     Page,
 }
 
 impl Medium {
-    /// The lines at the bottom that aren't in the picture: the keys, and the timeline that only the past has.
+    /// The lines at the bottom that aren't in the frame: the keys, and the timeline that only the past has.
     pub(super) fn left_out(self, is_past: bool) -> u16 {
         match self {
             Self::Terminal => 0,
@@ -194,12 +187,10 @@ impl Medium {
     }
 }
 
-/// What the user looks at, and how.
+/// The state of the user interface.
 #[derive(Debug, Default)]
 pub struct View {
-    /// What the picture is made for.
     pub medium: Medium,
-    /// Colours.
     pub theme: Theme,
     /// The drawing characters that the terminal has.
     pub glyphs: Glyphs,
@@ -211,17 +202,17 @@ pub struct View {
     pub keep: bool,
     /// Where the lesson stands in its class, if it is one.
     pub class: Option<Schedule>,
-    /// The room, while the lab is shared.
+    /// The audience, while the lab is shared.
     pub room: Option<Room>,
     /// How this pair stands in a teacher's list, if it has joined one.
     pub pair: Option<String>,
     /// The number of the group shown.
     pub group: usize,
-    /// What the lesson's figures say in a lab of several groups, by their spelling: a model knows only its own group.
+    /// The values of the lesson's metrics in a lab of several groups, by their spelling: a model knows only its own group.
     pub elsewhere: BTreeMap<String, String>,
     /// The panel that arrows act on.
     pub focus: Panel,
-    /// Panels by when they were last in focus, newest first: a shared place shows the first of its own.
+    /// Panels by when they were last in focus, newest first: a shared pane shows the first of its own.
     pub recent: Vec<Panel>,
     /// Whether the focused panel has the whole screen.
     pub zoom: bool,
@@ -286,14 +277,13 @@ impl View {
         }
     }
 
-    /// Looks at the same group, node and panel as another view. A page has no panel for the lesson.
+    /// Copies the selected group, node and panel from another view. A page has no panel for the lesson.
     pub fn look_as(&mut self, other: &Self) {
         (self.group, self.node, self.recent) = (other.group, other.node.clone(), other.recent.clone());
         (self.focus, self.zoom) =
             if other.focus == Panel::Lesson { (Panel::Cluster, false) } else { (other.focus, other.zoom) };
     }
 
-    /// Focuses a panel.
     pub fn focus_on(&mut self, panel: Panel) {
         self.focus = panel;
         self.recent.retain(|p| *p != panel);
@@ -310,7 +300,7 @@ impl View {
         self.scroll.get(&panel).copied().unwrap_or(0)
     }
 
-    /// Starts a new text of the lesson at its top, and reads the figures of all groups.
+    /// Starts a new text of the lesson at its top, and reads the metrics of all groups.
     pub fn turn_over(&mut self, lab: &Lab) {
         self.elsewhere = if lab.count() > 1 { lab.figures() } else { BTreeMap::new() };
         let home = |condition: &Condition| lab.iter().find(|model| condition.figure().is_of(*model));
@@ -324,7 +314,7 @@ impl View {
         }
     }
 
-    /// Shows the group that a new text speaks of, and the part that it points at, whatever was looked at before.
+    /// Shows the group that a new text mentions, and the part that it points at, whatever was focused before.
     fn follow_text(&mut self, lab: &Lab) {
         let Some(script) = &lab.shared.script else { return };
         let marked = script.looks_at();
@@ -347,12 +337,12 @@ impl View {
         }
     }
 
-    /// What a figure says now, also one of a group that isn't shown.
+    /// A metric's current value, even for a group that isn't shown.
     pub(super) fn figure(&self, figure: &Figure, model: Model) -> String {
         self.elsewhere.get(&figure.to_string()).cloned().unwrap_or_else(|| figure.value_in_words(model))
     }
 
-    /// What is to be reached of a goal, and how it stands.
+    /// A goal's target and its current state.
     pub(super) fn goal(&self, condition: &Condition, model: Model) -> String {
         self.elsewhere.get(&condition.text).cloned().unwrap_or_else(|| condition.as_goal(model))
     }
@@ -363,7 +353,7 @@ impl View {
         window.downcast_ref()
     }
 
-    /// Answers the last key.
+    /// Shows a toast in response to the last key.
     pub fn say(&mut self, tone: Tone, text: impl Into<String>) {
         self.toast = Some(Toast { tone, text: text.into() });
     }

@@ -84,12 +84,12 @@ pub(super) fn panel<'a>(
     inner
 }
 
-/// The widest note that has room in the corner of a frame, beside the title.
+/// The widest note that fits in the corner of a frame, next to the title.
 pub(super) fn corner_room(area: Rect) -> usize {
     usize::from(area.width).saturating_sub(23)
 }
 
-/// A note in the upper right of a frame, if there is room.
+/// A note in the upper right of a frame, if it fits.
 pub(super) fn corner(buf: &mut Buffer, area: Rect, note: Line<'_>) {
     if note.width() <= corner_room(area) {
         in_frame(buf, area, area.y, note);
@@ -157,7 +157,7 @@ pub(super) fn row(buf: &mut Buffer, area: Rect, cells: &[Cell<'_>]) {
     }
 }
 
-/// The cells of a table's row: the first `words` columns have their text at the left, the others are figures.
+/// The cells of a table's row: the first `words` columns have their text at the left, the others are right-aligned numbers.
 pub(super) fn cells<'a>(widths: &[u16], words: usize, texts: impl IntoIterator<Item = Span<'a>>) -> Vec<Cell<'a>> {
     let columns = texts.into_iter().zip(widths).enumerate();
     columns.map(|(at, (text, &width))| Cell { width, text, right: at >= words }).collect()

@@ -1,4 +1,4 @@
-//! What the writer tried, what came of it, and the last verdict.
+//! What the writer tried, the outcomes, and the last verdict.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -49,17 +49,17 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     widgets::lines(buf, widgets::below(rest, grid), verdict);
 }
 
-/// The connections of the user's own programs.
+/// The connections of the user's applications.
 fn programs(model: Model) -> Option<String> {
     let here = |t: &&Traffic| t.programs && t.open > 0 && t.to.node().is_some_and(|node| model.node(node).is_some());
     let all: Vec<&Traffic> = model.shared.traffic.iter().filter(here).collect();
     let sum = |of: fn(&Traffic) -> u64| all.iter().map(|t| of(t)).sum::<u64>();
     let connections = figures::plural(sum(|t| t.open) as usize, "connection");
     let (waiting, trips) = (sum(|t| t.waiting), figures::count(sum(|t| t.round_trips)));
-    (!all.is_empty()).then(|| format!("your programs: {connections}, {waiting} waiting, {trips} round trips"))
+    (!all.is_empty()).then(|| format!("your apps: {connections}, {waiting} waiting, {trips} round trips"))
 }
 
-/// What holds the clients up: in our words first, then in the system's or the server's.
+/// What blocks the clients: in our words first, then in the system's or the server's.
 fn trouble(model: Model) -> Option<String> {
     let why = model.writer.pulse.trouble.as_ref()?;
     let target = model.writer.plan.target.as_ref().filter(|_| model.writer.pulse.connected == 0);
@@ -80,15 +80,15 @@ pub(super) fn title(model: Model) -> String {
 fn plan_in_words(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>> {
     let plan = &model.writer.plan;
     let wanted = match plan.rate {
-        _ if model.shared.disk_low => "held: the disk is low".to_owned(),
+        _ if model.shared.disk_low => "paused: low disk space".to_owned(),
         _ if plan.paused => "paused".to_owned(),
-        Rate::Max => "flat out".to_owned(),
-        Rate::PerSecond(n) => format!("{}/s wanted", figures::count(n.into())),
+        Rate::Max => "max rate".to_owned(),
+        Rate::PerSecond(n) => format!("{}/s target", figures::count(n.into())),
     };
     let target = match (&model.writer.away, &plan.target) {
         (Some(host), _) => format!("its clients write to {host}"),
         (None, Some(node)) => format!("to {node}"),
-        (None, None) => "to nobody".to_owned(),
+        (None, None) => "no target".to_owned(),
     };
     let mix = plan.mix.map_or(String::new(), |mix| format!(" · mix {mix}"));
     let level = if width < 60 { String::new() } else { format!(" · synchronous_commit {}", plan.level) };
@@ -100,7 +100,7 @@ fn plan_in_words(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>
     vec![Span::styled(now, theme.strong), Span::styled(text, theme.dim)]
 }
 
-/// The numbers, in as many columns as fit; returns the rows used. Where a verdict needs the room, zeros go.
+/// The numbers, in as many columns as fit; returns the rows used. Zeros are dropped if a verdict needs the space.
 fn figures_grid(buf: &mut Buffer, area: Rect, room: u16, model: Model, theme: &Theme) -> u16 {
     let c = model.ledger.counts();
     let mut cells = vec![
@@ -130,7 +130,7 @@ fn figures_grid(buf: &mut Buffer, area: Rect, room: u16, model: Model, theme: &T
     rows
 }
 
-/// Losses first, then whether a durability promise was broken.
+/// Losses first, then whether a durability guarantee was broken.
 fn verdict(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let (aside, losses): (Vec<_>, Vec<_>) =
         v.parts().into_iter().filter(|_| v.judged).partition(|(weight, _)| *weight == Weight::Aside);
@@ -163,7 +163,7 @@ fn verdict(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<L
     prose::wrap_spans(&spans, width, 0)
 }
 
-/// What has made the verdict a matter of the past, if anything has.
+/// What has made the verdict stale, if anything.
 fn outdated_by(model: Model, v: &Verification) -> Option<String> {
     let later = model.timelines.last().filter(|timeline| timeline.at > v.at);
     let fenced = !v.sides.is_empty() && model.rivals().next().is_none();

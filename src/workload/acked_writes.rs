@@ -1,5 +1,5 @@
 //! Acknowledged writes and when each was acknowledged, for readers that want to know what a read lacks. A write is recorded as soon as its answer
-//! has arrived: every read that begins later should show it.
+//! has arrived: every read that starts later should show it.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -7,14 +7,14 @@ use std::time::Instant;
 
 use crate::model::{WriteId, locked};
 
-/// How many acknowledgements are kept for each client. Above that, every second one of the older half goes, but never the first.
+/// How many acknowledgements are kept for each client. Above that, every second one of the older half is dropped, but never the first.
 const KEPT: usize = 1_024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Known {
     pub(super) seq: u64,
     pub(super) at: Instant,
-    /// Its place among the client's acknowledged writes, from 1. Failed writes have numbers too.
+    /// Its position among the client's acknowledged writes, from 1. Failed writes have numbers too.
     count: u64,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Lack {
 #[derive(Debug, Default)]
 struct Written {
     acked: Vec<Known>,
-    /// Its connection has ended, and the next server hasn't said yet which of these writes it has.
+    /// Its connection has ended, and the next server hasn't reported yet which of these writes it has.
     in_doubt: bool,
     /// The last range of lost writes: all numbers between these two.
     gone: (u64, u64),
@@ -96,7 +96,7 @@ impl AckedWrites {
         self.clients().remove(&client);
     }
 
-    /// The newest acknowledged write of one client, chosen by its place among the writing clients (from 0, wrapping around).
+    /// The newest acknowledged write of one client, chosen by its position among the writing clients (from 0, wrapping around).
     pub(super) fn newest(&self, number: usize) -> Option<(u32, Known)> {
         let clients = self.clients();
         let (client, written) = clients.iter().nth(number.checked_rem(clients.len())?)?;
@@ -126,7 +126,7 @@ mod tests {
     fn what_a_read_lacks_is_what_was_acknowledged_between() {
         let acked = AckedWrites::default();
         assert_eq!(acked.newest(0), None);
-        // 4 failed: it is nowhere, and nobody lacks it.
+        // 4 failed: it doesn't exist, so no read misses it.
         for seq in [2, 3, 5, 6] {
             acked.acked(WriteId { client: 1, seq });
         }
@@ -151,7 +151,7 @@ mod tests {
         assert_eq!(acked.newest(0).unwrap().0, 7);
     }
 
-    /// A failover from a primary that had 20 writes to one that has 12. The client goes on with 21.
+    /// A failover from a primary that had 20 writes to one that has 12. The client continues with 21.
     #[test]
     fn a_lost_write_is_missing_in_no_read() {
         let acked = AckedWrites::default();
@@ -160,7 +160,7 @@ mod tests {
         write(1..=20);
         assert_eq!((lacks(12, 20), lacks(20, 20)), (Some(8), Some(0)));
         acked.doubt(1);
-        assert_eq!((lacks(12, 20), lacks(20, 20)), (None, Some(0)), "nobody knows whether they are lost");
+        assert_eq!((lacks(12, 20), lacks(20, 20)), (None, Some(0)), "it is unknown whether they are lost");
         write(21..=22);
         acked.found(1, 12, 21);
         assert_eq!((lacks(12, 20), lacks(12, 22), lacks(10, 22), lacks(21, 22)), (Some(0), Some(2), Some(4), Some(1)));

@@ -1,4 +1,4 @@
-//! One writing client: logs in, writes, waits for the answer, again and again.
+//! One writer: logs in, then writes and waits for each response in a loop.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -22,7 +22,7 @@ use crate::workload::{ClientState, WriterPlan, thread};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// Logging in to a frozen server has to end at some time. A write has no limit.
+/// Logging in to a frozen server must time out eventually. A write has no timeout.
 const LOG_IN_LIMIT: Duration = Duration::from_secs(5);
 /// The pause after a failed write: a standby refuses every write at once (25006), and so does a full disk.
 const AFTER_FAILURE: Duration = Duration::from_millis(100);
@@ -57,7 +57,7 @@ struct Session {
     level: CommitLevel,
     payload: usize,
     mix: Option<Mix>,
-    /// The client's first number in this session, until the server has said which earlier writes it has.
+    /// The client's first number in this session, until the server has reported which earlier writes it has.
     first: Option<u64>,
     recalled: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Cancelled when the target changes.
@@ -198,7 +198,7 @@ impl Client {
     async fn write(&mut self, session: &mut Session) -> Result<(), End> {
         let id = WriteId { client: self.number, seq: self.seq + 1 };
         while !self.shared.pending.tried(id, Instant::now()) {
-            // The lab doesn't take the recorded writes. Only a flush makes room, and it wakes all that wait.
+            // The lab isn't consuming the recorded writes. Only a flush frees capacity, and it wakes all waiters.
             tokio::select! {
                 () = self.shared.pending.room.notified() => {}
                 () = &mut session.recalled => return Err(End::Recalled),
@@ -217,7 +217,7 @@ impl Client {
         };
         let (outcome, end) = match answer {
             Some(Ok(outcome)) => {
-                let end = (outcome.ack == Ack::Unknown).then(|| End::Lost("an answer that fits no write".to_owned()));
+                let end = (outcome.ack == Ack::Unknown).then(|| End::Lost("an unexpected response to a write".to_owned()));
                 (outcome, end)
             }
             Some(Err(error)) => (classifier.closed(), Some(error.into())),
@@ -227,7 +227,7 @@ impl Client {
         self.shared.pending.settled(id, outcome.ack, said.clone(), Instant::now());
         if matches!(outcome.ack, Ack::Acked | Ack::AckedWithWarning) {
             self.shared.acked.acked(id);
-            // An answer that was under way when the target changed came from the old target.
+            // A response that was in flight when the target changed came from the old target.
             if !session.until.is_cancelled() {
                 self.shared.pending.acked_there();
             }
@@ -240,7 +240,7 @@ impl Client {
         }
     }
 
-    /// Waits for new orders (false), or until `time` (true). An end of the connection or a change of target ends the session.
+    /// Waits for a new plan (false), or until `time` (true). An end of the connection or a change of target ends the session.
     async fn rest(&mut self, session: &mut Session, time: Option<Instant>) -> Result<bool, End> {
         tokio::select! {
             biased;
@@ -273,7 +273,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let target = listener.local_addr().unwrap();
         let plan = WriterPlan { target: Some(target), clients: 1, ..WriterPlan::default() };
-        // The sender is gone: there are no new orders to come.
+        // The sender is gone: the plan won't change.
         let orders = watch::channel(Orders { plan, until: shared.end.child_token() }).1;
         tokio::spawn(Client::new(1, Arc::clone(shared), orders, Arc::default()).run());
         let (mut server, _) = listener.accept().await.unwrap();
@@ -301,7 +301,7 @@ mod tests {
         assert!(told.contains(&WriterEvent::PendingWrites { tried, settled: Vec::new() }), "{told:?}");
     }
 
-    /// Also where a moment's difference couldn't be seen: as long as there is no room to book it, nothing of a write goes out.
+    /// A deterministic check of the order: while a write can't be recorded, none of its bytes are sent.
     #[tokio::test]
     async fn a_write_that_cannot_be_booked_is_not_sent() {
         let shared = shared();
@@ -319,6 +319,6 @@ mod tests {
         shared.end.cancel();
         let mut sent = Vec::new();
         server.read_to_end(&mut sent).await.unwrap();
-        assert!(sent.is_empty(), "{} bytes of a write that isn't in the books", sent.len());
+        assert!(sent.is_empty(), "{} bytes of a write that isn't in the ledger", sent.len());
     }
 }

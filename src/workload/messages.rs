@@ -1,4 +1,4 @@
-//! Turns the writers' events into messages of the lab: writes at once, figures four times a second.
+//! Turns the writers' events into messages of the lab: writes at once, metrics four times a second.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -41,7 +41,7 @@ pub fn read_plan(
     ReadPlan { asked: *asked, clients: *clients, rate: per_second.map(f64::from), servers, sticky: *sticky, written_at }
 }
 
-/// Starts passing a group's read figures on to the lab. The task ends with the readers or with the lab.
+/// Starts forwarding a group's read metrics to the lab. The task ends with the readers or with the lab.
 pub fn pass_on_reads(out: mpsc::Sender<Msg>, group: usize) -> (mpsc::Sender<ReadPulse>, JoinHandle<()>) {
     let (figures, mut taken) = mpsc::channel(ROOM);
     let passing = tokio::spawn(async move {
@@ -58,7 +58,7 @@ fn of_group(group: usize, msg: Msg) -> Msg {
     if group == 0 { msg } else { Msg::Of(group, Box::new(msg)) }
 }
 
-/// Starts passing a group's write events on to the lab. The task ends when all of them are passed on, or with the lab.
+/// Starts forwarding a group's write events to the lab. The task ends when all are forwarded, or with the lab.
 pub fn forward(out: mpsc::Sender<Msg>, group: usize) -> (mpsc::Sender<WriterEvent>, JoinHandle<()>) {
     let (events, taken) = mpsc::channel(ROOM);
     (events, tokio::spawn(pass_on(taken, out, group)))
@@ -95,7 +95,7 @@ struct Figures {
 }
 
 impl Figures {
-    /// Takes in an event. Returns what must not wait for the pulse.
+    /// Consumes an event. Returns the messages that must not wait for the next report.
     fn take(&mut self, event: WriterEvent) -> Vec<Msg> {
         match event {
             WriterEvent::PendingWrites { tried, settled } => {

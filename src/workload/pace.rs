@@ -1,4 +1,4 @@
-//! When a client may write.
+//! Rate limiting for the clients.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use super::WriterPlan;
 use crate::model::locked;
 
-/// How much lateness of the schedule is made up. The rest is forgotten: no flood after a standstill.
+/// The maximum schedule lag that is caught up. The rest is dropped, so there is no burst after a stall.
 const BEHIND: Duration = Duration::from_millis(50);
 
-/// Writes on command.
+/// The number of pending burst writes.
 #[derive(Debug, Default)]
 pub(super) struct Extra(AtomicU64);
 
@@ -47,7 +47,7 @@ impl Pace {
         Self { next: Mutex::new(now) }
     }
 
-    /// Begins the schedule anew after a change of plan: slots were already given away.
+    /// Restarts the schedule after a plan change: slots were already handed out.
     pub(super) fn restart(&self, now: Instant) {
         *locked(&self.next) = now;
     }

@@ -1,4 +1,4 @@
-//! What was tried and settled since the last flush, as ranges: a few entries for each client, however fast it writes.
+//! Writes tried and completed since the last flush, as ranges: a few entries for each client, however fast it writes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,22 +12,21 @@ use crate::model::work::ledger::{Ack, IdRange};
 use crate::model::{WriteId, locked};
 use crate::workload::{ClientState, WriterEvent};
 
-/// Clients stop at this many entries: the lab doesn't take them.
+/// Clients stop at this many entries: the lab isn't consuming them.
 const FULL: usize = 16 * 1024;
 const LATENCY_EVERY: Duration = Duration::from_millis(500);
 const IN_FLIGHT_EVERY: Duration = Duration::from_millis(100);
 const IN_FLIGHT_AFTER: Duration = Duration::from_millis(50);
 
-/// How long answers took, in microseconds.
+/// Write latency, in microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Latency {
-    /// Answers of every class but unknown.
+    /// The number of responses, excluding unknown outcomes.
     pub count: u64,
-    /// Half took no longer.
+    /// The median.
     pub p50_us: u64,
-    /// 99 of 100 took no longer.
+    /// The 99th percentile.
     pub p99_us: u64,
-    /// The longest.
     pub max_us: u64,
 }
 
@@ -35,7 +34,7 @@ pub struct Latency {
 #[derive(Debug)]
 pub(super) struct PendingWrites {
     page: Mutex<Page>,
-    /// There is something to send, after a time with nothing.
+    /// Notified when there is something to send after an idle period.
     pub(super) news: Notify,
     pub(super) room: Notify,
     /// The first write on a new target was acknowledged.
@@ -44,7 +43,7 @@ pub(super) struct PendingWrites {
 
 #[derive(Debug)]
 struct Page {
-    /// Counts the flushes: a slot's positions are only good for its own page.
+    /// Counts the flushes: a slot's positions are only valid within its own batch.
     number: u64,
     dirty: bool,
     tried: Vec<IdRange>,
@@ -104,7 +103,7 @@ impl PendingWrites {
         locked(&self.page)
     }
 
-    /// Records a write that is about to go out. False: the page is full and nothing was recorded; wait for `room`.
+    /// Records a write that is about to go out. False: the batch is full and nothing was recorded; wait for `has_capacity`.
     pub(super) fn tried(&self, id: WriteId, now: Instant) -> bool {
         let mut page = self.page();
         if page.tried.len() + page.settled.len() >= FULL {
@@ -162,7 +161,7 @@ impl PendingWrites {
         }
     }
 
-    /// Takes everything that is due. True: more will be due later, even without news.
+    /// Takes everything that is due. True: more will be due later, even without new records.
     pub(super) fn take(&self, now: Instant) -> (Vec<WriterEvent>, bool) {
         let mut page = self.page();
         let events = page.take(now);
@@ -336,7 +335,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever the order of tries, answers and flushes: every write comes out tried once and settled once, tried first.
+        /// Whatever the order of tries, answers and flushes: every write comes out tried once and completed once, tried first.
         #[test]
         fn nothing_is_lost_or_doubled(steps in prop::collection::vec((0_u32..4, 0_u8..5), 0..300)) {
             let now = Instant::now();

@@ -26,15 +26,15 @@ const LOG_IN_LIMIT: Duration = Duration::from_secs(3);
 const READ_LIMIT: Duration = Duration::from_secs(3);
 /// For a read that first waits until its server has the client's own last write.
 const OWN_LIMIT: Duration = Duration::from_secs(10);
-/// The first and the longest pause between two questions whether a server has replayed that write.
+/// The initial and maximum interval for polling whether a server has replayed that write.
 const LOOK_EVERY: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
-/// What the readers shall do.
+/// The readers' configuration.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ReadPlan {
-    /// A new number makes the clients begin anew: what each has seen is forgotten.
+    /// A new number restarts the clients and discards what each has seen.
     pub asked: u64,
-    /// How many clients.
+    /// The number of clients.
     pub clients: u32,
     /// Reads per second of all clients together; None: as fast as they are answered.
     pub rate: Option<f64>,
@@ -175,7 +175,7 @@ struct Wires {
 }
 
 impl Wires {
-    /// The connection to a server; it is made if missing.
+    /// The connection to a server; it is opened if missing.
     async fn to(&mut self, at: SocketAddr) -> Result<&mut Wire, WireError> {
         let place = match self.open.entry(at) {
             Entry::Occupied(open) => return Ok(open.into_mut()),
@@ -294,7 +294,7 @@ impl Client {
         Tally { own: if question.is_own { tally.stale } else { 0 }, back, ..tally }
     }
 
-    /// Waits until the server has replayed this client's own last write: the primary tells the WAL position after it.
+    /// Waits until the server has replayed this client's own last write: the primary reports the WAL position after it.
     async fn until_own(&mut self, written_at: SocketAddr, at: SocketAddr) -> Result<(), WireError> {
         let Some((_, known)) = self.shared.acked.newest(self.number as usize) else { return Ok(()) };
         if written_at == at {

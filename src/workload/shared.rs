@@ -1,4 +1,4 @@
-//! What the writers' clients share, and the orders that they follow.
+//! State shared by the writers, and their current assignment.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -25,7 +25,7 @@ impl<P: Default + PartialEq> ClientThread<P> {
         let (runtime, work) = (tokio::runtime::Builder::new_current_thread().enable_all().build()?, run(plans));
         thread::Builder::new().name(name.to_owned()).spawn(move || {
             runtime.block_on(work);
-            // Nobody may be waiting for it any more.
+            // The receiver may already be gone.
             let _ = end.send(());
         })?;
         Ok(Self { plan, ended })

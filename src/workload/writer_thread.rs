@@ -14,10 +14,10 @@ use crate::workload::shared::{Orders, SharedState};
 use crate::workload::{WriterEvent, WriterPlan};
 
 const FLUSH_EVERY: Duration = Duration::from_millis(20);
-/// How often waiting writes are looked at while nothing new is recorded.
+/// How often waiting writes are checked while nothing new is recorded.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// Runs until the plan's sender is dropped or nobody takes the events. Then ends the clients and sends what is left.
+/// Runs until the plan's sender is dropped or the event receiver is closed. Then ends the clients and sends what is left.
 pub(super) async fn run(
     shared: Arc<SharedState>,
     plan: watch::Receiver<WriterPlan>,
@@ -82,7 +82,7 @@ fn change_plan(shared: &SharedState, orders: &mut Orders, plan: WriterPlan) {
     orders.plan = plan;
 }
 
-/// Sends what was recorded: at once after a quiet time, then every 20 ms. Returns at the end, or when nobody takes it.
+/// Sends what was recorded: at once after an idle period, then every 20 ms. Returns on shutdown, or when the receiver is closed.
 async fn flush(shared: &SharedState, events: &mpsc::Sender<WriterEvent>) {
     let mut more = false;
     while !shared.end.is_cancelled() {
@@ -103,7 +103,7 @@ async fn flush(shared: &SharedState, events: &mpsc::Sender<WriterEvent>) {
     }
 }
 
-/// Sends what is due. None: nobody takes it. Some(true): more will be due later, even without news.
+/// Sends what is due. None: the receiver is closed. Some(true): more will be due later, even without new records.
 async fn send(pending: &PendingWrites, events: &mpsc::Sender<WriterEvent>) -> Option<bool> {
     let (due, more) = pending.take(Instant::now());
     for event in due {

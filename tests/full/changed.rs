@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::items::Item;
 
-/// Beginnings of paths, and parts of the names of items that a change there may break. `cargo test` sees what isn't named here.
+/// Path prefixes, and parts of the names of items that a change there may break. `cargo test` sees what isn't named here.
 const TOUCHES: &[(&str, &[&str])] = &[
     (
         "src/runtime/docker",
@@ -57,7 +57,7 @@ fn git(words: &[&str]) -> Result<String, String> {
     if out.status.success() { Ok(text(&out.stdout)) } else { Err(text(&out.stderr)) }
 }
 
-/// The files that differ from a commit (from what stood a day ago, where none is named), those that nobody has committed too.
+/// Files that differ from a commit (default: HEAD as of a day ago), including uncommitted changes.
 pub fn files(since: Option<&str>) -> Result<Vec<String>, String> {
     let since = since.map_or_else(a_day_ago, |since| Ok(since.to_owned()))?;
     let changed = git(&["diff", "--name-only", &since, "--"])?;
@@ -82,8 +82,8 @@ fn touched(file: &str) -> Vec<String> {
     rows.flat_map(|(_, parts)| parts.iter().map(|part| (*part).to_owned())).chain(room).collect()
 }
 
-/// The items that these files touch. Each part of a name has its turn, so that a run that is broken off has seen something of everything;
-/// lessons come first, because their own files have changed.
+/// The items affected by these files, interleaved so that an interrupted run has covered some of each. Lessons come first, because their own
+/// files changed.
 pub fn select<'a>(items: &[&'a Item], files: &[String]) -> Vec<&'a Item> {
     let mut parts: Vec<String> = files.iter().flat_map(|file| touched(file)).collect();
     parts.sort();

@@ -1,4 +1,4 @@
-//! What the full set consists of, and how each is run.
+//! The items of the extended suite, and how each is run.
 
 use std::fs::Permissions;
 use std::io::ErrorKind;
@@ -29,16 +29,15 @@ const TEST_LIMIT: Duration = Duration::from_mins(15);
 const BY_VERSION: [&str; 5] =
     ["facts::", "failover::failover_by_hand_and_by_itself", "settings::", "shortfall::each_setting", "slots::"];
 const EXERCISES: [char; 2] = ['4', '5'];
-/// They write pictures, or hunt for as long as one likes.
+/// Manual-only tests: they write screenshots, or search without a time limit.
 const BY_HAND: [&str; 2] = ["program::pictures::", "untruths::hunt"];
-/// Rounds of chaos that a net is cast in.
+/// Chaos rounds per oracle run.
 const NET_ROUNDS: u32 = 6;
-/// A lesson takes a minute; chaos its own minute, and what brings the lab up and to rest.
+/// A lesson takes a minute; chaos takes a minute plus startup and quiescing.
 const LIMIT: Duration = Duration::from_mins(6);
-/// A lesson beside another engine, which is unpacked first and gives up by itself before that (`engines::beside`).
+/// A lesson on another engine, which is unpacked first and has a shorter timeout of its own.
 const BESIDE_LIMIT: Duration = Duration::from_mins(9);
 
-/// One of them.
 pub struct Item {
     pub name: String,
     ground: Ground,
@@ -48,18 +47,18 @@ pub struct Item {
 enum What {
     /// A fault in every mode.
     Row(&'static str),
-    /// In this of the lab's own ways to its goals.
+    /// A lesson, played with this solution.
     Lesson(&'static str, u32),
     Chaos(u32),
     /// The same between two primaries that get each other's writes.
     Masters(u32),
     /// A test of tests/real that `cargo test` leaves out.
     Test(String),
-    /// A lesson beside another engine than this machine's own.
+    /// A lesson on another container engine.
     Beside(&'static str, &'static str),
     /// What the screen says during chaos of this seed, against the servers.
     Net(u32),
-    /// A lesson about links, or chaos of a seed, with relays beside the nodes.
+    /// A lesson about links, or a chaos seed, with sidecar relays.
     Aside(&'static str),
     ChaosAside(u32),
 }
@@ -68,7 +67,7 @@ enum What {
 const LINKS: [&str; 9] = ["07", "10", "11", "21", "22", "23", "24", "26", "34"];
 const ASIDE: [&str; 2] = ["--relays", "beside"];
 
-/// What is played beside other engines: of each thing that a lab asks of an engine one lesson.
+/// Lessons played on other engines: one for each engine feature that a lab needs.
 const BESIDE: [(&str, &[&str]); 7] = [
     ("docker-28", &["01", "07", "22", "24"]),
     ("docker-28-containerd", &["22", "24"]),
@@ -78,7 +77,7 @@ const BESIDE: [(&str, &[&str]); 7] = [
     ("podman-5-rootless", &["07", "22", "24", "27"]),
     ("podman-4", &["07", "22"]),
 ];
-/// What is said of a lesson whose ground can't freeze containers: that is no failure.
+/// The message when the backend can't freeze containers; not a failure.
 const NO_FREEZER: &str = "can't freeze containers";
 
 /// The test program with real servers, built as this one is.
@@ -134,7 +133,7 @@ pub fn all() -> Vec<Item> {
             Ground::Docker(_) => !lesson.starts_with(EXERCISES),
         };
         for lesson in SHIPPED.iter().map(|(lesson, _)| *lesson).filter(plays) {
-            // The ways differ by what they do, which no version and no engine changes.
+            // Solutions differ only in their actions, which don't depend on the version or engine.
             let first = if lessons::runs_as_processes(lesson) { Ground::Process } else { Ground::Docker(18) };
             let ways = scenario::load(lesson).map_or(1, |lesson| if ground == first { lesson.ways.max(1) } else { 1 });
             for way in 1..=ways {
@@ -302,7 +301,7 @@ impl Item {
     fn test(&self, test: &str, state: &State) -> Result<(), String> {
         let mut cargo = cargo_test();
         cargo.args(["--exact", "--ignored", test]);
-        // All that a test lays down is in here: a test program that is ended takes nothing away itself.
+        // All temporary files go here, because a killed test binary doesn't clean up.
         let folder = tempfile::Builder::new().prefix("replab-").tempdir().map_err(|e| e.to_string())?;
         std::fs::set_permissions(folder.path(), Permissions::from_mode(0o711)).map_err(|e| e.to_string())?;
         let ended = self.well(cargo.env("TMPDIR", folder.path()), TEST_LIMIT, state);
@@ -310,7 +309,7 @@ impl Item {
         ended
     }
 
-    /// The program itself, in a house of its own.
+    /// Runs the binary in its own test environment.
     fn program(&self, words: &[&str], state: &State) -> Result<(), String> {
         let house = House::prepared(self.ground);
         // Chaos that fails leaves its scenario where it ran.
@@ -322,7 +321,7 @@ impl Item {
         if status.success() { Ok(()) } else { Err(format!("{status}; {}", state.log(&self.name).display())) }
     }
 
-    /// A command within its time; what it said is kept beside the state.
+    /// Runs a command with a timeout and keeps its output in the state directory.
     fn to_its_end(&self, command: &mut Command, limit: Duration, state: &State) -> Result<ExitStatus, String> {
         let log = state.log(&self.name);
         let out = std::fs::File::create(&log).map_err(|e| e.to_string())?;
@@ -337,7 +336,7 @@ fn freezes(lesson: &str) -> Result<bool, String> {
     scenario::load(lesson).map(|lesson| lesson.script.freezes()).map_err(|e| e.to_string())
 }
 
-/// What has its labs in this process; a panic is an error.
+/// Runs work whose labs are in this process; a panic becomes an error.
 fn here<T>(work: impl Future<Output = T>) -> Result<T, String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let played = catch_unwind(AssertUnwindSafe(|| runtime.block_on(stop::unless_asked(work))));

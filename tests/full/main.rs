@@ -1,4 +1,4 @@
-//! The full set: all that is too long for `cargo test`. Started by `cargo test --release --test full`; resumable. docs/testing.md says how to
+//! The extended suite: all that is too long for `cargo test`. Started by `cargo test --release --test full`; resumable. docs/testing.md says how to
 //! use it.
 
 mod changed;
@@ -131,7 +131,7 @@ fn main() -> ExitCode {
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Items by the beginnings of their names: "lesson/docker-17 12, matrix/processes 3".
+/// Counts items by name prefix: "lesson/docker-17 12, matrix/processes 3".
 fn counted(names: &[&str]) -> String {
     let mut counts = std::collections::BTreeMap::<String, usize>::new();
     for name in names {
@@ -141,7 +141,7 @@ fn counted(names: &[&str]) -> String {
     counts.iter().map(|(begin, count)| format!("{begin} {count}")).collect::<Vec<_>>().join(", ")
 }
 
-/// Runs an item. One that fails is run once more: other work on the machine may have made it too slow, and then it is told as unsteady.
+/// Runs an item and retries it once on failure, since machine load may be the cause. A pass on retry is reported as flaky.
 fn run(item: &Item, state: &State) -> Ended {
     let began = Instant::now();
     let first = item.run(state).err();

@@ -1,5 +1,4 @@
-//! What has passed for this commit, kept in the target folder, so that a second run goes on where the first one stopped; and the
-//! pages that come of it.
+//! Results for this commit, kept in the target directory so that a run can resume, and the pages generated from them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -13,7 +12,7 @@ use crate::matrix::cell::Cell;
 use crate::matrix::page;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-/// What the set itself writes: it doesn't make another commit of it.
+/// Written by the suite itself, so changes to it don't count as another commit.
 const FAULTS: &str = "docs/faults.md";
 
 const ITEMS: &str = "items.json";
@@ -41,7 +40,7 @@ impl Ended {
     }
 }
 
-/// The memory of one commit.
+/// The saved results of one commit.
 pub struct State {
     pub commit: String,
     pub folder: PathBuf,
@@ -70,7 +69,7 @@ impl State {
         self.items.get(item)
     }
 
-    /// Keeps it at once: the next item may be the last that runs.
+    /// Saves immediately, because the run may be interrupted.
     pub fn keep(&mut self, item: &str, ended: Ended) {
         let lock = fs::File::create(self.folder.join("lock")).expect("the target folder can be written");
         lock.lock().expect("the target folder's files can be locked");

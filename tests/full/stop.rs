@@ -1,4 +1,4 @@
-//! How an item ends before its time when the set is stopped, or when its time is over: with all that it has started, and with its labs.
+//! Terminates an item, with its child processes and labs, when the suite is stopped or the item times out.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,11 +19,11 @@ use tokio_util::sync::CancellationToken;
 use crate::kit::house::{House, wait_for};
 
 static STOP: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
-/// Whoever was asked to end has this long to clean up.
+/// Time to clean up after a termination request.
 const GRACE: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// From now on a signal stops the set, and so does the end of the cargo that runs it: what is under way ends first.
+/// Stops the suite on a signal or when the parent cargo exits, terminating the running item first.
 pub fn watch() {
     if std::env::var_os("CARGO").is_some() {
         let _ = set_parent_process_death_signal(Some(Signal::TERM));
@@ -43,7 +43,7 @@ pub fn asked() -> bool {
     STOP.is_cancelled()
 }
 
-/// Labs of this process. Stopped, they are given up as a failed test gives them up: their house takes them away.
+/// Runs work with in-process labs. On a stop they are dropped as in a failed test, and their `TestEnv` removes them.
 pub async fn unless_asked<T>(work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     tokio::select! {
@@ -74,7 +74,7 @@ pub fn run(command: &mut Command, limit: Duration) -> Result<ExitStatus, String>
     }
 }
 
-/// Asks the whole group to end; what is there after a while is killed. Test programs don't hear of it: what they left is taken away.
+/// Signals the process group, then kills it after a grace period. Test binaries don't handle the signal, so their leftovers are removed here.
 fn end(child: &mut Child) {
     let group = Pid::from_child(child);
     let all = members_of(group);
@@ -108,7 +108,7 @@ fn members_of(group: Pid) -> BTreeSet<i32> {
     members
 }
 
-/// Takes labs of these processes from the engine.
+/// Removes the labs of these processes from the engine.
 async fn sweep(owners: &BTreeSet<i32>) {
     let Ok(engine) = Engine::connect().await else { return };
     for left in docker::leftovers(&engine, owner::alive).await.unwrap_or_default() {
@@ -119,7 +119,7 @@ async fn sweep(owners: &BTreeSet<i32>) {
     }
 }
 
-/// Takes the labs of processes away that live in houses in this folder.
+/// Removes the process labs of the test environments in this directory.
 pub fn sweep_houses(folder: &Path) {
     for house in fs::read_dir(folder).into_iter().flatten().flatten() {
         let dirs = Dirs { cache: House::cache().join("replab"), state: house.path().join("state/replab") };

@@ -1,4 +1,4 @@
-//! A lab in another terminal: the program itself, without a screen, until it is told to end.
+//! A headless lab running in the background until it is signalled.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::house::House;
 
-/// It is asked to end when this is dropped, and waited for.
+/// Terminated and awaited on drop.
 pub struct Beside {
     child: Child,
     /// The lab's id.

@@ -1,4 +1,4 @@
-//! Chromium without a window, steered by its DevTools protocol over a pipe: real keys, real clicks, and every error of a page.
+//! Headless Chromium driven by the DevTools protocol over a pipe: real keys, real clicks, and every page error.
 
 #![allow(dead_code, reason = "not each test program needs it")]
 
@@ -11,7 +11,7 @@ use base64::Engine as _;
 use serde_json::{Value, json};
 
 const DEADLINE: Duration = Duration::from_mins(1);
-/// Chromium reads orders from descriptor 3 and answers on 4. It ends when the pipe does.
+/// Chromium reads commands from descriptor 3 and answers on 4. It ends when the pipe does.
 const START: &str = "exec chromium --headless --no-sandbox --disable-gpu --disable-background-networking --no-proxy-server \
                      --remote-debugging-pipe --user-data-dir=\"$HOME/data\" 3<&0 4>&1 >/dev/null 2>&1";
 
@@ -25,7 +25,7 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// With a window of so many pixels.
+    /// With a window of this many pixels.
     pub fn start((width, height): (u32, u32)) -> Self {
         let home = tempfile::tempdir().unwrap();
         let mut command = Command::new("sh");
@@ -71,7 +71,7 @@ impl Browser {
         self.call("Runtime.evaluate", json!({"expression": script, "returnByValue": true}))["result"]["value"].take()
     }
 
-    /// The text that a person sees.
+    /// The text that a user sees.
     pub fn text(&mut self) -> String {
         self.eval("document.body.innerText").as_str().unwrap_or_default().to_owned()
     }
@@ -112,7 +112,7 @@ impl Browser {
         }
     }
 
-    /// Keeps a picture in `target/tmp/pictures`, to be looked at.
+    /// Saves a screenshot in `target/tmp/pictures`.
     pub fn picture(&mut self, name: &str) {
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("pictures");
         let packed = self.call("Page.captureScreenshot", json!({}))["data"].take();

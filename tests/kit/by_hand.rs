@@ -1,4 +1,4 @@
-//! A lab driven by messages alone: nothing runs, and time moves with each message. Test programs that use it add what they see of it.
+//! A lab driven by messages alone: nothing runs, and time advances with each message. Test binaries add their own accessors.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
@@ -15,7 +15,7 @@ pub fn name(text: &str) -> NodeName {
     text.parse().unwrap()
 }
 
-/// Bring-up or a reset is done; each group has one of these system identifiers.
+/// Startup or a reset is done; each group has one of these system identifiers.
 pub fn brought_up(identifiers: impl IntoIterator<Item = u64>) -> Happened {
     let mut all = identifiers.into_iter();
     Happened::BroughtUp {
@@ -33,7 +33,7 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// One that is on its way up.
+    /// A lab that is starting.
     pub fn opened(standbys: u32, script: Option<&str>, disk_floor: u64) -> Self {
         Self::of(Topology::primary_with(standbys), script, disk_floor)
     }
@@ -56,7 +56,7 @@ impl Lab {
         lab
     }
 
-    /// All its servers run, and it is up; nobody has been looked at.
+    /// Starts all servers and completes startup; no node has been sampled yet.
     pub fn comes_up(&mut self) {
         let names: Vec<String> = self.model.groups.iter().flat_map(Group::names).map(ToString::to_string).collect();
         for node in &names {
@@ -88,7 +88,7 @@ impl Lab {
         self.done(self.model.shared.next_op - 1, Ok(happened))
     }
 
-    /// Says it, and it ends well.
+    /// Issues a command and completes it successfully.
     pub fn act(&mut self, text: &str) {
         let begun = self.model.shared.next_op;
         self.say(text);

@@ -1,4 +1,4 @@
-//! Lesson files made by chance from good and bad ones.
+//! Randomly mutated lesson files.
 
 /// A file that uses everything.
 pub const FULL: &str = r##"

@@ -1,5 +1,4 @@
-//! An engine that answers, has no image, and can pull none. Where tests must not ask the real one; or not yet: it may come to be
-//! the real one when an image is got.
+//! A mock engine that has no images and can't pull any. It can switch to the real engine once an image has been obtained.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
@@ -15,7 +14,6 @@ pub struct EmptyEngine {
     kind: Arc<Kind>,
 }
 
-/// How it is.
 struct Kind {
     /// The version of its API.
     api: &'static str,
@@ -24,13 +22,13 @@ struct Kind {
     pull: Pull,
 }
 
-/// What becomes of a pull.
+/// How a pull behaves.
 #[derive(Clone, Copy)]
 enum Pull {
     Fails,
-    /// Whatever is asked for comes: the file is there then.
+    /// Any pull succeeds and creates the marker file.
     Works,
-    /// It begins, and nothing more comes until whoever waits for it goes away.
+    /// The pull starts, then stalls until the client disconnects.
     Stalls,
 }
 
@@ -44,7 +42,7 @@ impl EmptyEngine {
         Self::of(tempfile::tempdir().unwrap(), Kind { api, real: None, pull: Pull::Fails })
     }
 
-    /// One whose registry says nothing any more.
+    /// An engine whose registry stalls.
     pub fn that_stalls() -> Self {
         Self::of(tempfile::tempdir().unwrap(), Kind { api: "1.44", real: None, pull: Pull::Stalls })
     }
@@ -120,7 +118,7 @@ fn stall(mut way: &UnixStream) -> std::io::Result<()> {
     way.read(&mut [0]).map(drop)
 }
 
-/// Hands everything on, both ways, until the ends are closed.
+/// Forwards in both directions until both ends are closed.
 fn pass(here: UnixStream, there: UnixStream) -> std::io::Result<()> {
     let back = (there.try_clone()?, here.try_clone()?);
     for (mut from, mut to) in [(here, there), back] {

@@ -1,4 +1,4 @@
-//! Other engines than this machine's own, made of Debian's packages for one command each: see `tests/engines/engine.sh`.
+//! Other container engines, set up from Debian packages for one command each: see `tests/engines/engine.sh`.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
@@ -14,13 +14,13 @@ const IMAGE: &str = "replab/postgres:18";
 /// By this status, and by the beginning of its last line, the script says that an engine can't run here.
 const CANNOT: i32 = 4;
 const SIGN: &str = "engine.sh: ";
-/// What it says where nobody has tried it yet: that is no failure anywhere.
+/// The message for an untested configuration, which is never a failure.
 const UNTRIED: &str = "it needs control groups of the first kind";
 /// Seconds for one command on one engine, and what comes before it the first time: packages (the script gives their lists 45 s and them
 /// 150 s), unpacked, and an image.
 const LIMIT: &str = "480";
 
-/// One engine after the other: lessons have deadlines, and engines beside each other would take the machine from them.
+/// Runs one engine at a time: lessons have deadlines, and concurrent engines would starve them.
 static TURN: Mutex<()> = Mutex::new(());
 
 /// Where the packages and the engines' data are kept between runs.
@@ -28,16 +28,16 @@ fn keep() -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join("engines")
 }
 
-/// For `docker` itself the engine is near: so it tells what is there, whatever the program does.
+/// The `docker` CLI reaches the engine locally, so it reports the true state whatever replab does.
 const NEAR: &str =
     r#"docker() { DOCKER_TLS_VERIFY= DOCKER_HOST="unix://${FAR_KEYS%/keys}/engine.sock" command docker "$@"; }"#;
-/// An engine reached as one on another machine is, and what says so to a shell.
+/// Engines reached as remote ones, and the shell setup for each.
 const FAR: [(&str, &str); 2] = [
     ("docker-28-ssh", "export DOCKER_HOST=ssh://root@127.0.0.1/run/engine.sock"),
     ("docker-28-tls", "export DOCKER_HOST=tcp://127.0.0.1:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=$FAR_KEYS"),
 ];
 
-/// The program with these words beside this engine, with the engine's image and a shell's `$0` and `$@`.
+/// The program with these arguments on this engine, with the engine's image and a shell's `$0` and `$@`.
 pub fn beside(engine: &str, house: &House, script: &str, words: &[&str]) -> Command {
     let mut command = Command::new("timeout");
     command.args(["-k", "30", LIMIT]).args(told(engine, script)).args(words);
@@ -68,8 +68,8 @@ fn told(engine: &str, script: &str) -> Vec<String> {
     ["bash", &making, engine, "--image", IMAGE, "--", "bash", "-c", &script, program].map(str::to_owned).to_vec()
 }
 
-/// Runs a script beside this engine: `$0` is the program. None after saying why it is skipped: the engine can't run here, which is a
-/// failure where `CI` is true, but for what nobody has tried.
+/// Runs a script on this engine: `$0` is the program. None after saying why it is skipped: the engine can't run here, which is a
+/// failure where `CI` is true, except for untested configurations.
 pub fn run(engine: &str, script: &str) -> Option<Output> {
     if !Ground::Docker(18).is_there() {
         return None;

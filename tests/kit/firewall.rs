@@ -19,13 +19,13 @@ pub struct Firewall {
 fn iptables(what: &str, bridge: &str) -> bool {
     let words = ["INPUT", "-i", bridge, "-p", "tcp", "--syn", "-j", "DROP"];
     let mut command = Command::new("iptables");
-    // Somebody else may be changing the rules: that is waited for.
+    // Wait for the lock, in case another process is changing the rules.
     command.args(["-w", "10", what]).args(words).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command.status().is_ok_and(|status| status.success())
 }
 
 impl Firewall {
-    /// Whether there can be one.
+    /// Whether a firewall can be set up here.
     pub fn can_be() -> bool {
         let there = rustix::process::geteuid().is_root() && iptables("-I", "none-such") && iptables("-D", "none-such");
         if !there {
@@ -36,8 +36,8 @@ impl Firewall {
         there
     }
 
-    /// Waits for the network of a lab that is on its way up, and closes it. Before anything is done in it, where the lab's way to the
-    /// engine has a gate that is opened afterwards (`Way::open_with_a_gate`).
+    /// Waits for the network of a starting lab and blocks it. To block it before it is used, reach the engine through a gated proxy and open the
+    /// gate afterwards.
     pub async fn around(lab: &str) -> Self {
         Self::around_labelled(&format!("replab.lab={lab}")).await
     }

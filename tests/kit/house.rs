@@ -1,5 +1,4 @@
-//! A home of its own for the program under test, and what is left of a lab afterwards: found by labels, names and /proc,
-//! without the program's help.
+//! An isolated environment for the program under test, and leak detection by labels, names and /proc, independent of the program.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
@@ -21,7 +20,7 @@ use replab::runtime::process::clean;
 use replab::runtime::{Dirs, owner};
 use tempfile::TempDir;
 
-/// Where a test's nodes live.
+/// Where a test's nodes run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ground {
     /// Processes of this machine.
@@ -31,7 +30,7 @@ pub enum Ground {
 }
 
 impl Ground {
-    /// Whether it is there; says so when the test is skipped, and fails where `CI` is true.
+    /// Whether the backend is available. Reports a skip if not, and fails if `CI` is true.
     pub fn is_there(self) -> bool {
         match self {
             Self::Process => super::pgserver::programs_or_skip().is_some(),
@@ -55,29 +54,29 @@ pub fn wait_for<T>(future: impl Future<Output = T>) -> T {
     runtime.block_on(future)
 }
 
-/// Folders for one test. The cache (templates) is shared by all tests of this build; what labs keep is not.
+/// Directories for one test. The cache (templates) is shared by all tests of this build; what labs keep is not.
 pub struct House {
     folder: TempDir,
     pub ground: Ground,
-    /// Labs that were seen, so that a failed test can take them away.
+    /// Known labs, removed if the test fails.
     labs: Mutex<BTreeSet<String>>,
 }
 
 impl House {
-    /// Opens one, if the ground is there.
+    /// Creates an environment if the backend is available.
     pub fn on(ground: Ground) -> Option<Self> {
         ground.is_there().then(|| Self::prepared(ground))
     }
 
-    /// Opens one where the ground is known to be there.
+    /// Creates an environment for a backend known to be available.
     pub fn prepared(ground: Ground) -> Self {
         let folder = tempfile::Builder::new().prefix("replab-e2e-").tempdir().unwrap();
-        // Root steps down: the servers' user must get through.
+        // Root drops privileges, so the servers' user needs access.
         fs::set_permissions(folder.path(), Permissions::from_mode(0o711)).unwrap();
         Self { folder, ground, labs: Mutex::default() }
     }
 
-    /// A lab of this house, to be removed if the test fails.
+    /// Registers a lab for removal if the test fails.
     pub fn remember(&self, lab: &str) {
         self.labs.lock().unwrap().insert(lab.to_owned());
     }
@@ -102,12 +101,12 @@ impl House {
         ]
     }
 
-    /// The folders as the library wants them.
+    /// The directories as the library wants them.
     pub fn dirs(&self) -> Dirs {
         Dirs { cache: Self::cache().join("replab"), state: self.path().join("state/replab") }
     }
 
-    /// The program with these words.
+    /// The program with these arguments.
     pub fn replab(&self, words: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
         command.envs(self.env()).args(words).args(self.ground.args());
@@ -133,7 +132,7 @@ impl House {
         [self.path().join("state/replab/labs"), PathBuf::from(format!("/var/tmp/replab-{uid}/state/labs"))]
     }
 
-    /// Something of somebody else, with a name like those of a lab: a container without labels, or a folder beside it.
+    /// Creates an unrelated resource with a lab-like name: an unlabelled container, or a sibling directory.
     pub fn stranger(&self, lab: &str) -> Stranger {
         if self.ground == Ground::Process {
             let folder = self.lab_folders()[0].join("stranger");
@@ -145,12 +144,12 @@ impl House {
         Stranger::Container(asked.join().expect("a stranger"))
     }
 
-    /// Whether no lab has a folder in this house.
+    /// Whether no lab has a directory in this environment.
     pub fn lab_folders_are_empty(&self) -> bool {
         fs::read_dir(&self.lab_folders()[0]).map_or(true, |mut inside| inside.next().is_none())
     }
 
-    /// Everything there still is of a lab: containers, networks, volumes, folders, processes.
+    /// Everything there still is of a lab: containers, networks, volumes, directories, processes.
     pub fn remains(&self, lab: &str) -> Vec<String> {
         let mut found: Vec<String> =
             on_engine(&format!("replab.lab={lab}")).into_iter().map(|(what, _)| what).collect();
@@ -210,7 +209,7 @@ async fn create_stranger(name: &str) -> String {
     bare().await.unwrap().create_container(Some(options), body).await.unwrap().id
 }
 
-/// The engine, not through the lab's eyes; None where there is none.
+/// A direct engine client, independent of the lab; None if there is no engine.
 pub async fn bare() -> Option<bollard::Docker> {
     let engine = Engine::connect().await.ok()?;
     let socket = engine.socket().to_string_lossy().into_owned();
@@ -218,7 +217,7 @@ pub async fn bare() -> Option<bollard::Docker> {
     Some(bare.negotiate_version().await.unwrap())
 }
 
-/// What a failed test left goes, and nothing else.
+/// Removes only what a failed test left behind.
 impl Drop for House {
     fn drop(&mut self) {
         for left in clean::leftovers(&self.dirs()).iter().filter(|l| Path::new(&l.id).starts_with(self.path())) {

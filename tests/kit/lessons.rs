@@ -1,4 +1,4 @@
-//! What the tests of the lessons and the full set share.
+//! What the tests of the lessons and the extended suite share.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 

@@ -1,5 +1,5 @@
 //! Private PostgreSQL servers for tests: made from the lab's own template, run as an unprivileged user, gone afterwards.
-//! Without the programs the tests are skipped aloud, and fail where `CI` is true.
+//! Without the programs the tests are skipped with a message, and fail where `CI` is true.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
@@ -21,7 +21,7 @@ use tempfile::TempDir;
 /// How long a server may take to answer on a busy machine.
 pub const START: Duration = Duration::from_secs(20);
 
-/// Where the programs are: on PATH, or in the usual folders; the newest version wins.
+/// Where the programs are: on PATH, or in the usual directories; the newest version wins.
 pub fn programs() -> Option<PathBuf> {
     let on_path = std::env::var_os("PATH").into_iter().flat_map(|p| std::env::split_paths(&p).collect::<Vec<_>>());
     let mut usual: Vec<PathBuf> = ["/usr/lib/postgresql", "/usr/local/pgsql", "/opt/postgresql"]
@@ -84,7 +84,7 @@ pub fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-/// A folder with a template in it and the servers copied from it.
+/// A directory with a template in it and the servers copied from it.
 pub struct Lab {
     dir: TempDir,
     bin: PathBuf,
@@ -96,7 +96,7 @@ pub struct Lab {
 impl Lab {
     /// Makes a template (once a test program) and a lab with new passwords; None when there is no PostgreSQL.
     pub fn new() -> Option<Self> {
-        // Weak: what a static holds is never dropped, and the folder would stay.
+        // Weak: what a static holds is never dropped, and the directory would stay.
         static TEMPLATE: Mutex<Weak<(TempDir, TemplateKey)>> = Mutex::new(Weak::new());
         let bin = programs_or_skip()?;
         let template = {
@@ -154,7 +154,7 @@ impl Lab {
         server
     }
 
-    /// Fills a node's empty folder by a job, lays the files down, and doesn't start it.
+    /// Fills a node's empty directory by a job, writes the files, and doesn't start it.
     pub fn fill(&self, name: &str, job: &Job, before: &[NodeFile], after: &[NodeFile]) -> String {
         self.folders(name);
         self.lay(name, before);
@@ -163,7 +163,7 @@ impl Lab {
         output
     }
 
-    /// Runs a job in a node's folders.
+    /// Runs a job in a node's directories.
     pub fn job(&self, name: &str, job: &Job) -> String {
         let place = |text: &str| {
             let node = self.node(name);
@@ -212,7 +212,7 @@ impl Lab {
         self.launch_at(name, free_port())
     }
 
-    /// The same at a port of old.
+    /// Like `launch`, on a given port.
     pub fn launch_at(&self, name: &str, port: u16) -> Server {
         self.launch_with(name, port, &[])
     }
@@ -300,7 +300,7 @@ impl Server {
         self.control_at(self.address)
     }
 
-    /// The same by another way, through a relay for one.
+    /// A control connection through another address, such as a relay.
     pub fn control_at(&self, address: SocketAddr) -> Control {
         Control::new(address, vec![self.password.clone()])
     }
@@ -382,7 +382,7 @@ pub async fn is_visible(control: &Control, client: u32, seq: u64) -> bool {
     control.has_row(&format!("SELECT 1 FROM replab.writes WHERE client = {client} AND seq = {seq}")).await.unwrap()
 }
 
-/// Waits until `probe` gives something, looking every 5 ms; fails after [`START`].
+/// Waits until `probe` gives something, polling every 5 ms; fails after [`START`].
 pub async fn wait_for<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let end = std::time::Instant::now() + START;
     loop {

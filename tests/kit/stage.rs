@@ -1,5 +1,5 @@
-//! A real lab driven from a test as the program drives it: commands asked, messages taken in, conditions waited for with a
-//! deadline. And `psql` beside it, which shares no code with the lab.
+//! Drives a real lab from a test as the program does: sends commands, processes messages, and waits for conditions with a deadline. Also runs
+//! `psql`, which shares no code with the lab.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
@@ -33,7 +33,7 @@ use tokio::time::{MissedTickBehavior, interval};
 /// How long something may take on a busy machine.
 pub const DEADLINE: Duration = Duration::from_mins(1);
 
-/// A lab that lives, and the home it lives in.
+/// A running lab and its test environment.
 pub struct Stage<R: Runtime> {
     pub session: Session<R>,
     house: House,
@@ -73,7 +73,7 @@ impl Stage<DockerRuntime> {
         Some(Self::on(engine, image, (owner::new_lab_id(), Relays::Auto), topology, writer).await)
     }
 
-    /// The same with a way to the engine that can be cut.
+    /// A container lab whose engine connection goes through a proxy that can be cut.
     pub async fn in_docker_by_a_way(major: u32, topology: Topology, writer: WriterPlan) -> Option<(Self, Way)> {
         super::pgserver::programs_or_skip()?;
         let (engine, image) = super::images::ground_or_skip(major).await?;
@@ -83,7 +83,7 @@ impl Stage<DockerRuntime> {
         Some((Self::on(through, image, (owner::new_lab_id(), Relays::Auto), topology, writer).await, way))
     }
 
-    /// The same with relays in a helper beside the nodes.
+    /// A container lab with sidecar relays.
     pub async fn in_docker_beside(major: u32, topology: Topology, writer: WriterPlan) -> Option<Self> {
         super::pgserver::programs_or_skip()?;
         let (engine, image) = super::images::ground_or_skip(major).await?;
@@ -170,7 +170,7 @@ impl<R: Runtime> Stage<R> {
         self.session.listen(&self.house.dirs().state.join("run")).unwrap();
     }
 
-    /// `replab run` beside a lab that listens: this shell script finds the lab's servers.
+    /// `replab run` against a listening lab: this shell script finds the lab's servers.
     pub fn run(&self, script: &str) -> std::process::Command {
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_replab"));
         command.envs(self.house.env()).args([
@@ -186,7 +186,7 @@ impl<R: Runtime> Stage<R> {
         command
     }
 
-    /// Takes in what happens until the model gives something.
+    /// Processes messages until the probe returns a value.
     pub async fn until<T>(&mut self, what: &str, look: impl Fn(Model) -> Option<T>) -> T {
         let end = Instant::now() + DEADLINE;
         let mut clock = interval(TICK);
@@ -208,7 +208,7 @@ impl<R: Runtime> Stage<R> {
         self.until(what, |m| holds(m).then_some(())).await;
     }
 
-    /// Lets the lab go on while something else is done, and looks at it all the while.
+    /// Runs the lab during `work`, inspecting the model throughout.
     pub async fn during<T>(&mut self, work: impl Future<Output = T>, mut look: impl FnMut(Model)) -> T {
         tokio::pin!(work);
         let mut clock = interval(TICK);
@@ -222,7 +222,7 @@ impl<R: Runtime> Stage<R> {
         }
     }
 
-    /// Gives a command and waits until all that it became has ended well; how long that took.
+    /// Sends a command and waits for all its operations to succeed. Returns the elapsed time.
     pub async fn command(&mut self, text: &str) -> Duration {
         let why = self.try_command(text).await;
         why.unwrap_or_else(|why| panic!("{text}: {why}\n{}", self.journal()))
@@ -231,7 +231,7 @@ impl<R: Runtime> Stage<R> {
     /// The same for one that may fail.
     pub async fn try_command(&mut self, text: &str) -> Result<Duration, String> {
         let command: Command = text.parse().unwrap_or_else(|e| panic!("{text}: {e}"));
-        // Of several groups each judges for itself; a refusal is in the journal then.
+        // Each group validates the command separately; a refusal then appears in the journal.
         if self.session.model.count() == 1 {
             admit(self.model(), &command)?;
         }
@@ -244,8 +244,7 @@ impl<R: Runtime> Stage<R> {
         failed.map_or(Ok(began.elapsed()), Err)
     }
 
-    /// Waits until what the writer did up to now has come into the books: it is on its way for a moment, and a pulse comes after it.
-    /// The first pulse may have been on its way itself.
+    /// Waits until the ledger has all writes so far. A pulse follows the writer's updates, but the first pulse may already have been in flight.
     pub async fn books_are_up_to_date(&mut self) {
         for _ in 0..2 {
             let last = self.model().writer.pulse_at;
@@ -253,7 +252,7 @@ impl<R: Runtime> Stage<R> {
         }
     }
 
-    /// Lets the writer rest until nothing is under way.
+    /// Pauses the writer and waits until no write is in flight.
     pub async fn rest(&mut self) {
         self.command("pause").await;
         self.books_are_up_to_date().await;
@@ -326,7 +325,7 @@ impl<R: Runtime> Stage<R> {
         Ok(psql)
     }
 
-    /// Asks `psql` until it says this; how long that took.
+    /// Polls `psql` until it returns `wanted`. Returns the elapsed time.
     pub async fn until_psql(&mut self, node: &str, sql: &str, wanted: &str) -> Duration {
         let began = Instant::now();
         loop {
@@ -352,7 +351,7 @@ impl<R: Runtime> Stage<R> {
         engine.start_exec(&exec.id, Some(detached)).await.unwrap();
     }
 
-    /// Empties the data directory of a node that isn't running, behind the lab's back.
+    /// Empties the data directory of a node that isn't running, outside the lab.
     pub async fn empty_data(&self, node: &str) {
         let runtime = &self.session.lab.runtime;
         let args = |data: &str| [data, "-mindepth", "1", "-delete"].map(str::to_owned);
@@ -366,7 +365,7 @@ impl<R: Runtime> Stage<R> {
         assert_eq!(runtime.run(&name(node), &job).await.unwrap().code, Some(0));
     }
 
-    /// All that the engine tells of a node to whoever may ask it, as JSON; None where there is no engine.
+    /// The engine's inspect output for a node, as JSON; None without an engine.
     pub async fn inspected(&self, node: &str) -> Option<String> {
         if self.house.ground == Ground::Process {
             return None;
@@ -418,8 +417,8 @@ impl<R: Runtime> Stage<R> {
     }
 }
 
-/// Tests on every ground: `everywhere! { writer; name ... ; name ... }`, each an `async fn name<R: Runtime>(stage: Stage<R>)`, on a primary
-/// with two standbys and this writer. `cargo test` plays the first ones as processes. The full set plays all of them, on 17, 18 and 19, too.
+/// Tests on every backend: `everywhere! { writer; name ... ; name ... }`, each an `async fn name<R: Runtime>(stage: Stage<R>)`, on a primary
+/// with two standbys and this writer. `cargo test` plays the first ones as processes. The extended suite plays all of them, on 17, 18 and 19, too.
 #[macro_export]
 macro_rules! everywhere {
     ($writer:expr; $($name:ident)*; $($long:ident)*) => {

@@ -1,4 +1,4 @@
-//! The program in a pseudo-terminal: keys in, the screen read as a person would see it. Waits for what is on the screen,
+//! The program in a pseudo-terminal: keys in, the screen read as a user would see it. Waits for what is on the screen,
 //! with a deadline, never for a time.
 
 #![allow(dead_code, reason = "each test program uses another part")]
@@ -39,7 +39,7 @@ struct Seen {
     parser: vt100::Parser<Clipboard>,
     /// The terminal is gone: nothing more will come.
     ended: bool,
-    /// Nobody looks any more: the reader shall end with what comes next.
+    /// Tells the reader thread to exit after its next read.
     closing: bool,
     reading: Reading,
 }
@@ -59,7 +59,7 @@ pub struct Terminal {
     keys: Option<Box<dyn Write + Send>>,
     seen: Arc<(Mutex<Seen>, Condvar)>,
     pid: u32,
-    /// Of one that is a shell's job: the file that tells the shell to let it go on.
+    /// Of one that is a shell's job: the file that tells the shell to let it continue.
     go_on: Option<PathBuf>,
     exit: mpsc::Receiver<ExitStatus>,
     over: bool,
@@ -92,7 +92,7 @@ impl Terminal {
         Self::start_anywhere(house, more, &words, size)
     }
 
-    /// The program as the job of a shell in a terminal: without one nobody could continue it.
+    /// Starts the program as a shell job, so that it can be resumed after a stop.
     pub fn start_as_job(house: &House, words: &[&str], size: (u16, u16)) -> Self {
         let ground = house.ground.args();
         let go_on = house.path().join("go-on");
@@ -114,7 +114,7 @@ impl Terminal {
         terminal
     }
 
-    /// The same with these words alone: they say themselves where the lab shall be.
+    /// Starts the program with only these arguments, which must select the runtime.
     pub fn start_anywhere(house: &House, more: &[(&str, &str)], words: &[&str], size: (u16, u16)) -> Self {
         let mut command = CommandBuilder::new(env!("CARGO_BIN_EXE_replab"));
         command.args(words);
@@ -157,7 +157,7 @@ impl Terminal {
         Self { master, keys, seen, pid, go_on: None, exit, over: false, hands_free }
     }
 
-    /// Lets a stopped job of a shell go on, as `fg` does.
+    /// Resumes a stopped shell job, as `fg` does.
     pub fn go_on(&self) {
         std::fs::write(self.go_on.as_ref().expect("a job of a shell"), "").unwrap();
     }
@@ -277,7 +277,7 @@ impl Terminal {
 
     /// Types; all of it at once, so that several keys that type something are text.
     pub fn keys(&mut self, text: &str) {
-        // A person doesn't press a key in the twentieth of a second after an escape, nor after having pasted something.
+        // A user doesn't press a key in the twentieth of a second after an escape, nor after having pasted something.
         std::thread::sleep(self.hands_free.saturating_duration_since(Instant::now()));
         let keys = self.keys.as_mut().unwrap();
         keys.write_all(text.as_bytes()).and_then(|()| keys.flush()).unwrap();
@@ -300,7 +300,7 @@ impl Terminal {
     /// Makes the terminal this large (columns, rows).
     pub fn resize(&self, cols: u16, rows: u16) {
         {
-            // What was there is gone: the program draws everything anew, and nothing old is taken for new.
+            // What was there is gone: the program draws everything again, and nothing old is taken for new.
             let mut seen = self.seen();
             seen.parser.screen_mut().set_size(rows, cols);
             seen.parser.process(b"\x1b[2J");
@@ -308,7 +308,7 @@ impl Terminal {
         self.master.as_ref().unwrap().resize(pty(rows, cols)).unwrap();
     }
 
-    /// The terminal reads no more, as in screen's copy mode. Comes back when not another byte can be written to it.
+    /// The terminal reads no more, as in screen's copy mode. Returns when no more bytes can be written to it.
     pub fn stop_reading(&self) {
         let name = self.master.as_ref().and_then(|master| master.tty_name()).expect("a name");
         let flags = (OFlags::NONBLOCK | OFlags::NOCTTY).bits().cast_signed();
@@ -340,9 +340,9 @@ impl Terminal {
         self.close_window_after("", 0);
     }
 
-    /// The same right after this key was typed so many times, about as fast as the program takes them.
+    /// The same right after this key was typed this many times, about as fast as the program takes them.
     pub fn close_window_after(&mut self, key: &str, times: usize) {
-        // The clock on the screen goes on, so something comes; the reader's end of the terminal is closed with it.
+        // The clock on the screen continues, so something comes; the reader's end of the terminal is closed with it.
         self.seen().closing = true;
         self.until_ended();
         self.master = None;
@@ -427,7 +427,7 @@ fn child_of(shell: u32) -> Option<u32> {
     children.split_whitespace().filter_map(|pid| pid.parse().ok()).find(program)
 }
 
-/// Takes in what the program draws until it is gone.
+/// Reads the program's output until it exits.
 fn read(mut from: Box<dyn std::io::Read + Send>, seen: Arc<(Mutex<Seen>, Condvar)>) {
     std::thread::spawn(move || {
         let mut bytes = [0; 16 * 1024];

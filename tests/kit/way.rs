@@ -1,4 +1,4 @@
-//! A way to the engine that can be cut and frozen. Inside tokio only.
+//! A proxy to the engine that can be cut and frozen. Requires a tokio runtime.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
@@ -11,7 +11,7 @@ use tokio::net::unix::OwnedReadHalf;
 use tokio::net::{UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
 
-/// How late things are passed on by one that forgets.
+/// Forwarding delay in lossy mode.
 const LATE: Duration = Duration::from_millis(100);
 
 /// Whether the other end is closed both ways.
@@ -79,7 +79,7 @@ impl Way {
         self.folder.path().join("engine.sock")
     }
 
-    /// Takes connections, and passes on what comes in its own way, until it is cut.
+    /// Accepts connections and forwards them with `pass` until cut.
     fn take<F, W>(&mut self, pass: F)
     where
         F: Fn(UnixStream, UnixStream) -> W + Clone + Send + 'static,
@@ -100,7 +100,7 @@ impl Way {
         }));
     }
 
-    /// Passes everything on, or takes connections and says nothing.
+    /// Forwards everything, or accepts connections and never answers.
     pub fn open(&mut self, answers: bool) {
         self.hung = CancellationToken::new();
         let hung = self.hung.clone();
@@ -119,8 +119,8 @@ impl Way {
         });
     }
 
-    /// Passes things on a little late, and throws away what is under way when the asker closes the connection, as Docker does from 25 on
-    /// with what an attached container was to get. One that is closed for writing only loses nothing.
+    /// Forwards with a delay and discards data in flight when the client closes the connection, as Docker 25 and later does with input for an
+    /// attached container. A half-close loses nothing.
     pub fn open_forgetfully(&mut self) {
         self.take(|here, there| async move {
             let ((from, mut back), (mut answers, mut to)) = (here.into_split(), there.into_split());
@@ -147,8 +147,7 @@ impl Way {
         });
     }
 
-    /// Passes everything on, but tells nobody that a network was made before the gate is open (the token is cancelled): until then
-    /// nothing can be done in it.
+    /// Forwards everything, but withholds the response to network creation until the gate opens (the token is cancelled).
     pub fn open_with_a_gate(&mut self) -> CancellationToken {
         let gate = CancellationToken::new();
         let held = gate.clone();
@@ -156,12 +155,12 @@ impl Way {
         gate
     }
 
-    /// Passes nothing on any more, and closes nothing. `cut` it to go on.
+    /// Stops forwarding without closing anything. `cut` it to continue.
     pub fn hang(&self) {
         self.hung.cancel();
     }
 
-    /// Ends all that goes through it, and the way itself.
+    /// Closes all connections and the proxy.
     pub fn cut(&mut self) {
         self.open.take().expect("open").cancel();
         std::fs::remove_file(self.socket()).expect("its own socket");

@@ -178,7 +178,7 @@ fn three_viewers_follow_a_class_while_one_goes_back_and_one_loses_its_connection
     pinned.until_text("✔ Right");
     lost.until_text("✖ Not quite");
 
-    // No picture was missed, and none came twice.
+    // No frame was missed, and none came twice.
     let frame = lost.eval("$('bar').max");
     let [missed, whole] = [&mut lost, &mut back].map(|browser| {
         browser.until(&format!("Number($('bar').max) > {frame}"));

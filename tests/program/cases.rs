@@ -1,4 +1,4 @@
-//! Small scenarios in which the lab once fell short, or said what wasn't so, played by the real program: in Docker on 17 or 18, and some of
+//! Small scenarios for past bugs and wrong messages, played by the real program: in Docker on 17 or 18, and some of
 //! them as processes. Each file in tests/cases is one, and stands for its kind; what it expects is in it.
 
 use std::fs;
@@ -24,7 +24,7 @@ fn is_for(ground: Ground, number: usize) -> bool {
     }
 }
 
-/// Plays those for this ground; tells of each that fails what the program said.
+/// Plays the cases for this backend and reports the output of each failure.
 fn play_all(ground: Ground) {
     let Some(house) = House::on(ground) else { return };
     let mut failed = Vec::new();

@@ -1,5 +1,5 @@
-//! Chaos on real PostgreSQL: fixed seeds pass, a planted defect is found and played again from what was written down, and a signal
-//! leaves nothing behind.
+//! Chaos on real PostgreSQL: fixed seeds pass, an injected defect is found and reproduced from the saved scenario, and a signal leaves nothing
+//! behind.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -18,7 +18,7 @@ const WITHIN: &str = "30s";
 /// A run of some seconds never takes longer.
 const DEADLINE: Duration = Duration::from_mins(3);
 
-/// A run under way, and the labs it was seen to have.
+/// A run in progress, and the labs it was seen to have.
 struct Run {
     child: Child,
     labs: BTreeSet<String>,
@@ -39,7 +39,7 @@ impl Run {
         run
     }
 
-    /// Waits for its end; nothing of its labs may be left. One that hangs is killed, and what it said last is told.
+    /// Waits for exit and checks for leftovers. A hung run is killed and its last output reported.
     fn end(&mut self, house: &House) -> Said {
         let (pid, (done, is_done)) = (Pid::from_child(&self.child), mpsc::channel::<()>());
         let watch = thread::spawn(move || {
@@ -68,7 +68,7 @@ fn report(house: &House) -> Report {
     serde_json::from_str(&std::fs::read_to_string(house.path().join("report.json")).unwrap()).unwrap()
 }
 
-/// Whether the round's writes are promised something, whoever has become the primary: they wait by a rule that has another name left.
+/// Whether the round's writes have a durability guarantee under any primary: the rule still names another standby.
 fn promises(round: &RoundReport) -> bool {
     ["remote_write", "on", "remote_apply"].contains(&round.level.as_str()) && round.rule.contains(',')
 }
@@ -121,8 +121,8 @@ fn seeds_pass_in_docker_18() {
     seeds_pass(Ground::Docker(18), &["5"]);
 }
 
-/// Standbys that replay ten minutes late can't be level in time: the run fails, and so does what it wrote down. Slow links alone: a
-/// standby that has to connect again does so only when it has replayed, and the run would fail for being late already.
+/// Standbys with a ten-minute replay delay can't catch up in time: the run fails, and so does its saved scenario. Only slow links are used: a
+/// standby reconnects only after replaying, which would fail the run for another reason.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn a_planted_defect_is_found_and_plays_again() {
@@ -143,7 +143,7 @@ fn a_planted_defect_is_found_and_plays_again() {
     assert_eq!(said.code, Some(1), "{}\n{}", said.out, said.err);
 }
 
-/// In the middle of its faults.
+/// The signal arrives while faults are active.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn a_signal_ends_it_and_leaves_nothing() {

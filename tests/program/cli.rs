@@ -21,7 +21,7 @@ use rustix::process::{Pid, Signal, kill_process};
 /// Longer than anything here takes on a busy machine.
 const LIMIT: Duration = Duration::from_mins(4);
 
-/// What the program said, as it would be piped.
+/// Captured output of the program.
 struct Said {
     code: i32,
     out: String,
@@ -34,7 +34,7 @@ fn said(output: &Output) -> Said {
     Said { code, out: text(&output.stdout), err: text(&output.stderr) }
 }
 
-/// Runs the program in folders of its own; no terminal anywhere.
+/// Runs the program in isolated directories, without a terminal.
 fn replab(words: &[&str], change: impl Fn(&mut Command)) -> Said {
     let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
@@ -43,7 +43,7 @@ fn replab(words: &[&str], change: impl Fn(&mut Command)) -> Said {
     let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let (over, still_runs) = mpsc::channel::<()>();
     let pid = Pid::from_child(&child);
-    // One that should have refused and opens a lab instead would run for ever. Told to end, it leaves nothing behind.
+    // A run that wrongly opens a lab would never end. It cleans up when terminated.
     thread::spawn(move || {
         still_runs
             .recv_timeout(LIMIT)
@@ -63,7 +63,7 @@ fn plain(words: &[&str]) -> Said {
     replab(words, |_| ())
 }
 
-/// A short lesson with this expectation, in a file of the house.
+/// Writes a short lesson with this expectation into the test environment.
 fn short_lesson(house: &House, expect: &str) -> String {
     let file = house.path().join("short.toml");
     let text = format!(
@@ -74,7 +74,7 @@ fn short_lesson(house: &House, expect: &str) -> String {
     file.display().to_string()
 }
 
-/// Held or not: the exit code, what `--quiet` leaves, and the report's fields as scripts know them.
+/// Checks the exit code, `--quiet` output and report fields for a passing and a failing expectation.
 #[test]
 fn expectations_decide_the_exit_code() {
     let Some(house) = House::on(Ground::Process) else { return };
@@ -103,7 +103,7 @@ fn expectations_decide_the_exit_code() {
     }
 }
 
-/// What a report of a lab without chaos has at its top: fields are added, never changed or taken away.
+/// What a report of a lab without chaos has at its top: fields are added, never changed or removed.
 const REPORT_KEYS: [&str; 24] = [
     "report_version",
     "replab",
@@ -131,7 +131,7 @@ const REPORT_KEYS: [&str; 24] = [
     "error",
 ];
 
-/// Healed, settled, read, judged, in this order: a link that stays cut to the end of the lesson spoils no verdict.
+/// The order is heal, quiesce, read, evaluate: a link that stays cut until the end doesn't affect the verdict.
 #[test]
 fn what_a_lesson_leaves_broken_is_healed_before_the_verdict() {
     let Some(house) = House::on(Ground::Process) else { return };
@@ -145,8 +145,7 @@ fn what_a_lesson_leaves_broken_is_healed_before_the_verdict() {
     in_order(&out.out, &told);
 }
 
-/// A setting of the command line is in force on all nodes, and wins over the lesson's own; one that the server refuses ends the run
-/// with the server's words.
+/// A command-line setting applies to all nodes and overrides the lesson's. One that the server rejects ends the run with the server's message.
 #[test]
 fn settings_of_the_command_line_are_in_force() {
     let Some(house) = House::on(Ground::Process) else { return };
@@ -200,7 +199,7 @@ fn usage_errors_end_with_2_and_say_what_is_right() {
     }
 }
 
-/// A folder of programs that do nothing but say this version.
+/// A directory of programs that do nothing but say this version.
 fn programs_of(version: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     for program in ["postgres", "initdb", "pg_basebackup", "pg_rewind", "pg_controldata", "psql"] {
@@ -310,7 +309,7 @@ fn a_closed_pipe_is_no_error() {
     }
 }
 
-/// `replab play 07 | head -5`: a lesson is for whoever reads it, and ends with its lab when nobody does any more.
+/// `replab play 07 | head -5`: the lesson and its lab end when the reader goes away.
 #[test]
 fn a_lesson_that_nobody_reads_any_more_ends() {
     let Some(house) = House::on(Ground::Process) else { return };
@@ -340,7 +339,7 @@ fn doors(out: &str) -> Vec<(String, String)> {
     lines.map(|(door, who)| (who.split(',').next().unwrap().to_owned(), format!("PGPASSFILE={door}"))).collect()
 }
 
-/// What a kept server says to the command as it was printed, without a shell's help but for the reading of it.
+/// Runs SQL on a kept server using the connection command exactly as printed.
 fn through(door: &str, sql: &str) -> String {
     let out = Command::new("sh").args(["-c", &format!("{door} -XAtqc \"{sql}\"")]).output().unwrap();
     assert!(out.status.success(), "{door}: {sql}: {out:?}");
@@ -356,7 +355,7 @@ fn until(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
-/// The servers outlive the program, without its relays; the printed lines lead to them; `clean` takes them away.
+/// The servers outlive the program and its relays, the printed commands reach them, and `clean` removes them.
 fn kept_servers_go_on(ground: Ground) {
     let Some(house) = House::on(ground) else { return };
     let lesson = house.path().join("short.toml");
@@ -392,7 +391,7 @@ fn kept_servers_go_on(ground: Ground) {
     assert!(!std::path::Path::new(passfile).exists(), "{passfile} holds a password of a lab that is gone");
 }
 
-/// One after the other: `clean` takes all away that nobody owns.
+/// Sequential, because `clean` removes every unowned lab.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn kept_servers_go_on_without_the_program() {

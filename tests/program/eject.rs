@@ -10,7 +10,7 @@ use crate::kit::house::Ground;
 
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// A cluster started from its files; it goes with all its data.
+/// A cluster started from its files; removed with its data on drop.
 struct Cluster<'a>(&'a Path);
 
 impl Cluster<'_> {
@@ -63,7 +63,7 @@ fn has_compose() -> bool {
     found
 }
 
-/// A primary that crashed doesn't come back beside the one that was promoted, until it is a copy of it.
+/// A crashed primary doesn't restart as a second primary; it must be rebuilt as a standby.
 fn comes_back_as_a_standby(cluster: &Cluster<'_>) {
     cluster.compose(&["kill", "p"]);
     cluster.until("s1", "SELECT pg_promote()", "t");
@@ -95,7 +95,7 @@ fn what_is_ejected_runs_without_replab() {
     let settings = std::fs::read_to_string(folder.join("p.conf")).unwrap();
     assert!(settings.contains("work_mem = '8MB'\n") && settings.contains("= 'ANY 1 (s1, s2)'\n"), "{settings}");
     let folder = place.path().join("replab-ejected-standbys");
-    // The rule is there since the lab is.
+    // The rule is in force from the start.
     let lab = Lab::open(Ground::Docker(18)).expect("its image is here");
     let eject_it = format!("eject {}", folder.display());
     for command in ["set work_mem 8MB", "set hot_standby_feedback on on s2", "add s3 from s2", &eject_it] {
@@ -106,7 +106,7 @@ fn what_is_ejected_runs_without_replab() {
     lab.close();
     {
         let cluster = Cluster(&folder);
-        // As a container leaves it that is killed while it gets its first data.
+        // Simulates a container killed during its initial copy.
         let half = r#"mkdir -p "$PGDATA" && echo 18 >"$PGDATA/PG_VERSION""#;
         for node in ["p", "s1"] {
             let (done, said) = cluster.compose(&["run", "--rm", "--no-deps", "--entrypoint", "sh", node, "-c", half]);

@@ -1,4 +1,4 @@
-//! Other engines than this machine's own: Debian's newest Docker and Podman, and an old Podman, each run for the test alone.
+//! Other container engines: Debian's newest Docker and Podman, and an old Podman, each run for the test alone.
 
 use std::path::Path;
 use std::process::Output;
@@ -31,15 +31,15 @@ fn assert_played(engine: &str, lessons: &str) {
     assert!(said.contains("left: 0 containers"), "{said}");
 }
 
-/// A held container hears all that it is told, though the engine throws away what it has not passed on when the connection closes.
+/// A held container receives all its input, although the engine discards unforwarded data when the connection closes.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn docker_28_plays_the_old_primarys_return() {
     assert_played("docker-28", "22");
 }
 
-/// An engine on another machine, by ssh: nothing but ssh is reached there, no port of a node is published, and nothing is left on either side.
-/// What is wrong with keys and hosts is told with the next step.
+/// A remote engine over ssh: only ssh is reachable, no node port is published, and nothing is left on either side. Key and host errors are
+/// reported with the next step.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn an_engine_by_ssh_plays_lessons_that_cut() {
@@ -75,7 +75,7 @@ done"#
     }
 }
 
-/// The screen of a lab on another machine, by ssh: it is played with, and leaves nothing there.
+/// An interactive lab on a remote engine over ssh leaves nothing behind.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn a_lab_elsewhere_is_played_with() {
@@ -124,8 +124,8 @@ fn an_engine_by_tcp_plays_the_old_primarys_return() {
     }
 }
 
-/// Without root and on control groups of the first kind nothing can be frozen, and what freezes nobody is played: here containers reach
-/// this host by another address than their gateway's, at which others are sent away.
+/// Rootless with cgroup v1, nothing can be frozen, but lessons without freezes play. Containers reach this host by an address other than their
+/// gateway's, where other clients are rejected.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn podman_5_without_root_says_what_it_cant() {
@@ -134,7 +134,7 @@ fn podman_5_without_root_says_what_it_cant() {
     let said = said(&output);
     assert!(said.contains("lesson 01 ended with 0") && said.contains("lesson 22 ended with 0"), "{said}");
     assert!(said.contains("left: 0 containers"), "{said}");
-    // A machine whose control groups are of the second kind can freeze without root.
+    // With cgroup v2, rootless containers can be frozen.
     if Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
         assert!(said.contains("lesson 10 ended with 0"), "{said}");
     } else {
@@ -176,7 +176,7 @@ echo "left: $(docker ps -aq | wc -l) containers""#;
     assert!(said.lines().any(|line| line.starts_with("2.")), "the second Compose: {said}");
 }
 
-/// What was said is waited for, in the lab's own output: a connection that a firewall dropped is tried again up to 32 s later.
+/// Waits for a message in the lab's output: a connection dropped by a firewall is retried up to 32 s later.
 const WAIT: &str = r#"said() {
     for _ in $(seq 800); do
         grep -q "$1" "$log" && return
@@ -188,8 +188,8 @@ log=$(mktemp)
 trap 'cat "$log"; rm -f "$log"' EXIT
 "#;
 
-/// A firewall appears under a lab that lives: what it keeps from this host is told as that, after a `heal` and after a `start`, each time
-/// once, and that it is gone. It is the firewall of the engine's own network, not this machine's.
+/// A firewall appears under a running lab. It is reported once after a `heal`, once after a `start`, and when it is removed. It is in the
+/// engine's own network, not this machine's.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn a_firewall_that_appears_later_is_told() {
@@ -222,8 +222,8 @@ echo "ended with $?""#
     assert!(said.contains("(sudo iptables -I INPUT -i br-+ -p tcp -j ACCEPT)"), "with what mends it: {said}");
 }
 
-/// Several lines of a log bear the same stamp here, and refusals are worded otherwise. Then a firewall drops what containers send to this host. Ports
-/// still come in by its rules, with no program that listens at them: links are at fault and ports are not, and relays go beside the nodes.
+/// Here several log lines share a timestamp, and refusals are worded differently. Then a firewall drops traffic from containers to this host.
+/// Published ports still work through its rules, without a listening process, so links fail while ports don't, and sidecar relays are used.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn podman_5_plays_lessons_with_and_without_a_firewall() {

@@ -1,4 +1,4 @@
-//! `replab exam` with programs whose faults are known. tests/clients has real drivers and pools.
+//! `replab exam` with applications whose faults are known. tests/clients has real drivers and pools.
 
 use std::process::{Command, Stdio};
 

@@ -1,4 +1,4 @@
-//! Recordings as something else: a film, a picture, a scenario that plays; and that nothing secret is in any of them.
+//! Exporting recordings as an animation, a screenshot or a scenario, none of which may contain secrets.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -166,7 +166,7 @@ fn what_nobody_named_lies_beside_the_recording_and_is_not_written_over() {
     assert!(folder.path().join("07-async-failover-loses-63s.svg").is_file());
 }
 
-/// A real lab, recorded; what was done becomes a scenario that passes. And no password is in the recording or in a report of it.
+/// A recorded session becomes a passing scenario, and neither the recording nor its report contains a password.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_done_by_hand_plays_again_and_gives_no_password_away() {
     let folder = tempfile::tempdir().unwrap();

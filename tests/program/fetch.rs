@@ -13,7 +13,7 @@ use crate::kit::house::{Ground, House};
 use crate::kit::pgserver::programs_or_skip;
 use crate::kit::terminal::Terminal;
 
-/// A client of the test's own: it does what `FAKE` says, and notes each call.
+/// A mock package client: behaves as `FAKE` says and logs each call.
 const CLIENT: &str = r#"#!/bin/sh
 while [ "$1" != --prefix ]; do shift; done
 echo "$2" >>"$HERE/calls"
@@ -27,7 +27,7 @@ old) for file in "$HERE"/real/*/bin/*; do printf '#!/bin/sh\necho "postgres (Pos
 esac
 "#;
 
-/// Others, which are spoken to otherwise: `pixi` works in a project's folder, and `brew` installs for the whole machine.
+/// Clients with other interfaces: `pixi` works in a project's directory, and `brew` installs for the whole machine.
 const PIXI: &str = r#"#!/bin/sh
 case $1 in
 init) mkdir -p "$4" && touch "$4/pixi.toml" ;;
@@ -67,7 +67,7 @@ fn bare_house_with(client: &str, script: &str) -> Option<House> {
     Some(house)
 }
 
-/// The program with these words on the bare machine.
+/// The program with these arguments on the bare machine.
 fn replab(house: &House, fake: &str, words: &[&str]) -> Command {
     let words = on_the_bare_machine(house, words);
     let mut command = Command::new(&words[0]);
@@ -98,7 +98,7 @@ fn said(output: &Output) -> String {
     [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned()).concat()
 }
 
-/// What lies in the folder of fetched programs, beside its lock.
+/// What lies in the directory of fetched programs, beside its lock.
 fn fetched(house: &House) -> usize {
     let inside = fs::read_dir(house.path().join("cache/replab/programs")).into_iter().flatten().flatten();
     inside.filter(|entry| entry.path().is_dir()).count()
@@ -157,8 +157,8 @@ fn what_cannot_be_fetched_is_told_and_leaves_nothing() {
     );
 }
 
-/// Killed in the middle it leaves half of the programs. Nobody uses them: once their client has ended, too, the next lab takes them away and
-/// fetches anew.
+/// A kill during the fetch leaves a partial installation. It is never used: once its client has exited, the next lab removes it and fetches
+/// again.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn a_killed_replab_leaves_half_that_nobody_uses() {
@@ -190,7 +190,7 @@ fn pixi_fetches_into_a_project_of_its_own() {
     assert_eq!(fetched(&house), 1);
 }
 
-/// It changes the machine: nobody who can't be asked has agreed to that.
+/// Homebrew changes the machine, so it needs interactive consent.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn homebrew_installs_only_after_a_yes() {

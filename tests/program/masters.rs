@@ -1,10 +1,10 @@
-//! Two primaries on the screen, as a person at the keys has them.
+//! Two primaries in the interactive UI.
 
 use super::pty::leave;
 use crate::kit::house::{Ground, House};
 use crate::kit::terminal::Terminal;
 
-/// What the screen says, as it is read: over the ends of lines, without frames.
+/// The screen text with lines joined and borders removed.
 fn in_a_row(screen: &str) -> String {
     screen
         .split(|c: char| c.is_whitespace() || "│┃".contains(c))
@@ -34,7 +34,7 @@ fn a_conflict_is_seen_with_both_values_and_one_copy_is_given_to_both() {
     terminal.until_text("yes, do it");
     terminal.keys("y");
     until_read(&terminal, "a and b have converged");
-    // A master dies: its follower takes its place, and b gets what that one writes.
+    // A primary dies: its standby takes over, and b receives its writes.
     terminal.command("kill a");
     until_read(&terminal, "a is killed");
     terminal.command("failover in a");

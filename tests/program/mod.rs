@@ -1,4 +1,4 @@
-//! The whole program, as a person or a script starts it: its words, its exit codes, its screen in a pseudo-terminal, what it leaves behind.
+//! End-to-end tests of the binary: output, exit codes, the screen in a pseudo-terminal, and leftovers.
 
 mod browser;
 mod cases;

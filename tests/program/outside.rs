@@ -1,5 +1,5 @@
-//! A lab that runs, reached by other programs of the same user: `replab do` acts, `replab notes` follows the lesson, and whatever else
-//! comes to its socket does it no harm. On real servers, as processes.
+//! The control socket of a running lab: `replab do` sends commands, `replab notes` follows the lesson, and invalid input is harmless. Uses real
+//! servers as processes.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -17,7 +17,7 @@ use crate::kit::beside::Beside;
 use crate::kit::house::{Ground, House};
 use crate::kit::terminal::{DEADLINE, Terminal};
 
-/// Somebody else did what the lesson was about to do: it stops there, says so, and teaches nothing that isn't there.
+/// If another client already performed the lesson's next action, the lesson stops and says so.
 #[test]
 fn a_lesson_whose_act_was_done_by_somebody_else_stops() {
     let Some(house) = House::on(Ground::Process) else { return };
@@ -50,7 +50,7 @@ fn did(output: Output) -> Did {
     Did { code: output.status.code().unwrap(), out, err }
 }
 
-/// `replab do` with these words.
+/// `replab do` with these arguments.
 fn act(house: &House, words: &[&str]) -> Did {
     did(house.replab(&[&["do"], words].concat()).output().unwrap())
 }
@@ -59,7 +59,7 @@ fn act(house: &House, words: &[&str]) -> Did {
 fn send(socket: &Path, bytes: &[u8]) -> String {
     let mut stream = UnixStream::connect(socket).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-    // The lab may have had enough before the end.
+    // The lab may close the connection early.
     drop(stream.write_all(bytes));
     drop(stream.shutdown(Shutdown::Write));
     let mut answer = Vec::new();
@@ -147,7 +147,7 @@ note = "Wait for the room to vote."
 say = "Hello two"
 "#;
 
-/// The presenter's terminal: what the notes say, on a screen and as lines, while the lesson goes on in another one.
+/// The presenter's notes, on a screen and as lines, while the lesson runs in another terminal.
 #[test]
 fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     let Some(house) = House::on(Ground::Process) else { return };
@@ -159,7 +159,7 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     let mut plain = house.replab(&["notes"]).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
     let (tell, said) = mpsc::channel();
     let output = BufReader::new(plain.stdout.take().unwrap());
-    // Whoever waits for a line that never comes is told so, and not kept for ever.
+    // Time out instead of waiting forever for a line.
     std::thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| tell.send(line)));
     let until = |part: &str| {
         let (end, mut all) = (Instant::now() + DEADLINE, String::new());
@@ -178,7 +178,7 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     let mut screen = Terminal::start(&house, &["notes"], (80, 24));
     screen.until_text("say Hello one");
     screen.until_text("note at text 2  Wait for the room to vote.");
-    // The lesson goes on from here, too.
+    // The lesson continues from here, too.
     screen.keys(" ");
     until("note  Wait for the room to vote.");
     screen.until_text("waits for an answer");

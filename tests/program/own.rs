@@ -1,4 +1,5 @@
-//! A program of one's own in the lab: psql, pgbench and a driver find the primary before and after a failover, and meet the clients' faults.
+//! User applications in the lab: psql, pgbench and a driver find the primary before and after a failover, and are subject to client link
+//! faults.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Output, Stdio};
@@ -97,7 +98,7 @@ fn lives_through_a_failover(ground: Ground) {
     let now = lab.psql("SHOW cluster_name");
     assert!(["s1", "s2"].contains(&now.as_str()), "{now}");
     assert_eq!(driver(&lab.variables()), now);
-    // A node that is down refuses, as a server does that is down: so libpq goes on to the next one of its list.
+    // A stopped node refuses connections like a real server, so libpq tries the next host.
     let variables = lab.variables();
     assert!(variables["PGPORT"].parse::<u16>().is_ok(), "some drivers take no list: {variables:?}");
     let (_, nodes) = variables["PGHOST"].split_once(',').unwrap();
@@ -105,7 +106,7 @@ fn lives_through_a_failover(ground: Ground) {
     let found = lab.call(&["run", "--quiet", "--", "psql", &nodes, "-XAtc", "SHOW cluster_name"]);
     assert_eq!(String::from_utf8_lossy(&found.stdout).trim(), now, "{}", String::from_utf8_lossy(&found.stderr));
 
-    // A fault of the clients' links is one for every program.
+    // A client link fault affects every application.
     assert!(lab.call(&["do", &format!("cut client {now}")]).status.success());
     assert!(lab.psql("SELECT 1").contains("timeout expired"));
     assert!(lab.call(&["do", "heal"]).status.success());
@@ -113,7 +114,7 @@ fn lives_through_a_failover(ground: Ground) {
     lab.close();
 }
 
-/// One line for tests: a cluster comes up, the program runs, and the cluster goes. Two at once don't meet.
+/// `replab run` starts a cluster, runs the application and removes the cluster. Concurrent runs are isolated.
 #[test]
 fn a_fresh_cluster_is_there_for_one_program() {
     let (Some(house), Some(programs)) = (House::on(Ground::Process), pgserver::programs_or_skip()) else { return };
@@ -146,7 +147,7 @@ exit 7"#;
     assert!(house.lab_folders_are_empty());
 }
 
-/// Where no lab runs, `eval` must not go on to another server.
+/// Where no lab runs, `eval` must not fall through to another server.
 #[test]
 fn without_a_lab_the_environment_is_an_error_for_a_shell() {
     let house = House::prepared(Ground::Process);

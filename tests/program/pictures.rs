@@ -1,5 +1,5 @@
-//! Pictures of the main screens for the documents, taken of the program in a terminal.
-//! `cargo test --test real -- --ignored pictures_of_the_main_screens` takes them anew.
+//! Screenshots of the main screens for the docs, taken from the program in a terminal.
+//! `cargo test --test real -- --ignored pictures_of_the_main_screens` retakes them.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use replab::ui::{self, ColourMode, Shade, Theme};
 const SIZE: (u16, u16) = (120, 36);
 const COLOURS: [(&str, &str); 2] = [("COLORTERM", "truecolor"), ("TERM", "xterm-256color")];
 
-/// Once the screen stands still for a moment: what is drawn comes in pieces.
+/// Saves the screen once it is stable, because output arrives in chunks.
 fn keep(terminal: &Terminal, name: &str) {
     let mut before = terminal.picture();
     loop {

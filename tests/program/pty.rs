@@ -1,5 +1,4 @@
-//! The whole program in a pseudo-terminal, on real PostgreSQL, as a person at the keys has it. Afterwards nothing of the
-//! lab may be left, however the program ended.
+//! The whole program in a pseudo-terminal, on real PostgreSQL. Nothing of the lab may be left afterwards, however the program ended.
 
 mod ends;
 mod jobs;
@@ -21,7 +20,7 @@ const LARGE: (u16, u16) = (160, 45);
 
 const SMALL: (u16, u16) = (80, 24);
 
-/// What a wrong command line is told repeats what stood there: a terminal must show that, not obey it.
+/// Usage errors echo the arguments, so control sequences in them must be escaped.
 #[test]
 fn a_hostile_command_line_is_shown_not_obeyed() {
     let Some(house) = House::on(Ground::Process) else { return };
@@ -43,14 +42,14 @@ fn a_hostile_command_line_is_shown_not_obeyed() {
     }
 }
 
-/// Opens the sandbox and waits until it lives.
+/// Opens the sandbox and waits until it is running.
 fn sandbox(house: &House, size: (u16, u16)) -> Terminal {
     let terminal = Terminal::start(house, &["up"], size);
     terminal.until_text("● live");
     terminal
 }
 
-/// The engine goes and comes back under a lab that lives: the screen says so, and that what it shows may be old.
+/// The engine disconnects and reconnects under a running lab: the screen reports it and marks its data as stale.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn an_engine_that_goes_and_comes_back() {
@@ -121,7 +120,7 @@ fn a_sandbox_is_played_with(ground: Ground, size: (u16, u16)) {
     let asked = Instant::now();
     terminal.keys("\r");
     terminal.until_text("p is down");
-    // From the key to the screen as a person has it; 250 ms is the goal (tests/real/lab.rs holds it to that). This program isn't
+    // From the key to the screen as the user sees it; 250 ms is the goal (tests/real/lab.rs holds it to that). This program isn't
     // optimized, and other labs live beside it.
     let shown = asked.elapsed();
     println!("a kill was on the screen after {} ms", shown.as_millis());
@@ -165,7 +164,7 @@ fn the_start_screen_opens_the_sandbox() {
     terminal.until_text("Sandbox");
     terminal.until_text("First steps");
     terminal.resize(100, 30);
-    // The keys stand at the foot of the new size: the resize was taken in (see below).
+    // The key hints are at the bottom of the new size, so the resize was processed (see below).
     terminal.until("the menu at its new size", |s| {
         s.lines().position(|l| l.contains("Enter open")).filter(|row| (26..30).contains(row))
     });
@@ -230,7 +229,7 @@ fn sizes_windows_and_wrong_keys() {
     terminal.until_text("search: promote");
     terminal.until_no("a burst of 100 writes");
     terminal.resize(80, 24);
-    // Drawn anew, so the resize was taken in: crossterm may keep a key that comes at the same moment until the next key.
+    // Redrawn, so the resize was processed: crossterm may keep a key that comes at the same moment until the next key.
     terminal
         .until("the window at its new size", |s| s.lines().nth(22)?.starts_with("┗━ Tab keys or words").then_some(()));
     terminal.until_text("make this standby");
@@ -258,7 +257,7 @@ fn sizes_windows_and_wrong_keys() {
     leave(&house, &mut terminal);
 }
 
-/// The terminal's own: its mouse is taken, given back and taken again; its clipboard gets the SQL behind the last act.
+/// Mouse capture is enabled, released and enabled again; the clipboard gets the SQL of the last action.
 #[test]
 fn the_mouse_and_the_clipboard() {
     let Some(house) = House::on(Ground::Process) else { return };
@@ -317,12 +316,12 @@ fn end(house: &House, terminal: &mut Terminal, how: End) {
     assert!(house.lab_folders_are_empty(), "{how:?}");
 }
 
-/// In the middle of a bring-up: nodes are being made, and not all are there.
+/// During startup: nodes are being created, and not all exist yet.
 fn coming_up(screen: &str) -> bool {
     ["copying the template", "waiting for p", " answers"].iter().any(|word| screen.contains(word))
 }
 
-/// The one question that is asked without a screen: it can be answered, and left.
+/// The only prompt in headless mode can be answered or aborted.
 #[test]
 fn the_question_whether_to_build_an_image_can_be_left() {
     if no_builds() {
@@ -373,7 +372,7 @@ fn what_is_no_key_does_nothing() {
     leave(&house, &mut terminal);
 }
 
-/// A terminal that can do nothing but print gets lines, and so does one without a size, as some CI systems have it.
+/// A dumb terminal gets plain lines, and so does one without a size, as on some CI systems.
 #[test]
 fn a_terminal_that_can_show_no_screen_gets_plain_lines() {
     let Some(house) = House::on(Ground::Process) else { return };
@@ -386,7 +385,7 @@ fn a_terminal_that_can_show_no_screen_gets_plain_lines() {
     }
 }
 
-/// Others get the colours and the signs they have, whatever was handed down to them.
+/// Other terminals get the colours and glyphs they support, whatever environment they inherited.
 #[test]
 fn each_terminal_gets_what_it_has() {
     let house = House::prepared(Ground::Process);

@@ -1,5 +1,5 @@
-//! An engine that isn't quite at home here: its ports are elsewhere, or a firewall is between their containers and this host. And what a
-//! lab listens at, wherever its nodes live. By the program itself.
+//! Engines with limited reachability: ports in another network, or a firewall between containers and this host. Also checks a lab's listen
+//! addresses on every backend.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -29,7 +29,7 @@ fn assert_left_nothing(house: &House, pid: u32) {
     assert!(labs.is_empty(), "left of labs {labs:?}");
 }
 
-/// The program. A test that fails asks it to end, and gives it the time to take its lab along.
+/// The running program. If the test fails, it is terminated and given time to remove its lab.
 struct Running(Option<Child>);
 
 impl Running {
@@ -46,7 +46,7 @@ impl Running {
         self.child().id()
     }
 
-    /// What it told, once it has ended.
+    /// Waits for exit and returns the output.
     fn ended(mut self) -> (Option<i32>, String, String) {
         told(&self.0.take().expect("it runs").wait_with_output().unwrap())
     }
@@ -72,7 +72,7 @@ fn run(mut command: Command) -> (u32, (Option<i32>, String, String), Duration) {
     (running.pid(), running.ended(), began.elapsed())
 }
 
-/// The program in a network of its own, as in a container that has the engine's socket.
+/// The program in its own network namespace, as in a container with the engine's socket.
 fn apart(house: &House, words: &[&str]) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--net", "sh", "-c", "ip link set lo up; exec \"$@\"", "sh", env!("CARGO_BIN_EXE_replab")]);
@@ -98,11 +98,10 @@ fn lesson(house: &House, more: &str) -> String {
     file.display().to_string()
 }
 
-/// Within so long it is told that an engine's ports aren't here. Who waits for them in vain takes minutes.
+/// Deadline for reporting that an engine's ports are unreachable. Waiting for them would take minutes.
 const TOLD_WITHIN: Duration = Duration::from_secs(20);
 
-/// In a container that has the engine's socket, no port of a node is here, and none of this program's is there: relays go beside the nodes, and
-/// all else by them, too.
+/// In a container with the engine's socket, nodes and this program can't reach each other's ports, so all traffic goes through sidecar relays.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn an_engine_in_another_network_is_reached_by_a_helper() {
@@ -150,7 +149,7 @@ fn a_container_with_the_engines_socket_has_a_lab() {
     assert!(out.contains("a container beside the nodes carries the links between them"), "{out}");
 }
 
-/// Where relays must be here, an engine whose ports aren't is found out at once: it is told what is the case, and `auto` goes on to processes.
+/// With host relays, unreachable engine ports are detected and reported at once, and `auto` falls back to processes.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn an_engine_in_another_network_is_found_out_at_once() {
@@ -170,7 +169,7 @@ fn an_engine_in_another_network_is_found_out_at_once() {
         assert_left_nothing(&house, pid);
         took
     });
-    // Other labs live beside it: what one of three did, it can do.
+    // Best of three, because other labs run concurrently.
     assert!(told.iter().any(|took| *took < TOLD_WITHIN), "after {told:?}");
     if !Ground::Process.is_there() {
         return;
@@ -204,8 +203,7 @@ fn walled(house: &House, words: &[&str]) -> (Option<i32>, String, String) {
 
 const IN_DOCKER: [&str; 4] = ["--runtime", "docker", "--image", "replab/postgres:18"];
 
-/// A firewall between containers and this host, where relays must be here: a lesson that cuts links is refused at its start with what mends
-/// it, and `auto` plays it as processes.
+/// With a firewall and host relays, a lesson that cuts links is rejected at startup with a fix, and `auto` plays it as processes.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn a_firewall_is_found_out_before_a_lesson_that_cuts() {
@@ -247,7 +245,7 @@ async fn made_by(pid: u32) -> Vec<String> {
     found
 }
 
-/// What `doctor` tries is taken away, too, where it is broken off in the middle.
+/// An interrupted `doctor` removes its probes.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn a_doctor_that_is_sent_away_leaves_nothing() {
@@ -269,8 +267,8 @@ fn a_doctor_that_is_sent_away_leaves_nothing() {
     }
 }
 
-/// The very first start, given up while the template is made: nothing of it is left. After a `kill -9` something is, and the next start takes
-/// it away at once, instead of waiting for a replab that is dead.
+/// A first start interrupted during template creation leaves nothing. After `kill -9` the next start removes the leftovers at once instead of
+/// waiting for the dead process.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn a_first_start_that_is_given_up_holds_nobody_up() {
@@ -295,7 +293,7 @@ fn a_first_start_that_is_given_up_holds_nobody_up() {
     assert!(!err.contains("waiting") && began.elapsed() < Duration::from_secs(80), "{:?}\n{out}{err}", began.elapsed());
 }
 
-/// Behind the same firewall, where relays may go beside the nodes, they do: a lesson that cuts links is played in containers.
+/// Behind the same firewall, sidecar relays let a lesson that cuts links play in containers.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn a_lesson_that_cuts_is_played_behind_a_firewall() {
@@ -378,7 +376,7 @@ async fn of_engine(lab: &str) -> (BTreeSet<u16>, Option<IpAddr>) {
     (ports.filter_map(|port| port.public_port).collect(), configs.find_map(|config| config.gateway?.parse().ok()))
 }
 
-/// Every socket at which a lab listens, its relays' and the clients' too: nobody beyond this machine reaches one.
+/// No listening socket of a lab, including relays and client endpoints, is reachable from another machine.
 fn nobody_beyond_this_machine(ground: Ground) {
     let Some(house) = House::on(ground) else { return };
     let beside = Beside::start(&house, &[]);

@@ -21,7 +21,7 @@ fn blocks(page: &str) -> Vec<String> {
     rest.map(|block| block.split_once("```").expect("the block ends").0.to_owned()).collect()
 }
 
-/// A line without what is said about it.
+/// A line without its comment.
 fn command(line: &str) -> &str {
     line.split("  #").next().unwrap_or(line).trim()
 }

@@ -1,4 +1,4 @@
-//! Recordings as a person has them: a live lab rewound and resumed, and a recording shown where there is neither an engine nor
+//! Recordings in the UI: a live lab rewound and resumed, and a recording shown where there is neither an engine nor
 //! PostgreSQL.
 
 use std::process::{Command, Output, Stdio};
@@ -25,12 +25,12 @@ fn clock(screen: &str, word: &str) -> Option<u64> {
     Some(minutes.parse::<u64>().ok()? * 60 + seconds.parse::<u64>().ok()?)
 }
 
-/// There and back: the clock and the LSNs go back while the lab goes on, nothing acts there, and `t` returns to now.
+/// There and back: the clock and the LSNs go back while the lab continues, no action runs in the past, and `t` returns to now.
 #[test]
 fn a_live_lab_is_rewound_and_resumed() {
     let Some(house) = House::on(Ground::Process) else { return };
     let mut terminal = Terminal::start(&house, &["up"], SIZE);
-    // Counted from here: the clock began with the bring-up, in whose time there is nothing to see yet.
+    // Counted from here: the clock began with the startup, in whose time there is nothing to see yet.
     let up = terminal.until("a live lab", |s| highest_lsn(s).and(clock(s, "● live")));
     terminal.until("seven seconds", |s| (clock(s, "● live")? >= up + 7).then_some(()));
     let now = terminal.until("an LSN", highest_lsn);
@@ -65,7 +65,7 @@ fn replay(house: &House, words: &[&str]) -> Output {
     command.envs(house.env()).output().unwrap()
 }
 
-/// Without a terminal and without a word the first lesson plays. Its recording tells the same where nothing is installed.
+/// Without a terminal and without arguments the first lesson plays. Its recording tells the same where nothing is installed.
 #[test]
 fn lesson_01_plays_by_itself_and_its_recording_is_shown_where_nothing_is_installed() {
     let Some(house) = House::on(Ground::Process) else { return };
@@ -110,8 +110,8 @@ fn lesson_01_plays_by_itself_and_its_recording_is_shown_where_nothing_is_install
     assert!(lines(&then).starts_with(&lines(&shown)) && !lines(&shown).is_empty(), "{shown}");
 }
 
-/// A recording from elsewhere, with texts that a terminal would act on: `check` refuses them in a file, and nobody checks a recording.
-/// Its members.
+/// The members of an untrusted recording with terminal control sequences. `check` rejects them in a lesson file, but recordings aren't
+/// validated.
 fn hostile() -> Vec<Vec<u8>> {
     let hostile = "red \x1b[31m\x1b]0;title\x07 \u{9b}2J turned \u{202e}round\u{2066} over\rwritten";
     let mut script = replab::scenario::load("01").unwrap().script;

@@ -1,4 +1,4 @@
-//! The report's forms: as they look, that no text can break out of them, and written by a real run.
+//! Report formats: snapshots, escaping, and output of a real run.
 
 use crate::kit::house::{Ground, House};
 use insta::assert_snapshot;
@@ -22,7 +22,7 @@ fn result(ok: bool, ms: u64, detail: &str) -> StepResult {
     StepResult { ok, ms, detail: detail.into(), wording: String::new(), after: 1 }
 }
 
-/// A lesson that ended badly, with charts, a fault and logs; `text` stands wherever a server, a file or a person may put one.
+/// A lesson that ended badly, with charts, a fault and logs; `text` stands wherever a server, a file or a user may put one.
 fn model(text: &str) -> Lab {
     let mut model = crate::kit::models::promoted();
     let steps = vec![
@@ -114,7 +114,7 @@ fn a_broken_promise_and_a_lab_that_did_not_start_fail_in_junit() {
     assert_eq!(attribute(error, "type"), "bring-up");
 }
 
-/// The bring-up went well: the error is the run's, in every form.
+/// Startup succeeded, so every format attributes the error to the run.
 #[test]
 fn a_run_that_broke_off_is_told_as_that() {
     let mut model = crate::kit::models::promoted();
@@ -151,7 +151,7 @@ fn told_of_losses(change: impl FnOnce(&mut Verification)) -> Vec<(String, bool)>
     told
 }
 
-/// Lost is said of what no node has any more, in red; of what is elsewhere, or may be on a node that wasn't read, it isn't.
+/// "Lost", in red, is used only for writes that no node has, not for those that are elsewhere or may be on an unread node.
 #[test]
 fn lost_is_said_only_of_what_is_gone() {
     let row = |words: &str, bad: bool| (words.to_owned(), bad);
@@ -249,7 +249,7 @@ const WHOLE: &str = r#"{
     "error": null
 }"#;
 
-/// For people the verdict is what it is on the screen: lost writes are told of in no green, and "sound" is a program's word.
+/// The verdict for users matches the screen: lost writes are never green, and "sound" appears only in machine-readable output.
 #[test]
 fn people_read_what_became_of_the_promises() {
     let lossy = crate::kit::models::promoted();
@@ -282,7 +282,7 @@ fn fields(value: &serde_json::Value) -> Vec<&str> {
     }
 }
 
-/// Programs read it: fields are added, never changed or taken away. Where this fails because of a new field, the field joins [`WHOLE`]
+/// Programs read it: fields are added, never changed or removed. Where this fails because of a new field, the field joins [`WHOLE`]
 /// and docs/report-format.md.
 #[test]
 fn the_json_form_keeps_every_field_at_any_depth() {
@@ -336,7 +336,7 @@ fn a_lessons_own_prose_is_rendered() {
     assert!(markdown.contains("| \\*\\*no\\*\\* \\`emphasis\\` here |"), "{markdown}");
 }
 
-/// What a browser would load from elsewhere, or run.
+/// The page must not load or run anything external.
 #[test]
 fn the_page_needs_nothing_beside_it() {
     let page = text(Form::Html, &model("plain"));

@@ -1,5 +1,5 @@
 //! Lessons played by the real program on real PostgreSQL: a loss and a rewind in containers, a split as processes. `tests/pure/recorded.rs`
-//! plays every lesson again from its recording, and the full set plays each of them on each ground.
+//! plays every lesson again from its recording, and the extended suite plays each of them on each backend.
 
 use std::process::Command;
 
@@ -45,7 +45,7 @@ fn lessons_go_as_they_say() {
     });
 }
 
-/// A file from elsewhere: its SQL reaches no program, no file, no setting of the server and no row of the books.
+/// SQL in an untrusted lesson can't reach programs, files, server settings or ledger rows.
 #[test]
 fn the_sql_of_a_lesson_reaches_no_further_than_the_labs_database() {
     if !Ground::Process.is_there() {

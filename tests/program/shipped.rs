@@ -37,7 +37,7 @@ fn they_are_listed_and_shown_as_lines_where_nothing_is_installed() {
     assert!(unknown.status.code() == Some(2) && said(&unknown).contains("recordings of 01, 07, 23"), "{unknown:?}");
 }
 
-/// Seconds on the clock of a replay, standing or going on.
+/// Seconds on the clock of a replay, paused or playing.
 fn clock(screen: &str) -> Option<u64> {
     let after = screen.split_once(" replay ")?.1;
     let (minutes, seconds) = after.get(..5)?.split_once(':')?;
@@ -54,7 +54,7 @@ fn one_is_played_with_keys_where_nothing_is_installed() {
     terminal.until("time that goes on", |s| (clock(s)? >= 4).then_some(()));
     terminal.keys(" ");
     terminal.until_text("■ replay");
-    // An act later, and an event later.
+    // An action later, and an event later.
     let before = terminal.until("a clock", clock);
     terminal.keys("]");
     let act = terminal.until("the next act", |s| clock(s).filter(|at| *at > before));

@@ -1,4 +1,4 @@
-//! Commands as text: each is read back as it is written, and slips are answered.
+//! Commands as text: round trips, and error messages for typos.
 
 use proptest::prelude::*;
 use replab::model::commands::{BadCommand, Command, spellings};

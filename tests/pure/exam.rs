@@ -1,4 +1,4 @@
-//! An exam without servers: what is read from the wire, and how it is judged.
+//! An exam without servers: wire protocol parsing and trial evaluation.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use replab::model::commands::admit::admit;
 use replab::model::work::exam::{Grade, TRIALS, Trial};
 use replab::pg::conversation::Conversation;
 
-/// Reads messages such as `>Qtext` of the client and `<Ctag` of the server, in pieces of so many bytes.
+/// Reads messages such as `>Qtext` of the client and `<Ctag` of the server, in pieces of this many bytes.
 fn read(messages: &str, piece: usize) -> Vec<Seen> {
     let mut talk = Conversation::new(&["shop.Place_Order".to_owned()]);
     talk.client_says(&[0, 0, 0, 8, 4, 210, 22, 47]);
@@ -153,7 +153,7 @@ fn a_trial_is_judged_by_what_the_connections_showed() {
     }
 }
 
-/// A lesson's file must not lead psql beyond the lab, and a learner's typing error is told at once.
+/// A lesson file must not point psql outside the lab, and a learner's typo is reported at once.
 #[test]
 fn the_shop_takes_only_hosts_of_the_lab_and_values_that_libpq_knows() {
     let model = crate::kit::models::live(2, "");

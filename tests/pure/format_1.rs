@@ -17,7 +17,7 @@ fn kept(name: &str) -> Vec<u8> {
     fs::read(format!("{}/tests/recordings/format-1/{name}.replab", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
-/// What a recording tells: the moment of its last message, the writes acknowledged since the last reset, and the lesson's acts.
+/// Expected contents of a recording: the moment of its last message, the writes acknowledged since the last reset, and the lesson's actions.
 struct Told {
     name: &'static str,
     last: Stamp,
@@ -117,7 +117,7 @@ fn they_end_as_they_did() {
     }
 }
 
-/// Each end of an operation finds the one that today's model has ordered under that number.
+/// Each operation result matches the operation that the current model started under that id.
 #[test]
 fn their_operations_are_those_that_were_ordered() {
     for told in TOLD {
@@ -280,7 +280,7 @@ fn one_without_its_end_is_told_where_ends_are_marked() {
     }
 }
 
-/// Nothing in it is taken on trust: what can't be understood is damage.
+/// Nothing in the file is trusted: anything unparsable counts as damage.
 #[test]
 fn strange_messages_are_damage() {
     for line in [

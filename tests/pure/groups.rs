@@ -1,4 +1,4 @@
-//! A lab of two groups: each has a primary, a rule, clients and books of its own, and nothing that is said of one is said of the other.
+//! A lab of two independent groups, each with its own primary, rule, clients and ledger.
 
 use crate::kit::by_hand::{Lab, brought_up, name, sample};
 use insta::assert_snapshot;

@@ -1,4 +1,4 @@
-//! `docs/course` is made from the lessons. `REPLAB_BLESS=1 cargo test --test pure handbook` writes it anew.
+//! `docs/course` is generated from the lessons. `REPLAB_BLESS=1 cargo test --test pure handbook` regenerates it.
 
 use std::fs;
 use std::path::Path;

@@ -17,7 +17,7 @@ use replab::model::nodes::sql_result::{SessionState, SqlResult};
 use replab::model::nodes::topology::Topology;
 use replab::model::{self, NodeName, Stamp, update};
 
-/// A lab driven by hand: time moves with each message, and what is to be done is kept.
+/// A simulated lab: time advances with each message, and effects are collected.
 pub(super) struct Lab {
     pub(super) model: model::Lab,
     at: u64,
@@ -52,7 +52,7 @@ impl Lab {
         lab
     }
 
-    /// The nodes run, and bring-up or a reset with that number is done.
+    /// The nodes run, and startup or a reset with that number is done.
     fn up(&mut self, id: u64) {
         for node in ["p", "s1"] {
             self.msg(Msg::Observed(Observation::Node(name(node), Look::State(NodeState::Running))));
@@ -67,7 +67,7 @@ impl Lab {
         self.up(id.0);
     }
 
-    /// Somebody else froze a node.
+    /// Freezes a node from outside the lesson.
     pub(super) fn frozen(&mut self, node: &str) {
         self.msg(Msg::Observed(Observation::Node(name(node), Look::State(NodeState::Frozen))));
     }
@@ -89,7 +89,7 @@ impl Lab {
         self.msg(Msg::Tick);
     }
 
-    /// The same with a look at the clock now and then.
+    /// Waits with periodic clock ticks.
     fn wait(&mut self, ms: u64) {
         (0..5).for_each(|_| self.wait_ms(ms / 5));
     }
@@ -102,7 +102,7 @@ impl Lab {
         self.msg(Msg::Done(id, Outcome { result, steps: Vec::new() }));
     }
 
-    /// The last act asked for is an SQL act; it is answered.
+    /// Answers the last action, which must be SQL.
     fn answer(&mut self, result: SqlResult) -> Act {
         let (id, act) = self.acts.pop().expect("an act under way");
         assert!(matches!(act, Act::Sql { .. }), "{act:?}");
@@ -296,7 +296,7 @@ fn a_lesson_that_broke_off_is_where_it_broke() {
     assert!(lab.script().skipped, "chapters that were never come to");
 }
 
-/// What a lesson says after an act that failed is not so: it stops there, says so, and shows none of it, be it read on or back.
+/// After a failed action the following texts would be untrue: the lesson stops, says so, and never shows them.
 #[test]
 fn a_lesson_whose_act_failed_stops_and_says_so() {
     let steps = QUESTION.replace("do = \"pause\"", "do = \"freeze s1\"");

@@ -1,4 +1,4 @@
-//! What needs no server: the model by messages alone, screens, lesson files, the rules of the house. Seconds. `cargo test --test pure NAME`.
+//! Tests that need no server: the model by messages alone, screens, lesson files, project conventions. Fast. `cargo test --test pure NAME`.
 
 #[path = "../kit/pure.rs"]
 mod kit;

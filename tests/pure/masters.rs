@@ -1,4 +1,4 @@
-//! model::Lab that get each other's writes: how each way stands, and what is said of it.
+//! Groups that replicate to each other: the state of each subscription, and how it is reported.
 
 use crate::kit::by_hand::{Lab, name, sample, standby};
 use crate::screens::{picture, view};
@@ -23,7 +23,7 @@ fn masters(count: usize, followers: usize) -> Lab {
     lab
 }
 
-/// Each group's newest write that has arrived at each other is so old; so many changes could not be applied.
+/// Each group's newest write that has arrived at each other is so old; this many changes could not be applied.
 pub fn look(lab: &mut Lab, age_ms: u64, errors: u64) {
     let topology = lab.model.shared.topology.clone();
     let groups: Vec<String> = topology.groups().into_iter().flatten().map(|group| group.to_string()).collect();
@@ -69,7 +69,7 @@ fn right_after_the_start_a_command_waits_for_the_first_look() {
 #[test]
 fn what_comes_late_is_told_once_and_told_again_when_it_comes() {
     let mut lab = masters(2, 0);
-    // The heart must have beaten for a while before its silence means anything.
+    // The heartbeat must have run for a while before its absence means anything.
     lab.wait_ms(2_000);
     for _ in 0..2 {
         lab.wait_ms(250);
@@ -251,7 +251,7 @@ fn copies_are_compared_only_between_groups_that_share_rows() {
     assert!(one.last_words().contains("`replab up --masters 2`"), "{}", one.last_words());
 }
 
-/// What the writers of each group are told: how many clients, and writes per second.
+/// The writer plan of each group: client count and writes per second.
 fn ordered(effects: &[Effect]) -> Vec<(usize, u32, Rate)> {
     let order = |effect: &Effect| match effect {
         Effect::Writer(plan) => Some((0, plan.clients, plan.rate)),
@@ -275,7 +275,7 @@ fn the_clients_of_a_dead_master_go_to_another_one_and_come_back() {
     assert_eq!(orders, [(0, 0, Rate::PerSecond(20)), (1, 8, Rate::PerSecond(40))]);
     assert_eq!(lab.last_words(), "a: no server of this group runs. The writes of 4 clients go to b now");
     assert_eq!(ordered(&lab.say("rate 50 by b")), [(1, 8, Rate::PerSecond(70))]);
-    // What its own clients are told holds where they are.
+    // Writer settings for its clients apply wherever they are connected.
     assert!(ordered(&lab.say("rate 30 by a")).contains(&(1, 8, Rate::PerSecond(80))));
     assert!(ordered(&lab.say("pause by b")).contains(&(1, 4, Rate::PerSecond(30))));
     lab.say("resume by b");
@@ -296,7 +296,7 @@ fn where_a_standby_can_take_over_the_clients_wait_for_it() {
     assert_eq!(lab.model.first().writer.away, None);
 }
 
-/// a is down, and its follower is promoted.
+/// a is down, and its standby is promoted.
 fn promoted(lab: &mut Lab, master: &str) -> Vec<Effect> {
     let follower = format!("{master}1");
     lab.see(&follower, Sample { system_identifier: 7, ..standby(100) });
@@ -375,7 +375,7 @@ fn a_lost_publisher_is_no_change_that_cannot_be_applied() {
     assert!(!lab.said("b can't apply"));
 }
 
-/// PostgreSQL's counters say what it did with a change, not whether anybody lost one.
+/// PostgreSQL's counters say how it handled a change, not whether one was lost.
 #[test]
 fn what_postgresql_counts_as_a_conflict_is_told_by_kind() {
     let mut lab = masters(2, 0);
@@ -423,7 +423,7 @@ fn groups_may_settle_conflicts_by_themselves() {
     assert_eq!(lab.model.shared.settling, Settling::Off, "new servers have no triggers");
 }
 
-/// By key, as at the prompt: the first act compares, and what throws rows away is asked first.
+/// By key, as at the prompt: the first action compares, and what throws rows away is asked first.
 #[test]
 fn a_key_leads_to_the_rows_that_groups_share() {
     let lab = masters(3, 0);

@@ -1,7 +1,6 @@
-//! What `replab check` says of files with planted mistakes, word for word; that shipped lessons have none; and that no damage to
-//! a file makes it fall over.
+//! The exact diagnostics of `replab check` for invalid files. Shipped lessons must have none, and no mutated file may cause a panic.
 //!
-//! The wanted words are beside each file (NAME.txt). `REPLAB_BLESS=1 cargo test --test pure mistakes` writes them anew: read the
+//! The expected output is next to each file (NAME.txt). `REPLAB_BLESS=1 cargo test --test pure diagnostics` regenerates it: read the
 //! difference before you keep it.
 
 use std::fs;
@@ -70,12 +69,11 @@ fn a_file_that_uses_everything_is_right() {
     assert_eq!(lesson.requires, Some(15));
 }
 
-/// Three thousand files made by chance from good and bad ones: `check` always comes back, and shows nothing that a terminal
-/// would act on.
+/// Three thousand randomly mutated files: `check` always returns, and prints no terminal control sequences.
 #[test]
 fn damaged_files_never_make_it_fall_over() {
     let mut bases: Vec<String> = files().iter().map(|p| fs::read_to_string(p).unwrap()).collect();
-    // Files with planted mistakes are seldom right by chance.
+    // Mutations of invalid files are rarely valid.
     bases.extend(vec![FULL.to_owned(); bases.len()]);
     let mut chance = fastrand::Rng::with_seed(4);
     let (mut good, mut bad) = (0, 0);
@@ -91,7 +89,7 @@ fn damaged_files_never_make_it_fall_over() {
     assert!(good > 3 && bad > 1_500, "{good} good, {bad} bad: that damages nothing");
 }
 
-/// Files at their limits: what is too much is said once, not a thousand times.
+/// An exceeded limit is reported once, not a thousand times.
 #[test]
 fn large_files_are_told_in_few_words() {
     let many = format!("title = \"T\"\nsummary = \"S\"\n{}", "[[step]]\ndo = \"frezze s1\"\n".repeat(2_000));
@@ -101,7 +99,7 @@ fn large_files_are_told_in_few_words() {
     let mistakes = check("long", &long).shown;
     assert_eq!(mistakes.len(), 1, "the text that doesn't end: {mistakes:?}");
     assert!(mistakes.iter().all(|m| m.to_string().len() < 2_000), "a picture of a long line is cut");
-    // What is doubtful fills the room here, and what is wrong keeps the file from being played all the same.
+    // Warnings fill the diagnostic limit here, but an error still rejects the file.
     let doubts = "[[step]]\nrepeat = 60\ndo = \"set wal_compression word${n}\"\n[[step]]\ndo = \"frezze s1\"\n";
     let complaints = check("doubts", &format!("title = \"T\"\nsummary = \"S\"\n{doubts}"));
     assert_eq!((complaints.shown.len(), complaints.more), (50, 11));

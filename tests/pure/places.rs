@@ -1,4 +1,4 @@
-//! A lab over two places: the way is long and nothing is wrong with it.
+//! A lab across two regions: high latency is not a fault.
 
 use crate::kit::by_hand::{Lab, name, sample, sender};
 use crate::screens::{picture, view};
@@ -24,7 +24,7 @@ fn abroad(round_trip_us: u64) -> Lab {
     lab
 }
 
-/// s1 answered a moment ago, s2 so many milliseconds ago.
+/// s1 answered a moment ago, s2 this many milliseconds ago.
 fn look(lab: &mut Lab, age_ms: i64) {
     let near = sender("s1", "async", 1_000, 1);
     let far = sender("s2", "async", 900, age_ms);

@@ -1,4 +1,4 @@
-//! What the lesson's text speaks of is seen: it is marked, nothing covers it, and it comes first where room is short.
+//! What a lesson text highlights stays visible: it is marked, never covered, and has priority when space is short.
 
 use crate::kit::models::{self, name, tell};
 use crate::readable::SIZES;
@@ -24,7 +24,7 @@ fn reads(mut model: Lab, words: &str, at: &[&str]) -> Lab {
     model
 }
 
-/// Nodes and the panels that are there anyway: the marked picture has each letter and figure of the one without marks.
+/// Nodes and the panels that are there anyway: the marked picture has each letter and digit of the one without marks.
 #[test]
 fn a_mark_hides_nothing() {
     let clusters = [models::frozen(), models::links(), models::promoted(), models::busy(), models::live(6, "")];
@@ -36,7 +36,7 @@ fn a_mark_hides_nothing() {
                 let [plain, marked] =
                     [&[][..], spots].map(|at| picture(&reads(model.clone(), "Look.", at), &view(), size));
                 let lost = plain.chars().zip(marked.chars()).any(|(old, new)| old.is_alphanumeric() && old != new);
-                // Of a table that goes on, the marked node's row comes first.
+                // Of a table that continues, the marked node's row comes first.
                 let lost = lost && !plain.contains("▼ ");
                 assert!(!lost, "{size:?} {spots:?}\n{plain}\n{marked}");
                 // On the smallest screen the lesson has the place of the table.
@@ -84,7 +84,7 @@ fn alerts_have_a_row_each() {
     assert_eq!(second("8 commits wait for s1", &["waiting"]), "", "the panel below says so");
 }
 
-/// A table that goes on says so, and what the text speaks of is among the rows shown.
+/// A table that continues says so, and what the text speaks of is among the rows shown.
 #[test]
 fn a_long_table_begins_with_what_the_text_speaks_of() {
     let rows = |words: &str, at: &[&str]| {
@@ -140,7 +140,7 @@ fn the_screen_shows_the_group_that_the_text_speaks_of() {
     assert_eq!(shown(&lab.model, ""), name("c"), "this text speaks of none");
 }
 
-/// In large letters: a question with its choices; after an act the figure that counts.
+/// Large-print mode shows a question with its choices, and the key metric after an action.
 #[test]
 fn the_last_row_of_a_room_sees_what_counts() {
     let large = || View { large: true, ..view() };

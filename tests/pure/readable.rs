@@ -70,7 +70,7 @@ fn every_text_of_every_lesson_fits_the_usual_screen() {
     assert!(long.is_empty(), "{} texts don't fit:\n{}", long.len(), long.join("\n"));
 }
 
-/// Wherever a lesson leaves an act to the learner, the screen says how to do it, below the whole text.
+/// Wherever a lesson leaves an action to the learner, the screen says how to do it, below the whole text.
 #[test]
 fn every_act_of_a_learner_is_explained() {
     let mut wrong = Vec::new();
@@ -95,7 +95,7 @@ fn every_act_of_a_learner_is_explained() {
     assert!(wrong.is_empty(), "{} of them:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-/// What the learner did before may stand in the way of what the lesson asks for: then the screen doesn't ask for it.
+/// If an earlier action of the learner blocks the lesson's action, the screen doesn't ask for it.
 #[test]
 fn an_act_that_is_refused_now_is_not_asked_for() {
     let (name, text) = SHIPPED.iter().find(|(name, _)| name.starts_with("10")).unwrap();

@@ -1,7 +1,7 @@
-//! Lessons played again from recordings of them on real servers, in milliseconds: the same messages must make the same report, and order the
-//! same acts. `tests/recordings` has one of each lesson, `assets/recordings` those that come with the program.
+//! Replays recordings of lessons on real servers, in milliseconds: the same messages must produce the same report and actions.
+//! `tests/recordings` has one per lesson, `assets/recordings` those shipped with the program.
 //!
-//! A lesson whose acts have changed is recorded anew by the full set: `REPLAB_BLESS=1 cargo test --test full -- lesson/docker-18/NAME`.
+//! A lesson whose actions have changed is recorded again by the extended suite: `REPLAB_BLESS=1 cargo test --test full -- lesson/docker-18/NAME`.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -18,7 +18,7 @@ use replab::report::Report;
 use replab::runtime::versions::major_of;
 use replab::scenario::{self, Edition, SHIPPED};
 
-/// The acts that an effect orders; topologies and links are long, and come from the lesson.
+/// The actions that an effect starts; topologies and links are omitted, since they come from the lesson.
 fn ordered(effect: &Effect) -> Option<String> {
     match effect {
         Effect::Run(_, Act::BringUp(_)) => Some("BringUp".to_owned()),
@@ -33,7 +33,7 @@ fn ordered(effect: &Effect) -> Option<String> {
     }
 }
 
-/// Today's model after it has heard a recording's messages, and all that it ordered meanwhile.
+/// The current model after a recording's messages, and all the actions it started.
 fn replay(film: &[u8]) -> (Lab, Vec<String>) {
     let (header, mut from) = read_head(film).unwrap();
     assert_eq!(header.replab_recording, FORMAT, "it is of another format: record it anew");
@@ -50,7 +50,7 @@ fn replay(film: &[u8]) -> (Lab, Vec<String>) {
 
 /// What comes of a recording.
 struct Played {
-    /// The report's sums, then the acts, a line each.
+    /// The report's sums, then the actions, a line each.
     told: String,
     /// The lesson as it was recorded.
     script: Script,
@@ -108,7 +108,7 @@ fn each_lesson_makes_the_same_report_and_orders_the_same_acts() {
     });
 }
 
-/// Those are read, too: they must be what the lessons say today, word for word.
+/// Users read these, so their texts must match the current lessons exactly.
 #[test]
 fn the_shipped_recordings_are_of_todays_lessons() {
     for (name, film) in shipped::SHIPPED {

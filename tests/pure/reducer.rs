@@ -1,4 +1,4 @@
-//! The reducer, driven by messages alone: what the model says after them, and what it wants done.
+//! The reducer, driven by messages alone: the resulting state and effects.
 
 mod elections;
 mod faults;
@@ -83,7 +83,7 @@ fn a_rule_that_nobody_is_left_for_is_said_to_be_gone() {
     }
 }
 
-/// Our words first, the server's after: one that starts is not taken for one that is broken.
+/// Our explanation precedes the server's message, so that a starting server isn't taken for a broken one.
 #[test]
 fn a_server_that_starts_is_told_as_that() {
     for (why, told) in [
@@ -101,7 +101,7 @@ fn a_server_that_starts_is_told_as_that() {
     }
 }
 
-/// Nobody expects an answer of a server that was started a moment ago.
+/// A server that was just started isn't expected to answer yet.
 #[test]
 fn a_server_that_was_just_started_alarms_nobody() {
     let mut lab = Lab::with(None);
@@ -216,7 +216,7 @@ fn a_standby_that_is_ahead_of_its_new_upstream_is_called_out_once() {
     assert!(!lab.said("s1 streams from s2"));
 }
 
-/// It told the guests who knocked meanwhile something else, and no server process was killed.
+/// Clients that connected meanwhile got a different message, and no server process was killed.
 #[test]
 fn a_failed_start_says_what_the_server_said_of_itself() {
     let mut lab = Lab::with(None);
@@ -250,7 +250,7 @@ fn a_failed_start_says_what_the_server_said_of_itself() {
     assert_eq!((crash.kind.as_str(), crash.to), ("crash", Some(crash.from)));
 }
 
-/// Only the server's log says why writes fail: the journal repeats it, once until there is room again.
+/// Only the server's log says why writes fail: the journal repeats it, once until disk space is available again.
 #[test]
 fn a_full_disk_is_told_as_the_reason_why_writes_fail() {
     let mut lab = Lab::with(None);
@@ -363,7 +363,7 @@ fn a_wait_that_runs_out_ends_the_lesson_and_says_what_it_saw() {
     assert!(!last.ok && last.detail.contains("acked >= 1: it is 0"), "{last:?}");
 }
 
-/// The same messages make the same model: the ground that recordings stand on.
+/// The same messages produce the same model, which recordings rely on.
 #[test]
 fn the_model_is_a_function_of_its_messages() {
     assert_eq!(play(true), play(true));
@@ -395,7 +395,7 @@ fn acts(effects: &[Effect]) -> Vec<&Act> {
     effects.iter().filter_map(|e| if let Effect::Run(_, act) = e { Some(act) } else { None }).collect()
 }
 
-/// A lab whose detector has seen everybody well.
+/// A lab whose detector has seen every node healthy.
 fn watched(rule: &str, setting: &str) -> Lab {
     let mut lab = Lab::with(None);
     lab.see_both(rule);

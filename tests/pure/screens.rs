@@ -1,4 +1,4 @@
-//! Every screen, panel and window as a picture at two sizes, and the promises that hold at any size.
+//! Snapshots of every screen, panel and window at two sizes, and invariants that hold at any size.
 
 mod colours;
 mod keys;
@@ -72,7 +72,7 @@ fn bring_up() {
     both("failed", &crate::kit::models::failed(), &view());
 }
 
-/// Wherever a text comes from: what a terminal would act on isn't in the picture.
+/// Terminal control sequences are never drawn, whatever the source of the text.
 #[test]
 fn nothing_that_a_terminal_acts_on_is_drawn() {
     let hostile = "red\x1b[31m \u{9b}2J turned\u{202e} round\u{2066} \u{200f}and\u{200b}\u{feff} \x07";
@@ -97,7 +97,7 @@ fn nothing_that_a_terminal_acts_on_is_drawn() {
     }
 }
 
-/// A promise had been made of what is lost, and an election ended it: the rule didn't allow that loss.
+/// The lost writes had been guaranteed until an election voided that: the rule didn't allow the loss.
 #[test]
 fn an_unsafe_election_is_named_where_it_excuses_a_loss() {
     // The panel is as wide as the screen; its lines put together again.
@@ -116,7 +116,7 @@ fn an_unsafe_election_is_named_where_it_excuses_a_loss() {
     assert!(!drawn.contains("allowed"), "{drawn}");
 }
 
-/// What held is no news to a learner; what failed is told.
+/// Passed checks aren't shown to a learner; failed ones are.
 #[test]
 fn only_a_failed_check_is_told() {
     let mut model = crate::kit::models::lesson();
@@ -278,7 +278,7 @@ fn what_comes_after_a_silent_standby_is_what_will_be() {
     assert!(drawn.contains("and then commits still wait: too few standbys are left"), "{drawn}");
 }
 
-/// Clients don't go to a standby while the lab is well, but they will when it is promoted: what is wrong there has a mark.
+/// Clients use a standby only after its promotion, but faults on that link are already marked.
 #[test]
 fn what_is_wrong_between_clients_and_a_standby_is_told_there() {
     let mut model = crate::kit::models::live(2, "");
@@ -455,7 +455,7 @@ fn whether_anybody_waits_is_as_the_list_says() {
     assert!(waits.contains(&true) && waits.contains(&false));
 }
 
-/// Words as they are read, over the ends of lines; frames aside.
+/// The text with lines joined and borders removed.
 fn in_a_row(drawn: &str) -> String {
     let frames = |c: char| "│┃━─╭╮╰╯┏┓┗┛".contains(c);
     drawn.replace(frames, " ").split_whitespace().collect::<Vec<_>>().join(" ")

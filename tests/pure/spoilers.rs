@@ -14,7 +14,7 @@ use replab::scenario::{self, Edition, SHIPPED};
 
 type Film = Vec<(Stamp, Msg)>;
 
-/// The recorded lesson with the texts that it has today; None if its acts have changed since.
+/// The recorded lesson with the texts that it has today; None if its actions have changed since.
 fn renewed(name: &str, film: &Film) -> Option<Film> {
     let up = film.iter().find_map(|(_, msg)| match msg {
         Msg::Done(_, Outcome { result: Ok(Happened::BroughtUp { postgres, .. }), .. }) => major_of(postgres),
@@ -41,7 +41,7 @@ fn at(lab: &Lab) -> usize {
     lab.shared.script.as_ref().map_or(0, |script| script.at)
 }
 
-/// A recorded lesson that played by itself passes a text at once: the number of the message that did it, and the texts. None if it doesn't end.
+/// A recorded lesson that played automatically passes a text at once: the number of the message that did it, and the texts. None if it doesn't end.
 fn texts(film: &Film) -> Option<Vec<(usize, Vec<usize>)>> {
     // A task is passed at once by a learner, too: the goal keeps its text.
     let is_read = |step: &Step| step.is_text() && !matches!(step.kind, StepKind::Task(_));
@@ -91,7 +91,7 @@ const SMALL: &str = "a again all an and another any are as at be been before bot
                      have how if in is it its later may more most must no none not nobody nothing now of on one only or other others says second than that the \
                      their them then there these they this those to until up was were what when where which who will with without yes";
 
-/// Figures and words of a text, in small letters.
+/// The numbers and words of a text, in lower case.
 fn words(text: &str) -> BTreeSet<String> {
     let bare = |word: &str| word.trim_matches(|c: char| !c.is_alphanumeric()).to_lowercase();
     let ends = |c: char| c.is_whitespace() || "│║┃╭╮╰╯═─`*(){}/=,;:".contains(c);
@@ -106,7 +106,7 @@ const HARMLESS: [(&str, &str, &str); 4] = [
     ("", "answers gives hint", "the keys for any question"),
 ];
 
-/// What tells the answer of a question, on the usual screen and on a large one.
+/// Anything that reveals a question's answer, on the usual screen and on a large one.
 fn told(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
     let sizes = [(80, 24), (160, 45)];
     // Before anything has been done, a screen can't tell.
@@ -133,7 +133,7 @@ fn told(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
             let drawn = picture(&lab, &view(), size);
             let seen: BTreeSet<String> = words(&drawn).difference(blank).cloned().collect();
             let told: Vec<&String> = seen.intersection(&telling).collect();
-            // The lesson's figures begin with this sign.
+            // The lesson's metrics begin with this sign.
             if !told.is_empty() || drawn.contains("│  ◆ ") {
                 found.push(format!("{name}, step {}: {right:?} is told by {told:?}\n{drawn}", at + 1));
             }

@@ -1,4 +1,4 @@
-//! Tasks: the learner's own way to a goal, and the lab's.
+//! Tasks: the learner's solution and the lab's.
 
 use super::lesson::Lab;
 use replab::model::lab::messages::Playback;
@@ -105,7 +105,7 @@ fn played_by_itself_and_on_the_way_to_a_later_chapter_the_lab_takes_its_own_way(
     assert_eq!(lab.script().step().unwrap().name, "Done");
 }
 
-/// What the course promises of its questions and tasks.
+/// Invariants of the course's questions and tasks.
 #[test]
 fn each_question_has_a_hint_each_task_three_and_two_ways_and_each_lesson_a_note() {
     for (name, text) in SHIPPED {

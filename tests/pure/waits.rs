@@ -1,5 +1,4 @@
-//! What is told of waits, rules and links belongs to the server where the clients are, and is no more than the lab knows: driven by
-//! messages alone.
+//! Reported waits, rules and links refer to the server that the clients use, and claim no more than the lab knows. Driven by messages alone.
 
 mod looks;
 mod news;
@@ -11,7 +10,7 @@ use replab::model::nodes::sample::{NodeState, Role, Sample, SenderRow};
 use replab::model::replication::status::Link;
 
 impl Lab {
-    /// A primary and so many standbys that stream, all level; the heart has beaten for a while.
+    /// A primary and this many caught-up streaming standbys; the heartbeat has run for a while.
     fn live(standbys: u32) -> Self {
         let mut lab = Self::opened(standbys, None, 0);
         lab.comes_up();
@@ -25,7 +24,7 @@ impl Lab {
         self.ends(Happened::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() });
     }
 
-    /// A look at each node: p with all its standbys level and this rule, but for those that last replied so many milliseconds ago.
+    /// A sample of each node: p with all its standbys level and this rule, but for those that last replied this many milliseconds ago.
     fn see_all(&mut self, rule: &str, silent: &[(&str, i64)]) {
         let standbys: Vec<String> = self.model.first().names().skip(1).map(ToString::to_string).collect();
         let word = if rule.starts_with("ANY") { "quorum" } else { "sync" };
@@ -41,7 +40,7 @@ impl Lab {
         }
     }
 
-    /// p lists commits that have waited for so many milliseconds; its standbys as they were.
+    /// p lists commits that have waited for this many milliseconds; its standbys as they were.
     fn waiting(&mut self, ages_ms: &[i64]) {
         let mut p = self.model.first().node(&name("p")).unwrap().sample.clone().unwrap();
         p.waiting = ages_ms.iter().zip(1..).map(|(ms, n)| crate::kit::by_hand::waiting(n, *ms)).collect();
@@ -125,7 +124,7 @@ fn waits_rule_stream_and_countdown_are_those_of_the_server_where_the_clients_are
     assert!(lab.value("rule = off"));
 }
 
-/// The heart beats for the new primary alone: across a cut the old one's rows are old all the same, however quiet it is.
+/// Only the new primary gets heartbeats, but across a cut the old one's rows are stale however quiet it is.
 #[test]
 fn nobody_streams_across_a_cut() {
     let mut lab = two_primaries();
@@ -140,7 +139,7 @@ fn nobody_streams_across_a_cut() {
     assert!(lab.said("s2 streams from p"));
 }
 
-/// A target that takes no writes has no commits: what is told is the primary's.
+/// A target that takes no writes has no commits: what is reported is the primary's.
 #[test]
 fn a_standby_serves_nobody() {
     let mut lab = Lab::live(2);
@@ -175,7 +174,7 @@ fn a_commit_waits_for_those_whom_it_truly_needs() {
         lab.needs()
     };
     let told = |text: &str, held| (text.to_owned(), held);
-    // s2 was just cut: p needs s1, which is well, and isn't stuck.
+    // s2 was just cut: p needs s1, which is healthy, and isn't blocked.
     assert_eq!(needs("ANY 1 (s1, s2)", 2, &["cut p s2"], &[], &[]), told("s1", false));
     assert_eq!(needs("ANY 1 (s1, s2)", 2, &["cut p s2"], &[("s2", 2_000)], &[]), told("s1", false));
     assert_eq!(needs("ANY 1 (s1, s2)", 2, &[], &[], &[]), told("1 of s1, s2", false));
@@ -194,7 +193,7 @@ fn a_commit_waits_for_those_whom_it_truly_needs() {
     assert_eq!(needs("ANY 3 (s1, s2)", 2, &[], &[], &["s2"]), told("s2 and another standby", true));
 }
 
-/// At 100 writes a second some commit is always on its way, and none waits.
+/// At 100 writes a second some commit is always in flight, and none waits.
 #[test]
 fn a_wait_is_shown_when_it_is_long_or_held() {
     let mut lab = Lab::live(2);
@@ -214,7 +213,7 @@ fn a_wait_is_shown_when_it_is_long_or_held() {
     );
     lab.waiting(&[20]);
     assert_eq!(lab.last_words(), "no commit waits any more", "one is always on its way");
-    // Held by a fault: there is nothing to be waited for before it is told.
+    // Blocked by a fault: reported without delay.
     lab.act("cut p | s1 s2");
     lab.waiting(&[20]);
     assert_eq!(lab.model.first().waits().len(), 1);
@@ -279,7 +278,7 @@ fn standbys_follow_where_there_are_any() {
     assert!(words.contains("No standby is connected") && !words.contains("follow"), "{words}");
 }
 
-/// What is told of the rule names the server that has it.
+/// What is reported of the rule names the server that has it.
 #[test]
 fn the_rule_is_told_of_the_server_that_has_it() {
     let mut lab = two_primaries();
@@ -308,7 +307,7 @@ fn the_rule_is_told_of_the_server_that_has_it() {
     assert!(lab.model.first().rule_in_words().starts_with(words), "{}", lab.model.first().rule_in_words());
 }
 
-/// A namesake on the server where the clients are is told there, and not of the lab's primary.
+/// A namesake on the server where the clients are is reported there, and not of the lab's primary.
 #[test]
 fn what_bears_a_standbys_name_is_told_of_the_server_where_the_clients_are() {
     let mut lab = two_primaries();
@@ -337,7 +336,7 @@ fn what_bears_a_standbys_name_is_told_of_the_server_where_the_clients_are() {
     assert!(!lab.model.first().rule_in_words().contains(told), "s1 has no such connection");
 }
 
-/// Where the writer was told to stay, another primary is no way out.
+/// If the writer is pinned to a server, another primary doesn't help.
 #[test]
 fn writes_that_wait_for_a_server_name_it() {
     let mut lab = Lab::live(2);
@@ -359,7 +358,7 @@ fn a_frozen_primarys_commits_may_go_on_elsewhere() {
     assert_eq!(lab.model.first().rule_in_words(), words);
 }
 
-/// No beat comes from a primary that stands still, nor through a node that does: who hears nothing there counts nothing down.
+/// No heartbeat comes from or through a frozen node, so its absence starts no countdown.
 #[test]
 fn nobody_is_given_up_on_for_a_heartbeat_that_cannot_come() {
     for fault in ["freeze p", "kill p"] {
@@ -379,7 +378,7 @@ fn nobody_is_given_up_on_for_a_heartbeat_that_cannot_come() {
     }
 }
 
-/// Whether a crash was to be expected is a matter of what the commands under way do, not of how their text ends.
+/// Whether a crash was to be expected is a matter of what the commands in progress do, not of how their text ends.
 #[test]
 fn a_crash_is_expected_only_where_a_command_ends_that_node() {
     let crash = |command: &str, node: &str| {

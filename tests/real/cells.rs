@@ -1,11 +1,11 @@
-//! A handful of the fault matrix's cells; the whole is in the full set (docs/testing.md), which writes docs/faults.md.
+//! A handful of the fault matrix's cells; the whole is in the extended suite (docs/testing.md), which writes docs/faults.md.
 
 use crate::kit::house::{Ground, wait_for};
 use crate::matrix::cell::{Cell, play};
 use crate::matrix::faults::{self, FAULTS, MODES, Sight};
 use crate::matrix::page;
 
-/// A cell is asserted in itself; what is asked here is beyond that.
+/// Runs a cell with its built-in assertions; the tests here add further ones.
 fn cell(ground: Ground, fault: &str, mode: &str) -> Option<Cell> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     ground.is_there().then(|| runtime.block_on(play(ground, fault, mode)).expect("this ground has it"))
@@ -67,7 +67,7 @@ fn a_lost_engine_is_no_loss_of_writes() {
     }
 }
 
-/// docs/faults.md is written by the full set; what stands there must be of this table.
+/// docs/faults.md is written by the extended suite; what stands there must be of this table.
 #[test]
 fn the_page_has_every_fault_and_mode() {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/faults.md")).unwrap();

@@ -1,5 +1,5 @@
-//! The countdowns to what notices a silent link or a lost primary, held against the moment at which real PostgreSQL, or the lab's
-//! detector over it, does notice.
+//! Compares the countdowns for silent links and lost primaries with the time at which PostgreSQL, or the lab's failure detector, actually
+//! notices.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ everywhere! { WriterPlan::default();
     the_detector_gives_up_on_a_cut_off_primary_as_it_says
 }
 
-/// Two looks (4 a second), and what a busy machine and a starting `psql` take.
+/// Two samples (4 a second), and what a busy machine and a starting `psql` take.
 const SLACK: Duration = Duration::from_millis(900);
 
 fn s1(model: Model<'_>) -> &Node {
@@ -39,7 +39,7 @@ async fn noticed<R: Runtime>(stage: &mut Stage<R>, countdown: Countdown, rows: &
     assert_eq!(countdown.timeout_ms, 5_000);
     assert!(left < Duration::from_secs(5), "silence is counted from the last message: {left:?}");
     let mut counting = BTreeSet::new();
-    // What is meant goes on to five seconds; a shorter silence is a server that had its hands full.
+    // The silence of interest lasts five seconds; a shorter one is just a busy server.
     let really = |c: &Countdown| c.silent_ms > 2_000;
     let mut look = |m: Model| counting.extend(m.countdowns().into_iter().filter(really).map(|c| c.by.to_string()));
     while stage.psql_while(countdown.by.as_str(), rows, &mut look).await.as_deref() != Ok("0") {
@@ -76,7 +76,7 @@ async fn a_cut_link_is_noticed_when_the_countdown_says<R: Runtime>(mut stage: St
     stage.command("heal p s1").await;
     streams_again(&mut stage).await;
 
-    // A frozen primary hears and tells nothing: its standbys' receivers are what notices.
+    // A frozen primary neither receives nor sends, so its standbys' receivers detect it.
     stage.command("freeze p").await;
     let receiver = stage.until("the receiver's countdown", |m| m.receiver_countdown(s1(m))).await;
     assert!(stage.model().sender_countdown(s1(stage.model())).is_none(), "a frozen primary gives up on nobody");
@@ -86,7 +86,7 @@ async fn a_cut_link_is_noticed_when_the_countdown_says<R: Runtime>(mut stage: St
     stage.close().await;
 }
 
-/// Whoever still hears the other counts nothing down.
+/// The side that still receives has no countdown.
 async fn a_cut_of_one_way_is_noticed_on_one_side<R: Runtime>(mut stage: Stage<R>) {
     for setting in ["wal_sender_timeout 5s", "wal_receiver_timeout 5s", "wal_receiver_status_interval 1s"] {
         stage.command(&format!("set {setting}")).await;

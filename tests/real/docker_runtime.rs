@@ -119,7 +119,7 @@ impl Lab {
         self.until(|event| *event == wanted).await
     }
 
-    /// A container of somebody else.
+    /// Creates an unrelated container.
     async fn stranger(&mut self, name: &str, image: &str) -> String {
         let options = CreateContainerOptionsBuilder::new().name(name).build();
         let body = ContainerCreateBody { image: Some(image.to_owned()), ..ContainerCreateBody::default() };
@@ -285,7 +285,7 @@ async fn copies_start(lab: &Lab) {
     assert!(err.to_string().contains("already"), "{err}");
 }
 
-/// An engine whose folder can't be seen is asked through a container: both ways say the same here.
+/// If the engine's directory isn't visible, free space is read through a container. Both methods agree here.
 async fn room_is_seen_both_ways(lab: &Lab) {
     let seen = lab.runtime.free_bytes().await.expect("the engine is on this machine");
     let inside = lab.runtime.free_bytes_from_inside().await.expect("a container runs");

@@ -1,5 +1,5 @@
 //! What docs/facts.md says of PostgreSQL, shown on real servers through the lab's own commands, so that a version that
-//! changes one of them is noticed. Slots are in tests/real/slots.rs, what a failover loses in tests/real/truth.rs.
+//! changes one of them is noticed. Slots are in tests/real/slots.rs, what a failover loses in tests/real/data_loss.rs.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -35,17 +35,16 @@ fn acked(m: Model) -> u64 {
 }
 
 async fn all_wait<R: Runtime>(stage: &mut Stage<R>) {
-    // The last look may be older than the rule: the server itself is asked first.
+    // The last sample may be older than the rule: the server itself is asked first.
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     stage.until_psql("p", waiting, &CLIENTS.to_string()).await;
-    // The server's view and the clients' own books come by different ways: either may be the later one, and while commits flow
-    // slowly all clients have one under way, too.
+    // The server's view and the ledger arrive separately, in either order, and while commits are slow every client has one in flight too.
     stage.books_are_up_to_date().await;
     let all = |m: Model| m.waiting().len() == CLIENTS as usize && m.ledger.counts().pending == u64::from(CLIENTS);
     stage.until_so("all clients to wait", all).await;
 }
 
-/// So long nothing may be acknowledged, and everybody waits at the end of it.
+/// Asserts that nothing is acknowledged for this long, and that all clients are waiting at the end.
 async fn nobody_returns<R: Runtime>(stage: &mut Stage<R>, ms: u64, what: &str) {
     all_wait(stage).await;
     let (since, before) = (stage.model().shared.now, acked(stage.model()));
@@ -68,7 +67,7 @@ async fn there<R: Runtime>(stage: &mut Stage<R>, node: &str, ids: &Ids) -> u64 {
     stage.psql(node, &format!("SELECT count(*) FROM replab.writes WHERE {these}")).await.parse().unwrap()
 }
 
-/// A row of the table: what happens to the waiting commits, what their clients learn, and how the test goes on.
+/// A row of the table: what happens to the waiting commits, what their clients learn, and how the test continues.
 struct Event {
     does: &'static str,
     class: Class,
@@ -166,7 +165,7 @@ async fn another_backend_dies<R: Runtime>(stage: &mut Stage<R>) {
     assert_eq!(there(stage, "p", &unknown).await, after.unknown, "they were told to expect a rollback; it is there");
 }
 
-/// A wait that is ended, whoever ended it.
+/// The warning for a cancelled wait, whatever cancelled it.
 const CANCELLED: &str = "WARNING:  canceling wait for synchronous replication due to user request";
 /// A timeout that fires does so long before this.
 const FIRES_WITHIN: Duration = Duration::from_secs(20);
@@ -191,7 +190,7 @@ async fn timeouts_do_not_fire<R: Runtime>(stage: &mut Stage<R>) {
     }
     for timeout in timeouts {
         stage.command(&format!("set {timeout} 300ms on p")).await;
-        // A timer is set when a statement or a transaction begins: those that wait already are let go, and the next begin under it.
+        // Timers start with a statement or transaction, so release the current waiters and let the next ones start under the timeout.
         let warned = stage.model().ledger.counts().acked_with_warning + u64::from(CLIENTS);
         stage.command("cancel").await;
         stage.until_so("new writes", |m| m.ledger.counts().acked_with_warning >= warned).await;
@@ -201,7 +200,7 @@ async fn timeouts_do_not_fire<R: Runtime>(stage: &mut Stage<R>) {
     assert_eq!(stage.model().ledger.counts().unknown, 0, "nobody was told anything");
 }
 
-/// The clients' connections close: their backends go on waiting, and the rows appear when they are released.
+/// The clients' connections close: their backends continue waiting, and the rows appear when they are released.
 async fn a_client_goes_away<R: Runtime>(stage: &mut Stage<R>) {
     all_wait(stage).await;
     let before = stage.model().ledger.unknown.clone();
@@ -242,7 +241,7 @@ async fn happens<R: Runtime>(stage: &mut Stage<R>, event: &Event) {
     }
 }
 
-/// A row of the table: a rule, a fault under it and its cure, the levels at which commits go on, those at which they wait.
+/// A row of the table: a rule, a fault under it and its fix, the levels at which commits continue, those at which they wait.
 struct Case {
     rule: &'static str,
     fault: &'static str,
@@ -293,7 +292,7 @@ async fn levels_against_faults<R: Runtime>(mut stage: Stage<R>) {
     for case in CASES {
         against(&mut stage, case).await;
     }
-    // Accepted without a warning, and nobody can ever meet it.
+    // Accepted without a warning, although it can never be satisfied.
     stage.command("sync first 2 (s1)").await;
     nobody_returns(&mut stage, 600, "FIRST 2 (s1)").await;
     stage.command("sync first 1 (s1)").await;
@@ -301,7 +300,7 @@ async fn levels_against_faults<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-/// A name is a name in whatever case; a cascaded standby is none; each server has its own rule, and one that names itself hangs.
+/// Names are case-insensitive; a cascaded standby doesn't count; each server has its own rule, and one that names itself blocks.
 async fn names_and_roles<R: Runtime>(mut stage: Stage<R>) {
     stage.command("follow s2 s1").await;
     stage.until_psql("s1", "SELECT count(*) FROM pg_stat_replication", "1").await;
@@ -321,7 +320,7 @@ async fn names_and_roles<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-/// `remote_apply` mends read-your-writes on the standby that the commit waited for, and on no other.
+/// `remote_apply` fixes read-your-writes on the standby that the commit waited for, and on no other.
 async fn fresh_is_who_was_waited_for<R: Runtime>(mut stage: Stage<R>) {
     stage.command("sync first 1 (s1)").await;
     stage.command("commit remote_apply").await;
@@ -352,7 +351,7 @@ async fn apply_delay<R: Runtime>(stage: &mut Stage<R>) {
     stage.command("commit on").await;
     stage.command("set recovery_min_apply_delay 2s on s1").await;
     commits_return(stage, "commits at `on`").await;
-    // The last figure may still be that of commits which waited for something else.
+    // The last value may still be that of commits which waited for something else.
     stage.until_so("quick commits at `on`", |m| m.writer.pulse.p50_us.is_some_and(|us| us < 1_000_000)).await;
     stage.command("commit remote_apply").await;
     stage.until_so("a commit of two seconds", |m| m.writer.pulse.p50_us >= Some(1_900_000)).await;
@@ -372,7 +371,7 @@ async fn against<R: Runtime>(stage: &mut Stage<R>, case: &Case) {
     stage.command(&format!("sync {}", case.rule)).await;
     stage.until_so("both standbys to count", both_count).await;
     commits_return(stage, case.rule).await;
-    // What began at a level waits at that level: nobody writes while it changes.
+    // A commit waits at the level it started with, so pause writes while the level changes.
     for level in case.go_on.iter().chain(case.wait) {
         let what = format!("{}, {}, {level}", case.rule, case.fault);
         stage.rest().await;
@@ -396,7 +395,7 @@ async fn against<R: Runtime>(stage: &mut Stage<R>, case: &Case) {
     commits_return(stage, "commits after the cure").await;
 }
 
-/// What there is from one version to another: settings by their names, columns of views as `view.column`.
+/// Version ranges of settings (by name) and view columns (as `view.column`).
 const THERE: &[(&str, RangeInclusive<u32>)] = &[
     ("escape_string_warning", 15..=18),
     ("io_workers", 18..=18),
@@ -464,8 +463,7 @@ async fn what_goes_by_the_version<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-/// Up to 18 a rule that changes releases nobody by itself: s2's next reply does, 10 s after the last one. On 19 it may: with and
-/// without a reply, both was seen.
+/// Up to 18, changing the rule releases no commit until s2's next reply, 10 s after the last one. On 19 it may; both behaviours were observed.
 async fn a_changed_rule_on_a_quiet_primary<R: Runtime>(stage: &mut Stage<R>, major: u32) {
     stage.rest().await;
     stage.command("heartbeat off").await;

@@ -1,5 +1,4 @@
-//! The primary's part moves on real PostgreSQL: switchover, failover, coming back, two primaries at once. What the lab says is
-//! confirmed by plain SQL.
+//! Switchover, failover, rejoin and split brain on real PostgreSQL. The lab's reports are confirmed by plain SQL.
 
 mod followers;
 mod full;
@@ -58,7 +57,7 @@ async fn level<R: Runtime>(stage: &mut Stage<R>, upstream: &str, standby: &str) 
     stage.until_psql(standby, &format!("SELECT pg_last_wal_receive_lsn() >= '{end}'"), "t").await;
 }
 
-/// The rows are read and judged: how many acknowledged writes are lost.
+/// The rows are read and evaluated: how many acknowledged writes are lost.
 async fn lost<R: Runtime>(stage: &mut Stage<R>) -> u64 {
     rests(stage).await;
     stage.command("verify").await;
@@ -92,7 +91,7 @@ fn how(m: Model<'_>) -> &Rejoined {
     &m.group.rejoins.last().unwrap().2
 }
 
-/// All parts of the last handover are known, and add up.
+/// Asserts that all phases of the last handover are timed and add up.
 async fn figures<R: Runtime>(stage: &mut Stage<R>) -> f64 {
     stage.until_so("the figures", |m| last(m).reported).await;
     let split = last(stage.model()).split();
@@ -156,7 +155,7 @@ async fn an_election_waits_for_enough_answers<R: Runtime>(mut stage: Stage<R>) {
     writes_go_on(&mut stage, 100).await;
     stage.command("stop s1").await;
     writes_go_on(&mut stage, 100).await;
-    // Whoever may still run isn't fenced for an election that comes to nothing.
+    // A primary that may still be running isn't fenced for an election that fails.
     stage.command("freeze p").await;
     refused(&mut stage, "failover", "s1 is missing").await;
     assert_eq!(stage.model().node(&name("p")).unwrap().state, NodeState::Frozen);
@@ -172,7 +171,7 @@ async fn an_election_waits_for_enough_answers<R: Runtime>(mut stage: Stage<R>) {
     stage.command("kill p").await;
     stage.until_so("a waiting election", |m| m.handover().is_some_and(|h| h.waits_for == ["s1"])).await;
     assert_eq!(stage.psql("s2", "SELECT pg_is_in_recovery()").await, "t", "nobody is promoted meanwhile");
-    // A primary that comes back meanwhile isn't killed, and stays it.
+    // A primary that returns meanwhile isn't killed, and remains the primary.
     stage.command("start p").await;
     told(&mut stage, "p is back: no failover").await;
     stage.until_so("the first probe", |m| first_probe(m, "p")).await;
@@ -238,7 +237,7 @@ async fn a_timeline_is_known_when_the_stream_has_ended<R: Runtime>(mut stage: St
     let seen = |m: Model| m.node(&name("s2")).unwrap().sample.as_ref().is_some_and(|s| s.receiver.is_none());
     stage.until_so("a look without a stream", seen).await;
     assert_eq!(timeline(stage.model()), 2, "{}", stage.journal());
-    // Restarted it has nothing but its files to tell from.
+    // After a restart only its files identify the timeline.
     stage.command("stop s2").await;
     stage.command("start s2").await;
     stage.until_so("a look", seen).await;
@@ -246,7 +245,7 @@ async fn a_timeline_is_known_when_the_stream_has_ended<R: Runtime>(mut stage: St
     stage.close().await;
 }
 
-/// p is cut off from both standbys and its clients stay with it: replaced and not fenced, it goes on acknowledging.
+/// p is cut off from both standbys and its clients stay with it: replaced and not fenced, it continues acknowledging.
 async fn without_fencing_two_primaries_remain<R: Runtime>(mut stage: Stage<R>) {
     stage.command("target p").await;
     stage.command("auto-failover on timeout 1s no-fence").await;
@@ -270,7 +269,7 @@ async fn without_fencing_two_primaries_remain<R: Runtime>(mut stage: Stage<R>) {
     stage.command("verify").await;
     let judged = stage.model().verification.clone().unwrap();
     let (theirs, ours) = (&judged.sides[&name("p")], &judged.sides[&now]);
-    // A few of those counted above were on their way to p when the writer moved.
+    // A few of those counted above were in flight to p when the writer moved.
     assert!(theirs.acked_only >= 150 && ours.acked_only >= 150, "{theirs:?} {ours:?}");
     assert_eq!((lost, judged.lost), (theirs.acked_only, theirs.acked_only));
     told(&mut stage, &format!("Keep {now}: {lost} of p")).await;
@@ -284,7 +283,7 @@ async fn without_fencing_two_primaries_remain<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-/// ANY 1: all was acknowledged by s1 alone, and s1 is away. s2 takes over only when told that it may cost writes.
+/// ANY 1: all was acknowledged by s1 alone, and s1 is away. s2 takes over only when data loss is allowed.
 async fn a_loss_that_is_allowed_is_taken<R: Runtime>(mut stage: Stage<R>) {
     stage.command("sync any 1 (s1, s2)").await;
     writes_go_on(&mut stage, 100).await;
@@ -296,7 +295,7 @@ async fn a_loss_that_is_allowed_is_taken<R: Runtime>(mut stage: Stage<R>) {
     stage.command("kill p").await;
     refused(&mut stage, "failover", "s1 is missing. `failover allow-loss` goes on without").await;
     stage.command("start p").await;
-    // By itself it waits, until the same is said.
+    // Automatic failover also waits until loss is allowed.
     stage.command("auto-failover on timeout 500ms").await;
     stage.until_so("the first probe", |m| first_probe(m, "p")).await;
     stage.command("kill p").await;
@@ -310,7 +309,7 @@ async fn a_loss_that_is_allowed_is_taken<R: Runtime>(mut stage: Stage<R>) {
     assert!(lost >= 150 && lost == all - kept, "{lost} lost, {all} there were, {kept} are left");
     told(&mut stage, "No promise was broken: none covered that election (only 1 of the 2 required standbys answered")
         .await;
-    // s1 comes back with all of them: it is told to follow, and can't.
+    // s1 returns with all of them: it is repointed, and can't follow.
     told(&mut stage, "s1 still follows p (it is down); it is told to follow s2").await;
     stage.command("start s1").await;
     told(&mut stage, "s1 is back and still follows p").await;
@@ -322,7 +321,7 @@ async fn a_loss_that_is_allowed_is_taken<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-/// One promised row is taken away behind the lab's back: that breaks the verdict, whatever election there was before.
+/// Deleting a guaranteed row outside the lab fails the verdict, whatever election came before.
 async fn a_later_promise_counts<R: Runtime>(stage: &mut Stage<R>, primary: &str) {
     writes_go_on(stage, 50).await;
     let some = |m: Model| m.ledger.promised.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));

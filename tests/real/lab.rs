@@ -101,7 +101,7 @@ async fn nobody_waits<R: Runtime>(stage: &mut Stage<R>) {
     stage.until_so("acknowledged writes", |m| acked(m) > before + 20).await;
 }
 
-/// The writer rests, and the table has what the books have: how many of the writes were acknowledged.
+/// Pauses the writer and checks the table against the ledger. Returns the number of acknowledged writes.
 async fn rest<R: Runtime>(stage: &mut Stage<R>) -> u64 {
     stage.rest().await;
     let end = Instant::now() + DEADLINE;
@@ -117,7 +117,7 @@ async fn rest<R: Runtime>(stage: &mut Stage<R>) -> u64 {
     }
 }
 
-/// Gives a command and waits for what it should bring; from asking to seeing.
+/// Runs a command and waits for its effect. Returns the time from request to observation.
 async fn seen_after<R: Runtime>(stage: &mut Stage<R>, command: &str, seen: impl Fn(Model) -> bool) -> Duration {
     let began = Instant::now();
     stage.session.ask(command.parse().unwrap(), Origin::You);
@@ -137,7 +137,7 @@ async fn rows_of<R: Runtime>(stage: &mut Stage<R>, node: &str, ids: &Ids) -> Str
     stage.psql(node, &format!("SELECT count(*) FROM replab.writes WHERE {these}")).await
 }
 
-/// The middle one: neither a slow moment of the machine nor a lucky one decides.
+/// The median, so that outliers don't decide.
 fn median(mut times: Vec<Duration>) -> Duration {
     times.sort_unstable();
     times[times.len() / 2]
@@ -150,7 +150,7 @@ async fn released_after<R: Runtime>(stage: &mut Stage<R>, command: &str) -> Dura
     stage.until_so(command, |m| acked(m) >= waited + 4).await;
     let shown = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     stage.until_so("its end", |m| m.shared.ops.is_empty()).await;
-    // To a session that is new it tells when the server itself last read its files.
+    // A new session reports when the server last read its configuration.
     let reload = stage.psql("p", "SELECT (1e6 * date_part('epoch', pg_conf_load_time()))::bigint").await;
     let took = shown.saturating_sub(Duration::from_micros(reload.parse().unwrap()));
     println!("{command}: released {} ms after the reload", took.as_millis());
@@ -277,7 +277,7 @@ fn command_lines() -> Vec<(String, String)> {
     processes.filter_map(words).map(|(what, bytes)| (what, String::from_utf8_lossy(&bytes).into_owned())).collect()
 }
 
-/// None is where others could read it: not in what the engine tells, not in an argument, not in a standby's way to its primary.
+/// No password appears in engine metadata, command lines or a standby's connection string.
 async fn passwords_stay_secret<R: Runtime>(stage: &mut Stage<R>) {
     let passwords = stage.session.lab.passwords.clone();
     let mut told = command_lines();
@@ -323,7 +323,7 @@ async fn killed_and_promoted<R: Runtime>(stage: &mut Stage<R>) {
     stage.until_psql("s2", "SELECT received_tli FROM pg_stat_wal_receiver", "2").await;
 }
 
-/// From the fault to the moment the lab calls the standby's figures old.
+/// Checks the time from the fault until the lab marks the standby's metrics as stale.
 async fn called_old<R: Runtime>(stage: &mut Stage<R>, fault: &str, cure: &str, standby: &str) {
     let mut fastest = Duration::MAX;
     for _ in 0..3 {
@@ -407,7 +407,7 @@ async fn reset_brings_back_the_first_state<R: Runtime>(mut stage: Stage<R>) {
     assert!(!tried.is_empty() && tried.iter().all(|c| *c <= steady().clients), "clients count from 1: {tried:?}");
     stage.command("verify").await;
     assert_eq!(stage.model().verification.clone().unwrap().verdict.word(), "sound");
-    // Everything goes and comes again: no more than what taking it up costs, as often. The machine's own pace is in both.
+    // A reset costs no more than the corresponding startups. Both measurements include the machine's speed.
     let again = stage.command("reset").await;
     let up = stage.model().shared.bring_up_ms.unwrap();
     println!("reset took {spoiled:?}, and {again:?} with nothing broken; {first} and {up} ms of that to come up again");
@@ -416,8 +416,8 @@ async fn reset_brings_back_the_first_state<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-/// A process that is killed says nothing, the others of its server are told why they end, if there is time; and nobody says that a
-/// killed server ended anything.
+/// A killed backend sends no message, the server's other backends get the reason if there is time, and a killed server isn't said to have
+/// terminated anything.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_said_of_a_session_that_ended_is_what_its_server_said() {
     let Some(mut stage) = Stage::of_processes(Topology::primary_with(1), steady()).await else { return };
@@ -435,7 +435,7 @@ async fn what_is_said_of_a_session_that_ended_is_what_its_server_said() {
     let warned =
         "p has ended the session b: WARNING 57P02: terminating connection because of crash of another server process";
     assert!(told.contains(&gone("a")), "{told}");
-    // A server in such a hurry may not come to say it.
+    // A server that is exiting this fast may not send the message.
     assert!(told.contains(warned) || told.contains(&gone("b")), "{told}");
     stage.until_psql("p", "SELECT 1", "1").await;
     stage.command("sql p:c SELECT 1").await;

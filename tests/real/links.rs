@@ -28,7 +28,7 @@ everywhere! { WriterPlan { clients: 4, rate: Rate::PerSecond(100), ..WriterPlan:
     what_is_down_is_reached_by_nobody
 }
 
-/// The same where a container beside the nodes carries the links.
+/// The same tests with sidecar relays.
 macro_rules! beside {
     ($($name:ident)*) => {
         mod beside {
@@ -63,7 +63,7 @@ fn acked(m: Model) -> u64 {
     m.ledger.counts().acked
 }
 
-/// A stage whose only traffic is what the test makes: no writer, no heartbeat.
+/// Stops the writer and heartbeat, so that the test produces the only traffic.
 async fn hush<R: Runtime>(stage: &mut Stage<R>) {
     stage.rest().await;
     stage.command("heartbeat off").await;
@@ -87,7 +87,7 @@ async fn probe<R: Runtime>(stage: &mut Stage<R>, standby: &str, limit: Duration)
             if beat_seen(&s).await.expect("SQL works on the standby") == Some(beat) {
                 return Some(began.elapsed());
             }
-            // The lab's own heart may have been at its last beat.
+            // The last heartbeat may still have been in flight.
             if beat_seen(&p).await.expect("SQL works on the primary") != Some(beat) {
                 p.beat(0, beat).await.expect("SQL works on the primary");
             }
@@ -272,7 +272,7 @@ fn turned_away(m: Model, standby: &str) -> usize {
     lines.into_iter().flatten().filter(|text| text.contains("could not connect to the primary server")).count()
 }
 
-/// An engine gives the address of what is down to the next container that starts. Nobody may stream from the wrong server.
+/// An engine reuses a stopped container's address for the next one. No standby may stream from the wrong server.
 async fn what_is_down_is_reached_by_nobody<R: Runtime>(mut stage: Stage<R>) {
     stage.command("stop s1").await;
     stage.command("kill p").await;
@@ -287,7 +287,7 @@ async fn what_is_down_is_reached_by_nobody<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-/// Containers that somebody else starts have each other's addresses then.
+/// Containers started externally may swap addresses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the full set runs it"]
 async fn who_is_started_from_outside_is_reached_where_it_is() {

@@ -1,4 +1,4 @@
-//! All that needs real PostgreSQL, as processes and in containers: the library here, the program in `program`. `cargo test --test real NAME`.
+//! Tests that need real PostgreSQL, as processes and in containers: the library here, the program in `program`. `cargo test --test real NAME`.
 
 #[macro_use]
 #[path = "../kit/mod.rs"]

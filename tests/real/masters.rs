@@ -43,7 +43,7 @@ async fn counted(stage: &mut Stage<DockerRuntime>, node: &str) -> Vec<Written> {
     all.into_values().collect()
 }
 
-/// Something between the two, or to one of them, and what undoes it.
+/// Faults between or on the two primaries, with the commands that heal them.
 const FAULTS: [&[&str]; 5] = [
     &["slow a b 60ms", "heal"],
     &["cut a b", "heal"],
@@ -135,7 +135,7 @@ async fn tables_change_everywhere_under_load() {
     }
     stage.psql("a", "INSERT INTO replab.notes VALUES (1, 'from a')").await;
     stage.until_psql("b", "SELECT text FROM replab.notes", "from a").await;
-    // What can't be is refused, and changes nothing.
+    // An impossible change is rejected and has no effect.
     for (text, why) in [("CREATE TABLE keyless (id int)", "primary key"), ("ALTER TABLE nowhere ADD a int", "42P01")] {
         let refused = stage.try_command(&format!("ddl {text}")).await.unwrap_err();
         assert!(refused.contains(why), "{refused}");
@@ -216,7 +216,7 @@ async fn any_table_is_compared() {
     stage.close().await;
 }
 
-/// A column that somebody has added to the lab's own table is compared, and kept where rows are mended.
+/// A column that somebody has added to the lab's own table is compared, and kept where rows are repaired.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_are_mended_whole() {
     let quiet = WriterPlan { paused: true, ..WriterPlan::default() };
@@ -291,7 +291,7 @@ async fn a_row_that_another_server_wrote_last_is_no_lost_change() {
 /// Orders in which two servers change one row behind a cut.
 const ORDERS: [&str; 6] = ["ab", "ba", "aab", "aba", "bab", "abb"];
 
-/// Those after which the copies differ though everything has arrived.
+/// The write orders after which the copies differ although everything has been applied.
 async fn parting_orders(stage: &mut Stage<DockerRuntime>, settling: &str) -> Vec<&'static str> {
     stage.command(&format!("settle {settling}")).await;
     let mut parting = Vec::new();

@@ -1,4 +1,4 @@
-//! The `pg` floor against real servers: samples, acts, passwords, and the table of docs/facts that the classifier rests on.
+//! The `pg` layer against real servers: samples, actions, passwords, and the table of docs/facts that the classifier rests on.
 
 use std::time::{Duration, Instant};
 
@@ -106,7 +106,7 @@ async fn a_blocked_commit_shows_and_emptied_names_release_it() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
     p.control.set_rule("FIRST 1 (s1)").await.unwrap();
-    // The checkpointer tells commits of a rule; it has read this one when it makes a checkpoint.
+    // The checkpointer publishes the rule to backends; it has read this one once it runs a checkpoint.
     p.control.checkpoint().await.unwrap();
     let insert = "set synchronous_commit = on; insert into replab.writes(client, seq) values (1, 1)";
     let mut psql = p.program("psql");
@@ -168,7 +168,7 @@ async fn base_backup_and_rewind_and_a_fresh_server() {
     let s2 = lab.launch("s2");
     s2.control.until_ready(START).await.unwrap();
     streaming(&p, "s2").await;
-    // The old primary goes on writing after the promotion, stops, and is rewound.
+    // The old primary continues writing after the promotion, stops, and is rewound.
     s2.control.execute(sql::PROMOTE).await.unwrap();
     wait_for("promotion", async || (s2.control.sample().await.unwrap().role == Role::Primary).then_some(())).await;
     p.psql("insert into replab.writes(client, seq) values (1, 1)");
@@ -198,7 +198,7 @@ fn lab_passfile(lab: &Lab, node: &str) -> String {
     lab.private(node, conf::PASSFILE)
 }
 
-/// A job that does nothing to the folders.
+/// A job that does nothing to the directories.
 fn noop() -> replab::runtime::Job {
     replab::runtime::Job {
         program: "pg_config".to_owned(),

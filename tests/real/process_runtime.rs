@@ -26,7 +26,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 
 const POLL: Duration = Duration::from_millis(2);
 
-/// A lab in folders of its own; the template is shared by all tests.
+/// A lab in directories of its own; the template is shared by all tests.
 struct Lab {
     runtime: ProcessRuntime,
     dirs: Dirs,
@@ -57,7 +57,7 @@ impl Lab {
         Path::new(&version).parent().expect("a folder").to_owned()
     }
 
-    /// `destroy_all` leaves no process and no folder.
+    /// `destroy_all` leaves no process and no directory.
     async fn all_gone(self) {
         let nodes = fs::read_dir(self.runtime.folder().join("nodes")).expect("nodes");
         let data: Vec<PathBuf> = nodes.map(|node| node.expect("one").path().join("data")).collect();

@@ -44,7 +44,7 @@ async fn connection_to_file() -> (Relay, TcpStream, UnixStream) {
     (relay, near.unwrap(), far.unwrap().0)
 }
 
-/// What runs beside the nodes elsewhere, as a process here.
+/// Runs the sidecar helper as a local process.
 fn attend(helper: &Helper) -> Child {
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
     let piped = std::process::Stdio::piped;
@@ -60,7 +60,7 @@ async fn come_to(relay: &Relay) -> TcpStream {
     wait_for("the helper's relay", async || TcpStream::connect(at).await.ok()).await
 }
 
-/// Helpers begin with the same port, and have a network of their own elsewhere: here one has it at a time.
+/// Helpers all start at the same port and normally have their own network, so only one runs at a time here.
 static HELPER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// A relayed connection in a helper, and a second relay here that leads there through it.
@@ -138,7 +138,7 @@ async fn random_bytes_arrive_whole_through_cuts_and_heals() {
     }
 }
 
-/// Whoever ends the helper: its connections end, and the next one has the same faults and goes on with the same counts.
+/// If the helper is killed its connections close, and its replacement keeps the faults and counters.
 #[tokio::test]
 async fn a_helper_that_comes_anew_is_told_all_that_holds() {
     let (relay, mut near, mut far, (_tunnel, mut child, _turn)) = connection_beside().await;
@@ -214,7 +214,7 @@ async fn an_upstream_that_is_nowhere_is_refused_until_it_is_told_anew() {
 
 #[tokio::test]
 async fn an_attempt_ends_when_the_upstream_is_told_to_be_elsewhere() {
-    // Nobody accepts there, and there is no room to wait in: the next attempt is neither taken nor refused.
+    // Nothing accepts there and the backlog is full, so the next attempt is neither accepted nor refused.
     let full = TcpSocket::new_v4().unwrap();
     full.bind(ANY).unwrap();
     let full = full.listen(0).unwrap();
@@ -308,7 +308,7 @@ async fn messages_and_round_trips_of_a_real_session_are_counted() {
     let (relay, _tell) = relay_to(Some(p.address));
     let control = p.control_at(relay.address());
     control.beat(0, 1).await.unwrap();
-    // An answer is counted once it has been handed on: whoever got it may look before that.
+    // A response is counted after it is forwarded, so the receiver may check too early.
     let all = async || {
         let now = relay.reading();
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -356,7 +356,7 @@ async fn a_connection_that_was_never_answered_ends_once_the_upstream_answers_oth
     assert!(comes(&mut near, b'!', true).await, "the other goes on");
 }
 
-/// It leads elsewhere: who is connected would get another way's faults.
+/// After retargeting, existing connections would get another link's faults.
 #[tokio::test]
 async fn all_connections_end_when_it_hangs_up_and_new_ones_come_through() {
     let listener = TcpListener::bind(ANY).await.unwrap();
@@ -376,7 +376,7 @@ async fn all_connections_end_when_it_hangs_up_and_new_ones_come_through() {
     assert!(comes(&mut near, b'!', true).await);
 }
 
-/// Drivers that know several servers go on to the next one only where a connection is refused.
+/// Drivers that know several servers continue to the next one only where a connection is refused.
 #[tokio::test]
 async fn a_door_that_shuts_refuses_while_nobody_is_behind_it() {
     let listener = TcpListener::bind(ANY).await.unwrap();
@@ -395,7 +395,7 @@ async fn a_door_that_shuts_refuses_while_nobody_is_behind_it() {
     }
 }
 
-/// How many round trips pgbench takes for so many transactions, log-in and all.
+/// How many round trips pgbench takes for this many transactions, log-in and all.
 async fn round_trips(server: &crate::kit::pgserver::Server, script: &str, transactions: u64) -> u64 {
     let (relay, _tell) = relay_to(Some(server.control.address()));
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! src/scenario/settings.tsv against pg_settings of each version. This is also what makes that file: where a server has more than the table,
+//! src/scenario/settings.tsv against pg_settings of each version. This also generates that file: where a server has more than the table,
 //! `SETTINGS=write cargo test --test real settings:: -- --test-threads 1` puts it in.
 
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! Settings that a standby may not have lower than its primary: PostgreSQL stops replaying, or doesn't start, and the lab says why and mends
-//! it. On real PostgreSQL, with `psql` for its word.
+//! Settings that must not be lower on a standby than on its primary: PostgreSQL pauses replay or fails to start, and the lab explains and fixes
+//! it. Confirmed with `psql` on real PostgreSQL.
 
 use crate::kit::stage::{Stage, name};
 use replab::model::Fault;
@@ -22,7 +22,7 @@ async fn until<R: Runtime>(stage: &mut Stage<R>, condition: &str) {
     stage.until_so(&condition.text, |m| condition.check(m).0).await;
 }
 
-/// Gives p a higher value, as one does who doesn't know: on the primary first. Gives the old one and the new one.
+/// Raises the setting on the primary first, the common mistake. Returns the old and new values.
 async fn raised_on_p<R: Runtime>(stage: &mut Stage<R>, setting: &str) -> (u64, u64) {
     let old: u64 = stage.psql("p", &format!("SHOW {setting}")).await.parse().unwrap();
     let new = old + 5;
@@ -64,7 +64,7 @@ async fn each_setting_that_is_too_low_is_told_and_mended<R: Runtime>(mut stage: 
     }
     let by_person = stage.model().fault_log.iter().any(|f| f.kind == "replay-paused");
     assert!(!by_person, "nobody paused it: {:?}", stage.model().fault_log);
-    // Who comes later has them, too, and comes at all.
+    // A standby added later gets them too, and starts.
     stage.command("add s3").await;
     until(&mut stage, "link(s3) = streaming").await;
     stage.close().await;
@@ -77,7 +77,7 @@ async fn a_pause_by_the_person_is_another_thing<R: Runtime>(mut stage: Stage<R>)
     for standby in ["s1", "s2"] {
         until(&mut stage, &format!("replay_paused_by({standby}) = person")).await;
     }
-    // What p has now they have not replayed: it is the person's pause still. Resumed, s2 learns of it.
+    // They haven't replayed p's new value, so this is still a manual pause. On resume s2 sees it.
     raised_on_p(&mut stage, "max_connections").await;
     until(&mut stage, "replay_paused_by(s1) = person").await;
     stage.command("replay resume s2").await;
@@ -103,7 +103,7 @@ async fn a_standby_that_starts_with_too_low_a_setting<R: Runtime>(mut stage: Sta
     stage.command("raise s1").await;
     until(&mut stage, "replay_paused_by(s1) = nobody").await;
     assert!(stage.try_command("raise s1").await.unwrap_err().contains("no setting of s1 is known to be lower"));
-    // Resumed behind the lab's back it goes down.
+    // Resumed outside the lab it goes down.
     drop(stage.try_psql("s2", "SELECT pg_wal_replay_resume()").await);
     until(&mut stage, "state(s2) = down").await;
     stage.command("heal").await;

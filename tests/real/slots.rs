@@ -1,4 +1,4 @@
-//! What slots keep, and the room on the disk: as the lab says it and as `psql` and `df` do, on real PostgreSQL.
+//! WAL retention by slots and free disk space: the lab's reports against `psql` and `df`, on real PostgreSQL.
 
 use std::process::Command;
 use std::time::Instant;
@@ -38,7 +38,7 @@ async fn until_status<R: Runtime>(stage: &mut Stage<R>, status: &str) {
     assert_eq!(stage.psql("p", sql).await, status, "PostgreSQL's own word");
 }
 
-/// So many megabytes of WAL that dirty no page, so that a checkpoint takes no time.
+/// This many megabytes of WAL that dirty no page, so that a checkpoint takes no time.
 async fn wal<R: Runtime>(stage: &mut Stage<R>, megabytes: u32) {
     let sql = format!(
         "SELECT count(pg_logical_emit_message(false, 'replab', repeat('x', 1000000))) FROM generate_series(1, {megabytes})"
@@ -52,7 +52,7 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut stage: Stage<R>) {
     }
     until_status(&mut stage, "reserved").await;
     assert_eq!(slot(stage.model()).and_then(|s| s.limit), None, "PostgreSQL's default is no limit");
-    // One that somebody left: who comes under its name later must not find a lost one.
+    // A leftover slot: a later standby with that name must not inherit a lost one.
     stage
         .psql("p", "SELECT pg_create_physical_replication_slot(name, true) FROM (VALUES ('s3'), ('s4')) t (name)")
         .await;
@@ -75,12 +75,12 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut stage: Stage<R>) {
     let why = if major(stage.model()) >= 17 { " (wal_removed)" } else { "" };
     let words = format!("the slot s1 on p is lost{why}: the standby s1 can't use this slot");
     assert!(stage.journal().contains(&words), "{}", stage.journal());
-    // One that no standby has is dropped by the command that is told.
+    // An orphaned slot is dropped by the suggested command.
     let drop = "sql p SELECT pg_drop_replication_slot('s4')";
     let told = format!(
         "the slot s4 on p is lost{why}: nobody can use it any more, and no standby of p streams by it. `{drop}`"
     );
-    // The server ends one slot after the other, and a look may come in between.
+    // The server ends one slot after the other, and a sample may come in between.
     stage.until_so("s4's end", |m| m.shared.journal.entries().any(|e| e.text.contains(&told))).await;
     stage.command(drop).await;
     assert_eq!(stage.psql("p", "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 's4'").await, "0");
@@ -92,7 +92,7 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-/// A standby of a standby that comes back follows the primary: the one that it left keeps no WAL for it any more.
+/// A cascaded standby that rejoins follows the primary, and its former upstream retains no WAL for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the full set runs it"]
 async fn who_comes_back_leaves_no_slot_behind() {
@@ -133,7 +133,7 @@ async fn slots_of_other_programs_stay_and_are_told() {
     stage.close().await;
 }
 
-/// `sync_replication_slots` stays as a person set it, so a failover slot outlives one handover after another.
+/// `sync_replication_slots` stays as a user set it, so a failover slot outlives one handover after another.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the full set runs it"]
 async fn a_failover_slot_outlives_two_handovers() {
@@ -144,7 +144,7 @@ async fn a_failover_slot_outlives_two_handovers() {
     stage.psql("p", "SELECT pg_create_logical_replication_slot('app', 'pgoutput', false, false, true)").await;
     let has_copy = "SELECT synced AND NOT temporary FROM pg_replication_slots WHERE slot_name = 'app'";
     for (old, new) in [("p", "s1"), ("s1", "p")] {
-        // A standby keeps a copy from a place on that the slot's reader has passed.
+        // A standby keeps a copy only from a position that the slot's reader has passed.
         let began = Instant::now();
         while stage.psql(new, has_copy).await != "t" {
             assert!(began.elapsed() < DEADLINE, "{}", stage.journal());
@@ -173,7 +173,7 @@ async fn until_refused<R: Runtime>(stage: &mut Stage<R>) {
     stage.until_so(words, |m| s1(m).logs.iter().any(|l| l.line.text.contains(words))).await;
 }
 
-/// s1 can't stream any more, though it tries again and again (then its link says "startup" for a moment); made anew it does.
+/// s1 can't stream any more, though it tries again and again (then its link says "startup" for a moment); rebuilt it does.
 async fn rebuilt<R: Runtime>(stage: &mut Stage<R>) {
     stage.command("start s1").await;
     until_refused(stage).await;
@@ -217,7 +217,7 @@ async fn an_idle_slot_is_lost(major: u32) {
     stage.close().await;
 }
 
-/// What `df` says of the disk that holds the test's folders, and here the engine's too.
+/// What `df` says of the disk that holds the test's directories, and here the engine's too.
 fn df() -> u64 {
     let out = Command::new("df").args(["--output=avail", "-B1"]).arg(env!("CARGO_TARGET_TMPDIR")).output().unwrap();
     String::from_utf8_lossy(&out.stdout).lines().last().unwrap().trim().parse().unwrap()
@@ -266,7 +266,7 @@ async fn an_unreserved_slot_can_go_back<R: Runtime>(mut stage: Stage<R>) {
 }
 
 /// pg_receivewal under the name of a standby: PostgreSQL counts it for the rule, so both standbys may freeze and commits return; the lab
-/// says so, promises nothing meanwhile, and doesn't take it for the standby.
+/// says so, guarantees nothing meanwhile, and doesn't take it for the standby.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the full set runs it"]
 async fn a_receiver_of_a_standbys_name_is_not_that_standby() {

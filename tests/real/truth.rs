@@ -1,5 +1,4 @@
-//! What the lab says of lost writes, held against an independent reader: `psql` on the same servers and a plain count, on
-//! real PostgreSQL.
+//! The lab's count of lost writes against an independent reader: `psql` on the same real servers.
 
 use std::collections::HashSet;
 
@@ -76,13 +75,13 @@ fn acked(model: Model) -> u64 {
     model.ledger.counts().acked
 }
 
-/// So many more acknowledged writes.
+/// This many more acknowledged writes.
 async fn writes_go_on<R: Runtime>(stage: &mut Stage<R>, count: u64) {
     let before = acked(stage.model());
     stage.until_so("writes", |m| acked(m) >= before + count).await;
 }
 
-/// p dies and s1 is promoted; the writer rests, everything is read and judged.
+/// p dies and s1 is promoted; the writer rests, everything is read and evaluated.
 async fn fail_over<R: Runtime>(stage: &mut Stage<R>, before_promotion: &[&str]) -> Report {
     stage.command("kill p").await;
     for command in before_promotion {
@@ -101,7 +100,7 @@ async fn judge<R: Runtime>(stage: &mut Stage<R>) -> Report {
     report
 }
 
-/// The lab's count and the reader's: the same.
+/// Asserts that the lab's count matches the reader's.
 async fn agree<R: Runtime>(stage: &mut Stage<R>, report: &Report) -> HashSet<Id> {
     agree_on(stage, "s1", report).await
 }
@@ -204,11 +203,11 @@ async fn a_synchronous_rule_loses_nothing<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-/// A row that was promised is taken away behind the lab's back, which no rule can prevent: the lab has to see that it promised it.
+/// A guaranteed row is deleted outside the lab, which no rule can prevent: the lab must report the violation.
 async fn a_promised_write_that_goes_missing_breaks_the_verdict<R: Runtime>(mut stage: Stage<R>) {
     stage.command("sync first 1 (s1)").await;
     let some = |m: Model| m.ledger.promised.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));
-    // Of what was acknowledged before two looks had found the rule nobody can say so.
+    // Writes acknowledged before two samples confirmed the rule aren't guaranteed.
     let (client, seq) = stage.until("a promised write", some).await;
     stage.rest().await;
     let report = judge(&mut stage).await;
@@ -238,14 +237,14 @@ async fn waits_that_were_cancelled_are_lost<R: Runtime>(mut stage: Stage<R>) {
     for more in 1..=5 {
         stage.command("cancel").await;
         stage.until_so("acks with a warning", |m| m.ledger.counts().acked_with_warning >= 8 * more).await;
-        // By the server's own word: the lab's last look may be the one before the cancel.
+        // Ask the server, because the lab's last sample may predate the cancel.
         stage.until_psql("p", "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'", "8").await;
     }
     let report = fail_over(&mut stage, &[]).await;
     let lost = agree(&mut stage, &report).await;
     let warned = stage.model().ledger.warned.clone();
     let is_warned = |(client, seq): &Id| warned.get(client).is_some_and(|set| set.contains(*seq));
-    // What waited first may have been on its way already: it arrives, and only its confirmation is cut.
+    // What waited first may have been in flight already: it arrives, and only its confirmation is cut.
     assert!(lost.len() >= 32 && lost.iter().all(is_warned), "{} lost", lost.len());
     assert_eq!(stage.model().verification.as_ref().unwrap().lost_warned, lost.len() as u64);
     stage.close().await;
@@ -262,7 +261,7 @@ async fn an_emptied_rule_loses<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-/// So many crashes don't all lose nothing under `off`.
+/// Under `off`, at least one of this many crashes loses writes.
 const CRASHES: usize = 8;
 
 /// No failover at all: with `off` a crash loses what was acknowledged and not flushed yet, with `on` nothing.
@@ -308,8 +307,8 @@ async fn what_lesson_07_says<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-/// Behind the lab's back p's data directory becomes another cluster's, as where one on a tmpfs is initialised again at a restart: it is said
-/// once, nothing is judged any more, and a run without a screen ends with an error. As processes only: where an engine stores layers
+/// p's data directory becomes another cluster's, as where one on a tmpfs is initialised again at a restart: it is said
+/// once, nothing is evaluated any more, and a run without a screen ends with an error. As processes only: where an engine stores layers
 /// through FUSE, initdb can't fill a directory of a container that was emptied ("File exists").
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the full set runs it"]

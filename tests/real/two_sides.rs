@@ -1,4 +1,4 @@
-//! Two primaries, cuts and quick commands on real servers: what the lab says, held against what `psql` says of the very server.
+//! Two primaries, cuts and rapid commands on real servers: the lab's reports against `psql` on the same server.
 
 use std::cell::Cell;
 
@@ -58,7 +58,7 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     assert_eq!(stage.psql("p", "SHOW synchronous_standby_names").await, rule);
     assert_eq!(stage.psql("p", WAITING).await, "4");
     assert_eq!(stage.psql("s1", WAITING).await, "0");
-    // The heart beats for s1 alone now: for as long as p's own sender would believe it, nobody is said to stream from p.
+    // Only s1 gets heartbeats now: no standby may be shown as streaming from p, even while p's walsender still says so.
     let until = stage.model().shared.now.0 + 3_000_000;
     stage.until_so("three seconds more", |m| m.shared.now.0 > until).await;
     assert!(matches!(link(stage.model(), "s2"), Link::LastKnown { .. }));
@@ -71,7 +71,7 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     stage.close().await;
 }
 
-/// ANY 1 with one of two cut off goes on: a hundred writes a second, and nobody is said to wait, or to wait for the one that is gone.
+/// ANY 1 with one of two cut off continues: a hundred writes a second, and nobody is said to wait, or to wait for the one that is gone.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the full set runs it"]
 async fn commits_that_a_healthy_standby_confirms_are_not_said_to_wait() {
@@ -82,7 +82,7 @@ async fn commits_that_a_healthy_standby_confirms_are_not_said_to_wait() {
     let (before, listed, looks) = (stage.model().ledger.counts().acked, Cell::new(0_usize), Cell::new(0_usize));
     // What a busy machine really makes wait is long; everything else is not to be shown.
     let judge = |m: Model| {
-        // A machine that stands still for half a second makes s1 silent: then commits are held.
+        // A machine that is stalled for half a second makes s1 silent: then commits are held.
         if matches!(link(m, "s1"), Link::Connected(_)) {
             assert_eq!((m.needs().in_words(), m.needs().held), ("s1".to_owned(), false));
             let long = m.waiting().iter().any(|w| w.age_us > 400_000)
@@ -99,7 +99,7 @@ async fn commits_that_a_healthy_standby_confirms_are_not_said_to_wait() {
     stage.close().await;
 }
 
-/// Killed behind a cut: the upstream isn't told, and goes on listing it.
+/// Killed behind a cut: the upstream isn't notified, and continues listing it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_standby_killed_behind_a_cut_is_not_said_to_be_known_as_dead() {
     let Some(mut stage) = lab().await else { return };
@@ -110,7 +110,7 @@ async fn a_standby_killed_behind_a_cut_is_not_said_to_be_known_as_dead() {
         "s1 is killed: behind the cut p isn't told, and goes on counting it as connected until wal_sender_timeout";
     assert!(stage.journal().contains(told), "{}", stage.journal());
     assert_eq!(stage.psql("p", row).await, "streaming");
-    // Where the news gets through it is said, and so.
+    // Where the close can be seen, it is reported correctly.
     stage.command("kill s2").await;
     assert!(
         stage.journal().contains("s2 is killed: its connections closed at once, so p knows"),
@@ -132,7 +132,7 @@ async fn a_switchover_is_undone_at_once() {
         assert_eq!(stage.model().node(&name(from)).unwrap().upstream, Some(name(to)));
     }
     assert_eq!(stage.psql("p", "SELECT pg_is_in_recovery()").await, "f");
-    // Paused and resumed behind the judge's back, and at once by command.
+    // Paused and resumed outside the lab, then immediately by command.
     stage.command("sql s1 SELECT pg_wal_replay_pause()").await;
     stage.command("replay resume s1").await;
     stage.command("replay pause s1").await;

@@ -1,5 +1,5 @@
-//! What the screen says, against what each server answers to plain `psql` before and after: three seeds of chaos here, twenty in the full
-//! set, and planted untruths that must be caught.
+//! Compares the screen with each server's answers to plain `psql` before and after: three chaos seeds here, twenty in the extended suite, and
+//! injected mismatches that must be detected.
 
 use crate::kit::house::Ground;
 

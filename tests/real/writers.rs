@@ -1,5 +1,5 @@
 //! The writers and their classifier against real servers: every row of the table in docs/facts that can be made here, and
-//! books that agree with what plain psql counts.
+//! a ledger that agrees with what plain psql counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -131,7 +131,7 @@ async fn command_complete_reaches_a_terminated_waiter() {
     assert!(!tags.contains('Z'));
 }
 
-/// What the books say in sum.
+/// Totals of the writer's events.
 #[derive(Debug, Default)]
 struct Seen {
     tried: BTreeSet<(u32, u64)>,
@@ -233,7 +233,7 @@ async fn books_agree_with_what_psql_counts() {
     desk.until("5000 writes", |seen| seen.settled.len() > 5_000).await;
     desk.writers.set(WriterPlan { payload_bytes: 5_000, level: CommitLevel::Local, ..plan(&p, 3) });
     desk.until("5 clients gone", |seen| seen.states.values().filter(|s| **s == ClientState::Gone).count() == 5).await;
-    // All have changed over: who still does so when the pause comes writes once more.
+    // Wait until all have switched, or one that is still switching at the pause writes once more.
     let changed = desk.seen.settled.len();
     desk.until("writes at the new level", |seen| seen.settled.len() > changed + 100).await;
     desk.writers.set(WriterPlan { paused: true, ..plan(&p, 3) });
@@ -315,7 +315,7 @@ async fn rates_are_kept_and_stopping_ends_a_blocked_client() {
         let mut desk = Desk::from(&lab, first);
         desk.writers.set(WriterPlan { rate: Some(rate), level: CommitLevel::Off, ..plan(&p, clients) });
         desk.until("the beginning", |seen| !seen.tried.is_empty()).await;
-        // What a pace is late by for longer than a moment is forgotten: the best of three windows shows the pace, not the machine.
+        // The pacer drops backlog after a moment, so the best of three windows measures the rate rather than the machine.
         let mut off = Vec::new();
         while off.len() < 3 && off.iter().all(|off| *off >= 0.15) {
             let (began, from) = (Instant::now(), desk.seen.tried.len());
@@ -342,7 +342,7 @@ async fn nothing_is_lost_when_nobody_takes_the_books_for_a_while() {
     writers.set(WriterPlan { level: CommitLevel::Off, ..plan(&p, 2) });
     let rows = || p.psql("select count(*) from replab.writes").parse::<u64>().unwrap();
     wait_for("rows", async || (rows() > 100).then_some(())).await;
-    // Ranges stay few, so the clients go on; what matters is that nothing is lost when the lab wakes up.
+    // Ranges stay few, so the clients continue; what matters is that nothing is lost when the lab wakes up.
     let mut desk = Desk { writers, events, seen: Seen::default() };
     desk.until("books", |seen| seen.settled.len() > 100).await;
     desk.writers.set(WriterPlan { paused: true, ..plan(&p, 2) });

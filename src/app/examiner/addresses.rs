@@ -45,7 +45,7 @@ impl Addresses {
         Ok(addresses)
     }
 
-    /// All taps have one port where the machine has several loopback addresses: some drivers take a list of hosts, but not of ports.
+    /// All taps share one port if the machine has several loopback addresses: some drivers take a list of hosts, but not of ports.
     fn tap(&mut self, name: &str) -> std::io::Result<()> {
         let own = (
             Ipv4Addr::new(127, 0, 1, self.listening.len() as u8 + 1),
@@ -72,7 +72,7 @@ impl Addresses {
         add_password(&mut self.variables);
     }
 
-    /// New connections to the address of the primary go to this node, and those of the standby to its first standby, or to itself.
+    /// Routes new connections: the primary address to this node, the standby address to its first standby, or to the node itself if it has none.
     pub(super) fn point_to(&self, lab: &Lab, primary: &NodeName) {
         let standby = followers_of(lab, primary).into_iter().find(|node| node.answers());
         let routes = [(PRIMARY, primary), (STANDBY, standby.map_or(primary, |node| &node.name))];

@@ -1,4 +1,4 @@
-//! The lab as an examiner has it: commands go through its socket, as those of `replab do`, and its state comes with each tick.
+//! The examiner's handle to the lab: commands go through the control socket, as with `replab do`, and the state arrives with each tick.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::model::{Lab, Node, NodeName};
 /// How long the lab may take to reach a state.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// A lab that runs in this program.
+/// A handle to the lab running in this process.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     pub states: watch::Receiver<Arc<Lab>>,
@@ -28,17 +28,17 @@ impl Cluster {
         Arc::clone(&self.states.borrow())
     }
 
-    /// Runs a command to its end. The next state shows what it did.
+    /// Runs a command to completion. The next state shows what it did.
     pub(super) async fn ask(&self, command: impl Into<Command>) -> Result<(), String> {
         let reply = socket_client::ask(Some(&self.lab().shared.lab), command.into().to_string()).await;
         reply.map_err(|why| why.to_string())?.error.map_or(Ok(()), Err)?;
         self.next_tick().await
     }
 
-    /// The same, with the command in the error.
+    /// Like `ask`, but names the command in the error.
     pub(super) async fn order(&self, command: impl Into<Command>) -> Result<(), String> {
         let command = command.into();
-        self.ask(command.clone()).await.map_err(|why| format!("the lab could not do `{command}`: {why}"))
+        self.ask(command.clone()).await.map_err(|why| format!("the lab could not run `{command}`: {why}"))
     }
 
     async fn next_tick(&self) -> Result<(), String> {
@@ -49,14 +49,14 @@ impl Cluster {
     pub(super) async fn until(&self, what: &str, holds: impl Fn(&Lab) -> bool) -> Result<(), String> {
         let mut states = self.states.clone();
         let held = timeout(PATIENCE, states.wait_for(|lab| holds(lab))).await.is_ok_and(|held| held.is_ok());
-        if held { Ok(()) } else { Err(format!("the lab has waited in vain for {what}")) }
+        if held { Ok(()) } else { Err(format!("timed out waiting for {what}")) }
     }
 
-    /// Waits until a standby has all that its primary has written by now.
+    /// Waits until a standby has all the WAL that its primary has written so far.
     pub(super) async fn until_replicated(&self, primary: &NodeName, standby: &NodeName) -> Result<(), String> {
         self.next_tick().await?;
         let asked = Some(self.lab().shared.now);
-        self.until("a look at the primary", |lab| node(lab, primary).and_then(Node::look_began) >= asked).await?;
+        self.until("a sample of the primary", |lab| node(lab, primary).and_then(Node::look_began) >= asked).await?;
         let position = |lab: &Lab, name| Some(node(lab, name)?.sample.as_ref()?.wal);
         let written = position(&self.lab(), primary);
         self.until(&format!("{standby} to catch up"), |lab| position(lab, standby) >= written).await

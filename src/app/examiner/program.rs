@@ -1,4 +1,4 @@
-//! The program of an exam, with its process group: that doesn't outlive replab, however that ends.
+//! The program under exam. Its process group never outlives replab, however replab exits.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use crate::runtime::owner::Stat;
 
 /// Kills the program's process group when its own standard input ends: the kernel closes that pipe after `kill -9`, too.
 const GUARD: &str = "trap '' TERM INT HUP; read _; kill -s KILL -- -$0";
-/// So many bytes and lines of the program's last output are told.
+/// How many bytes and lines of the program's last output are reported.
 const LAST: (usize, usize) = (2_000, 4);
 
 pub(super) struct Program {
@@ -56,7 +56,7 @@ impl Program {
         Ok(Self { child, _guard: guard, group, output })
     }
 
-    /// How it has ended, with its last output; None while it runs.
+    /// Describes how the program exited, with its last output; None while it runs.
     pub(super) async fn ended(&mut self) -> Option<String> {
         let status = self.child.try_wait().ok()??;
         // Until the output's end, unless a child of the program holds the pipe open.
@@ -70,7 +70,7 @@ impl Program {
         self.child.try_wait().is_ok_and(|status| status.is_some_and(|status| status.success()))
     }
 
-    /// Its last lines, to go behind a sentence; empty if it has printed nothing.
+    /// Its last lines, to append to a message; empty if it has printed nothing.
     pub(super) fn last_words(&self) -> String {
         let text = String::from_utf8_lossy(&self.output.borrow()).into_owned();
         let mut lines: Vec<String> =
@@ -80,7 +80,7 @@ impl Program {
         if last.is_empty() { String::new() } else { format!(" It printed:\n{}", last.join("\n")) }
     }
 
-    /// The addresses that it has TCP connections to. Only Linux tells them.
+    /// The addresses that it has TCP connections to. Only Linux reports them.
     pub(super) fn peers(&self) -> Vec<SocketAddr> {
         let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
         // Not by rustix's getpgid: it can't return the group 0 of the kernel's threads.

@@ -1,4 +1,4 @@
-//! The command `exam` of lessons: the shipped shop meets one trial, and the cluster is as before afterwards.
+//! The lesson command `exam`: runs the built-in shop through one trial, then restores the cluster.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const LIMITS: ExamLimits = ExamLimits {
     ttl: Duration::from_secs(2),
 };
 
-/// Runs the trial, and tells the lab its result without the advice: that is the exercise. A `reset` ends it.
+/// Runs the trial and reports the result without the advice, since finding the fix is the exercise. A `reset` cancels it.
 pub async fn examine(cluster: Cluster, trial: Trial, conninfo: Vec<(String, String)>) {
     let mut states = cluster.states.clone();
     let is_reset = async { drop(states.wait_for(|lab| lab.shared.exam.is_none() || lab.shared.is_resetting()).await) };

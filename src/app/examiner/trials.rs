@@ -1,4 +1,4 @@
-//! What each trial does to the cluster, and how the cluster is made whole again.
+//! The faults that each trial injects, and how the cluster is repaired afterwards.
 
 use std::time::Duration;
 
@@ -17,19 +17,19 @@ use crate::relay::tap::{PRIMARY, Trap};
 
 /// The time until a failover manager acts.
 const DETECTION: Duration = Duration::from_secs(1);
-/// How long the server is full.
+/// How long the server refuses new connections.
 const FULL: Duration = Duration::from_secs(3);
 
 /// The primary before a trial, and after it.
 pub(super) struct Cast {
     pub old: NodeName,
     pub new: NodeName,
-    /// Whether the new one is a standby so far. Else it is the same server, or the primary of another group.
+    /// Whether the new primary is currently a standby. Otherwise it is the same server, or the primary of another group.
     is_standby: bool,
 }
 
 impl Cast {
-    /// `read` is a standby that the program reads from. The error says why the trial can't be made.
+    /// `read` is a standby that the program reads from. The error says why the trial can't run.
     pub(super) fn of(trial: Trial, lab: &Lab, old: NodeName, read: Option<&NodeName>) -> Result<Self, String> {
         let standbys: Vec<&NodeName> = followers_of(lab, &old).into_iter().map(|node| &node.name).collect();
         let other = lab.groups.iter().filter_map(|group| group.primary.as_ref()).find(|primary| **primary != old);
@@ -51,7 +51,7 @@ impl Cast {
 }
 
 impl Examiner<'_> {
-    /// Returns when the cluster takes writes again, at the address of the primary too.
+    /// Injects the trial's fault. Returns when the cluster accepts writes again, also at the primary address.
     pub(super) async fn strike(&self, trial: Trial, cast: &Cast) -> Result<(), String> {
         let (cluster, Cast { old, new, .. }) = (self.cluster, cast);
         match trial {
@@ -78,13 +78,13 @@ impl Examiner<'_> {
                 cluster.until("the old primary to follow", is_whole).await?;
                 let opened = self.addresses.taps.evidence().opened;
                 sleep(self.limits.ttl).await;
-                // A program that writes seldom must not pass by luck.
+                // A program that rarely writes must not pass by luck.
                 self.until_seen(|seen| seen.opened > opened || seen.has_tried(new)).await;
             }
             Trial::Full => self.fill(old).await?,
             Trial::Restart => {
                 if self.addresses.taps.evidence().has_transactions {
-                    // If no further one comes, the restart meets single statements.
+                    // If no further transaction starts, the restart interrupts single statements.
                     drop(self.spring(old, Trap::HoldTransaction).await);
                 }
                 self.end_service(Power::Stop.of(old.clone()), DETECTION).await?;
@@ -113,7 +113,7 @@ impl Examiner<'_> {
         Ok(())
     }
 
-    /// Sets a trap, and waits until the program has run into it.
+    /// Sets a trap, and waits until the program has triggered it.
     async fn spring(&self, node: &NodeName, trap: Trap) -> Result<(), String> {
         let network = &self.addresses.taps.network;
         network.send_modify(|network| network.trap = Some((node.clone(), trap)));
@@ -130,13 +130,13 @@ impl Examiner<'_> {
         Ok(())
     }
 
-    /// Without a fence: that would close the connections which the program must give up by itself.
+    /// Doesn't fence: that would close the connections that the program must abandon on its own.
     async fn fail_over(&self, fault: Command, after: Duration, cast: &Cast) -> Result<(), String> {
         self.end_service(fault, after).await?;
         if cast.is_standby {
             self.cluster.order(HandoverCommand::Promote(cast.new.clone())).await?;
             for other in followers_of(&self.cluster.lab(), &cast.old) {
-                // One that was ahead can't follow. It still answers reads, and `mend` brings it back.
+                // One that was ahead can't follow. It still answers reads, and `mend` rejoins it.
                 let follow = MemberCommand::Follow { standby: other.name.clone(), upstream: cast.new.clone() };
                 drop(self.cluster.ask(follow).await);
             }
@@ -144,7 +144,7 @@ impl Examiner<'_> {
         Ok(())
     }
 
-    /// Ends all faults, and lets every other node follow its primary.
+    /// Heals all faults and makes every other node follow its primary.
     pub(super) async fn mend(&self) -> Result<(), String> {
         let (cluster, network) = (self.cluster, &self.addresses.taps.network);
         let is_up = |node: &Node| !node.is_down();
@@ -172,7 +172,7 @@ impl Examiner<'_> {
     }
 }
 
-/// The nodes that aren't the primary of their group, and are so.
+/// The nodes that aren't their group's primary and match the predicate.
 fn standbys(lab: &Lab, is: impl Fn(Model, &Node) -> bool) -> Vec<NodeName> {
     let all = lab.iter().flat_map(|group| group.group.nodes.iter().map(move |node| (group, node)));
     let found = all.filter(|(group, node)| group.primary.as_ref() != Some(&node.name) && is(*group, node));

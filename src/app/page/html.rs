@@ -1,18 +1,17 @@
-//! The page's HTML. All that people wrote goes through [`Markup`], which escapes it.
+//! The page's HTML. All user-written text goes through [`Markup`], which escapes it.
 
 use crate::app::page::Stop;
 use crate::model::lessons::script::Question;
 use crate::report::markup::Markup;
 use crate::ui::lesson::words::{Ran, Words};
 
-/// How a page looks.
 pub(in crate::app) const STYLE: &str = include_str!("style.css");
 const SCREEN: &str = include_str!("screen.js");
 const PLAYER: &str = include_str!("player.js");
 const RECORDED: &str = include_str!("recorded.js");
 const LIVE: &str = include_str!("live.js");
 
-/// A whole page with this below its heading.
+/// A complete page with `body` below its heading.
 pub(in crate::app) fn page(title: &str, summary: &str, body: Markup) -> String {
     let mut page = Markup::beginning("<!DOCTYPE html>\n");
     page.open("html", &[("lang", &"en")]).open("head", &[]).empty("meta", &[("charset", &"utf-8")]);
@@ -23,7 +22,7 @@ pub(in crate::app) fn page(title: &str, summary: &str, body: Markup) -> String {
     page.finish()
 }
 
-/// The player of a recording. `film` is packed.
+/// The player of a recording. `film` is compressed.
 pub(super) fn recorded(stops: &[Stop], film: &str) -> Markup {
     let mut page = Markup::default();
     film_and_words(&mut page, stops);
@@ -32,7 +31,7 @@ pub(super) fn recorded(stops: &[Stop], film: &str) -> Markup {
     page
 }
 
-/// The page of a viewer: it gets pictures and texts from the lab that runs.
+/// The viewer's page, which receives frames and texts from the running lab.
 pub(in crate::app) fn live() -> String {
     let mut body = Markup::default();
     body.open("nav", &[]).leaf("span", &[("id", &"state"), ("role", &"status")], "Connecting");
@@ -43,7 +42,7 @@ pub(in crate::app) fn live() -> String {
     page("replab", "", body)
 }
 
-/// In a section of character data, so that a report with a film is still XML.
+/// Wraps the script in CDATA, so that a report with a player is still valid XML.
 fn script(page: &mut Markup, start: &'static str) {
     page.open("script", &[]).raw("//<![CDATA[\n").raw(SCREEN).raw(PLAYER).raw(start).raw("//]]>").close();
 }
@@ -57,20 +56,20 @@ fn film_and_words(page: &mut Markup, stops: &[Stop]) {
         page.append(text(stop.step, &stop.words));
     }
     page.leaf("p", &[("id", &"end"), ("hidden", &"")], "").close();
-    page.leaf("button", &[("id", &"on"), ("hidden", &"")], "Go on").close().close();
+    page.leaf("button", &[("id", &"on"), ("hidden", &"")], "Continue").close().close();
 }
 
 fn player(page: &mut Markup) {
-    page.open("section", &[("id", &"player"), ("aria-label", &"Film")]);
-    page.leaf("div", &[("id", &"screen"), ("role", &"group"), ("aria-label", &"The screen of the lab")], "");
+    page.open("section", &[("id", &"player"), ("aria-label", &"Playback")]);
+    page.leaf("div", &[("id", &"screen"), ("role", &"group"), ("aria-label", &"Lab screen")], "");
     page.open("div", &[("id", &"line")]);
     page.empty("input", &[("type", &"range"), ("id", &"bar"), ("min", &0), ("value", &0), ("aria-label", &"Time")]);
     page.leaf("div", &[("id", &"marks")], "").close();
     page.open("div", &[("id", &"controls")]);
     for (id, key, label, text) in [
         ("play", "Space", "Play", "▶ Play"),
-        ("back", "[", "Act before", "Back"),
-        ("next", "]", "Next act", "Next"),
+        ("back", "[", "Previous action", "Back"),
+        ("next", "]", "Next action", "Next"),
         ("slower", "<", "Slower", "Slower"),
         ("faster", ">", "Faster", "Faster"),
     ] {
@@ -80,7 +79,7 @@ fn player(page: &mut Markup) {
     page.close();
 }
 
-/// The text of this step. Only an answer says which choice is right: viewers get the question earlier.
+/// The text of a step. Only the reveal marks the correct choice, because viewers receive the question earlier.
 pub(in crate::app) fn text(step: usize, words: &Words) -> Markup {
     let mut page = Markup::default();
     page.open("article", &[("data-step", &step), ("data-kind", &words.kind)]);

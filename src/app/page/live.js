@@ -1,24 +1,24 @@
-// Starts the player with the events of a lab that runs (src/app/share/broadcast.rs), and sends this viewer's votes back.
+// Starts the player with the events of the running lab (src/app/share/broadcast.rs), and sends this viewer's votes back.
 (() => {
   const SILENCE_MS = 7000;
   const base = "/" + location.pathname.split("/")[1];
   const film = { frames: [], stops: [], marks: [], figures: [] };
-  // A number by chance: it lets a vote be changed, and tells nothing of who voted.
+  // A random ID: it allows changing a vote without identifying the voter.
   let who = crypto.getRandomValues(new Uint32Array(1))[0];
   try {
     who = Number((sessionStorage.who ??= who));
   } catch {
-    // Without storage a page that is loaded again is another viewer.
+    // Without storage, a reloaded page counts as a new viewer.
   }
   let [plays, events, watchdog, drawing] = [];
   let [next, trouble, isNow, shown] = [0, "", true, ""];
 
   const state = () => {
-    const words = trouble || (isNow ? "● Live" : "This is the past. The lab goes on.");
+    const words = trouble || (isNow ? "● Live" : "Viewing the past. The lab is still running.");
     if ($("state").textContent !== words) $("state").textContent = words;
     $("now").hidden = isNow;
   };
-  // In their order, and each until it has arrived.
+  // Messages are sent in order, and each is retried until it arrives.
   let sent = Promise.resolve();
   const send = (says) => {
     const post = () => fetch(base + "/say", { method: "POST", body: JSON.stringify({ who, says }) })
@@ -44,7 +44,7 @@
   });
 
   const take = (event) => {
-    trouble = event.frame ? "" : "The presenter has no lab open now.";
+    trouble = event.frame ? "" : "The presenter has no lab open.";
     if (!event.frame) return;
     if (event.lab && plays && event.lab.number !== film.number) return location.reload();
     if (event.lab && !plays) {
@@ -55,7 +55,7 @@
     }
     if (event.looks) paint(event.looks);
     if (event.text && event.text !== shown) {
-      // The lab has escaped all that people wrote.
+      // The lab has escaped all user-written text.
       $("end").insertAdjacentHTML("beforebegin", (shown = event.text));
       $("end").previousElementSibling.hidden = true;
       film.stops.push(film.frames.length);

@@ -1,4 +1,4 @@
-// Plays a film beside the lesson's words. A live film grows meanwhile: `live` hears of each move and each answer.
+// Plays an animation next to the lesson's text. A live animation keeps growing, and `live` is notified of each seek and answer.
 const player = (film, live) => {
   const SPEEDS = [0.25, 0.5, 1, 2, 4, 8, 16, 32, 64];
   const texts = $("texts").getElementsByTagName("article");
@@ -6,7 +6,7 @@ const player = (film, live) => {
   const screen = new Screen($("screen"), film);
   let last = 0;
 
-  // ---- Time. `text` is the one shown; the film stands at it while `stands`.
+  // ---- Time. `text` is the one shown; playback is paused at it while `stands`.
 
   let [frame, text, speed] = [0, -1, 2];
   let [playing, stands, since] = [false, false, 0];
@@ -21,7 +21,7 @@ const player = (film, live) => {
   // A vote can be changed for as long as the presenter asks.
   const asks = () => choices(text).length > 0 && (live ? film.asks === step(text) : stands && !answers.has(step(text)));
   const isRight = ({ dataset }) => answers.has(Number(dataset.of)) ? answers.get(Number(dataset.of)) === Number(dataset.right) : undefined;
-  // Screen readers say a text again each time it is set.
+  // Screen readers announce a text again each time it is set.
   const write = (place, words) => place.textContent === words || (place.textContent = words);
 
   const tell = () => {
@@ -36,7 +36,7 @@ const player = (film, live) => {
     $("on").hidden = !stands || asks() || frame === last;
     $("end").hidden = Boolean(live) || texts.length === 0 || frame < last;
     const right = new Set([...$("texts").querySelectorAll(".verdict")].filter(isRight).map((one) => one.dataset.of)).size;
-    write($("end"), "This is the end of the lesson." + (answers.size > 0 ? ` You answered ${right} of ${answers.size} questions right.` : ""));
+    write($("end"), "This is the end of the lesson." + (answers.size > 0 ? ` You answered ${right} of ${answers.size} questions correctly.` : ""));
     const moves = playing || (live && frame === last);
     write($("play"), moves ? "❚❚ Pause" : "▶ Play");
     $("play").setAttribute("aria-label", moves ? "Pause" : "Play");
@@ -53,7 +53,7 @@ const player = (film, live) => {
     screen.show(frame);
     tell();
   };
-  /// The film goes on to a moment, at most to the next text.
+  /// Advances to a frame, but not past the next text.
   const advance = (to) => {
     const next = film.stops.findIndex((at) => at > frame);
     if (next >= 0 && film.stops[next] <= to) return stand(next);
@@ -75,7 +75,7 @@ const player = (film, live) => {
     if (!playing) return;
     const now = performance.now();
     const frames = Math.floor(((now - since) * SPEEDS[speed]) / film.ms);
-    // Who wants less motion gets a picture a second.
+    // With reduced motion, show one frame per second.
     if (frames > 0 && (!calm.matches || now - since >= 1000)) {
       since += (frames * film.ms) / SPEEDS[speed];
       advance(frame + frames);
@@ -86,7 +86,7 @@ const player = (film, live) => {
     if (asks() && !live) return choices(text)[0].focus();
     if (frame === last) return seek(live ? last - 1 : 0);
     [playing, stands, since] = [true, false, performance.now()];
-    // A text right after this one needs no film between.
+    // A text right after this one needs no animation in between.
     if (film.stops.includes(frame + 1)) advance(frame + 1);
     else tell();
     clearTimeout(clockwork);
@@ -134,7 +134,7 @@ const player = (film, live) => {
   $("bar").addEventListener("input", () => seek(Number($("bar").value)));
   addEventListener("resize", () => fit($("screen"), film));
 
-  /// Takes in what the film has got since the last time. A viewer at its end stays at its end.
+  /// Picks up the frames added since the last call. A viewer at the end stays at the end.
   const grown = () => {
     const wasAtEnd = frame === last;
     $("bar").max = last = film.frames.length - 1;
@@ -153,7 +153,7 @@ const player = (film, live) => {
     else tell();
   };
 
-  // ---- On paper all texts stand one after another, with the pictures of what happened.
+  // ---- In print, all texts appear in sequence, with their frames.
 
   addEventListener("beforeprint", () => {
     [...texts].forEach((one, n) => {

@@ -1,12 +1,12 @@
-// Starts the player with the film that is packed into the page.
+// Starts the player with the animation embedded in the page.
 (async () => {
   let film;
   try {
     const bytes = Uint8Array.from(atob($("film").textContent.trim()), (c) => c.charCodeAt(0));
     film = await new Response(new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip"))).json();
   } catch (error) {
-    // All texts are there, as on paper.
-    $("screen").textContent = "This browser can't unpack the film. A newer one can. " + error;
+    // All texts remain visible, as in print.
+    $("screen").textContent = "This browser can't decompress the animation. Use a newer one. " + error;
     return;
   }
   paint(film.looks);

@@ -1,7 +1,7 @@
-// Draws the frames of src/ui/film.rs as text cells. Texts of people reach the page by textContent alone.
+// Draws the frames of src/ui/animation.rs as text cells. User-written text reaches the page only through textContent.
 "use strict";
 const $ = (id) => document.getElementById(id);
-const LINE = 1.16; // a row's height in em: lines that go down must meet
+const LINE = 1.16; // a row's height in em: vertical lines must connect
 
 const palette = document.head.appendChild(document.createElement("style"));
 const paint = (looks) => {
@@ -51,7 +51,7 @@ class Screen {
     const runs = [];
     for (let cell = from, first = from; cell < end; cell += 1) {
       if (cell + 1 < end && this.looks[cell + 1] === this.looks[first]) continue;
-      // A font may lack a sign, and the one that has it may be wider: such signs get a box of their cells' width.
+      // A glyph from a fallback font may be wider, so non-ASCII glyphs get a box of their cells' width.
       for (const [part] of this.cells.slice(first, cell + 1).join("").matchAll(/[ -~]+|([^ -~])(?:\1|\u0001)*/gu)) {
         const run = document.createElement("span");
         run.className = "l" + this.looks[first];
@@ -65,7 +65,7 @@ class Screen {
   }
 }
 
-/// Makes the picture as large as there is room for.
+/// Scales the screen to the available space.
 const fit = (place, film) => {
   const probe = document.createElement("span");
   probe.textContent = "0".repeat(100);
@@ -74,7 +74,7 @@ const fit = (place, film) => {
   const wide = probe.getBoundingClientRect().width / 10000;
   probe.remove();
   const room = place.parentElement.clientWidth / (film.cols * wide);
-  // The heading above and the controls below stay in sight.
+  // The heading above and the controls below stay visible.
   const around = place.offsetTop + place.parentElement.offsetHeight - place.offsetHeight + 16;
   const tall = Math.max(innerHeight - around, innerHeight * 0.6) / (film.rows * LINE);
   const size = Math.floor(Math.min(room, Math.max(tall, 9)) * 20) / 20;

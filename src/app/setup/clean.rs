@@ -1,4 +1,4 @@
-//! `replab clean`: removes what earlier labs left. Each module that makes a kind of thing also knows how to remove it.
+//! `replab clean`: removes the leftovers of earlier labs. Each module that creates a kind of resource also knows how to remove it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::runtime::docker::{self, Engine};
 use crate::runtime::process::clean as folders;
 use crate::runtime::{Leftover, RuntimeError, owner};
 
-/// What labs left or still use, on the engine (if one answers) and in folders.
+/// The resources that labs left or still use, on the engine (if reachable) and on disk.
 pub async fn leftovers(engine: Option<&Engine>) -> Result<Vec<Leftover>> {
     let mut found = folders::leftovers(&places::dirs()?);
     found.extend(socket::leftovers(&places::sockets()?));
@@ -28,13 +28,13 @@ pub async fn leftovers(engine: Option<&Engine>) -> Result<Vec<Leftover>> {
     Ok(found)
 }
 
-/// What `clean` removes without `--all`: things of this user's labs whose process is gone.
+/// What `clean` removes without `--all`: resources of this user's labs whose process is gone.
 pub fn orphans(all: &[Leftover]) -> Vec<&Leftover> {
     let me = rustix::process::geteuid().as_raw();
     all.iter().filter(|l| !l.alive && l.owner.as_ref().is_some_and(|o| o.uid == me)).collect()
 }
 
-/// An engine still carries out the last requests of a lab that was killed: all of it is gone only if a look this much later finds no more.
+/// An engine may still be executing a killed lab's last requests. Cleanup is complete only if a scan this much later finds nothing.
 const ENGINE_SETTLES: Duration = Duration::from_secs(1);
 
 impl CleanArgs {
@@ -52,18 +52,17 @@ impl CleanArgs {
         let (there, all) = (labs(&orphans(found)), labs(&found.iter().collect::<Vec<_>>()));
         let Some(lab) = self.labs.iter().find(|lab| !there.contains(*lab)) else { return Ok(()) };
         let why = if all.contains(lab) {
-            format!("lab {lab} runs, here or on another machine, or is another user's: quit it first")
+            format!("lab {lab} is running, here or on another machine, or belongs to another user: quit it first")
         } else if there.is_empty() {
-            format!("no lab {} was left behind, nor any other", safe_text(lab))
+            format!("no lab {} was left behind, and no other lab either", safe_text(lab))
         } else {
             let there = there.into_iter().collect::<Vec<_>>().join(", ");
-            format!("no lab {} was left behind; there is: {there}", safe_text(lab))
+            format!("no lab {} was left behind; leftover labs: {there}", safe_text(lab))
         };
         Err(UsageError(why))
     }
 }
 
-/// `replab clean`.
 pub async fn run(common: &Common, args: &CleanArgs) -> Result<u8> {
     let (engine, unseen) = match Engine::connect_if_any().await {
         Ok(engine) => (engine, None),
@@ -73,7 +72,7 @@ pub async fn run(common: &Common, args: &CleanArgs) -> Result<u8> {
     if !args.labs.is_empty() {
         let found = sweep.look().await?;
         if let (Err(why), Some(unseen)) = (args.judge(&found), &sweep.unseen) {
-            complain(&format!("{why}; but the Docker engine was not looked at: {unseen}"))?;
+            complain(&format!("{why}; but the Docker engine was not checked: {unseen}"))?;
             return Ok(exit::ENGINE);
         }
         args.judge(&found)?;
@@ -94,7 +93,7 @@ struct Sweep<'a> {
 }
 
 impl Sweep<'_> {
-    /// Searches and removes until nothing more is found. Returns how many things with an owner the last search found.
+    /// Searches and removes until nothing more is found. Returns how many resources with an owner the last search found.
     async fn until_clean(&mut self) -> Result<usize> {
         loop {
             let found = self.look().await?;
@@ -144,7 +143,7 @@ impl Sweep<'_> {
             complain(why)?;
         }
         if let Some(why) = &self.unseen {
-            complain(&format!("the Docker engine was not looked at: {why}"))?;
+            complain(&format!("the Docker engine was not checked: {why}"))?;
         }
         if !self.args.dry_run {
             let kept = places::kept()?;
@@ -156,7 +155,7 @@ impl Sweep<'_> {
         if self.common.json {
             print_json(&self.gone)?;
         } else if self.gone.is_empty() && whole && !self.common.quiet {
-            let others = format!(" ({spared} things belong to labs that run, or to other users)");
+            let others = format!(" ({spared} resources belong to running labs or other users)");
             print(&format!("nothing was left behind{}\n", if spared > 0 { &others } else { "" }))?;
         }
         Ok(match (self.unseen, whole) {
@@ -183,7 +182,7 @@ mod tests {
     use super::*;
     use crate::runtime::Owner;
 
-    /// A lab that runs, another user's and a thing without an owner stay.
+    /// A running lab, another user's lab and a resource without an owner are kept.
     #[test]
     fn only_this_users_labs_that_nobody_owns_any_more_go() {
         let mine = owner::current("00000001");
@@ -205,7 +204,7 @@ mod tests {
         assert_eq!((named("00000001").of(&all), named("00000002").of(&all)), (vec![&all[0]], vec![]));
         assert!(named("00000001").judge(&all).is_ok() && CleanArgs::default().judge(&all).is_ok());
         let why = |lab: &str, all: &[Leftover]| named(lab).judge(all).expect_err("refused").to_string();
-        assert_eq!(why("00000002", &all), "no lab 00000002 was left behind; there is: 00000001");
+        assert_eq!(why("00000002", &all), "no lab 00000002 was left behind; leftover labs: 00000001");
         assert!(why("00000001", &all[1..]).contains("quit it first"));
     }
 }

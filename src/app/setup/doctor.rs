@@ -1,4 +1,4 @@
-//! What this machine offers: `replab doctor`, `replab image`, and the forecast on the start screen.
+//! What this machine offers: `replab doctor`, `replab image`, and the runtime preview on the start screen.
 
 use color_eyre::eyre::{Result, eyre};
 use serde::Serialize;
@@ -49,7 +49,7 @@ pub async fn run(common: &Common) -> Result<u8> {
 async fn check_all(common: &Common, proofs: &TaskTracker) -> Result<u8> {
     let required = Requirements::of(common, Needs::default())?;
     let engine = Engine::connect().await;
-    let mut checks = vec![Check::of("docker engine", engine.clone().map(|e| format!("answers at {}", e.place())))];
+    let mut checks = vec![Check::of("docker engine", engine.clone().map(|e| format!("reachable at {}", e.place())))];
     if let Ok(engine) = &engine {
         checks.extend(image_checks(&required, engine, proofs).await);
     }
@@ -64,14 +64,14 @@ async fn check_all(common: &Common, proofs: &TaskTracker) -> Result<u8> {
     checks.extend([Check::of("programs", programs), terminal_check()]);
     for (what, path, variable) in [("cache", &dirs.cache, "XDG_CACHE_HOME"), ("state", &dirs.state, "XDG_STATE_HOME")] {
         let written = capacity::try_to_write(path, variable);
-        checks.push(Check::of(what, written.map(|()| format!("{} (written to)", path.display()))));
+        checks.push(Check::of(what, written.map(|()| format!("{} (writable)", path.display()))));
     }
     let free = free_bytes(&dirs.state).map_or_else(|e| e.to_string(), |b| format!("{:.1} GB free", b as f64 / 1e9));
     checks.push(Check::of("disk", capacity::room(&dirs.state, common.disk_floor).map(|()| free)));
     checks.push(Check::of("limits", capacity::limits(required.allows_process()).map(|()| "high enough".to_owned())));
     let left = orphans(&leftovers(engine.as_ref().ok()).await?).len();
     let mend = (left > 0).then(|| "replab clean".to_owned());
-    checks.push(Check { what: "leftovers", ok: left == 0, found: format!("{left} of earlier labs"), mend });
+    checks.push(Check { what: "leftovers", ok: left == 0, found: format!("{left} from earlier labs"), mend });
     if common.json {
         print_json(&checks)?;
     } else {
@@ -83,7 +83,7 @@ async fn check_all(common: &Common, proofs: &TaskTracker) -> Result<u8> {
     Ok(if has_runtime && usable("cache") && usable("state") { exit::OK } else { exit::ENGINE })
 }
 
-/// Looks for the image, and tries containers of it.
+/// Looks for the image, and tests containers started from it.
 async fn image_checks(required: &Requirements<'_>, engine: &Engine, proofs: &TaskTracker) -> Vec<Check> {
     let image = match required.local_image(engine).await {
         Ok(Some(image)) => image,
@@ -96,14 +96,14 @@ async fn image_checks(required: &Requirements<'_>, engine: &Engine, proofs: &Tas
         }
         Err(e) => return vec![Check::failed("image", e.to_string(), e.hint)],
     };
-    // In parallel: engines take their time to start a container.
+    // In parallel: engines are slow to start a container.
     let (freezer, reach) =
         tokio::join!(freezer_check(engine, &image, proofs), reach_checks(required.common, engine, &image, proofs));
     let found = Check::passed("image", format!("{} (PostgreSQL {})", image.name, image.major));
     [found, freezer].into_iter().chain(reach).collect()
 }
 
-/// Tries whether a container and this host reach each other and, if not, whether relays can run in a container on the nodes' network.
+/// Checks whether a container and this host can reach each other and, if not, whether sidecar relays work.
 async fn reach_checks(common: &Common, engine: &Engine, image: &Image, proofs: &TaskTracker) -> Vec<Check> {
     let runtime = docker_runtime(common, owner::new_lab_id(), engine.clone(), image.clone());
     let untried = runtime.untried();
@@ -119,8 +119,8 @@ async fn reach_checks(common: &Common, engine: &Engine, image: &Image, proofs: &
         (found, _) => Check::of(what, found.map(|()| direct.to_owned())),
     };
     let because = |tried: &'static str| untried.as_deref().unwrap_or(tried);
-    let reached = format!("replab reaches the nodes through a container beside them ({})", because(docker::NO_PORTS));
-    let carried = format!("links can be cut: a container beside the nodes carries them ({})", because(docker::NO_WAY));
+    let reached = format!("replab reaches the nodes through a sidecar container ({})", because(docker::NO_PORTS));
+    let carried = format!("links can be cut: a sidecar container carries them ({})", because(docker::NO_WAY));
     let mut checks = match tried {
         Ok((ports, links)) => vec![
             way("ports", ports, "a container's port was reached at 127.0.0.1", reached),
@@ -128,14 +128,14 @@ async fn reach_checks(common: &Common, engine: &Engine, image: &Image, proofs: &
         ],
         Err(why) => vec![Check::of("ports", Err(why))],
     };
-    // Why relays on the nodes' network don't help either.
+    // Why sidecar relays don't help either.
     checks.extend(beside.and_then(Result::err).map(|why| Check::of("relays", Err(why))));
     checks.extend(gone.err().map(|why| Check::of("ports", Err(why))));
     checks
 }
 
 async fn freezer_check(engine: &Engine, image: &Image, proofs: &TaskTracker) -> Check {
-    let (what, mend) = (docker::FREEZER_CHECK, "play what freezes nodes with --runtime process");
+    let (what, mend) = (docker::FREEZER_CHECK, "play lessons that freeze nodes with --runtime process");
     match no_freezer(engine, image, proofs).await {
         Ok(None) => Check::passed(what, "containers can be frozen"),
         Ok(Some(why)) => Check::failed(what, docker::cannot_freeze(&why), Some(mend.to_owned())),
@@ -151,7 +151,7 @@ fn terminal_check() -> Check {
 
 const NOWHERE: &str = "no servers can run here yet; recordings need none";
 
-/// What `setup::find` would choose now, as far as one can see without pulling or building an image.
+/// What `setup::find` would choose now, as far as is known without pulling or building an image.
 #[derive(Debug)]
 pub struct Forecast {
     /// The runtime in a few words.
@@ -162,7 +162,7 @@ pub struct Forecast {
     pub serves: bool,
 }
 
-/// The forecast, and what `replab clean` would remove.
+/// Returns the runtime preview, and what `replab clean` would remove.
 pub async fn survey(common: &Common) -> Result<(Forecast, Vec<Leftover>)> {
     let engine = Engine::connect().await;
     let (found, forecast) = tokio::join!(leftovers(engine.as_ref().ok()), forecast(common, &engine));
@@ -195,10 +195,10 @@ async fn forecast(common: &Common, engine: &Result<Engine, RuntimeError>) -> Res
 fn to_be_got(required: &Requirements<'_>) -> String {
     let choice = required.image();
     let image = choice.explicit.unwrap_or_else(|| format!("an image of PostgreSQL {}", choice.major));
-    format!("docker ({image} to be got first)")
+    format!("docker (fetches {image} first)")
 }
 
-/// The programs on this machine. `wrong`: what is wrong with Docker, if that was tried first.
+/// The preview for local binaries. `wrong` is Docker's error, if that was tried first.
 fn on_programs(required: &Requirements<'_>, wrong: Option<RuntimeError>) -> Result<Forecast> {
     let (machine, more) = match programs_here(required, &places::dirs()?) {
         Ok(Here::There(found)) => (format!("processes, {}", found.folder().display()), None),
@@ -234,7 +234,7 @@ pub async fn list_images(common: &Common) -> Result<u8> {
     if common.json {
         print_json(&rows)?;
     } else if rows.is_empty() {
-        print("no PostgreSQL image is here; replab image build --postgres 18 makes one\n")?;
+        print("no PostgreSQL image is here; replab image build --postgres 18 builds one\n")?;
     } else {
         print(&rows.iter().map(|(major, name)| format!("{major}  {name}\n")).collect::<String>())?;
     }
@@ -247,7 +247,7 @@ mod tests {
     use crate::cli::RuntimeChoice;
 
     async fn refused(runtime: RuntimeChoice) -> String {
-        // Nobody has programs of that version: so the machine doesn't matter.
+        // That version doesn't exist, so the result is the same on every machine.
         let common = Common { runtime, postgres: Some(98), ..Common::default() };
         let found = forecast(&common, &Engine::at(std::path::Path::new("/nowhere/docker.sock")).await).await.unwrap();
         assert!(!found.serves && found.machine == NOWHERE, "{runtime:?}: {found:?}");
@@ -271,8 +271,8 @@ mod tests {
     fn an_image_that_is_not_here_is_no_docker_yet() {
         let told = |common: Common| to_be_got(&Requirements::of(&common, Needs::default()).unwrap());
         let open = Common { postgres: Some(17), ..Common::default() };
-        assert_eq!(told(open), "docker (an image of PostgreSQL 17 to be got first)");
+        assert_eq!(told(open), "docker (fetches an image of PostgreSQL 17 first)");
         let named = Common { image: Some("my/pg".into()), ..Common::default() };
-        assert_eq!(told(named), "docker (my/pg to be got first)");
+        assert_eq!(told(named), "docker (fetches my/pg first)");
     }
 }

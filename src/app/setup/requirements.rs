@@ -1,4 +1,4 @@
-//! Checks the options of the command line against what a lesson needs. `--runtime auto` chooses only among what they leave open.
+//! Validates the command-line options against a lesson's requirements. `--runtime auto` chooses only among the runtimes that they allow.
 
 use std::path::Path;
 
@@ -21,7 +21,7 @@ pub struct Needs {
     pub freezer: bool,
     /// Links between nodes that can be faulted.
     pub links: bool,
-    /// Servers with a limited share of the processors: only containers have that.
+    /// Per-server CPU limits, which only containers support.
     pub shares: bool,
 }
 
@@ -58,7 +58,7 @@ impl<'a> Requirements<'a> {
         }
         let required = Self { common, needs };
         if needs.shares && !required.allows_docker() {
-            let why = "  process: the lesson gives each server a share of the processors, and only containers can have one; leave --runtime and --pg-bin out";
+            let why = "  process: the lesson limits each server's CPU time, which needs containers; omit --runtime and --pg-bin";
             return Err(NoPlace(vec![why.to_owned()]).into());
         }
         Ok(required)
@@ -72,12 +72,12 @@ impl<'a> Requirements<'a> {
         self.common.runtime != RuntimeChoice::Docker && self.common.image.is_none() && !self.needs.shares
     }
 
-    /// The folder with PostgreSQL's programs, if the user named one.
+    /// The directory with PostgreSQL's programs, if the user named one.
     pub fn folder(&self) -> Option<&'a Path> {
         self.common.pg_bin.as_deref()
     }
 
-    /// The versions that fit.
+    /// The acceptable versions.
     pub fn versions(&self) -> Wanted {
         Wanted { exact: self.common.postgres, least: self.needs.least }
     }
@@ -88,19 +88,19 @@ impl<'a> Requirements<'a> {
         ImageChoice { explicit: self.common.image.clone(), major }
     }
 
-    /// The image that is here; None if there is none. Refuses one whose version doesn't fit.
+    /// The local image, if any. Rejects one with an unsuitable version.
     pub async fn local_image(&self, engine: &Engine) -> runtime::Result<Option<Image>> {
         docker::find_image(engine, &self.image()).await?.map(|image| self.judge(image)).transpose()
     }
 
-    /// Refuses an image whose version doesn't fit.
+    /// Rejects an image with an unsuitable version.
     pub fn judge(&self, image: Image) -> runtime::Result<Image> {
         let Image { name, major, .. } = &image;
         let (why, hint) = match self.versions() {
             wanted if wanted.fits(*major) => return Ok(image),
             Wanted { exact: Some(exact), .. } => (
                 format!("it has PostgreSQL {major}, and --postgres {exact} asks for {exact}"),
-                format!("leave --image out, or name an image of PostgreSQL {exact}"),
+                format!("omit --image, or name an image of PostgreSQL {exact}"),
             ),
             Wanted { least, .. } => (
                 format!("it has PostgreSQL {major}, which is too old for the lesson"),
@@ -116,7 +116,7 @@ impl<'a> Requirements<'a> {
         match versions::judge(choice.major) {
             Ok(Some(why)) if !named => {
                 let refusal = RuntimeError::new(format!("get an image of PostgreSQL {}", choice.major), why);
-                Err(refusal.hinted("name one that is here: --image IMAGE"))
+                Err(refusal.hinted("name a local one: --image IMAGE"))
             }
             _ => Ok(()),
         }
@@ -126,12 +126,12 @@ impl<'a> Requirements<'a> {
 fn contradiction(common: &Common) -> Option<String> {
     let (image, folder) = (common.image.is_some(), common.pg_bin.is_some());
     let text = match common.runtime {
-        _ if image && folder => "--image is for containers and --pg-bin for processes: leave one of them out",
+        _ if image && folder => "--image is for containers and --pg-bin for processes: use only one of them",
         RuntimeChoice::Process if image => {
-            "--image is for containers, and --runtime process asks for processes: leave one of them out"
+            "--image is for containers, and --runtime process asks for processes: use only one of them"
         }
         RuntimeChoice::Docker if folder => {
-            "--pg-bin is for processes, and --runtime docker asks for containers: leave one of them out"
+            "--pg-bin is for processes, and --runtime docker asks for containers: use only one of them"
         }
         _ => return None,
     };
@@ -165,8 +165,8 @@ mod tests {
             [(Auto, Some("x"), Some("/x")), (Process, Some("x"), None), (Docker, None, Some("/x"))]
         {
             let common = common(runtime, image, pg_bin, None);
-            let why = Requirements::of(&common, Needs::default()).expect_err("it can't be");
-            assert!(why.is::<UsageError>() && why.to_string().contains("leave one of them out"), "{why}");
+            let why = Requirements::of(&common, Needs::default()).expect_err("contradictory options");
+            assert!(why.is::<UsageError>() && why.to_string().contains("use only one of them"), "{why}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! What the room says: votes, who is stuck, how far the pairs are. People are known by a number that they drew, and by nothing else.
+//! Feedback from the class: votes, who is stuck, and the pairs' progress. Participants are identified only by a random number.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::model::Lab;
 use crate::ui::class::{Pair, Room};
 
-/// So many votes for a question, stuck viewers or pairs are kept.
+/// The maximum number of votes per question, of stuck viewers, and of pairs.
 const PEOPLE: usize = 1_000;
-/// A pair that hasn't reported for so long is told as away.
+/// A pair that hasn't reported for this long is shown as away.
 const AWAY: Duration = Duration::from_secs(20);
 
 /// The body of a request to `/WORD/say`.
@@ -28,7 +28,7 @@ pub(super) enum Says {
         step: usize,
         choice: usize,
     },
-    /// At this step; None: no longer.
+    /// The step that the viewer is stuck at; None clears it.
     Stuck(Option<usize>),
     Pair(Pair),
 }
@@ -58,7 +58,7 @@ impl Audience {
         self.asked = asking.and_then(|script| Some((script.at, script.question(script.at)?.choices.len())));
     }
 
-    /// Returns the answer: for a pair its number in the list. None if the message doesn't count.
+    /// Returns the response body, which for a pair is its number in the list. None if the message is rejected.
     pub(super) fn hear(&mut self, Message { who, says }: Message) -> Option<String> {
         let keep = |all: &mut BTreeMap<u32, usize>, value| (all.len() < PEOPLE).then(|| all.insert(who, value));
         match says {
@@ -81,7 +81,7 @@ impl Audience {
         Some(String::new())
     }
 
-    /// The room without its address and its viewers.
+    /// The class status, without the address and viewer count.
     pub(super) fn room(&self) -> Room {
         let counted = |all: &BTreeMap<u32, usize>| {
             let mut counts = BTreeMap::new();

@@ -1,6 +1,6 @@
-//! What viewers get of a lab: its picture without windows, and the text that the room reads. `src/app/page/live.js` takes these events.
+//! What viewers receive: the lab's screen without dialogs, and the current lesson text. `src/app/page/live.js` consumes these events.
 //!
-//! Nothing else goes out. So notes, hints that nobody took and the answer to an open question stay here.
+//! Nothing else is sent, so notes, unused hints and the answer to an open question stay private.
 
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -17,9 +17,9 @@ use crate::ui::lesson::words::words;
 use crate::ui::view::Medium;
 use crate::ui::{self, View};
 
-/// The time between two pictures.
+/// The time between two frames.
 const FRAME_MS: u64 = 200;
-/// So many characters of a password are looked for: the journal cuts long answers.
+/// How many leading characters of a password are searched for, since the journal truncates long results.
 const TELLTALE: usize = 8;
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(super) struct Broadcast {
     sent: Sent,
 }
 
-/// What viewers have of one lab.
+/// What viewers have received of one lab.
 #[derive(Debug, Default)]
 struct Sent {
     lab: String,
@@ -41,7 +41,7 @@ struct Sent {
     text: Option<String>,
 }
 
-/// A picture, and what is new with it.
+/// A frame, and whatever else changed with it.
 #[derive(Default, Serialize)]
 struct Event<'a> {
     frame: Value,
@@ -55,7 +55,7 @@ struct Event<'a> {
     figures: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     marks: Vec<(&'a str, bool)>,
-    /// The step of the question that takes votes.
+    /// The step of the question that is open for votes.
     #[serde(skip_serializing_if = "Option::is_none")]
     asks: Option<usize>,
 }
@@ -92,7 +92,7 @@ impl Broadcast {
         let lab = lab.without(is_secret);
         self.picture(&lab, &mut event);
         self.text(&lab, &mut event);
-        // A lesson's own acts are no marks here: they could give an incident's cause away.
+        // A lesson's own actions are not sent as marks: they could reveal an incident's cause.
         let new = marks.iter().skip(std::mem::replace(&mut self.sent.marks, marks.len()));
         let public = new.filter(|mark| (mark.is_chapter || lab.shared.script.is_none()) && !is_secret(&mark.text));
         event.marks = public.map(|mark| (mark.text.as_str(), mark.is_chapter)).collect();
@@ -122,7 +122,7 @@ impl Broadcast {
     }
 }
 
-/// Whether a text has one of the lab's passwords, or speaks of one: the presenter may type their own.
+/// Whether a text contains one of the lab's passwords, or mentions a password: the presenter may type their own.
 fn has_password(text: &str, secrets: &[&Secret]) -> bool {
     let has = |secret: &&Secret| text.contains(secret.reveal().get(..TELLTALE).unwrap_or(secret.reveal()));
     secrets.iter().any(has) || text.contains("SCRAM-SHA-256$") || text.to_ascii_lowercase().contains("password")

@@ -1,4 +1,4 @@
-//! The event stream of a shared lab. It is kept once for all viewers, and each has only the number of its next event.
+//! The event stream of a shared lab. It is stored once for all viewers; each viewer holds only the number of its next event.
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// Bytes of events that are kept for viewers who come late or come back.
+/// Bytes of events that are kept for viewers who join late or reconnect.
 const KEPT: usize = 16 << 20;
-/// After so long without an event a viewer gets an empty one: the connection lives, and no lab runs.
+/// After this long without an event a viewer gets an empty one, meaning that the connection is alive but no lab is running.
 const IDLE: Duration = Duration::from_secs(3);
 
-/// The events since the last whole picture.
+/// The events since the last keyframe.
 #[derive(Debug, Default)]
 pub(super) struct Events(watch::Sender<Log>);
 
@@ -24,7 +24,7 @@ struct Log {
 }
 
 impl Events {
-    /// Adds an event of one line. One that is whole needs none before it, so these go.
+    /// Adds a single-line event. A keyframe doesn't depend on earlier events, so those are discarded.
     pub(super) fn add(&self, data: &str, is_whole: bool) {
         self.0.send_modify(|log| {
             let number = log.first + log.events.len();
@@ -44,7 +44,7 @@ impl Events {
         self.0.receiver_count()
     }
 
-    /// A viewer who begins at this event, or at the first one that is kept.
+    /// A viewer who starts at this event, or at the first one that is kept.
     pub(super) fn viewer(&self, next: usize) -> Viewer {
         Viewer { log: self.0.subscribe(), next }
     }

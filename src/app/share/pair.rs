@@ -1,4 +1,4 @@
-//! `--join`: a pair tells the teacher's list how far its exercise is, and by which commands. No name goes out, and no text of SQL.
+//! `--join`: a pair reports its exercise progress and commands to the teacher's list. No names and no SQL text are sent.
 
 use std::time::Duration;
 
@@ -18,9 +18,9 @@ use crate::model::lessons::script::{Step, StepKind};
 use crate::model::{Lab, safe_text};
 use crate::ui::class::Pair;
 
-/// A pair reports at each change, and at least so often. An answer may take as long.
+/// A pair reports on each change, and at least this often. Also the request timeout.
 const EVERY: Duration = Duration::from_secs(5);
-/// The last so many commands are the way.
+/// How many recent commands are reported as the pair's solution.
 const WAY: usize = 12;
 
 #[derive(Debug)]
@@ -62,7 +62,7 @@ impl Reporter {
         let reached = goals(&script.steps[..script.stands_at().min(script.steps.len())]);
         self.has_task = !script.goal().is_empty();
         now.is_stuck &= reached == now.reached;
-        // A jump lets the lab reach the goals on its way.
+        // A jump makes the lab complete the goals that it passes.
         now.was_shown |= script.shows_way || (reached > 0 && script.skipped && now.way.is_empty());
         (now.text, now.reached, now.goals) = (script.page().0, reached, goals(&script.steps));
         if *self.pair.borrow() != now {
@@ -112,9 +112,9 @@ async fn report(address: &str, who: u32, pair: Pair) -> Result<usize> {
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
         let _driving = AbortOnDropHandle::new(tokio::spawn(connection));
         let answer = Limited::new(sender.send_request(request).await?.into_body(), 200).collect().await;
-        let answer = answer.map_err(|_| eyre!("another program than replab answers there"))?.to_bytes();
+        let answer = answer.map_err(|_| eyre!("the server at that address is not replab"))?.to_bytes();
         let answer = String::from_utf8_lossy(&answer);
         answer.parse().map_err(|_| eyre!("{answer}"))
     };
-    timeout(EVERY, exchange).await.map_err(|_| eyre!("nothing answers. Are both machines in one network?"))?
+    timeout(EVERY, exchange).await.map_err(|_| eyre!("no response. Are both machines on the same network?"))?
 }

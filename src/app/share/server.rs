@@ -31,16 +31,16 @@ use crate::model::locked;
 use crate::pg::secret::random_bytes;
 use crate::ui::class::Room;
 
-/// The port, unless one is named or this one is taken.
+/// The default port, used unless another is given or it is in use.
 const PORT: u16 = 7432;
-/// Connections at once. The lab's relays need the rest of the usual 1,024 file descriptors.
+/// Maximum concurrent connections. The lab's relays need the rest of the usual 1,024 file descriptors.
 const CONNECTIONS: usize = 500;
-/// A connection that takes no event for so long is dropped.
+/// A connection that accepts no event for this long is dropped.
 const STALLED: Duration = Duration::from_secs(10);
-/// Bytes that may wait for one viewer, in this program and in the kernel each; also the size limit of a request.
+/// Bytes buffered per viewer, both in this process and in the kernel; also the request size limit.
 const BUFFER: usize = 16 << 10;
 const SYLLABLES: usize = 4;
-/// After so many different wrong words within this time, a machine gets no answer for the rest of it. An old tab repeats one word.
+/// After this many distinct wrong codes within this period, a client is refused for the rest of it. A stale tab repeats one code.
 const GUESSES: (usize, Duration) = (30, Duration::from_mins(1));
 const POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; frame-ancestors 'none'";
 
@@ -58,7 +58,7 @@ pub(super) struct Server {
 pub(super) struct Site {
     pub events: Events,
     pub audience: Mutex<Audience>,
-    /// The only host name that is answered: a foreign page could let a name of its own lead here.
+    /// The only host name that is served, to prevent DNS rebinding.
     host: String,
     word: String,
     page: Bytes,
@@ -70,9 +70,9 @@ impl Server {
     pub(super) fn start(address: &str) -> Result<Self, String> {
         let refused =
             |why: &str| format!("can't share at {address}: {why}. This machine's address is {}", own_address());
-        let (host, port) = host_and_port(address).ok_or_else(|| refused("that is no HOST or HOST:PORT"))?;
+        let (host, port) = host_and_port(address).ok_or_else(|| refused("expected HOST or HOST:PORT"))?;
         let found = format!("{host}:{}", port.unwrap_or(PORT)).to_socket_addrs().into_iter().flatten();
-        let at = found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| refused("no address has that name"))?;
+        let at = found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| refused("the name doesn't resolve"))?;
         if at.ip().is_unspecified() {
             return Err(refused("that means every network, so choose one"));
         }
@@ -81,8 +81,8 @@ impl Server {
             listener => listener,
         };
         let failed = |why: io::Error| match why.kind() {
-            ErrorKind::AddrNotAvailable => refused("that is no address of this machine"),
-            ErrorKind::AddrInUse => format!("can't share at {address}: the port is taken. Name another one, or none"),
+            ErrorKind::AddrNotAvailable => refused("that is not an address of this machine"),
+            ErrorKind::AddrInUse => format!("can't share at {address}: the port is in use. Name another one, or none"),
             _ => refused(&why.to_string()),
         };
         let listener = listener.map_err(failed)?;
@@ -98,7 +98,7 @@ impl Server {
     }
 
     pub(super) fn in_words(&self) -> String {
-        let who = if self.at.ip().is_loopback() { "browsers of this machine alone" } else { "browsers" };
+        let who = if self.at.ip().is_loopback() { "only browsers on this machine" } else { "browsers" };
         format!("listening on {}: {who} see the lab at {}", self.at, self.url())
     }
 
@@ -115,7 +115,7 @@ fn host_and_port(address: &str) -> Option<(String, Option<u16>)> {
     (parsed.port().is_some() || parsed.host() == address).then(|| (parsed.host().to_lowercase(), parsed.port_u16()))
 }
 
-/// One of 16 million words that can be said aloud.
+/// A pronounceable access code, one of 16 million.
 fn word() -> io::Result<String> {
     let syllable = |byte: u8| [b"bdfghjklmnprstvz"[usize::from(byte % 16)], b"aeio"[usize::from(byte / 64)]];
     Ok(random_bytes::<SYLLABLES>()?.into_iter().flat_map(syllable).map(char::from).collect())
@@ -144,7 +144,7 @@ async fn accept(listener: TcpListener, site: Arc<Site>) {
 }
 
 async fn serve(stream: TcpStream, from: IpAddr, site: Arc<Site>) {
-    // hyper asks for the next event only when it has room for it.
+    // hyper asks for the next event only when it has buffer space.
     let took = Arc::new(Notify::new());
     let service = service_fn(|request| async { Ok::<_, Infallible>(site.answer(request, from, &took).await) });
     let mut http = http1::Builder::new();
@@ -180,7 +180,7 @@ impl Site {
                 let message = body.and_then(|body| serde_json::from_slice(&body.to_bytes()).ok());
                 match message.and_then(|message| locked(&self.audience).hear(message)) {
                     Some(answer) => plain(StatusCode::OK, &answer),
-                    None => plain(StatusCode::BAD_REQUEST, "That doesn't count now."),
+                    None => plain(StatusCode::BAD_REQUEST, "That message can't be accepted now."),
                 }
             }
             _ => plain(StatusCode::NOT_FOUND, "There is no such page."),
@@ -191,16 +191,16 @@ impl Site {
         let mut guesses = locked(&self.guesses);
         guesses.retain(|_, (_, since)| since.elapsed() < GUESSES.1);
         if guesses.get(&from).is_some_and(|(wrong, _)| wrong.len() >= GUESSES.0) {
-            return Some(plain(StatusCode::TOO_MANY_REQUESTS, "Too many wrong words. Try again in a minute."));
+            return Some(plain(StatusCode::TOO_MANY_REQUESTS, "Too many wrong access codes. Try again in a minute."));
         }
         if word.eq_ignore_ascii_case(&self.word) {
             return None;
         }
-        // Browsers ask for icons by themselves.
+        // Browsers request icons automatically.
         if word.len() == self.word.len() {
             guesses.entry(from).or_insert_with(|| (HashSet::new(), Instant::now())).0.insert(word.to_owned());
         }
-        Some(plain(StatusCode::NOT_FOUND, "The address must end with the word that the presenter shows."))
+        Some(plain(StatusCode::NOT_FOUND, "The address must end with the access code that the presenter shows."))
     }
 }
 
@@ -256,9 +256,9 @@ mod tests {
         for (address, cause) in [
             ("0.0.0.0", "every network"),
             ("::", "every network"),
-            ("127.0.0.1:99999", "no HOST"),
-            ("http://127.0.0.1/", "no HOST"),
-            (&taken, "is taken"),
+            ("127.0.0.1:99999", "expected HOST"),
+            ("http://127.0.0.1/", "expected HOST"),
+            (&taken, "is in use"),
         ] {
             let why = Server::start(address).unwrap_err();
             assert!(why.contains(cause), "{why}");

@@ -1,4 +1,4 @@
-//! The sockets of this user's labs on disk: which of them answer, and which are left over. Several machines may share the folder.
+//! The socket directory: which of this user's labs respond, and which sockets are leftovers. Several machines may share the directory.
 
 use std::fs;
 use std::io;
@@ -9,10 +9,10 @@ use super::{ENDING, OWNER, PASSFILE};
 use crate::app::files;
 use crate::runtime::{Leftover, Owner, owner};
 
-/// The kind of leftover that a socket is.
+/// The leftover kind for sockets.
 pub const KIND: &str = "socket";
 
-/// The labs that answer: id and socket.
+/// The id and socket of each lab that responds.
 pub fn reachable(folder: &Path) -> Vec<(String, PathBuf)> {
     sockets(folder).into_iter().filter(|(_, path)| answers(path)).collect()
 }
@@ -32,7 +32,7 @@ fn answers(path: &Path) -> bool {
     std::os::unix::net::UnixStream::connect(path).is_ok()
 }
 
-/// All sockets. One that doesn't answer may be of another machine's lab: it counts as left over only if its owner file shows that.
+/// All sockets. One that doesn't respond may belong to another machine's lab, so it counts as a leftover only if its owner file shows that.
 pub fn leftovers(folder: &Path) -> Vec<Leftover> {
     let all = sockets(folder).into_iter();
     let left = all.filter_map(|(lab, path)| {
@@ -51,7 +51,7 @@ pub fn leftovers(folder: &Path) -> Vec<Leftover> {
 pub fn remove(left: &Leftover) -> io::Result<()> {
     let path = Path::new(&left.id);
     if !left.alive && answers(path) {
-        return Err(io::Error::other("somebody listens to it by now"));
+        return Err(io::Error::other("it is in use again"));
     }
     remove_all(path)
 }
@@ -67,10 +67,10 @@ pub(super) fn remove_all(path: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// None of these sockets answers here.
+    /// None of these sockets responds.
     #[test]
     fn a_socket_is_left_behind_only_where_its_owner_is_known_to_be_gone() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let here = owner::current("0000000a");
         let gone = Owner { pid: -1, ..here.clone() };
         let elsewhere = Owner { boot_id: "another".to_owned(), machine: "another".to_owned(), ..gone.clone() };
@@ -90,6 +90,6 @@ mod tests {
         for left in &left {
             remove(left).expect("removed");
         }
-        assert_eq!(fs::read_dir(folder.path()).expect("a folder").count(), 0);
+        assert_eq!(fs::read_dir(folder.path()).expect("a directory").count(), 0);
     }
 }

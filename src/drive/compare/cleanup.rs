@@ -1,4 +1,4 @@
-//! Undoes what a comparison changes for a while, even after the comparison itself has failed.
+//! Reverts a comparison's temporary changes, even if the comparison failed.
 
 use crate::drive::compare::ask;
 use crate::drive::{Context, Result, link};
@@ -11,11 +11,11 @@ use crate::runtime::Power;
 pub async fn undo_on(lab: &Context<impl Power>, node: &NodeName) {
     let is_its = locked(&lab.comparison).as_ref().is_some_and(|(_, bench)| bench.primary == *node);
     if is_its && let Err(why) = undo(lab).await {
-        tracing::warn!(%why, "what a comparison changed is not undone");
+        tracing::warn!(%why, "could not revert the comparison's changes");
     }
 }
 
-/// Undoes what a comparison has changed: links, processor shares, the rule, the table. While the primary is down this waits until it starts.
+/// Undoes what a comparison has changed: links, CPU limits, the rule, the table. While the primary is down this waits until it starts.
 pub async fn undo(lab: &Context<impl Power>) -> Result<()> {
     let Some((subject, bench)) = locked(&lab.comparison).take() else { return Ok(()) };
     let done = undo_all(lab, subject, &bench).await;
@@ -31,7 +31,7 @@ async fn undo_all(lab: &Context<impl Power>, subject: Subject, bench: &Bench) ->
     }
     if subject == Subject::Reads {
         for node in std::iter::once(&bench.primary).chain(&bench.standbys) {
-            // A node that is gone has no share.
+            // A removed node has no CPU limit to reset.
             drop(lab.runtime.share(node, None).await);
         }
     }

@@ -1,4 +1,4 @@
-//! Clients that repeat one statement, each as soon as it has its answer.
+//! Closed-loop benchmark clients that repeat one statement.
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
@@ -25,7 +25,7 @@ pub const WRITE: Job = Job { text: compare::INSERT, numbers: |client, run| [clie
 /// Reads that row.
 pub const SEEN: Job = Job { text: compare::SEEN, numbers: |client, run| [client, run] };
 
-/// A client, and how long each of its answered runs took.
+/// A client and the latency of each completed statement.
 pub struct Client {
     pub number: i32,
     driver: Driver,
@@ -59,7 +59,7 @@ impl Client {
         Ok(rows)
     }
 
-    /// The last run that was answered; 0 before the first.
+    /// The last run that completed; 0 before the first.
     pub fn answered(&self) -> i32 {
         locked(&self.took).len() as i32
     }
@@ -71,12 +71,12 @@ impl Client {
     }
 }
 
-/// Runs all clients at once for `length`. Statements that are under way at the end stay without an answer.
+/// Runs all clients at once for `length`. Statements that are still in flight at the end are abandoned.
 pub async fn flat_out(clients: &[Client], length: Duration) -> Result<Figures> {
     flat_out_until(clients, length, || ()).await
 }
 
-/// The same; calls `end` at the end, before any further answer is taken.
+/// Like [`flat_out`], but calls `end` before any further response is read.
 pub async fn flat_out_until(clients: &[Client], length: Duration, end: impl FnOnce()) -> Result<Figures> {
     tokio::select! {
         Err(why) = try_join_all(clients.iter().map(Client::repeat)) => return Err(why),

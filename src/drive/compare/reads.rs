@@ -1,4 +1,4 @@
-//! The same reads from one server, two and three, each with the same share of a processor; and what that does to writes.
+//! Read throughput of one, two and three servers with equal CPU limits, and the effect on writes.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::model::work::comparison::Column;
 use crate::pg::sql::compare;
 use crate::runtime::Power;
 
-/// The share of one processor, in thousandths: three servers and their clients fit on two processors.
+/// CPU limit per server, in thousandths of a core: three servers and their clients fit on two cores.
 const SHARE: u32 = 100;
 const READERS: i32 = 6;
 const WRITERS: i32 = 2;

@@ -1,4 +1,4 @@
-//! What each region's clients get: the time of a write and a read, the delay of other regions' writes, and own writes that no other region has yet.
+//! Per-region write and read latency, replication delay from other regions, and the window of unreplicated writes.
 
 use std::time::{Duration, Instant};
 
@@ -91,7 +91,7 @@ async fn measure_regions(comparing: &mut Comparing<'_, impl Power>, places: &Pla
     Ok(())
 }
 
-/// After how many milliseconds the first of these servers has what is written at the source now; None where it doesn't arrive.
+/// Milliseconds until the first of these servers has a write made on the source now; None on timeout.
 async fn arrival_ms(source: &Server, to: &[&Server]) -> Result<Option<f64>> {
     let mark = source.control.mark(&source.name).await?;
     let began = Instant::now();

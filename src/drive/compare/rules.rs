@@ -1,4 +1,4 @@
-//! What each synchronous rule costs, and what it protects from; and the same for other primaries that receive the writes, where there are some.
+//! The cost and durability of each synchronous rule, and of logical replication to other primaries, if any.
 
 use crate::drive::compare::trial::{self, Replica};
 use crate::drive::compare::{Comparing, ask};
@@ -10,7 +10,7 @@ use crate::model::work::comparison::Bench;
 use crate::pg::sql::{compare, tables};
 use crate::runtime::Power;
 
-/// A rule to try; `least`: how many standbys it needs; `level`: the commits' `synchronous_commit`.
+/// A rule to try; `min_standbys`: how many standbys it needs; `level`: the commits' `synchronous_commit`.
 struct Choice {
     name: &'static str,
     label: &'static str,

@@ -1,4 +1,4 @@
-//! The same 100 rows written and read in different ways, near and far. Each way has its own connection, and a relay that counts its traffic.
+//! Writes and reads the same 100 rows with different methods and latencies. Each method has its own connection and a relay that counts its traffic.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,7 @@ struct Taken {
 }
 
 pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<()> {
-    comparing.note("Each way has a connection of its own. Commits wait for no standby. Expected: round trips × 80 ms, plus the time on the server's own machine.");
+    comparing.note("Each method has its own connection. Commits wait for no standby. Expected: round trips × 80 ms, plus the time on the server's own machine.");
     let [near, mid, far] = LINKS.map(|(ms, _)| ms * 1_000);
     let mut all = vec![one_by_one(comparing, near).await?];
     show_ways(comparing, &all).await?;
@@ -52,7 +52,7 @@ async fn show_ways(comparing: &mut Comparing<'_, impl Power>, all: &[Vec<Taken>]
     Ok(())
 }
 
-/// The figures of one way, over the links that are measured. The counts are those of the first link: they are the same over all.
+/// The metrics of one method, over the links that are measured. The counts are those of the first link: they are the same over all.
 fn figures(all: &[Vec<Taken>], way: usize) -> Vec<(Column, f64)> {
     let ms = |taken: &Taken| taken.time.as_secs_f64() * 1e3;
     let first = &all[0][way];

@@ -19,7 +19,7 @@ use crate::runtime::Power;
 const WRITERS: i32 = 4;
 const LENGTH: Duration = Duration::from_secs(1);
 const AWAY: Duration = Duration::from_millis(600);
-/// The measurement goes on without replicas that are not back within this.
+/// The measurement continues without replicas that are not back within this.
 const BACK_LIMIT: Duration = Duration::from_secs(5);
 const ASK_EVERY: Duration = Duration::from_millis(20);
 /// A subscriber has applied all that it received when no new row comes for so long.
@@ -60,7 +60,7 @@ pub async fn run(
         done = flat_out_until(&writers, LENGTH, || trial.cut(replicas, true)) => done?,
         Err(why) = trial.look_for_writes(&mut looks, &mut missing) => return Err(why),
     };
-    // No answer was taken since the cut: a write counted as answered was answered before it.
+    // No response was read since the cut, so every counted write was acknowledged before it.
     let answered = writers.into_iter().map(|writer| (writer.number, writer.answered())).collect();
     let unseen = if looks > 0 { f64::from(missing) * 100.0 / f64::from(looks) } else { f64::NAN };
     Ok(vec![
@@ -88,7 +88,7 @@ impl<R: Power> Trial<'_, R> {
         Ok(writers)
     }
 
-    /// Looks for each write of a client on the first replica as soon as it is acknowledged; counts the looks, and the writes that were missing.
+    /// Reads each write back on the first replica as soon as it is acknowledged; counts the reads and the misses.
     async fn look_for_writes(&self, looks: &mut i32, missing: &mut i32) -> Result<()> {
         let number = self.first_client + WRITERS;
         let writer = self.comparing.client(self.primary, self.level, WRITE, number).await?;
@@ -100,7 +100,7 @@ impl<R: Power> Trial<'_, R> {
         }
     }
 
-    /// Answered writes that even the most complete replica lacks, once each has replayed all that it has.
+    /// Acknowledged writes that even the most complete replica lacks, once each has replayed all that it has.
     async fn lost(&self, answered: &Last) -> Result<f64> {
         let mut least = f64::INFINITY;
         for replica in self.replicas {
@@ -133,7 +133,7 @@ impl<R: Power> Trial<'_, R> {
     }
 }
 
-/// What a server has when nothing more comes. A standby knows what it still has to replay; a subscriber doesn't, so its rows must stop changing.
+/// A server's rows once it has applied all it received. A standby knows what it still has to replay; a subscriber doesn't, so its rows must stop changing.
 async fn all_that_came(lab: &Context<impl Power>, node: &NodeName) -> Result<Last> {
     let number = |cell: Option<&Option<String>>| cell?.as_ref()?.parse().ok();
     let end = Instant::now() + BACK_LIMIT;

@@ -12,7 +12,7 @@ use crate::model::lab::messages::Happened;
 use crate::runtime::{Nodes, Power};
 
 const ANSWER_LIMIT: Duration = Duration::from_millis(300);
-/// A stream that stands still for so long counts as ended: over a cut link it would never end.
+/// A stream that is stalled for this long counts as ended: over a cut link it would never end.
 const STILL_LIMIT: Duration = Duration::from_millis(60);
 const STREAM_END_LIMIT: Duration = Duration::from_secs(1);
 const ASK_EVERY: Duration = Duration::from_millis(1);
@@ -24,25 +24,25 @@ pub async fn poll(op: &Operation<impl Power>, standbys: &[NodeName], fence: Opti
     if let Some(old) = fence {
         op.steps.node(old, "kill", "kill -9 of the postmaster and all its children (fenced)");
         let killed = lab.runtime.kill(old).await;
-        killed.map_err(|why| Failure(format!("{old} could not be fenced, so nobody is promoted: {why}")))?;
+        killed.map_err(|why| Failure(format!("{old} could not be fenced, so no node is promoted: {why}")))?;
     }
     // A position is final only when no more WAL can come, so after the fence.
     let to_ask = if counts { standbys.to_vec() } else { wait_for_streams(lab, standbys).await };
     let answers = join_all(to_ask.iter().map(|node| ask_position(lab, node))).await;
     let answers: Vec<Answer> = answers.into_iter().flatten().collect();
     for Answer { node, timeline, wal } in &answers {
-        op.steps.note(format!("{node}: received or replayed up to {wal} on timeline {timeline}, by its own word"));
+        op.steps.note(format!("{node}: received or replayed up to {wal} on timeline {timeline} (self-reported)"));
     }
     Ok(Happened::StandbysPolled(answers))
 }
 
-/// Waits until the standbys have all that the old primary sent; gives those that answer.
+/// Waits until the standbys have all that the old primary sent; returns those that answer.
 async fn wait_for_streams(lab: &Context<impl Nodes>, standbys: &[NodeName]) -> Vec<NodeName> {
     let ended = join_all(standbys.iter().map(|node| stream_end(lab, node))).await;
     standbys.iter().zip(ended).filter(|(_, answers)| *answers).map(|(node, _)| node.clone()).collect()
 }
 
-/// Waits until a standby's stream ends or stands still; false where it doesn't answer. A stream from another standby goes on: no wait.
+/// Waits until a standby's stream ends or stalls; false if it doesn't respond. A cascading standby keeps streaming, so it isn't waited for.
 async fn stream_end(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
     if lab.upstream_of(node).is_some_and(|upstream| lab.upstream_of(&upstream).is_some()) {
         return true;

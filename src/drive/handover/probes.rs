@@ -1,4 +1,4 @@
-//! Gives every node a probe of the failure detector.
+//! Runs a failure detector probe for every node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -15,9 +15,9 @@ use crate::pg::control::Control;
 use crate::pg::sql;
 use crate::runtime::Nodes;
 
-/// Promotion of a lab's small server takes some 20 ms; a checkpoint may be in the way.
+/// Promotion of a lab's small server takes some 20 ms; a checkpoint may delay it.
 const PROMOTE_LIMIT: Duration = Duration::from_secs(30);
-/// PostgreSQL doesn't report when a server has left recovery: it is asked this often.
+/// PostgreSQL doesn't report when a server has left recovery: it is polled this often.
 const PROMOTED_EVERY: Duration = Duration::from_millis(1);
 /// After this long the startup process of a promoted server may be asleep.
 const WAKE_EVERY: Duration = Duration::from_millis(20);
@@ -66,7 +66,7 @@ pub async fn promote(
     if !slots.is_empty() {
         op.steps.sql(node, &create_slots);
     }
-    // On one connection, one after the other: the slots are made while the server leaves recovery.
+    // On one connection, one after the other: the slots are created while the server leaves recovery.
     let (started, made) = tokio::join!(control.execute(sql::PROMOTE), control.execute(&create_slots));
     started.and(made)?;
     until_promoted(op, node, &control).await?;

@@ -1,6 +1,6 @@
-//! SQL of a person or a lesson, on a new connection or in a kept session.
+//! Runs SQL from the user or a lesson, on a new connection or in a persistent session.
 //!
-//! A kept session opens with its first statement and is one connection until it is closed: by the end of the lesson
+//! A persistent session opens with its first statement and is one connection until it is closed: by the end of the lesson
 //! or of the lab, by a reset, by an answer that came too late, or by the server, which may do that at any time.
 
 use std::collections::BTreeMap;
@@ -19,10 +19,10 @@ use crate::model::{NodeName, locked};
 use crate::pg::console::{Answer, Console, Limits, Rights, Said};
 use crate::runtime::Nodes;
 
-/// How long a statement in a kept session may run: some sessions are there to show a commit that waits.
+/// How long a statement in a persistent session may run: some sessions are there to show a commit that waits.
 const KEPT: Duration = Duration::from_mins(10);
 
-/// The kept sessions.
+/// The persistent sessions.
 #[derive(Debug, Default)]
 pub struct Consoles {
     open: BTreeMap<NodeName, mpsc::Sender<Request>>,
@@ -69,7 +69,7 @@ async fn in_session<R: Nodes>(
         answer = work => answer?,
         () = end.cancelled() => {
             return Ok(SqlResult {
-                notices: vec![format!("session {session} was closed while this ran: it may still be carried out")],
+                notices: vec![format!("session {session} was closed while this ran: it may still be executed")],
                 standing: SessionState::Closed,
                 ..SqlResult::default()
             });
@@ -79,7 +79,7 @@ async fn in_session<R: Nodes>(
     answer.map(result_of).ok_or_else(|| Failure(format!("session {session} had just ended, so this was not run")))
 }
 
-/// Opens a session. Its own task also hears what the server says while nothing runs.
+/// Opens a session. Its own task also receives server messages while it is idle.
 async fn open<R: Nodes>(
     lab: &Arc<Context<R>>,
     node: &NodeName,
@@ -87,7 +87,7 @@ async fn open<R: Nodes>(
     rights: Rights<'_>,
 ) -> Result<mpsc::Sender<Request>> {
     let opened = timeout(Limits::default().time, lab.control(node)?.console(rights, KEPT)).await;
-    let console = opened.map_err(|_| Failure(format!("{node} lets nobody in")))??;
+    let console = opened.map_err(|_| Failure(format!("{node} accepts no connections")))??;
     let (line, requests) = mpsc::channel(1);
     let mut consoles = locked(&lab.consoles);
     consoles.open.insert(session.clone(), line.clone());
@@ -119,7 +119,7 @@ async fn run_statements(mut console: Console, mut requests: mpsc::Receiver<Reque
     }
 }
 
-/// Closes all sessions; the callers of running statements learn that. A commit that waits on its server goes on waiting there.
+/// Closes all sessions; the callers of running statements learn that. A commit that waits on its server keeps waiting there.
 pub fn close_all<R: Nodes>(lab: &Context<R>) {
     std::mem::take(&mut *locked(&lab.consoles)).end.cancel();
 }
@@ -139,7 +139,7 @@ pub fn result_of(answer: Answer) -> SqlResult {
         result.is_late = answer.lost.is_none();
         let why =
             answer.lost.map_or_else(|| "no answer in time".to_owned(), |why| format!("the connection is gone ({why})"));
-        result.notices.push(format!("{why}: what was typed may still be carried out"));
+        result.notices.push(format!("{why}: the statement may still be executed"));
         result.standing = SessionState::Closed;
     }
     result

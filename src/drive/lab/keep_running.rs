@@ -13,7 +13,7 @@ use crate::pg::conf::{self, Upstream};
 use crate::pg::sql::{self, CONTROL_ROLE, DATABASE};
 use crate::runtime::{Nodes, Runtime};
 
-/// Ends everything of the lab but its servers. Gives the lines that say how to connect and how to remove them. The password file goes to `folder`.
+/// Shuts down the lab except for its servers. Returns instructions for connecting to and removing them. The password file is written to `dir`.
 pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, folder: &Path) -> Result<Vec<String>> {
     lab.stop_writers().await;
     let nodes = lab.nodes().clone();
@@ -29,7 +29,7 @@ pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, folder: &Path) -> R
         if let Err(why) = repoint_subscription(lab, &subscription).await {
             let PlacedSubscription { publisher, subscriber, .. } = subscription;
             lines.push(format!(
-                "{subscriber} could not be told where {publisher} is, and gets nothing more of it: {why}"
+                "{subscriber} could not be repointed to {publisher} and will receive no more changes: {why}"
             ));
         }
     }
@@ -38,9 +38,9 @@ pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, folder: &Path) -> R
         lines.push(format!("what `compare` had changed could not be undone: {why}"));
     }
     let passfile = write_passfile(lab, folder)?;
-    lines.push(format!("lab {} goes on without replab; connect with:", lab.id));
+    lines.push(format!("lab {} keeps running without replab; connect with:", lab.id));
     for (name, handle) in &nodes {
-        let role = handle.upstream.as_ref().map_or("follows nobody".to_owned(), |up| format!("follows {up}"));
+        let role = handle.upstream.as_ref().map_or("no upstream".to_owned(), |up| format!("follows {up}"));
         if let Some(command) = lab.runtime.console(name) {
             lines.push(format!("  {command} {DATABASE}   # {name}, {role}"));
         } else if let Ok(address) = lab.runtime.control_address(name).await {
@@ -67,7 +67,7 @@ async fn repoint_subscription(lab: &Context<impl Nodes>, subscription: &PlacedSu
     Ok(lab.control(subscriber)?.execute(&sql::move_subscription(&plan.name(), &conninfo)).await?)
 }
 
-/// Writes the control role's password to a file that only its owner can read (manual 34.16).
+/// Writes the control role's password to a file that only its owner can read (manual, "The Password File").
 fn write_passfile(lab: &Context<impl Nodes>, folder: &Path) -> io::Result<PathBuf> {
     use std::io::Write;
     use std::os::unix::fs::OpenOptionsExt;

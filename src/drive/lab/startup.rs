@@ -1,11 +1,11 @@
-//! Brings up a new cluster: every node in its own task, in an order that costs no waiting.
+//! Brings up a new cluster: every node in its own task, in an order that minimises waiting.
 //!
 //! The primary has the most to do, so it starts first. But starting containers takes longest, so standbys don't wait until it answers: their
 //! links stay closed until their upstream has its passwords and slots, so the first thing that they receive is the stream. Where links are
 //! direct, a standby starts only when its upstream is open: a host name that doesn't exist yet would stall it for a second (facts, "Speed").
 //!
 //! Servers are asked only what is necessary: each try at a server that isn't ready costs it a process, and for its first answer it has
-//! to read half of its catalogs. So a standby without followers is left alone until all standbys stream: the last ones need the machine.
+//! to read half of its catalogs. So a standby without downstream nodes is left alone until all standbys stream: the last ones need the machine.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,14 +35,14 @@ pub struct Startup<'a, R: Runtime> {
     /// Whether a primary is being started.
     begun: watch::Sender<bool>,
     started: Arrivals,
-    /// Nodes that answer, and accept their followers.
+    /// Nodes that respond and accept standby connections.
     open: Arrivals,
     /// Standbys that stream, as their upstream reports.
     streaming: Arrivals,
 }
 
 impl<'a, R: Runtime> Startup<'a, R> {
-    /// An error where upstreams form a circle.
+    /// Fails if the upstreams form a cycle.
     pub fn new(lab: &'a Context<R>, topology: &'a Topology) -> Result<Self> {
         let (mut left, mut below): (Vec<_>, Vec<_>) = topology.nodes.iter().partition(|n| n.upstream.is_some());
         let standbys = left.clone();
@@ -50,7 +50,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
             let follows = |plan: &&NodePlan| below.iter().any(|up| Some(&up.name) == plan.upstream.as_ref());
             let (now, later): (Vec<_>, Vec<_>) = left.into_iter().partition(follows);
             if now.is_empty() {
-                return Err(Failure("the topology has a circle".to_owned()));
+                return Err(Failure("the topology has a cycle".to_owned()));
             }
             (left, below) = (later, now);
         }
@@ -62,7 +62,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
         Origin::Template(self.topology.groups().iter().position(|group| *group == plan.group).unwrap_or(0))
     }
 
-    /// Starts a primary, and waits until all its followers stream; gives the system identifier.
+    /// Starts a primary, and waits until all its standbys stream; returns the system identifier.
     pub async fn primary(&self, plan: &NodePlan) -> Result<u64> {
         let (lab, primary) = (self.lab, &plan.name);
         lab.phase(primary, "copying the template").await;
@@ -74,7 +74,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
         node::until_ready(lab, primary, &control).await?;
         let marker = marker(&lab.id, plan.group.as_ref().filter(|_| self.topology.groups().len() > 1));
         let mut statements = lab.passwords.statements()?;
-        // `lc_messages` for the sessions of people, where it is set.
+        // `lc_messages` for user sessions, where it is set.
         statements.extend(self.topology.settings.get(conf::LANGUAGE).map(|language| sql::speak(language)));
         control.settle_in(&statements, &lab.passwords, &marker, &self.slots(primary)).await?;
         self.open(primary).await?;
@@ -84,12 +84,12 @@ impl<'a, R: Runtime> Startup<'a, R> {
         Ok(identifier)
     }
 
-    /// Starts a standby, and waits until all its followers stream. Its upstream checks that the standby itself streams.
+    /// Starts a standby, and waits until all its own standbys stream. Its upstream checks that the standby itself streams.
     pub async fn standby(&self, plan: &NodePlan) -> Result<()> {
         let (lab, name) = (self.lab, &plan.name);
         let Some(upstream) = &plan.upstream else { return Ok(()) };
         lab.phase(name, "copying the template").await;
-        // Meanwhile the engine makes the lab's network: the link needs it, the container doesn't yet.
+        // Meanwhile the engine creates the lab's network: the link needs it, the container doesn't yet.
         let made = async { Ok(lab.runtime.create(name, self.template(plan), &[]).await?) };
         let (from, ()) = try_join(link::lay(lab, name, upstream), made).await?;
         lab.runtime.put(name, &standby::files(lab, name, &from, &[])?).await?;
@@ -128,7 +128,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
         self.standbys.iter().filter(|plan| plan.upstream.as_ref() == Some(node)).map(|plan| &plan.name).collect()
     }
 
-    /// Each follower has a slot of its name.
+    /// Each standby has a slot of its name.
     fn slots(&self, node: &NodeName) -> Vec<&str> {
         self.followers(node).into_iter().map(NodeName::as_str).collect()
     }
@@ -139,7 +139,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
         Ok(())
     }
 
-    /// Waits until all followers of this node stream. It is asked only once they are all started, which is what takes long.
+    /// Waits until all standbys of this node stream. It is polled only once they are all started, which is what takes long.
     async fn until_followed(&self, node: &NodeName, control: &Control) -> Result<()> {
         let mut waiting = self.followers(node);
         self.started.until_all(&waiting).await;
@@ -162,7 +162,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
             }
             if Instant::now() >= next_check {
                 if self.check_late(&waiting, node, all_run).await? {
-                    // The limit begins again: the time that a server took to start says nothing about the time that it takes to connect.
+                    // Restart the timeout: the time that a server took to start says nothing about the time that it takes to connect.
                     since = Instant::now();
                 }
                 (all_run, next_check) = (true, Instant::now() + CHECK_AFTER);
@@ -192,7 +192,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
     }
 }
 
-/// The nodes that have come to some point of their start.
+/// The nodes that have reached a given startup stage.
 #[derive(Default)]
 struct Arrivals(watch::Sender<BTreeSet<NodeName>>);
 

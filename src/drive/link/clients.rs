@@ -1,7 +1,7 @@
 //! Connects the clients to the servers: directly, or through a relay while the clients' link to a node has a fault or that node is far away.
 //!
-//! Clients move before the fault is in force and after it is healed, if possible while no write
-//! is under way: the outcome of a write must come from the fault, not from the lab's rerouting.
+//! Clients move before the fault takes effect and after it is healed, if possible while no write
+//! is in flight: the outcome of a write must come from the fault, not from the lab's rerouting.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::drive::{Operation, Result};
 use crate::model::NodeName;
 use crate::runtime::Nodes;
 
-/// Makes the relays that clients need after a change of faults, and removes those that they don't need any more.
+/// Creates the relays that clients need after a change of faults, and removes those that they don't need any more.
 pub async fn reroute(op: &Operation<impl Nodes>) -> Result<()> {
     let lab = &op.lab;
     lab.apply_to_endpoints();

@@ -1,5 +1,5 @@
-//! Addresses for other programs than the lab's: one for each node, one that always leads to the primary, and one to a standby. All
-//! are relays on this machine, so faults of the clients' links hold for these programs, too. They are made when a program first asks.
+//! Addresses for external applications: one for each node, one that always leads to the primary, and one to a standby. All
+//! are relays on this machine, so faults of the clients' links apply to them too. They are created on first request.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -24,7 +24,7 @@ pub enum Endpoint {
     Standby,
     /// This node, in any role.
     Node(NodeName),
-    /// This node, for the lab's readers at that place.
+    /// This node, for the lab's readers in that region.
     From(PlaceName, NodeName),
 }
 
@@ -63,9 +63,9 @@ impl Route {
 
 pub(super) type Endpoints = BTreeMap<Endpoint, Route>;
 
-/// Starts a relay for programs, at `at` if possible. On a machine with only one loopback address any port of that one must do.
+/// Starts a relay for applications, at `at` if possible. On a machine with only one loopback address any port of that one must do.
 fn start_relay(at: Option<SocketAddr>) -> Result<Link> {
-    // Refuse connections while the server is down: a program that knows several servers then goes on to the next one.
+    // Refuse connections while the server is down: a multi-host client then tries the next one.
     let relay = |at: SocketAddr| Link::start(Door::at(at).shutting());
     at.and_then(|at| relay(at).ok()).map_or_else(|| relay((Ipv4Addr::LOCALHOST, 0).into()), Ok)
 }
@@ -78,7 +78,7 @@ fn free_address(endpoints: &Endpoints) -> Option<SocketAddr> {
 }
 
 impl<R: Nodes> Context<R> {
-    /// The text of a password file for other programs than the lab's.
+    /// The text of a password file for external applications.
     pub fn program_passfile(&self) -> String {
         conf::program_passfile(&self.passwords.lesson)
     }
@@ -87,7 +87,7 @@ impl<R: Nodes> Context<R> {
         locked(&self.network.endpoints)
     }
 
-    /// All addresses for programs; missing relays are made.
+    /// All application addresses; creates missing relays.
     pub async fn addresses(&self, parts: &Parts) -> Result<Vec<(Endpoint, SocketAddr)>> {
         let nodes = self.node_names();
         self.endpoints().retain(|endpoint, _| match endpoint {
@@ -107,7 +107,7 @@ impl<R: Nodes> Context<R> {
         Ok(for_programs.map(|(endpoint, route)| (endpoint.clone(), route.link.relay.address())).collect())
     }
 
-    /// The address of a node for readers at a place.
+    /// The address of a node for readers in a region.
     pub(crate) async fn address_from(&self, place: &PlaceName, node: &NodeName) -> Result<SocketAddr> {
         let endpoint = Endpoint::From(place.clone(), node.clone());
         if let Some(route) = self.endpoints().get(&endpoint) {

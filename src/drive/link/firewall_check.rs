@@ -24,7 +24,7 @@ const EVERY: Duration = Duration::from_millis(500);
 const DOUBT: Duration = Duration::from_secs(3);
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
-/// What was last seen of a link.
+/// The last observed state of a link.
 struct Seen {
     reading: Reading,
     /// Since then nothing has connected, and nothing has passed.
@@ -70,7 +70,7 @@ async fn look(lab: &Context<impl Nodes>, all: &mut BTreeMap<Pair, Seen>) {
             }
         } else if reading.open == 0 && !seen.is_reported && now.duration_since(seen.since) >= DOUBT {
             seen.since = now;
-            // A connection that came while the standby was asked, or while replab itself stood still, disproves a
+            // A connection that came while the standby was asked, or while replab itself was stalled, disproves a
             // firewall. So does an open one without traffic: it has reached this host, and its upstream may be frozen.
             let connects = connects(lab, standby, port).await;
             seen.is_reported = connects && lab.links().get(&pair).is_some_and(|link| link.relay.reading() == reading);

@@ -36,7 +36,7 @@ impl Link {
         self.upstream.send_if_modified(|before| before.replace(address.clone()) != Some(address));
     }
 
-    /// The same, but only where it has had an address before: until then it lets nothing through.
+    /// Like [`Self::dial`], but only if the link already had an address: until then it forwards nothing.
     pub fn dial_again(&self, address: Dialled) {
         if self.is_dialled() {
             self.dial(address);
@@ -68,7 +68,7 @@ impl Link {
     }
 }
 
-/// The faults in force, with the act that set them, and the places of nodes and clients.
+/// The active faults, the action that set them, and the regions of nodes and clients.
 #[derive(Clone, Debug, Default)]
 pub struct Conditions {
     pub faults: Links,

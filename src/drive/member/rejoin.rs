@@ -1,5 +1,5 @@
-//! Brings a node back as a standby: counts the rows that only this node has,
-//! while nothing but the lab can reach it, then rewinds it or copies it anew.
+//! Rejoins a node as a standby: counts the rows that only this node has,
+//! while nothing but the lab can reach it, then rewinds it or rebuilds it.
 //!
 //! Meanwhile it never runs as a primary: `standby.signal` is written before its first start, and again after
 //! every program that may remove it (pg_rewind copies its source, which is a primary). To be read it runs as
@@ -32,10 +32,10 @@ use crate::runtime::{Job, NodeFile, NodePath, Runtime};
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 /// A rewound node that doesn't stream after this won't: its source lacks the WAL.
 const STREAM_LIMIT: Duration = Duration::from_secs(10);
-/// A standby has replayed all of its own WAL when its position stands still for so long.
+/// A standby has replayed all of its own WAL when its position is unchanged for this long.
 const STILL: Duration = Duration::from_millis(50);
 
-/// A `rejoin`, as the command asks for it.
+/// The arguments of `rejoin`.
 #[derive(Clone, Copy)]
 pub struct Rejoin<'a> {
     pub node: &'a NodeName,
@@ -73,14 +73,14 @@ impl Has {
         match self {
             Self::All => format!("{node} keeps the data that it had"),
             Self::Changed => {
-                format!("pg_rewind was at the data of {node} before, so what {node} has now is not what it had")
+                format!("pg_rewind already ran on {node}, so its data has changed")
             }
-            Self::Nothing => format!("no whole database was found in {node} before, and none is there now"),
+            Self::Nothing => format!("no complete database was found in {node} before, and none is there now"),
         }
     }
 }
 
-/// A node on its way back.
+/// A rejoin in progress.
 struct Return<'a, R: Runtime> {
     op: &'a Operation<R>,
     node: &'a NodeName,
@@ -126,23 +126,23 @@ async fn bring_back(op: &Operation<impl Runtime>, asked: Rejoin<'_>) -> Result<R
         Ok(there.execute(&slot).await?)
     };
     let is_down = |why: Failure| Failure(format!("{why}; {node} is down now, and `rejoin {node}` tries again"));
-    // To read a file from a container takes an eighth of a second: meanwhile the source gets ready.
+    // Reading a file from a container takes about 125 ms, so prepare the source concurrently.
     let (settings, ()) = try_join(read_settings(&op.lab, node), prepare_source).await.map_err(is_down)?;
     let back = Return::new(op, node, source, histories, settings).await.map_err(is_down)?;
     let found = match back.count(clients).await {
         Ok(found) => found,
         Err(Failure(why)) if way == Some(RejoinMethod::Rebuild) => Err(why),
-        // The rows may be fine though they could not be counted: only `rejoin NODE rebuild` may throw them away.
+        // The rows may be fine though they could not be counted: only `rejoin NODE rebuild` may discard them.
         Err(why) => {
-            // If a person starts the node, it is a normal standby.
+            // If the user starts the node, it is a normal standby.
             back.put_files().await?;
             return Err(Failure(format!(
-                "its rows could not be counted: {why}; {node} stays down with all that it has. `rejoin {node}` tries again, \
-                 `rejoin {node} rebuild` throws its rows away uncounted"
+                "its rows could not be counted: {why}; {node} stays down with its data intact. `rejoin {node}` tries again, \
+                 `rejoin {node} rebuild` discards its rows uncounted"
             )));
         }
     };
-    // These rows can still be looked at now; the next steps may throw them away.
+    // These rows can still be inspected now; the next steps may discard them.
     if let Ok(found) = &found {
         op.reached(Reached::Counted(found.only.clone())).await;
     }
@@ -156,7 +156,7 @@ async fn bring_back(op: &Operation<impl Runtime>, asked: Rejoin<'_>) -> Result<R
     Ok(Rejoined { road, detour, source: source.clone(), fork, end, only: found.map(|found| found.only) })
 }
 
-/// The end of the source's WAL, and where the two histories part. The lab knows them; the
+/// The end of the source's WAL, and where the two histories diverge. The lab knows them; the
 /// source's history file says where it left a common timeline. Inner error: it can't be known.
 async fn parting(source: &Control, histories: &Pair, found: &Counted) -> Result<(Lsn, Result<Parting, String>)> {
     let sample = source.sample().await?;
@@ -173,7 +173,7 @@ async fn parting(source: &Control, histories: &Pair, found: &Counted) -> Result<
     Ok((sample.wal, parting))
 }
 
-/// The file in the node's private folder that names the program at work in its data directory; empty: none.
+/// The file in the node's private directory that names the program modifying its data directory; empty: none.
 fn job_marker(program: &str) -> NodeFile {
     NodeFile { place: NodePath::Private("half-way".to_owned()), text: program.to_owned() }
 }
@@ -199,7 +199,7 @@ async fn read_settings(lab: &Context<impl Runtime>, node: &NodeName) -> Result<(
     let damage = match (&text, program.filter(|program| !program.is_empty())) {
         (None, _) => "there is no database in it".to_owned(),
         (_, Some(program)) => {
-            format!("{program} broke off in it and may have changed part of it, so its rows aren't read any more")
+            format!("{program} was interrupted and may have changed part of it, so its rows aren't read any more")
         }
         (Some(text), None) => return Ok((own(text), None)),
     };
@@ -245,7 +245,7 @@ impl<'a, R: Runtime> Return<'a, R> {
         lab.phase(node, "counting, cut off").await;
         let files = conf::cut_off_files(node, &lab.settings(), &self.own);
         self.op.steps.files(node, &files);
-        self.op.steps.note(format!("{node}: started, as a standby of nobody that lets in the lab alone"));
+        self.op.steps.note(format!("{node}: started, as a standby with no upstream that accepts only the lab's connections"));
         let found = self.compare_rows(&files, clients).await;
         if lab.runtime.stop(node, STOP_LIMIT).await.is_err() {
             lab.runtime.kill(node).await?;
@@ -284,7 +284,7 @@ impl<'a, R: Runtime> Return<'a, R> {
         Ok((sample, control.read_rows().await?))
     }
 
-    /// Brings the node back in the quickest way that works, or in the one that was asked for. The text says why a quicker way failed.
+    /// Rejoins the node with the fastest method that works, or the requested one. The text says why a faster method failed.
     async fn return_to_source(
         &self,
         found: &Counted,
@@ -297,7 +297,7 @@ impl<'a, R: Runtime> Return<'a, R> {
             (_, _, Some(RejoinMethod::Rebuild)) => (None, had),
             (Err(why), _, Some(RejoinMethod::Rewind)) => return Err(self.stays_down(why)),
             (Err(why), _, None) => (Some(why.clone()), had),
-            // Where the histories parted is unknown: neither streaming nor pg_rewind can be trusted.
+            // Where the histories diverged is unknown: neither streaming nor pg_rewind can be trusted.
             (_, Err(why), Some(RejoinMethod::Rewind)) => return Err(self.stays_down(&why)),
             (_, Err(why), None) => (Some(why), had),
             (Ok(found), Ok(parting), way) => {
@@ -322,7 +322,7 @@ impl<'a, R: Runtime> Return<'a, R> {
     }
 
     fn stays_down(&self, why: &str) -> Failure {
-        Failure(format!("{why}; {0} stays down, `rejoin {0} rebuild` makes it anew", self.node))
+        Failure(format!("{why}; {0} stays down, `rejoin {0} rebuild` rebuilds it", self.node))
     }
 
     /// Rewinds the node if necessary, and makes it follow its source. Whatever fails, the node is no primary afterwards.
@@ -365,7 +365,7 @@ impl<'a, R: Runtime> Return<'a, R> {
     async fn rebuild(&self, has: Has) -> Result<()> {
         let (lab, node) = (&self.op.lab, self.node);
         lab.phase(node, "pg_basebackup").await;
-        // The slot may have been lost while another way was tried.
+        // The slot may have been lost while another method was tried.
         lab.control(self.source)?.execute(&sql::create_slots(&[node.as_str()])).await?;
         let (before, after) = (vec![conf::kept_file(&self.own)], self.files_after_job()?);
         let job = Job { before, after, anew: true, ..conf::base_backup_job(&self.from) };
@@ -374,13 +374,13 @@ impl<'a, R: Runtime> Return<'a, R> {
             let gone = lab.runtime.read(node, &NodePath::Data(conf::AUTO_CONF.to_owned())).await?.is_none();
             let has = if gone { Has::Nothing } else { has };
             if has != Has::Nothing {
-                // Its files let only the lab in: if a person starts it, it must be a normal standby.
+                // Its files let only the lab in: if the user starts it, it must be a normal standby.
                 self.put_files().await?;
             }
             let left = has.in_words(node);
             return Err(Failure(format!("{why}; {left}. {node} stays down, `rejoin {node}` tries again")));
         }
-        self.op.steps.note(format!("{node}: the copy takes the place of its data directory"));
+        self.op.steps.note(format!("{node}: the copy replaces its data directory"));
         self.start().await
     }
 

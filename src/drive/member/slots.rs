@@ -9,7 +9,7 @@ use crate::pg::control::{Control, ControlError};
 use crate::pg::sql;
 use crate::runtime::Nodes;
 
-/// The names of a node's slots: the lab's own, and those of other programs. Copies don't count: PostgreSQL made them.
+/// The names of a node's slots: the lab's own, and those of other programs. Copies don't count: PostgreSQL created them.
 pub fn own_and_others(lab: &Context<impl Nodes>, sample: &Sample) -> (Vec<String>, Vec<String>) {
     let own = locked(&lab.cluster.own_slots);
     let names = sample.slots.iter().filter(|slot| slot.copy.is_none()).map(|slot| slot.name.clone());

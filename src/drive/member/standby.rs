@@ -1,4 +1,4 @@
-//! What makes a node a standby: its files, its upstream, its slot, and the wait until it streams.
+//! Standby setup: configuration files, upstream, slot, and waiting for streaming.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub fn files(lab: &Context<impl Nodes>, node: &NodeName, from: &Upstream, own: &
     Ok(conf::standby_files(node, from, &lab.passfile(node), &lab.passwords, &lab.settings(), &own))
 }
 
-/// Runs a program of PostgreSQL for a node, and shows it among the steps.
+/// Runs a PostgreSQL program for a node, and shows it among the steps.
 pub async fn run_job(op: &Operation<impl Provision>, node: &NodeName, job: &Job) -> Result<()> {
     op.steps.program(node, job);
     let done = op.lab.runtime.run(node, job).await?;
@@ -42,15 +42,15 @@ pub async fn run_job(op: &Operation<impl Provision>, node: &NodeName, job: &Job)
     Err(Failure(format!("{}: {}", job.program, lines[lines.len().saturating_sub(3)..].join(" "))))
 }
 
-/// Points a standby to an upstream; gives its `primary_conninfo`. `primary_slot_name` never changes: the slot has one name on every upstream.
+/// Points a standby to an upstream; returns its `primary_conninfo`. `primary_slot_name` never changes: the slot has one name on every upstream.
 pub async fn point(lab: &Context<impl Nodes>, standby: &NodeName, from: &Upstream) -> Result<String> {
     let conninfo = conf::primary_conninfo(standby, from, &lab.passfile(standby));
     lab.control(standby)?.alter_system(CONNINFO, Some(&conninfo)).await?;
     Ok(conninfo)
 }
 
-/// Notes a standby's new upstream, and drops its link and its slot on the old one, which would
-/// keep WAL for it. If that server is down, the slot goes when it comes back as a standby.
+/// Records a standby's new upstream, and drops its link and its slot on the old one, which would
+/// keep WAL for it. If that server is down, the slot is dropped when it rejoins as a standby.
 pub async fn change_upstream(op: &Operation<impl Nodes>, standby: &NodeName, upstream: &NodeName) {
     let Some(old) = op.lab.set_upstream(standby, Some(upstream)) else { return };
     link::remove(&op.lab, standby, &old);
@@ -62,7 +62,7 @@ pub async fn change_upstream(op: &Operation<impl Nodes>, standby: &NodeName, ups
 }
 
 /// Drops a slot, once its WAL sender has ended: that takes moments when the node is gone.
-/// A subscriber connects again and again until it knows the new primary, so its connection is ended here.
+/// A subscriber keeps reconnecting until it knows the new primary, so its connection is ended here.
 pub async fn drop_slot(control: &Control, slot: &str) -> Result<()> {
     let end = Instant::now() + IN_USE_LIMIT;
     loop {
@@ -95,14 +95,14 @@ pub fn late(standby: &NodeName, upstream: &NodeName, limit: Duration) -> Failure
 }
 
 /// Returns when a new standby has accepted no connections for long, because of an open transaction on its upstream: with many subtransactions
-/// it can't tell which rows are visible before that has ended (manual 26.4.2). Reports such a transaction early; without one it never returns.
+/// it can't tell which rows are visible before that has ended (manual, "Hot Standby"). Reports such a transaction early; without one it never returns.
 pub async fn stays_closed(lab: &Context<impl Nodes>, name: &NodeName, upstream: &NodeName) -> Failure {
     let began = Instant::now();
     loop {
         sleep(CLOSED).await;
         let Ok(control) = lab.control(upstream) else { continue };
         let Ok(writer) = control.value::<String>(sql::OPEN_WRITER).await else { continue };
-        let why = format!("{name} lets nobody in before a transaction on {upstream} has ended: {writer}");
+        let why = format!("{name} accepts no connections until a transaction on {upstream} has ended: {writer}");
         if began.elapsed() >= CLOSED_LIMIT {
             return Failure(why);
         }

@@ -16,7 +16,7 @@ use crate::pg::sql::fingerprints::{self, Fingerprint, Slice};
 use crate::pg::sql::rows::Texts;
 use crate::runtime::Nodes;
 
-/// The search ends after so many rows that differ; the result then says "at least".
+/// The search ends after this many differing rows; the result then says "at least".
 const MOST: u64 = 10_000;
 /// How long a part is read again while its rows keep changing.
 const AGAIN: Duration = Duration::from_secs(5);
@@ -24,7 +24,7 @@ const AGAIN: Duration = Duration::from_secs(5);
 const IN_ALL: Duration = Duration::from_secs(30);
 /// Parts that are read at once while clients write.
 const STRETCH: usize = 50;
-/// Then the comparison rests so many times as long as it read: else the clients would complete a fifth fewer writes (bench `diff`).
+/// Then the comparison sleeps for this multiple of its read time: else the clients would complete a fifth fewer writes (bench `diff`).
 const REST: u32 = 5;
 const SLICE: u64 = 10_000;
 
@@ -43,7 +43,7 @@ pub struct Compared<'a> {
     pub found: DiffResult,
 }
 
-/// Compares a table once all writes under way have arrived.
+/// Compares a table once all writes in flight have arrived.
 pub async fn table(op: &Operation<impl Nodes>, pair: &Pair, table: &str) -> Done {
     let mut compared = compare(op, pair, table).await?;
     let strange = compared.first_differences().await?;

@@ -1,4 +1,4 @@
-//! Tells when the writes of one server have reached another, and which rows still differ then.
+//! Detects when the writes of one server have reached another, and which rows still differ then.
 //!
 //! A marker that is replicated in the same way shows that everything has arrived. WAL positions
 //! don't show it, because they also move with what isn't published; nor does a moment of silence.
@@ -27,7 +27,7 @@ pub async fn drain(lab: &Context<impl Nodes>, from: &NodeName, to: &NodeName, li
 }
 
 /// Readings of two copies, with markers sent both ways between them. A row differs only if both
-/// sides still have the versions `V` of the reading before: else a change may still be on its way.
+/// sides still have the versions `V` of the reading before: else a change may still be in transit.
 pub struct Readings<V> {
     end: Instant,
     before: BTreeSet<V>,
@@ -38,7 +38,7 @@ impl<V: Ord> Readings<V> {
         Self { end: Instant::now() + limit, before: BTreeSet::new() }
     }
 
-    /// Of the rows that are unequal in this reading, keeps those that differ. Gives the number of the others: they are still changing.
+    /// Of the rows that are unequal in this reading, keeps those that differ. Returns the number of the others: they are still changing.
     pub fn keep_differing<T>(&mut self, unequal: &mut Vec<T>, versions: impl Fn(&T) -> V) -> u64 {
         let before = std::mem::replace(&mut self.before, unequal.iter().map(&versions).collect());
         unequal.extract_if(.., |row| !before.contains(&versions(row))).count() as u64

@@ -12,14 +12,14 @@ use crate::runtime::Nodes;
 pub async fn table(op: &Operation<impl Nodes>, pair: &Pair, keep: usize, table: &str) -> Done {
     let (_, shared) = tables::open(&op.lab, &pair.nodes, table).await?;
     if !shared.columns.has_key {
-        let why = "it has no primary key, so nobody can tell which rows belong together";
-        return Err(Failure(format!("{} can't be mended row by row: {why}", shared.name)));
+        let why = "it has no primary key, so its rows can't be matched";
+        return Err(Failure(format!("{} can't be repaired row by row: {why}", shared.name)));
     }
     let Compared { mut sides, print, bounds, odd, found } = diff::compare(op, pair, table).await?;
     if found.drained != [true; 2] {
         let [a, b] = &pair.nodes;
         return Err(Failure(format!(
-            "nothing was changed: writes between {a} and {b} have not all arrived. If one of them can't apply a change, `skip` passes over \
+            "nothing was changed: writes between {a} and {b} have not all arrived. If one of them can't apply a change, `skip` skips \
              it; then run `resolve` again"
         )));
     }
@@ -34,7 +34,7 @@ pub async fn table(op: &Operation<impl Nodes>, pair: &Pair, keep: usize, table: 
     if !gone.is_empty() {
         gone.extend(come.into_iter().filter(|text| !text.is_empty()));
         let text = gone.join("; ");
-        // With a lesson's rights: the table's types may call functions that the lesson made.
+        // With a lesson's rights: the table's types may call functions that the lesson created.
         let text = if shared.is_lessons { shared_rows::as_lesson(&text) } else { text };
         // Keys are found by their text, so the session needs the same settings as during the comparison.
         let text = format!("{SESSION}; {text}");

@@ -24,7 +24,7 @@ const ARRIVE_LIMIT: Duration = Duration::from_secs(15);
 /// An answer has a row for each column of each table.
 const LIMITS: Limits = Limits { rows: 10_000, value: 2_000, time: Duration::from_secs(20) };
 const LOCK_LIMIT: Duration = Duration::from_secs(20);
-/// The pause between two tries. Clients go on meanwhile: during a try all of them wait behind the DDL that waits for the lock.
+/// The pause between two tries. Clients continue meanwhile: during a try all of them wait behind the DDL that waits for the lock.
 const LOCK_PAUSE: Duration = Duration::from_millis(500);
 
 /// A change of tables, and the servers that get it.
@@ -81,7 +81,7 @@ impl<R: Nodes> Ddl<'_, R> {
         try_join_all(all).await.map(drop)
     }
 
-    /// The tables as they would be after the change. An error where it can't run on each server separately, with a way that works.
+    /// The tables as they would be after the change. An error where it can't run on each server separately, with an alternative that works.
     async fn rehearse(&self, node: &NodeName, before: &Tables) -> Result<Tables> {
         let mut results = self.run(node, &tables::rehearsal(self.text)).await.map_err(|Failure(why)| {
             // This SQLSTATE has other causes, too; it only chooses a hint here.
@@ -157,7 +157,7 @@ async fn results(console: &mut Console, text: &str) -> Result<Vec<Texts>> {
     })
 }
 
-/// Returns when it is time to try again; an error where that is of no use. `began`: the time of the first try.
+/// Sleeps before a retry, or fails if a retry is pointless. `started`: the time of the first attempt.
 async fn wait_if_locked(why: Failure, began: Instant) -> Result<()> {
     if !why.0.contains(tables::IS_LOCKED) {
         return Err(why);
@@ -201,7 +201,7 @@ fn check_keys(before: &Tables, after: &Tables) -> Result<()> {
 }
 
 /// Tables in which an older row no longer fits after the change: the table or a column is renamed or
-/// gone, or the row breaks a new constraint. A new column alone does no harm, unless it needs a value.
+/// gone, or the row breaks a new constraint. A new column alone is safe, unless it needs a value.
 fn broken_tables(before: &Tables, after: &Tables) -> Vec<String> {
     let breaks = |(name, old): &(&String, &Table)| {
         let Some(new) = after.get(*name) else { return true };

@@ -19,9 +19,9 @@ use crate::pg::sql;
 use crate::runtime::Nodes;
 
 const WORKER_LIMIT: Duration = Duration::from_secs(5);
-/// How long [`sync_slots`] works: a standby that comes back may have much to replay first.
+/// How long [`sync_slots`] runs: a rejoining standby may have much to replay first.
 const SYNC_LIMIT: Duration = Duration::from_mins(10);
-/// How often it looks: the worker that copies slots looks five times a second.
+/// Its polling interval: the slot sync worker polls five times a second.
 const SYNC_EVERY: Duration = Duration::from_millis(250);
 
 /// The subscriptions to this node's group. Their publisher is this node, or one that it follows, perhaps through other standbys.
@@ -32,7 +32,7 @@ fn published(lab: &Context<impl Nodes>, node: &NodeName) -> Vec<String> {
     found.iter().flatten().map(|subscription| subscription.plan.name()).collect()
 }
 
-/// Makes the slots of other groups' subscriptions on a promoted standby before clients write there, so that subscribers miss nothing.
+/// Creates the slots of other groups' subscriptions on a promoted standby before clients write there, so that subscribers miss nothing.
 pub async fn create_slots(op: &Operation<impl Nodes>, node: &NodeName) -> Result<()> {
     let published = published(&op.lab, node);
     if !published.is_empty() {
@@ -60,7 +60,7 @@ pub async fn drop_slots(lab: &Context<impl Nodes>, control: &Control) -> Result<
     Ok(())
 }
 
-/// Keeps a standby from copying slots until it has caught up ([`sync_slots`]); then its own setting comes back. The slot
+/// Keeps a standby from copying slots until it has caught up ([`sync_slots`]); then its own setting is restored. The slot
 /// sync worker waits for replay, and replay may wait for that worker's snapshot: for 30 seconds, where catalogs have changed.
 pub fn hold_slot_sync(lab: &Context<impl Nodes>, node: &NodeName, mut own: Vec<Setting>) -> Vec<Setting> {
     if lab.copies_slots() {
@@ -126,7 +126,7 @@ async fn sync_once(
     Ok(all)
 }
 
-/// The slots that a standby has copied. It may begin to copy once it has replayed up to `goal`, which is None from then on.
+/// The slots that a standby has copied. It may start copying once it has replayed up to `goal`, which is None from then on.
 async fn copied_slots(
     lab: &Context<impl Nodes>,
     name: &NodeName,
@@ -172,12 +172,12 @@ pub async fn move_subscribers(op: &Operation<impl Nodes>, old: &NodeName, node: 
         match repoint(op, node, &moved).await {
             Ok(true) => locked(&op.lab.subscriptions.moved_without_slot).push(moved.plan.to),
             Ok(false) => {}
-            Err(why) => tracing::debug!(subscription = moved.plan.name(), %why, "it is led to the new primary later"),
+            Err(why) => tracing::debug!(subscription = moved.plan.name(), %why, "will be repointed to the new primary later"),
         }
     }
 }
 
-/// Moves one subscription. True where its slot had to be made, now or at the promotion.
+/// Moves one subscription. True where its slot had to be created, now or at the promotion.
 async fn repoint(op: &Operation<impl Nodes>, node: &NodeName, moved: &PlacedSubscription) -> Result<bool> {
     let (lab, PlacedSubscription { plan, publisher, subscriber }) = (&op.lab, moved);
     let (name, there) = (plan.name(), lab.control(subscriber)?);
@@ -189,7 +189,7 @@ async fn repoint(op: &Operation<impl Nodes>, node: &NodeName, moved: &PlacedSubs
         create_missing_slot(op, publisher, &name).await?;
         anew = !is_moved && !control.has_row(&sql::is_copy(&name)).await?;
         let fork = control.fork_point(control.sample().await?.timeline).await?;
-        // Only once: a subscriber that is turned back a second time gets again what it has.
+        // Only once: a subscriber that is rewound twice receives duplicates.
         if let Some(fork) = fork.filter(|_| !is_moved) {
             turn_back(op, subscriber, &name, fork).await?;
         }
@@ -205,8 +205,8 @@ async fn repoint(op: &Operation<impl Nodes>, node: &NodeName, moved: &PlacedSubs
     Ok(anew)
 }
 
-/// Turns a subscriber back to `fork`, if it has received more of the old primary's WAL than the new one has. It asks for changes
-/// from an LSN on, and past the fork the same LSN is another place in the new history: it would miss that much of the new writes.
+/// Rewinds a subscriber's origin to `fork`, if it has received more of the old primary's WAL than the new one has. It asks for changes
+/// from an LSN on, and past the fork the same LSN is a different position in the new history: it would miss that much of the new writes.
 async fn turn_back(op: &Operation<impl Nodes>, subscriber: &NodeName, name: &str, fork: Lsn) -> Result<()> {
     // A running worker may still advance.
     let control = op.lab.control(subscriber)?;

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// A point in time: microseconds since the lab began. The model never reads a clock; each message brings its time.
+/// A point in time: microseconds since the lab started. The model never reads a clock; each message brings its time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Stamp(pub u64);
 
@@ -21,7 +21,7 @@ impl Stamp {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// The time since the lab began: `03:12`.
+    /// The time since the lab started: `03:12`.
     pub fn clock(self) -> String {
         let s = self.0 / 1_000_000;
         match s / 3_600 {
@@ -52,13 +52,12 @@ pub struct WriteId {
 pub struct NodeName(String);
 
 impl NodeName {
-    /// The name as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-/// The text is no valid node name.
+/// The text is not a valid node name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` can't be a node's name: use 1 to 32 of a-z, 0-9 and _, beginning with a letter")]
 pub struct BadNodeName(String);
@@ -102,6 +101,5 @@ impl fmt::Display for NodeName {
     }
 }
 
-/// The number of an operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct OpId(pub u64);

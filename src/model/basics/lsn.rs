@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// A position in the write-ahead log, in bytes since its beginning. As text: two hexadecimal numbers of up to 8 digits (manual 8.20).
+/// A position in the write-ahead log, in bytes since its beginning. As text: two hexadecimal numbers of up to 8 digits (see "pg_lsn Type").
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lsn(pub u64);
 
@@ -22,7 +22,7 @@ impl fmt::Display for Lsn {
     }
 }
 
-/// The text is no log sequence number.
+/// The text is not a log sequence number.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not a log sequence number like 0/3000148")]
 pub struct BadLsn(String);

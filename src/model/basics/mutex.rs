@@ -1,4 +1,4 @@
-//! Locks a mutex whose value a panic can't spoil.
+//! Mutex locking that ignores poisoning.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -17,12 +17,10 @@ impl Ranges {
         self.0.iter().map(|(first, last)| last - first + 1).sum()
     }
 
-    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether `n` is in it.
     pub fn contains(&self, n: u64) -> bool {
         let after = self.0.partition_point(|(first, _)| *first <= n);
         after > 0 && self.0[after - 1].1 >= n

@@ -42,7 +42,7 @@ macro_rules! worded {
 }
 pub(in crate::model) use worded;
 
-/// Makes one enum for each set of words; files and recordings hold the word itself.
+/// Declares one enum for each set of words; files and recordings hold the word itself.
 macro_rules! terms {
     ($($(#[$doc:meta])* $name:ident { $($(#[$of:meta])* $term:ident = $word:literal,)+ })+) => { $(
         $(#[$doc])*
@@ -94,7 +94,7 @@ macro_rules! terms {
 }
 
 terms! {
-    /// The state of a WAL stream: `state` of pg_stat_replication and `status` of pg_stat_wal_receiver (manual 27.2.4 and 27.2.6).
+    /// The state of a WAL stream: `state` of pg_stat_replication and `status` of pg_stat_wal_receiver (see "The Cumulative Statistics System").
     Stream {
         /// The WAL sender is starting.
         Startup = "startup",
@@ -114,11 +114,11 @@ terms! {
         Connecting = "connecting",
         /// The WAL receiver waits to learn where to continue.
         Waiting = "waiting",
-        /// The WAL receiver begins again at another position.
+        /// The WAL receiver restarts at another position.
         Restarting = "restarting",
     }
 
-    /// What a standby is to its primary's synchronous rule: `sync_state` of pg_stat_replication.
+    /// A standby's role in its primary's synchronous rule: `sync_state` of pg_stat_replication.
     SyncState {
         /// No commit waits for it.
         Async = "async",
@@ -130,7 +130,7 @@ terms! {
         Quorum = "quorum",
     }
 
-    /// How much of its WAL a slot still has: `wal_status` of pg_replication_slots (manual 52.19).
+    /// How much of its WAL a slot still has: `wal_status` of pg_replication_slots.
     WalStatus {
         /// All of it, and no more than `max_wal_size`.
         Reserved = "reserved",
@@ -144,7 +144,7 @@ terms! {
 }
 
 worded! {
-    /// `synchronous_commit`: what a commit waits for (manual 19.5.1), from the weakest level to the strongest.
+    /// `synchronous_commit`: what a commit waits for (see "Write Ahead Log"), from the weakest level to the strongest.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
     #[serde(rename_all = "snake_case")]
     pub enum CommitLevel {

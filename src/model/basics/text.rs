@@ -78,7 +78,7 @@ pub fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> Stri
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
 }
 
-/// A value for PostgreSQL's configuration files, in single quotes; backslashes are escapes there, too (manual 19.1.2; guc-file.l).
+/// A value for PostgreSQL's configuration files, in single quotes; backslashes are escapes there, too (see "Setting Parameters"; guc-file.l).
 pub fn conf_value(value: &str) -> String {
     format!("'{}'", value.replace('\\', "\\\\").replace('\'', "''"))
 }

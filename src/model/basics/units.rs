@@ -1,4 +1,4 @@
-//! Units of sizes and times as PostgreSQL's settings have them (manual 19.1.1): one table for commands, links and server output.
+//! Units of sizes and times as PostgreSQL's settings have them (see "Setting Parameters"): one table for commands, links and server output.
 
 use serde::{Deserialize, Serialize};
 
@@ -48,7 +48,7 @@ pub fn names(units: &Units) -> String {
     units.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ")
 }
 
-/// PostgreSQL's spelling of a unit: the screen says µs, so people type that, too.
+/// PostgreSQL's spelling of a unit: the screen says µs, so users type that, too.
 pub fn spelled(unit: &str) -> &str {
     if unit == "µs" { "us" } else { unit }
 }

@@ -1,4 +1,4 @@
-//! The work that `drive` can carry out, as values.
+//! The actions that `drive` executes, as values.
 
 use std::ops::RangeInclusive;
 
@@ -13,9 +13,9 @@ use crate::model::replication::sync_rule::SyncRule;
 use crate::model::work::comparison::{Bench, Subject};
 use crate::model::{Lsn, NodeName};
 
-/// Work for `drive`. Each value has all that `drive` needs, so that `drive` decides nothing.
+/// An action for `drive`. Each value is self-contained, so that `drive` makes no decisions.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each is the act of the command of the same name")]
+#[expect(missing_docs, reason = "each is the action of the command of the same name")]
 pub enum Act {
     BringUp(Topology),
     Reset(Topology),
@@ -93,7 +93,7 @@ pub enum Act {
         pause: bool,
     },
     Links(Links),
-    /// Sets the delays between the places.
+    /// Sets the delays between the regions.
     Places(Places),
     /// Two nodes write the same row, each before it has the other's write.
     Conflict(ConflictKind, Pair),
@@ -109,7 +109,7 @@ pub enum Act {
         node: NodeName,
         placed: Vec<PlacedSubscription>,
     },
-    /// Creates subscriptions, and lets their servers settle conflicts as the others do.
+    /// Creates subscriptions, and lets their servers use the same conflict policy as the others.
     Join(Vec<PlacedSubscription>, Settling),
     /// Drops subscriptions.
     Leave(Vec<PlacedSubscription>),
@@ -119,7 +119,7 @@ pub enum Act {
     },
     /// Sets `disable_on_error`: a subscription that can't apply a change is disabled, or retries.
     DisableOnError(Vec<PlacedSubscription>, bool),
-    /// Runs the same DDL on these nodes. `placed`: the subscriptions between them; `lesson`: with a lesson's rights.
+    /// Runs the same DDL on these nodes. `placed`: the subscriptions between them; `lesson`: with a lesson's privileges.
     Ddl {
         text: String,
         nodes: Vec<NodeName>,
@@ -128,7 +128,7 @@ pub enum Act {
     },
     /// Two groups change the same rows for a while.
     Contend(Pair),
-    /// Makes every conflict under every way to settle it, and puts `settling` in force again.
+    /// Provokes every conflict under every conflict policy, then restores the given policy.
     Rehearse {
         pair: Pair,
         nodes: Vec<NodeName>,
@@ -140,10 +140,10 @@ pub enum Act {
         node: NodeName,
         end: Lsn,
     },
-    /// Measures several ways to do one thing.
+    /// Measures several alternatives.
     Compare(Subject, Bench),
     Verify(Vec<NodeName>),
-    /// `opens`: the session must be opened first. `lesson`: with a lesson's rights, which reach no further than the lab's database.
+    /// `opens`: the session must be opened first. `lesson`: with a lesson's privileges, which are limited to the lab's database.
     Sql {
         sql: Sql,
         opens: bool,

@@ -1,4 +1,4 @@
-//! Decides whether a command may run now, for keys, prompt, scripts and lessons alike. Each family has its own checks in `judge`.
+//! Decides whether a command may run now, for keys, prompt, scripts and lessons. Each family has its own checks in `validate`.
 
 use crate::model::commands::checks::{nothing_else, streams};
 use crate::model::commands::handler::{self, Admission};
@@ -6,7 +6,7 @@ use crate::model::commands::{Command, HandoverCommand};
 use crate::model::primaries::subscriptions::SubscriptionState;
 use crate::model::{Model, Node, Stage};
 
-/// The next sample comes within 250 ms. One that doesn't come within this time is waited for no longer.
+/// How long to wait for the next sample, which normally arrives within 250 ms.
 const PATIENCE_MS: u64 = 2_000;
 
 /// Whether a command may run now. A refusal by an outdated sample doesn't count; any other error says why not and what would help.
@@ -14,7 +14,7 @@ pub fn admit(model: Model, command: &Command) -> Admission {
     admit_now(model, command).or_else(|why| if look_is_due(model, command) { Ok(()) } else { Err(why) })
 }
 
-/// What a person should know before confirming the command.
+/// What the user should know before confirming the command.
 pub fn consequence(model: Model, command: &Command) -> String {
     handler::handler_of(command).warn(model)
 }
@@ -42,7 +42,7 @@ pub fn admit_now(model: Model, command: &Command) -> Admission {
 /// Whether the next sample may change what is decided about this command: its nodes were acted on after their last sample.
 pub fn look_is_due(model: Model, command: &Command) -> bool {
     let facts = command.facts();
-    // No sample is needed to know that another command is under way.
+    // No sample is needed to know that another command is in progress.
     if !facts.is_return() && nothing_else(model).is_err() {
         return false;
     }
@@ -51,14 +51,14 @@ pub fn look_is_due(model: Model, command: &Command) -> bool {
     concerned.any(|node| unsettled(model, node)) || is_on_its_way(model, command) || (facts.shares && is_new(model))
 }
 
-/// Whether a subscription was just made, and no sample shows it yet.
+/// Whether a subscription was just created, and no sample shows it yet.
 fn is_new(model: Model) -> bool {
     model.shared.subscription_status.iter().any(|subscription| {
         subscription.state == SubscriptionState::Unseen && model.shared.now.ms_since(subscription.since) < PATIENCE_MS
     })
 }
 
-/// Whether no sample shows yet what the last act on this node did.
+/// Whether no sample shows yet what the last action on this node did.
 fn unsettled(model: Model, node: &Node) -> bool {
     let unseen = node.acted.is_some_and(|acted| node.look_began().is_none_or(|began| began < acted));
     unseen && node.runs() && just_now(model, node)
@@ -68,7 +68,7 @@ fn just_now(model: Model, node: &Node) -> bool {
     node.acted.is_some_and(|acted| model.shared.now.ms_since(acted) < PATIENCE_MS)
 }
 
-/// Whether the next primary was just told to follow the present one, and doesn't stream yet.
+/// Whether the next primary was just repointed to the present one, and doesn't stream yet.
 fn is_on_its_way(model: Model, command: &Command) -> bool {
     let Command::Handover(HandoverCommand::Switchover(name)) = command else { return false };
     let follows = |n: &&Node| n.runs() && n.upstream == model.primary && just_now(model, n);

@@ -10,7 +10,7 @@ use crate::model::{Model, Node, NodeName};
 pub fn exists<'a>(model: Model<'a>, name: &NodeName) -> Result<&'a Node, String> {
     model.group.node(name).ok_or_else(|| {
         let names: Vec<&str> = model.nodes.iter().map(|n| n.name.as_str()).collect();
-        format!("there is no node {name}; there are {}", names.join(", "))
+        format!("there is no node {name}; the nodes are {}", names.join(", "))
     })
 }
 
@@ -31,7 +31,7 @@ pub fn answers(primary: Option<&Node>) -> Admission {
 
 pub fn up(model: Model, name: &NodeName) -> Admission {
     match exists(model, name)?.state {
-        NodeState::Exited(_) => Err(format!("{name} is down already")),
+        NodeState::Exited(_) => Err(format!("{name} is already down")),
         NodeState::Created => Err(not_known(model, name)),
         NodeState::Running | NodeState::Frozen | NodeState::Unknown => Ok(()),
     }
@@ -46,20 +46,20 @@ pub fn running(model: Model, name: &NodeName) -> Admission {
     }
 }
 
-/// The error for a node that is neither known to run nor known to be down: it is being made, or nothing can be asked.
+/// The error for a node that is neither known to run nor known to be down: it is being created, or can't be queried.
 pub fn not_known(model: Model, name: &NodeName) -> String {
-    not_returning(model, name).err().unwrap_or_else(|| format!("nothing is known of {name} yet"))
+    not_returning(model, name).err().unwrap_or_else(|| format!("the state of {name} is not known yet"))
 }
 
 pub fn not_returning(model: Model, name: &NodeName) -> Admission {
-    model.return_of(name).map_or(Ok(()), |already| Err(format!("`{already}` is under way")))
+    model.return_of(name).map_or(Ok(()), |already| Err(format!("`{already}` is in progress")))
 }
 
 pub fn down(model: Model, name: &NodeName) -> Admission {
     match exists(model, name)?.state {
         NodeState::Exited(_) | NodeState::Created => not_returning(model, name),
         NodeState::Frozen => Err(format!("{name} is frozen, not down; `thaw {name}`")),
-        NodeState::Running | NodeState::Unknown => Err(format!("{name} runs already")),
+        NodeState::Running | NodeState::Unknown => Err(format!("{name} is already running")),
     }
 }
 
@@ -68,9 +68,9 @@ pub fn promotable(model: Model, name: &NodeName) -> Admission {
     not_returning(model, name)?;
     nobody_comes_back(model)?;
     match exists(model, name)?.role() {
-        Some(Role::Primary) => Err(format!("{name} is a primary already")),
+        Some(Role::Primary) => Err(format!("{name} is already a primary")),
         Some(Role::Standby) => model.stopped_by(name).map_or(Ok(()), |why| {
-            Err(format!("{name} has stopped replaying ({why}): PostgreSQL promotes none such; `raise {name}` first"))
+            Err(format!("{name} has stopped replaying ({why}): PostgreSQL can't promote it; `raise {name}` first"))
         }),
         None => Err(format!("{name} has not answered yet")),
     }
@@ -82,7 +82,7 @@ pub fn streams(model: Model, node: &Node) -> bool {
     node.runs() && !cut && model.rung(node).link == Link::Connected(Stream::Streaming)
 }
 
-/// Fails while another command moves the primary, or brings a node back to it.
+/// Fails while another command changes the primary or rejoins a node.
 pub fn nothing_else(model: Model) -> Admission {
     nobody_moves(model)?;
     nobody_comes_back(model)
@@ -102,9 +102,9 @@ pub fn nobody_moves(model: Model) -> Admission {
 pub fn subscriptions_are_free(model: Model) -> Admission {
     let mut under_way = model.shared.ops.values().filter(|op| !op.put_off).filter_map(|op| op.command.as_ref());
     let busy = under_way.find(|command| command.facts().shares);
-    busy.map_or(Ok(()), |command| Err(format!("`{command}` is under way")))
+    busy.map_or(Ok(()), |command| Err(format!("`{command}` is in progress")))
 }
 
 pub fn none_under_way(model: Model, what: impl Fn(&Command) -> bool) -> Admission {
-    model.begun().find(|c| what(c)).map_or(Ok(()), |c| Err(format!("`{c}` is under way")))
+    model.begun().find(|c| what(c)).map_or(Ok(()), |c| Err(format!("`{c}` is in progress")))
 }

@@ -1,4 +1,4 @@
-//! `compare`: several ways to do one thing, measured side by side.
+//! `compare`: benchmarks several alternatives side by side.
 
 use crate::model::commands::act::Act;
 use crate::model::commands::checks::{answers, nothing_else, subscriptions_are_free};
@@ -12,7 +12,7 @@ use crate::model::replication::status::Link;
 use crate::model::work::comparison::{self, Bench, Case, Comparison, Subject};
 use crate::model::{Model, ModelMut, Node, NodeName};
 
-/// Measures all ways of this subject in turn.
+/// Measures all alternatives of this subject in turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompareCommand(pub Subject);
 
@@ -45,7 +45,7 @@ impl Handler for CompareCommand {
         let other =
             model.shared.ops.values().filter_map(|op| op.command.as_ref()).find(|c| matches!(c, Command::Compare(_)));
         if let Some(other) = other {
-            return Err(format!("`{other}` is under way"));
+            return Err(format!("`{other}` is in progress"));
         }
         subscriptions_are_free(model)?;
         answers(model.primary_node())?;
@@ -59,11 +59,11 @@ impl Handler for CompareCommand {
             return Err("no standby streams from the primary and replays, so there is nothing to compare".to_owned());
         }
         if self.0 == Subject::Regions && model.shared.places.all().len() < 2 {
-            return Err("all servers of this lab are in one place. `replab up --topology abroad` opens a lab with three regions".to_owned());
+            return Err("all servers of this lab are in one region. `replab up --topology abroad` opens a lab with three regions".to_owned());
         }
         match &model.shared.platform.direct_links {
             Some(why) if self.0 == Subject::Rules => Err(format!(
-                "`compare rules` must cut the standbys off from the primary. Here it can't, the links are direct: {why}"
+                "`compare rules` must cut the standbys off from the primary. That is impossible with direct links: {why}"
             )),
             _ => Ok(()),
         }
@@ -105,7 +105,7 @@ fn standbys(model: Model<'_>) -> impl Iterator<Item = &NodeName> {
     model.group.nodes.iter().filter(follows).map(|node| &node.name)
 }
 
-/// The cases with the highest and the lowest first figure.
+/// The cases with the highest and the lowest first metric.
 fn in_short(table: &Comparison) -> String {
     let mut all: Vec<(&Case, f64)> =
         table.cases.iter().filter_map(|case| Some((case, case.figures.first()?.1))).collect();

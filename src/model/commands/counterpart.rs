@@ -1,4 +1,4 @@
-//! What a command has in common with another: whether both come to the same, and which one undoes it.
+//! Relations between commands: equivalence and inverse.
 
 use crate::model::commands::{
     Command, LabCommand, LinkCommand, MemberCommand, NodeCommand, Power, RuleCommand, WorkloadCommand,
@@ -8,7 +8,7 @@ use crate::model::{Model, NodeName};
 
 impl Command {
     /// Whether another command does the same in a lab with these nodes: a rule that means the same, a link named from its other end, a
-    /// statement with other blanks. `heal` does what a single repair does.
+    /// statement with different whitespace. `heal` does what a single repair does.
     pub fn comes_to_the_same<'a>(&self, other: &Self, nodes: impl Iterator<Item = &'a NodeName> + Clone) -> bool {
         let ((group, wanted), (other_group, given)) = (self.aim(), other.aim());
         if group.zip(other_group).is_some_and(|(a, b)| a != b) {
@@ -69,7 +69,7 @@ impl Command {
     }
 }
 
-/// A statement without what makes no difference to PostgreSQL: blanks around and between words, and the last semicolon.
+/// A statement without what makes no difference to PostgreSQL: whitespace around and between words, and the last semicolon.
 fn bare(sql: &str) -> String {
     sql.trim().trim_end_matches(';').split_whitespace().collect::<Vec<_>>().join(" ")
 }

@@ -1,4 +1,4 @@
-//! `exam`: the shop, a script that ships with the lab, meets one trial with a connection string.
+//! `exam`: the shop, a script that ships with the lab, runs one trial with a connection string.
 
 use crate::model::commands::Origin;
 use crate::model::commands::checks::{answers, nothing_else};
@@ -28,7 +28,7 @@ pub struct ExamCommand(pub Trial, pub Vec<(String, String)>);
 
 spellings! {
     ExamCommand;
-    "exam" "TRIAL host=HOST,... [KEYWORD=VALUE...]" "the shop, a script with psql, meets a trial of `replab exam` with this connection string. A host is a node, or primary" by parse:
+    "exam" "TRIAL host=HOST,... [KEYWORD=VALUE...]" "the shop, a script with psql, runs a trial of `replab exam` with this connection string. A host is a node, or primary" by parse:
     display {
         Self(trial, pairs) => ("exam {trial} {}", pairs.iter().map(|(k, v)| format!("{k}={v}")).collect::<Vec<_>>().join(" ")),
     }
@@ -56,7 +56,7 @@ fn check(keyword: &str, value: &str) -> Admission {
         _ if KEYWORDS.contains(&keyword) => {
             value.parse::<u32>().map(drop).map_err(|_| format!("{keyword} is a number without a unit"))
         }
-        _ => Err(format!("the shop takes no {keyword}. It takes {}", KEYWORDS.join(", "))),
+        _ => Err(format!("the shop doesn't accept {keyword}. Valid keywords: {}", KEYWORDS.join(", "))),
     }
 }
 
@@ -75,10 +75,10 @@ impl Handler for ExamCommand {
         self.1.iter().try_for_each(|(keyword, value)| check(keyword, value))?;
         let known: Vec<&str> = model.names().map(NodeName::as_str).chain([PRIMARY_HOST]).collect();
         if let Some(host) = self.hosts().find(|host| !known.contains(host)) {
-            return Err(format!("there is no host `{host}`. There are {}", known.join(", ")));
+            return Err(format!("there is no host `{host}`. Valid hosts: {}", known.join(", ")));
         }
         if let Some((trial, Grade::Running, _)) = model.shared.exam {
-            return Err(format!("`exam {trial}` is under way"));
+            return Err(format!("`exam {trial}` is in progress"));
         }
         if !model.faults().is_empty() {
             return Err("the cluster has a fault: `heal` first".to_owned());

@@ -1,4 +1,4 @@
-//! What each command does, whatever state the cluster is in. Its family's file says it once, for everything that asks.
+//! Static properties of each command, independent of the cluster's state. Each family declares them in its own file.
 
 use crate::model::NodeName;
 
@@ -9,7 +9,7 @@ pub enum Fate {
     Ends,
     /// They are frozen: connected, but silent.
     Freezes,
-    /// Frozen ones go on.
+    /// Frozen ones resume.
     Thaws,
     /// They are started, perhaps after they were ended.
     Starts,
@@ -25,7 +25,7 @@ pub enum Part {
     /// Nothing.
     #[default]
     Stays,
-    /// Meanwhile the primary may be away, or another one may come up, so the failure detector doesn't count.
+    /// Meanwhile the primary may be down, or another one may come up, so the failure detector doesn't count.
     IsUnsettled,
     /// It makes another node the primary.
     Moves,
@@ -84,7 +84,7 @@ pub struct Facts {
     pub shares: bool,
     /// Whether the container engine must answer for it.
     pub needs_engine: bool,
-    /// Whether a person must confirm it, because it destroys something for good.
+    /// Whether the user must confirm it, because it destroys something for good.
     pub asks_first: bool,
     /// Whether the primary that still runs becomes the lab's primary: `fence` and `rejoin`.
     pub keeps_running_primary: bool,
@@ -112,7 +112,7 @@ impl Facts {
         self.fate.as_ref().filter(|(_, whose)| whose == node).map(|(fate, _)| *fate)
     }
 
-    /// Whether it brings back an existing node, with data copied from another.
+    /// Whether it rejoins an existing node, with data copied from another.
     pub fn is_return(&self) -> bool {
         self.makes.is_none() && self.fate.as_ref().is_some_and(|(fate, _)| *fate == Fate::IsCopied)
     }
@@ -122,12 +122,12 @@ impl Facts {
         self.fate.as_ref().filter(|(fate, _)| [Fate::Ends, Fate::Freezes].contains(fate)).map(|(_, node)| node)
     }
 
-    /// Whether it makes this node, starts it or brings it back.
+    /// Whether it creates, starts or rejoins this node.
     pub fn brings(&self, node: &NodeName) -> bool {
         [Some(Fate::Starts), Some(Fate::IsCopied)].contains(&self.fate_of(node))
     }
 
-    /// Whether it ends processes of this node, or may do so on its way.
+    /// Whether it ends processes of this node, or may do so as a side effect.
     pub fn ends(&self, node: &NodeName) -> bool {
         self.brings(node) || [Some(Fate::Ends), Some(Fate::IsTakenAway)].contains(&self.fate_of(node))
     }

@@ -1,4 +1,4 @@
-//! The trait of every family of commands: whether a command may run, what it begins, and what its end means.
+//! The trait that every command family implements: validation, start, completion and reporting.
 
 use crate::model::commands::act::Act;
 use crate::model::commands::{Command, Origin};
@@ -9,25 +9,23 @@ use crate::model::{Model, ModelMut, Op, OpId};
 /// Whether something is allowed; the error is a sentence that says why not and what would help.
 pub type Admission = Result<(), String>;
 
-/// How a command begins.
+/// How a command starts.
 #[derive(Debug)]
 pub enum Begun {
     /// It is done already: the sentence for the journal, and the effects.
     AtOnce(String, Vec<Effect>),
-    /// An operation that is under way takes it over.
+    /// It is merged into an operation in progress.
     TakenIn(OpId),
-    /// `drive` has work.
+    /// `drive` must execute this action.
     Work(Act),
 }
 
 /// An operation that succeeded.
 #[derive(Clone, Copy, Debug)]
 pub struct Ended<'a> {
-    /// Its number.
     pub id: OpId,
     /// The operation, as it was registered.
     pub op: &'a Op,
-    /// Its result.
     pub happened: &'a Happened,
 }
 
@@ -36,20 +34,20 @@ pub trait Handler {
     /// Whether it may run by the latest samples.
     fn judge(&self, model: Model) -> Admission;
 
-    /// What a person should know before confirming it.
+    /// What the user should know before confirming it.
     fn warn(&self, _model: Model) -> String {
         "This can't be undone.".to_owned()
     }
 
-    /// Changes what is wanted from now on, and says what work that takes.
+    /// Updates the desired state and returns the work needed to reach it.
     fn begin(&self, model: &mut ModelMut, origin: Origin) -> Result<Begun, String>;
 
-    /// The operation is about to begin: notes what `op` must remember, warns the person, and returns effects that go before the work.
+    /// Called just before the operation starts: records what `op` needs later, warns the user, and returns effects to run first.
     fn book(&self, _model: &mut ModelMut, _id: OpId, _op: &mut Op) -> Vec<Effect> {
         Vec::new()
     }
 
-    /// The operation failed: takes back what was changed for it.
+    /// The operation failed: rolls back the model changes.
     fn fail(&self, _model: &mut ModelMut) {}
 
     /// The operation succeeded: updates the model.
@@ -57,7 +55,7 @@ pub trait Handler {
         Vec::new()
     }
 
-    /// The sentence after that: what happened, why, and what to look at. The tone rates the effect, not the call: damage is never good news.
+    /// The journal message: what happened, why, and what to look at. The tone rates the effect, not the call: damage is never good news.
     fn tell(&self, _model: Model, _ended: &Ended<'_>) -> (Tone, String) {
         (Tone::Plain, "done".to_owned())
     }

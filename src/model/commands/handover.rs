@@ -1,4 +1,4 @@
-//! Promotion, switchover, failover and fencing. `failover/poll_standbys` goes on with a failover once the standbys have answered.
+//! Promotion, switchover, failover and fencing. `failover/poll_standbys` continues a failover once the standbys have answered.
 
 use crate::model::basics::text::size;
 use crate::model::basics::units;
@@ -33,16 +33,16 @@ use HandoverCommand as C;
 
 spellings! {
     HandoverCommand;
-    "promote" "NODE" "make a standby a primary (plain PostgreSQL: the rule doesn't move with it)":
+    "promote" "NODE" "promote a standby (plain PostgreSQL: the rule is not carried over)":
         [node] => Promote(node);
-    "switchover" "NODE" "hand the primary's part over to a standby, planned: nothing is lost, the rule moves along":
+    "switchover" "NODE" "planned switchover to NODE: no writes are lost, and the rule is carried over":
         [node] => Switchover(node);
-    "failover" "[allow-loss]" "replace a primary that is gone by the most advanced of enough standbys; allow-loss: of those that answer":
+    "failover" "[allow-loss]" "promote the most advanced standby once enough respond; allow-loss: don't wait for a quorum":
         [] => Failover { allow_loss: false };
         ["allow-loss"] => Failover { allow_loss: true };
-    "auto-failover" "on [timeout 3s] [no-fence] [allow-loss] | off" "watch the primary, and fail over when it is gone (timeout from 100ms)" by auto_failover:
+    "auto-failover" "on [timeout 3s] [no-fence] [allow-loss] | off" "monitor the primary, and fail over when it is down (timeout from 100ms)" by auto_failover:
         ["off"] => AutoFailover(None);
-    "fence" "NODE" "of two primaries, end this one (SIGKILL)":
+    "fence" "NODE" "kill one of two primaries (SIGKILL)":
         [node] => Fence(node);
     display {
         Self::AutoFailover(Some(auto)) => ("auto-failover on {auto}"),
@@ -107,7 +107,7 @@ impl Handler for C {
             Self::Switchover(n) => switchable(model, n),
             Self::Failover { allow_loss } => failable(model, *allow_loss),
             Self::AutoFailover(None) if model.detector.auto.is_none() => {
-                Err("automatic failover is off already".to_owned())
+                Err("automatic failover is already off".to_owned())
             }
             Self::AutoFailover(_) => Ok(()),
             Self::Fence(n) => fenceable(model, n),
@@ -118,7 +118,7 @@ impl Handler for C {
         match self {
             Self::Promote(n) => match model.ahead_in_words(n, size) {
                 Some(ahead) => format!("{ahead} {n} can still be promoted."),
-                None => format!("Nobody is seen to be ahead of {n} now."),
+                None => format!("No standby is known to be ahead of {n}."),
             },
             Self::Fence(n) => {
                 format!("{n} is killed, so that only one primary is left. Its clients lose their connections.")
@@ -197,13 +197,13 @@ impl Handler for C {
 
 fn describe_detector(auto: Option<&AutoFailover>) -> String {
     let Some(auto) = auto else {
-        return "auto-failover off: a primary that is gone stays gone".to_owned();
+        return "auto-failover off: a failed primary is not replaced".to_owned();
     };
-    let fence = if auto.fence { "fenced first" } else { "not fenced: it may go on as a second one" };
-    format!("auto-failover on {auto}: the primary is probed every {} ms; if it is gone it is {fence}", auto.probe_ms())
+    let fence = if auto.fence { "fenced first" } else { "not fenced: it may continue as a second primary" };
+    format!("auto-failover on {auto}: the primary is probed every {} ms; if it fails it is {fence}", auto.probe_ms())
 }
 
-/// A promotion by hand ends an election that waits. Any other handover forbids it: that makes a primary of its own.
+/// A manual promotion ends a waiting election. Any other handover forbids it, because that creates its own primary.
 fn promotable_by_hand(model: Model, name: &NodeName) -> Admission {
     if model.waiting_election().is_none() {
         none_under_way(model, |c| c.facts().part == Part::Moves && c.promotes().is_none())?;
@@ -214,15 +214,15 @@ fn promotable_by_hand(model: Model, name: &NodeName) -> Admission {
 fn switchable(model: Model, name: &NodeName) -> Admission {
     nothing_else(model)?;
     promotable(model, name)?;
-    let primary = model.primary_node().ok_or("there is no primary to hand over; `promote` makes one")?;
-    running(model, &primary.name).map_err(|why| format!("{why}; a primary that is gone is replaced by `failover`"))?;
+    let primary = model.primary_node().ok_or("there is no primary to switch over from; `promote` a standby")?;
+    running(model, &primary.name).map_err(|why| format!("{why}; use `failover` to replace a failed primary"))?;
     let node = exists(model, name)?;
     if !node.follows(&primary.name) {
-        return Err(format!("{name} doesn't follow {0} itself; `follow {name} {0}` first", primary.name));
+        return Err(format!("{name} doesn't follow {0} directly; `follow {name} {0}` first", primary.name));
     }
     if !streams(model, node) {
         let cure = how_to_stream(model, node, &primary.name);
-        return Err(format!("{name} doesn't stream from {}, so it can't get everything; {cure}", primary.name));
+        return Err(format!("{name} doesn't stream from {}, so it can't receive all WAL; {cure}", primary.name));
     }
     match model.ladder().iter().find(|r| r.upstream.as_ref() == Some(&primary.name) && is_silent(model, r)) {
         Some(r) => Err(format!(
@@ -255,7 +255,7 @@ fn is_silent(model: Model, standby: &Rung) -> bool {
 }
 
 fn failable(model: Model, allow_loss: bool) -> Admission {
-    // The election that waits goes on with the answers that it has.
+    // A waiting election continues with the answers that it has.
     if allow_loss && model.waiting_election().is_some() {
         return Ok(());
     }
@@ -265,17 +265,17 @@ fn failable(model: Model, allow_loss: bool) -> Admission {
     let standbys: Vec<&Node> = model.nodes.iter().filter(standby).collect();
     if standbys.is_empty() {
         let first = start_or_thaw(primary).map_or(String::new(), |cure| cure + " first, then ");
-        return Err(format!("there is no standby to fail over to; {first}`add NODE` makes one"));
+        return Err(format!("there is no standby to fail over to; {first}`add NODE` creates one"));
     }
     if !standbys.iter().any(|n| n.answers()) {
         let cures: Vec<String> = standbys.iter().filter_map(|n| start_or_thaw(n)).collect();
         let cures = if cures.is_empty() { "their logs say why".to_owned() } else { cures.join(" or ") + " first" };
-        return Err(format!("no standby answers, so there is nobody to fail over to: {cures}"));
+        return Err(format!("no standby answers, so failover is impossible: {cures}"));
     }
     let follows = |n: &&&Node| n.follows(&primary.name) && streams(model, n);
     match standbys.iter().find(follows).filter(|_| primary.answers()) {
         Some(n) => Err(format!(
-            "{p} answers and {n} streams from it; `switchover {n}` is the planned way, `kill {p}` the other",
+            "{p} answers and {n} streams from it; use `switchover {n}`, or `kill {p}` first",
             p = primary.name,
             n = n.name
         )),
@@ -294,13 +294,13 @@ fn start_or_thaw(node: &Node) -> Option<String> {
 fn fenceable(model: Model, name: &NodeName) -> Admission {
     up(model, name)?;
     if exists(model, name)?.role() != Some(Role::Primary) {
-        return Err(format!("{name} is no primary: there is nothing to fence; `kill {name}` kills it"));
+        return Err(format!("{name} is not a primary: there is nothing to fence; `kill {name}` kills it"));
     }
     let only = || format!("{name} is the only primary; fencing ends one of two. `kill {name}` kills it");
     other_primary(model, name).map(drop).ok_or_else(only)
 }
 
-/// Another primary of this cluster that runs.
+/// Another running primary of this cluster.
 fn other_primary(model: Model, name: &NodeName) -> Option<NodeName> {
     let ours = |n: &&Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
     let others = model.nodes.iter().filter(|n| n.name != *name && runs_as_primary(n));
@@ -311,7 +311,7 @@ fn runs_as_primary(node: &Node) -> bool {
     node.runs() && node.is_primary()
 }
 
-/// Why the durability promise doesn't cover a promotion by hand, if so (see `election`).
+/// Why the durability guarantee doesn't cover a manual promotion, if so (see `election`).
 fn election_doubt(model: Model, chosen: &NodeName) -> Option<String> {
     let rule = model.election_rule();
     if let (Some(node), Some(primary)) = (model.node(chosen).filter(|n| model.has_diverged(n)), &model.primary) {
@@ -340,7 +340,7 @@ fn fenced(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
 fn promoted(model: Model, node: &NodeName, timeline: u32, fork: Option<Lsn>, names: &str) -> (Tone, String) {
     let fork = fork.map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
     let twin = same_timeline_number(model, node).map_or(String::new(), |other| {
-        format!(" ({other} began another timeline {timeline}: two histories with one number)")
+        format!(" ({other} started another timeline {timeline}: two histories with one number)")
     });
     let rule =
         if names.is_empty() { "without a synchronous rule".to_owned() } else { format!("with its own rule {names}") };
@@ -366,7 +366,7 @@ fn taken_over(model: Model, taken: &Taken) -> (Tone, String) {
             (Tone::Warn, format!("the rule {rule} lists no other standby and is gone: commits wait for no standby"))
         }
         ("", None) => (Tone::Plain, "there is no synchronous rule".to_owned()),
-        (names, _) => (Tone::Good, format!("the rule came along: {names}")),
+        (names, _) => (Tone::Good, format!("the rule was carried over: {names}")),
     };
     (tone, format!("{name} is the primary on timeline {}{fork}; {rule}", taken.timeline))
 }
@@ -383,11 +383,11 @@ fn only_one_left(model: Model, name: &NodeName) -> String {
     let primary = model.primary_node().filter(runs).into_iter();
     let left: Vec<&str> = primary.chain(model.rivals().filter(runs)).map(|n| n.name.as_str()).collect();
     match left.as_slice() {
-        [] => format!("{name} is fenced: no primary runs now"),
+        [] => format!("{name} is fenced: no primary is running"),
         [only] => format!(
-            "{name} is fenced: {only} is the only primary that runs. `verify` says what is lost, `rejoin {name}` brings {name} back"
+            "{name} is fenced: {only} is the only running primary. `verify` says what is lost, `rejoin {name}` brings {name} back"
         ),
-        several => format!("{name} is fenced; {} are primaries still", several.join(" and ")),
+        several => format!("{name} is fenced; {} are still primaries", several.join(" and ")),
     }
 }
 

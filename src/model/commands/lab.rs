@@ -27,7 +27,7 @@ use crate::model::{Model, ModelMut, NodeName, Op, OpId, Stage};
 pub struct Sql {
     /// The node that runs it.
     pub node: NodeName,
-    /// The kept session that runs it; None for a connection of its own.
+    /// The persistent session that runs it; None for a connection of its own.
     pub session: Option<NodeName>,
     /// The statements.
     pub text: String,
@@ -65,9 +65,9 @@ spellings! {
         ["off"] => Heartbeat(false);
     "verify" "" "read every node: which acknowledged writes are lost or stranded":
         [] => Verify;
-    "reset" "" "bring the lab back to its first state":
+    "reset" "" "restore the lab's initial state":
         [] => Reset;
-    "sql" "NODE TEXT | NODE:SESSION TEXT" "run SQL on a node; in a session of that name, which is kept" by sql:
+    "sql" "NODE TEXT | NODE:SESSION TEXT" "run SQL on a node; with SESSION, in a persistent session of that name" by sql:
     display {
         Self::Sql(sql) => ("{sql}"),
     }
@@ -108,7 +108,7 @@ impl Handler for C {
     fn judge(&self, model: Model) -> Admission {
         match self {
             Self::Heartbeat(on) if *on == model.heartbeat => {
-                Err(format!("the heartbeat is {} already", if *on { "on" } else { "off" }))
+                Err(format!("the heartbeat is already {}", if *on { "on" } else { "off" }))
             }
             Self::Sql(Sql { node, session, .. }) => {
                 exists(model, node)?;
@@ -119,7 +119,7 @@ impl Handler for C {
     }
 
     fn warn(&self, _: Model) -> String {
-        "Every node is thrown away and the first cluster is made again. Writes, timelines and added nodes are gone."
+        "Every node is discarded and the initial cluster is rebuilt. Writes, timelines and added nodes are gone."
             .to_owned()
     }
 
@@ -181,7 +181,7 @@ impl Handler for C {
             },
             (Self::Reset, _) => {
                 let seconds = model.shared.now.ms_since(ended.op.since) as f64 / 1e3;
-                (Tone::Good, format!("the lab is back in its first state after {seconds:.1} s"))
+                (Tone::Good, format!("the lab is back in its initial state after {seconds:.1} s"))
             }
             (Self::Sql(_) | Self::Heartbeat(_), _) => (Tone::Plain, format!("{self}: done")),
         }
@@ -219,9 +219,9 @@ fn verified(model: &mut ModelMut, reading: &Reading, op: &Op) {
     if meshed {
         (verification.acked, verification.foreign) = (or(&ledger.acked, &ledger.warned), foreign);
     }
-    // Until a promotion is complete nobody can say which history counts.
+    // Until a promotion is complete it is unknown which history counts.
     if model.view().is_promoting() || model.view().handover().is_some() {
-        let why = "a promotion is under way".to_owned();
+        let why = "a promotion is in progress".to_owned();
         verification =
             Verification { judged: false, lost: 0, stranded: 0, verdict: Verdict::Unknown(why), ..verification };
     }
@@ -242,7 +242,7 @@ fn verdict_in_words(model: Model) -> (Tone, String) {
         Verdict::Unknown(_) | Verdict::Broken(_) => Tone::Bad,
     };
     let own = |(n, s): (&NodeName, &Side)| match count(&s.only) {
-        0 => format!("{n} has no row of the writer to itself"),
+        0 => format!("{n} has no writer rows that the others lack"),
         rows => format!("only {n} has {} of the writer ({})", plural(rows, "row"), listed(&s.only)),
     };
     let sides: String = v.sides.iter().map(own).map(|text| format!("; {text}")).collect();

@@ -1,4 +1,4 @@
-//! Links and their faults. `begin` notes a fault at once, so that the next command adds to it; each act carries all faults.
+//! Links and their faults. `start` records a fault at once, so that the next command adds to it; each action carries all faults.
 
 use crate::model::basics::text::one_or;
 use crate::model::basics::units::{self, TIMES};
@@ -19,7 +19,7 @@ use crate::model::{Model, ModelMut, Node, NodeName};
 pub enum LinkCommand {
     Harm(Harm, Which),
     Heal(Which),
-    /// Ends every fault, those of nodes too.
+    /// Heals every fault, those of nodes too.
     HealAll,
 }
 
@@ -34,10 +34,10 @@ spellings! {
     "isolate" "A" "cut every link of a node, its clients' too":
         [(end..)] => Harm(Harm::Cut, Which::Of(end));
     "refuse" "A B | A -> B" "refuse connections: open ones are reset, new ones as they come" by (|a| harm(Harm::Refuse, a)):
-    "slow" "A B TIME [±TIME] | A -> B TIME [±TIME]" "delay every byte so much each way, give or take the jitter (80ms ±10ms)" by slow:
-    "throttle" "A B RATE | A -> B RATE" "let so many bytes a second through, each way (1MB/s)" by throttle:
-    "expire" "A B TIME | A -> B TIME" "reset each connection so long after it was opened, as some firewalls do (30s)" by expire:
-    "heal" "[A | A B | A -> B]" "undo the faults of a node's links, of one link, or every fault there is":
+    "slow" "A B TIME [±TIME] | A -> B TIME [±TIME]" "delay every byte by TIME each way, with optional jitter (80ms ±10ms)" by slow:
+    "throttle" "A B RATE | A -> B RATE" "limit bandwidth to RATE in each direction (1MB/s)" by throttle:
+    "expire" "A B TIME | A -> B TIME" "reset each connection TIME after it was opened, as some firewalls do (30s)" by expire:
+    "heal" "[A | A B | A -> B]" "heal the faults of a node's links, of one link, or all faults":
         [] => HealAll;
         [(which..)] => Heal(which);
     display {
@@ -113,7 +113,7 @@ impl Handler for C {
         Ok(Begun::Work(Act::Links(model.shared.links.clone())))
     }
 
-    /// Only a relay for the clients can fail to be made, so only the clients' faults are taken back.
+    /// Only creating a client relay can fail, so only client faults are rolled back.
     fn fail(&self, model: &mut ModelMut) {
         if let Self::Harm(..) = self {
             model.shared.links.spare_clients();
@@ -147,7 +147,7 @@ fn harmable(model: Model, harm: Harm, which: &Which) -> Admission {
         return Err(format!("{a} opens no connection to {b}; {b} connects to {a}: `refuse {b} -> {a}`"));
     }
     if pairs(model, which).iter().all(|(a, b)| model.shared.links.lane(a, b).has(harm)) {
-        return Err(format!("{} is {} already", which.in_words(), harm.word()));
+        return Err(format!("{} is already {}", which.in_words(), harm.word()));
     }
     Ok(())
 }
@@ -180,20 +180,20 @@ fn healable(model: Model, which: &Which) -> Admission {
 fn describe_fault(model: Model, harm: Harm, which: &Which) -> String {
     let (what, amount, when) = (which.in_words(), harm.amount(), once_healed(model, which));
     match (harm, which) {
-        (Harm::Cut, Which::Of(end)) => format!("{end} is isolated: {what} is cut, silently; nobody is told"),
+        (Harm::Cut, Which::Of(end)) => format!("{end} is isolated: {what} is cut, silently; no node is notified"),
         (Harm::Cut, Which::Toward(a, b)) if model.shared.links.lane(b, a).cut => {
-            format!("{what} is cut, silently: neither side is told")
+            format!("{what} is cut, silently: neither side is notified")
         }
         (Harm::Cut, Which::Toward(a, b)) if [a, b].iter().all(|end| can_receive(model, end)) => {
             format!("{what} is cut, silently: {b} hears nothing from {a}, and {a} still hears {b}")
         }
         (Harm::Cut, Which::Toward(a, b)) => format!("{what} is cut, silently: {b} hears nothing from {a}"),
-        (Harm::Cut, _) => format!("{what} is cut, silently: neither side is told"),
+        (Harm::Cut, _) => format!("{what} is cut, silently: neither side is notified"),
         (Harm::Refuse, _) => format!("connections are refused on {what}{}", describe_resets(model, which)),
         (Harm::Slow(slow), Which::Toward(..)) => format!("everything on {what} comes {slow} later{when}"),
         (Harm::Slow(slow), _) => format!("everything on {what} comes {slow} later, each way{when}"),
         (Harm::Expire(_), _) => format!("each connection on {what} is reset {amount} after it was opened{when}"),
-        (Harm::Throttle(_), _) => format!("{what} carries {amount} and no more{when}"),
+        (Harm::Throttle(_), _) => format!("{what} is limited to {amount}{when}"),
     }
 }
 
@@ -227,7 +227,7 @@ fn once_healed(model: Model, which: &Which) -> String {
 /// What happens to open connections that are refused from now on, and which nodes notice: cut links and frozen nodes differ.
 fn describe_resets(model: Model, which: &Which) -> String {
     let all = links(model, which);
-    // The nodes at these links for which `so` holds.
+    // The nodes at these links for which the predicate holds.
     let named = |so: &dyn Fn(&End) -> bool, links: &[&(End, End)]| {
         let among = |end: &End| so(end) && links.iter().any(|(a, b)| a == end || b == end);
         let ends = model.names().map(|n| End::Node(n.clone())).filter(among);
@@ -241,7 +241,7 @@ fn describe_resets(model: Model, which: &Which) -> String {
             let are = one_or(down.len() as u64, "is", "are");
             return format!(": {} {are} down, so none is open", down.join(" and "));
         }
-        (true, false) => return "; behind the cut nobody is told until it is healed".to_owned(),
+        (true, false) => return "; behind the cut the reset arrives only once it is healed".to_owned(),
         (false, _) => {}
     }
     let deaf = named(&|end: &End| is_frozen(model, end), &open);
@@ -251,7 +251,7 @@ fn describe_resets(model: Model, which: &Which) -> String {
         several => format!(": open ones are reset; {} are frozen and learn of it later", several.join(" and ")),
     };
     if !cut.is_empty() {
-        text += &format!("; behind the cut ({}) nobody is told until it is healed", listed(&cut));
+        text += &format!("; behind the cut ({}) the reset arrives only once it is healed", listed(&cut));
     }
     text
 }
@@ -266,7 +266,7 @@ fn describe_future_fault(harm: Harm, which: &Which) -> String {
         Harm::Throttle(_) => format!("limited to {}", harm.amount()),
         Harm::Expire(_) => format!("reset after {}", harm.amount()),
     };
-    format!("nothing goes over {what} now; from its first connection on it is {fault}")
+    format!("{what} has no connection now; once it has one, it is {fault}")
 }
 
 fn is_frozen(model: Model, end: &End) -> bool {

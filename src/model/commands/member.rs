@@ -17,7 +17,7 @@ use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::work::ledger::{Ids, and, count, listed, or};
 use crate::model::{Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
 
-/// How a node that has left the cluster's history comes back.
+/// How a node that has left the cluster's history rejoins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RejoinMethod {
     /// By pg_rewind, and not otherwise.
@@ -45,7 +45,7 @@ spellings! {
     "follow" "STANDBY NODE | all NODE" "repoint a standby to another upstream, or every node that can":
         ["all" node] => FollowAll(node);
         [standby upstream] => Follow { standby, upstream };
-    "rejoin" "NODE [rewind | rebuild]" "bring a node back as a standby: what only it has is counted, then pg_rewind, else pg_basebackup":
+    "rejoin" "NODE [rewind | rebuild]" "rejoin a node as a standby: count its stranded rows, then run pg_rewind or else pg_basebackup":
         [node] => Rejoin { node, way: None };
         [node "rewind"] => Rejoin { node, way: Some(RejoinMethod::Rewind) };
         [node "rebuild"] => Rejoin { node, way: Some(RejoinMethod::Rebuild) };
@@ -53,7 +53,7 @@ spellings! {
         [name] => Add { name, from: None };
         [name "from" from] => Add { name, from: Some(from) };
         [name "fresh"] => AddFresh(name);
-    "remove" "NODE" "take a node away with all its data":
+    "remove" "NODE" "remove a node and all its data":
         [node] => Remove(node);
 }
 
@@ -111,11 +111,11 @@ impl Handler for C {
         match self {
             Self::Rejoin { node, .. } => format!(
                 "{}{node} becomes a standby. The lab counts the writer's rows that only {node} has, where they can be read. Then everything that \
-                 only {node} has is thrown away. This can't be undone.",
+                 only {node} has is discarded. This can't be undone.",
                 change_of_primary(model)
                     .map_or(String::new(), |(old, new)| format!("{old} is down: {new} becomes the lab's primary. "))
             ),
-            Self::Remove(n) => format!("{n} goes away with all its data. This can't be undone."),
+            Self::Remove(n) => format!("{n} is removed with all its data. This can't be undone."),
             Self::Follow { .. } | Self::FollowAll(_) | Self::Add { .. } | Self::AddFresh(_) => String::new(),
         }
     }
@@ -176,24 +176,24 @@ impl Handler for C {
 
     fn tell(&self, model: Model, ended: &Ended<'_>) -> (Tone, String) {
         match (self, ended.happened) {
-            (Self::Follow { standby, upstream }, _) => (Tone::Plain, format!("{standby} is told to follow {upstream}")),
+            (Self::Follow { standby, upstream }, _) => (Tone::Plain, format!("repointed {standby} to {upstream}")),
             (Self::FollowAll(upstream), Happened::Followed { missed }) if !missed.is_empty() => {
                 let list: Vec<String> = missed.iter().map(|(n, why)| format!("{n} ({why})")).collect();
-                (Tone::Warn, format!("told to follow {upstream}, but for {}", list.join(", ")))
+                (Tone::Warn, format!("repointed all standbys to {upstream} except {}", list.join(", ")))
             }
             (Self::FollowAll(upstream), _) => {
-                (Tone::Plain, format!("every standby that can is told to follow {upstream}"))
+                (Tone::Plain, format!("repointed all eligible standbys to {upstream}"))
             }
             (Self::Rejoin { node, .. }, Happened::Rejoined(how)) => describe_rejoin(model, node, how, ended.op.since),
             (Self::Rejoin { .. }, _) => (Tone::Plain, format!("{self}: done")),
-            (Self::Add { name, .. }, _) => (Tone::Good, format!("{name} is a standby made by pg_basebackup")),
+            (Self::Add { name, .. }, _) => (Tone::Good, format!("{name} is a standby created by pg_basebackup")),
             (Self::AddFresh(n), _) => {
                 let text = format!(
                     "{n} is a separately initialised server: another system identifier, so it can never replicate physically"
                 );
                 (Tone::Good, text)
             }
-            (Self::Remove(n), _) => (Tone::Warn, format!("{n} and its data are gone")),
+            (Self::Remove(n), _) => (Tone::Warn, format!("{n} and its data were removed")),
         }
     }
 }
@@ -216,12 +216,12 @@ fn followable(model: Model, standby: &NodeName, upstream: &NodeName) -> Admissio
             Err(format!("{standby} is a primary; it can't simply follow: its history may have forked. {cure}"))
         }
         Some(Role::Standby) if parted(model, standby, upstream) => Err(format!(
-            "{standby} has diverged from {upstream}: their histories have parted; `rejoin {standby}` makes it a copy of the primary"
+            "{standby} has diverged from {upstream}: their histories have forked; `rejoin {standby}` makes it a copy of the primary"
         )),
         Some(Role::Standby) if follows_already(model, upstream, standby) => {
             let first = model.primary.as_ref().filter(|p| *p != standby);
             let first = first.map_or(String::new(), |p| format!("; `follow {upstream} {p}` first"));
-            Err(format!("{upstream} itself follows {standby}; that would be a circle{first}"))
+            Err(format!("{upstream} itself follows {standby}; that would create a cycle{first}"))
         }
         Some(Role::Standby) => Ok(()),
         None => Err(format!("{standby} has not answered yet")),
@@ -247,7 +247,7 @@ fn follows_already(model: Model, node: &NodeName, other: &NodeName) -> bool {
 
 fn unused(model: Model, name: &NodeName) -> Admission {
     let being_made = model.begun().any(|c| c.facts().makes.as_ref() == Some(name));
-    if model.node(name).is_some() || being_made { Err(format!("there is a node {name} already")) } else { Ok(()) }
+    if model.node(name).is_some() || being_made { Err(format!("node {name} already exists")) } else { Ok(()) }
 }
 
 fn addable(model: Model, name: &NodeName, from: Option<&NodeName>) -> Admission {
@@ -270,10 +270,10 @@ fn removable(model: Model, name: &NodeName) -> Admission {
 fn followable_by_all(model: Model, upstream: &NodeName) -> Admission {
     running(model, upstream)?;
     let none = all_that_can_follow(model, upstream).is_empty();
-    if none { Err(format!("every standby that can follow {upstream} does")) } else { Ok(()) }
+    if none { Err(format!("every eligible standby already follows {upstream}")) } else { Ok(()) }
 }
 
-/// The primary that a returning server will follow: the lab's primary. If that is down and exactly one other primary runs, the other one.
+/// The primary that a rejoining server will follow: the lab's primary. If that is down and exactly one other primary runs, the other one.
 fn primary_to_follow(model: Model<'_>) -> Option<&Node> {
     let primary = model.group.primary_node();
     let is_down = |node: &Node| node.is_down() && model.return_of(&node.name).is_none();
@@ -284,7 +284,7 @@ fn primary_to_follow(model: Model<'_>) -> Option<&Node> {
     }
 }
 
-/// The lab's primary and the one that takes its place, if a returning server follows another one.
+/// The lab's primary and the one that replaces it, if a rejoining server follows another one.
 fn change_of_primary(model: Model) -> Option<(NodeName, NodeName)> {
     let new = &primary_to_follow(model)?.name;
     model.primary.clone().filter(|old| old != new).map(|old| (old, new.clone()))
@@ -306,20 +306,20 @@ fn rejoinable(model: Model, name: &NodeName, way: Option<RejoinMethod>) -> Admis
         let rival = model.rivals().map(|n| &n.name).find(|n| *n != name);
         return Err(match (&node.state, rival) {
             (NodeState::Running, Some(rival)) => format!(
-                "{name} is the lab's primary, and {rival} runs beside it: if {name} is to win, `fence {rival}`, then \
-                 `rejoin {rival}`; if {rival} is, `fence {name}` first"
+                "{name} is the lab's primary, and {rival} is a primary too: to keep {name}, `fence {rival}`, then \
+                 `rejoin {rival}`; to keep {rival}, `fence {name}` first"
             ),
             (NodeState::Running, None) => {
-                format!("{name} is the only primary that runs: there is nobody it could follow")
+                format!("{name} is the only running primary: there is no node for it to follow")
             }
-            (_, Some(rival)) => format!("several primaries run beside {name}: `fence {rival}`, or another one, first"),
+            (_, Some(rival)) => format!("several other primaries are running besides {name}: `fence {rival}`, or another one, first"),
             _ => format!("{name} was the last primary: `start {name}`, or promote a standby first"),
         });
     }
     running(model, &primary.name)?;
     if model.rivals().any(|rival| rival.name == *name) {
         return Err(format!(
-            "{name} runs as a primary beside {} and may still acknowledge writes; `fence {name}` first, then `rejoin {name}`",
+            "{name} runs as a primary alongside {} and may still acknowledge writes; `fence {name}` first, then `rejoin {name}`",
             primary.name
         ));
     }
@@ -328,14 +328,14 @@ fn rejoinable(model: Model, name: &NodeName, way: Option<RejoinMethod>) -> Admis
     }
     if node.sample.as_ref().is_some_and(|s| Some(s.system_identifier) != model.system_identifier) {
         return Err(format!(
-            "{name} is a server of its own: its system identifier differs, it can never follow; `remove {name}` takes it away"
+            "{name} is a separate cluster: its system identifier differs, so it can never follow; `remove {name}` removes it"
         ));
     }
     if model.is_cut(name, &primary.name) {
         return Err(format!("the link between {name} and {0} is cut; `heal {name} {0}` first", primary.name));
     }
     if let Some(why) = model.pair(name, &primary.name).one_number().filter(|_| way == Some(RejoinMethod::Rewind)) {
-        return Err(format!("pg_rewind would take one for the other: {why}; `rejoin {name}` makes it anew"));
+        return Err(format!("pg_rewind would confuse the timelines: {why}; `rejoin {name}` rebuilds it"));
     }
     let healthy = node.is_standby() && streams(model, node) && !model.has_diverged(node);
     if healthy {
@@ -343,20 +343,20 @@ fn rejoinable(model: Model, name: &NodeName, way: Option<RejoinMethod>) -> Admis
         let follow = if *upstream == primary.name {
             String::new()
         } else {
-            format!("; `follow {name} {}` moves it", primary.name)
+            format!("; `follow {name} {}` repoints it", primary.name)
         };
         return Err(format!("{name} is a healthy standby: it streams from {upstream}{follow}"));
     }
     Ok(())
 }
 
-/// The standbys that `follow all` repoints: all that run, but for those that follow `upstream` already and those that it follows itself.
+/// The standbys that `follow all` repoints: all running ones, except those that follow `upstream` already and those that it follows itself.
 fn all_that_can_follow(model: Model, upstream: &NodeName) -> Vec<NodeName> {
     let can = |n: &&Node| !n.follows(upstream) && followable(model, &n.name, upstream).is_ok();
     model.nodes.iter().filter(can).map(|n| n.name.clone()).collect()
 }
 
-/// The screen shows a node while it is being made.
+/// The screen shows a node while it is being created.
 fn add_to_model(model: &mut ModelMut, name: &NodeName, upstream: Option<NodeName>) {
     if model.node(name).is_none() {
         if let Some(upstream) = &upstream {
@@ -373,7 +373,7 @@ fn warn_of_one_number(model: &mut ModelMut, node: &NodeName) {
     if let Some(why) = model.pair(node, &source).one_number() {
         let text = format!(
             "{node} has diverged from {source}: {why}. PostgreSQL compares only numbers, so neither streaming nor pg_rewind would notice. \
-             The rows that only {node} has are counted where they can be read, then {node} is made anew"
+             The rows that only {node} has are counted where they can be read, then {node} is rebuilt"
         );
         model.say(Who::Lab, Tone::Warn, text);
     }
@@ -438,7 +438,7 @@ fn removed(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
     vec![Effect::Writer(model.writer.plan.clone())]
 }
 
-/// Reports the rows that only the returning node has, before they are thrown away.
+/// Reports the rows that only the rejoining node has, before they are discarded.
 pub fn counted(model: &mut ModelMut, id: OpId, only: &Ids) {
     let command = model.shared.ops.get(&id).and_then(|op| op.command.as_ref());
     let Some(Command::Member(C::Rejoin { node, .. })) = command.filter(|_| !only.is_empty()) else { return };
@@ -464,21 +464,21 @@ fn acknowledged(model: Model, ids: &Ids) -> u64 {
 fn describe_rejoin(model: Model, node: &NodeName, how: &Rejoined, since: Stamp) -> (Tone, String) {
     let way = match how.road {
         Road::Straight => format!("{node} had nothing that {} lacks", how.source),
-        Road::Rewound => format!("pg_rewind took {node} back"),
-        Road::Rebuilt => format!("pg_basebackup made {node} anew"),
+        Road::Rewound => format!("pg_rewind rewound {node}"),
+        Road::Rebuilt => format!("pg_basebackup rebuilt {node}"),
     };
     let detour = how.detour.as_ref().map_or(String::new(), |why| format!(" ({why})"));
     let beyond = how.fork.zip(how.end).filter(|(fork, end)| end > fork);
     let fork = beyond.map_or(String::new(), |(fork, end)| {
         format!(
-            "; {node}'s history had parted from {0}'s at {fork} and went on to {end}, {1} bytes",
+            "; {node}'s history had forked from {0}'s at {fork} and continued to {end}, {1} bytes",
             how.source,
             end.bytes_ahead_of(fork)
         )
     });
     let rows = match &how.only {
         Err(why) => format!("; the rows that only {node} had could not be counted: {why}"),
-        // Only the writer's rows are counted; what a person wrote is WAL beyond the fork, too.
+        // Only the writer's rows are counted; what the user wrote is WAL beyond the fork, too.
         Ok(only) if only.is_empty() && beyond.is_some() => ": WAL beyond the fork, but no row of the writer".to_owned(),
         Ok(only) if only.is_empty() && matches!(how.road, Road::Straight) => String::new(),
         Ok(only) if only.is_empty() => format!("; {node} had no row of the writer that {} lacks", how.source),
@@ -486,13 +486,13 @@ fn describe_rejoin(model: Model, node: &NodeName, how: &Rejoined, since: Stamp) 
             let (n, acked) = (count(only), acknowledged(model, only));
             let (rows, are) = (plural(n, "row"), one_or(n, "is", "are"));
             format!(
-                "; {rows} of the writer that only {node} had ({}) {are} thrown away, {acked} of them acknowledged",
+                "; {rows} of the writer that only {node} had ({}) {are} discarded, {acked} of them acknowledged",
                 listed(only)
             )
         }
     };
     let may_hold_more = beyond.is_some() && model.shared.has_programs;
-    let others = if may_hold_more { "; whatever other programs committed there is thrown away, too" } else { "" };
+    let others = if may_hold_more { "; whatever other programs committed there is discarded, too" } else { "" };
     let nothing = how.only.as_ref().is_ok_and(Ids::is_empty) && !may_hold_more;
     let seconds = model.shared.now.ms_since(since) as f64 / 1e3;
     let tone = if nothing { Tone::Good } else { Tone::Warn };

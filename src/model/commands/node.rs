@@ -1,4 +1,4 @@
-//! Commands for one node: its processes, replay and settings. The sentence after each says which other servers notice at once.
+//! Commands for one node: its processes, replay and settings. The journal message for each says which other servers notice at once.
 
 use crate::model::basics::text::{one_or, plural};
 use crate::model::basics::text::is_setting_name;
@@ -41,9 +41,9 @@ impl Power {
 /// A file of a server into which a command can write a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ByHand {
-    /// Settings (manual 19.1.2).
+    /// Settings (see "Setting Parameters").
     Settings,
-    /// Who may log in from where (manual 20.1).
+    /// Client authentication (see "The pg_hba.conf File").
     Logins,
     /// An empty file that makes the server a standby.
     Standby,
@@ -79,27 +79,27 @@ use NodeCommand as C;
 
 spellings! {
     NodeCommand;
-    "kill" "NODE" "SIGKILL everything of a node, as a crash would":
+    "kill" "NODE" "SIGKILL every process of a node, as a crash would":
         [node] => Power(Power::Kill, node);
     "stop" "NODE" "shut a node down cleanly (fast)":
         [node] => Power(Power::Stop, node);
     "start" "NODE" "start a node that is down":
         [node] => Power(Power::Start, node);
-    "restart" "NODE" "shut a node down cleanly and start it: some settings change only so":
+    "restart" "NODE" "shut a node down cleanly and start it: some settings need a restart":
         [node] => Power(Power::Restart, node);
     "freeze" "NODE" "freeze every process of a node: connected, but silent":
         [node] => Power(Power::Freeze, node);
-    "thaw" "NODE" "let a frozen node go on":
+    "thaw" "NODE" "resume a frozen node":
         [node] => Power(Power::Thaw, node);
     "raise" "NODE" "raise the settings of a standby that must not be lower than its primary's (max_connections and four more), and restart it":
         [node] => Raise(node);
-    "replay" "pause NODE | resume NODE" "pause or resume replay on a standby (it goes on receiving)":
+    "replay" "pause NODE | resume NODE" "pause or resume replay on a standby (it keeps receiving WAL)":
         ["pause" node] => PauseReplay(node);
         ["resume" node] => ResumeReplay(node);
     "set" "NAME VALUE [on NODE]" "change a setting that a reload can change, on one node or on all" by set:
     "files" "NODE" "show which lines of a server's files differ from PostgreSQL's defaults, and what each means":
         [node] => Files(node);
-    "file" "NODE postgresql.conf SETTING = VALUE | NODE pg_hba.conf LINE | NODE standby.signal" "write a line into a server's file by hand; it is read when the server starts. In primary_conninfo {to NODE} is the way to a node" by file:
+    "file" "NODE postgresql.conf SETTING = VALUE | NODE pg_hba.conf LINE | NODE standby.signal" "write a line into a server's file by hand; it is read when the server starts. In primary_conninfo {to NODE} is the address of a node" by file:
     display {
         Self::Set { name, value, node: Some(node) } => ("set {name} '{value}' on {node}"),
         Self::Set { name, value, node: None } => ("set {name} '{value}'"),
@@ -135,7 +135,7 @@ impl C {
     }
 }
 
-/// When a server takes the new value of a setting.
+/// When a server applies the new value of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum When {
     /// When it starts.
@@ -145,13 +145,13 @@ pub enum When {
 }
 
 impl Command {
-    /// The setting that it changes, the new value, and when the server takes it.
+    /// The setting that it changes, the new value, and when the server applies it.
     pub fn setting(&self) -> Option<(&str, &str, When)> {
         if let Self::Node(C::Set { name, value, .. }) = self {
             return Some((name, value, When::Reload));
         }
         let Self::Node(C::File { file: ByHand::Settings, line, .. }) = self else { return None };
-        // `primary_conninfo` has a check of its own: `is_harmless`.
+        // `primary_conninfo` has a check of its own: `is_safe_line`.
         assignment(line).filter(|(name, _)| *name != UPSTREAM).map(|(name, value)| (name, value, When::Start))
     }
 }
@@ -168,11 +168,11 @@ fn unquoted(value: &str) -> &str {
     value.strip_prefix('\'').and_then(|v| v.strip_suffix('\'')).unwrap_or(value)
 }
 
-/// The setting that says where a standby streams from (manual 19.6.3).
+/// The setting that says where a standby streams from (see "Standby Servers" under "Replication").
 const UPSTREAM: &str = "primary_conninfo";
 /// The keys that a connection string may have: none reads a file or leads out of the lab.
 const CONNINFO: [&str; 5] = ["application_name", "host", "password", "port", "user"];
-/// Allowed ways to authenticate (manual 20.3). `trust` would let in everybody on this machine.
+/// Allowed authentication methods. `trust` would admit every user of this machine.
 const METHODS: [&str; 4] = ["md5", "peer", "reject", "scram-sha-256"];
 
 fn file(a: &str) -> Option<C> {
@@ -183,7 +183,7 @@ fn file(a: &str) -> Option<C> {
     is_harmless(file, line).then(|| C::File { node, file, line: line.to_owned() })
 }
 
-/// Whether a stranger's lesson may write this line: it has the file's own form, reads no other file and doesn't open the server.
+/// Whether an untrusted lesson may write this line: it has the file's own form, reads no other file and doesn't open the server.
 fn is_harmless(file: ByHand, line: &str) -> bool {
     let plain = !line.chars().any(char::is_control) && !line.contains('#');
     plain
@@ -284,24 +284,24 @@ impl Handler for C {
             Self::Power(Power::Stop, n) => (Tone::Warn, stopped(model, n)),
             Self::Power(Power::Start, n) => (Tone::Good, format!("{n} is started")),
             Self::Power(Power::Restart, n) => {
-                (Tone::Good, format!("{n} is restarted, and has read all its files anew"))
+                (Tone::Good, format!("{n} is restarted, and has reread its configuration files"))
             }
             Self::Power(Power::Freeze, n) => (Tone::Warn, frozen(model, n)),
-            Self::Power(Power::Thaw, n) => (Tone::Good, format!("{n} goes on where it was")),
+            Self::Power(Power::Thaw, n) => (Tone::Good, format!("{n} is thawed and running again")),
             Self::Raise(n) => {
                 (Tone::Plain, format!("{n} is restarted with settings as high as its primary's, and replays again"))
             }
             Self::PauseReplay(n) => {
                 (Tone::Warn, format!("replay on {n} is paused: it receives and flushes, but shows nothing new"))
             }
-            Self::ResumeReplay(n) => (Tone::Good, format!("replay on {n} goes on")),
+            Self::ResumeReplay(n) => (Tone::Good, format!("replay on {n} is resumed")),
             Self::Set { name, value, .. } => (Tone::Plain, format!("{name} = {value} is in force after a reload")),
             Self::Files(n) => {
                 let lines = if let Happened::Files(result) = ended.happened { result.rows.len() as u64 } else { 0 };
                 (
                     Tone::Plain,
                     format!(
-                        "the files of {n} have {} beside PostgreSQL's defaults; e shows them",
+                        "the files of {n} have {} changed from PostgreSQL's defaults; e shows them",
                         plural(lines, "line")
                     ),
                 )
@@ -339,11 +339,11 @@ fn check_replay(model: Model, name: &NodeName, paused: bool) -> Admission {
     }
     if let Some(why) = model.stopped_by(name) {
         let then = if paused { "; resumed, it would shut down" } else { "" };
-        return Err(format!("PostgreSQL has paused replay on {name} itself: {why}{then}. `raise {name}` mends it"));
+        return Err(format!("PostgreSQL has paused replay on {name} itself: {why}{then}. `raise {name}` fixes it"));
     }
     match node.sample.as_ref().map(|s| s.replay_paused) {
         Some(now) if now != paused => {
-            Err(format!("replay on {name} is {}", if now { "paused already" } else { "not paused" }))
+            Err(format!("replay on {name} is {}", if now { "already paused" } else { "not paused" }))
         }
         _ => Ok(()),
     }
@@ -359,7 +359,7 @@ fn raisable(model: Model, name: &NodeName) -> Admission {
         NodeState::Created | NodeState::Unknown => return Err(not_known(model, name)),
     }
     if model.shortfalls(node).is_empty() {
-        return Err(format!("no setting of {name} is known to be lower than a standby may have it"));
+        return Err(format!("no setting of {name} is known to be too low for a standby"));
     }
     Ok(())
 }
@@ -377,7 +377,7 @@ fn set_replay_paused(model: &mut ModelMut, name: &NodeName, paused: bool) {
 fn killed(model: Model, name: &NodeName) -> String {
     let others: Vec<&str> = model.rivals().filter(|n| n.name != *name).map(|n| n.name.as_str()).collect();
     if model.primary.as_ref() == Some(name) {
-        // Primaries of other groups go on.
+        // Primaries of other groups keep running.
         let none = match &model.called {
             Some(group) if model.shared.group_names.len() > 1 => format!("no server of group {group} accepts writes"),
             _ => "no server accepts writes".to_owned(),
@@ -413,7 +413,7 @@ fn whether_its_upstream_knows(model: Model, node: &Node) -> String {
         NodeState::Running if back.cut => {
             let limit = upstream.sample.as_ref().map_or(0, |s| s.settings.wal_sender_timeout_ms);
             let until = if limit > 0 { " until wal_sender_timeout" } else { "" };
-            format!(": behind the cut {up} isn't told, and goes on counting it as connected{until}")
+            format!(": behind the cut {up} isn't notified, and still counts it as connected{until}")
         }
         NodeState::Running => match (back.slow, back.rate) {
             (Some(slow), None) => format!(": its connections closed at once, and {up} hears of it {slow} later"),
@@ -434,7 +434,7 @@ fn whether_its_upstream_knows(model: Model, node: &Node) -> String {
 fn stopped(model: Model, name: &NodeName) -> String {
     let is = format!("{name} is shut down cleanly");
     let Some(node) = model.node(name).filter(|n| n.is_primary()) else { return is };
-    // It is down by now: its last sample tells which standbys were connected.
+    // It is down by now: its last sample shows which standbys were connected.
     let connected = model.nodes.iter().filter(|n| n.name != *name && model.feed(node, n) != Feed::None);
     let reached = |n: &&Node| n.runs() && !model.is_cut(name, &n.name);
     let (have, lack): (Vec<&Node>, Vec<&Node>) = connected.partition(reached);
@@ -462,7 +462,7 @@ fn frozen(model: Model, name: &NodeName) -> String {
     if followed || follows || served {
         format!("{name} is frozen: connected but silent. The others give up on it only after a timeout")
     } else {
-        format!("{name} is frozen: it answers nobody")
+        format!("{name} is frozen: it doesn't respond")
     }
 }
 
@@ -503,7 +503,7 @@ mod tests {
             "s1 postgresql.conf primary_conninfo = '{to p} passfile=/etc/passwd'",
         ];
         for line in refused {
-            assert!(file(line).is_none(), "{line} is taken");
+            assert!(file(line).is_none(), "{line} is accepted");
         }
         let setting = |line| {
             Command::from(file(line).unwrap()).setting().map(|(name, value, when)| format!("{name} {value} {when:?}"))

@@ -1,5 +1,5 @@
-//! Operations under way. A command that waits for a new sample (`model/commands/requests.rs`) is registered too, so that its caller can wait
-//! for its end. It has not begun, and [`Model::begun`] leaves it out.
+//! Operations in progress. A command that waits for a new sample (`model/commands/requests.rs`) is registered too, so that its caller can wait
+//! for its end. It has not started, and [`Model::begun`] leaves it out.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,23 +15,23 @@ pub struct Op {
     pub command: Option<Command>,
     /// Where the command came from.
     pub origin: Origin,
-    /// When it began.
+    /// When it started.
     pub since: Stamp,
-    /// For `verify`: the ledger when it began.
+    /// For `verify`: the ledger when it started.
     pub ledger: Option<Ledger>,
     /// For a promotion: why the election wasn't safe, if it wasn't.
     pub unsafe_election: Option<String>,
     /// For `follow all`: the standbys that it repoints.
     pub targets: Vec<NodeName>,
-    /// Whether it hasn't begun: it waits for a sample that is younger than the last act.
+    /// Whether it is deferred: it waits for a sample newer than the last action.
     pub put_off: bool,
     /// The number of its group.
     pub group: usize,
     /// Whether the journal has said why it takes long.
     pub explained: bool,
-    /// The journal entry that says it began.
+    /// The journal entry that reports its start.
     pub entry: Option<usize>,
-    /// Whether a lesson gives its statement once more, because the last answer was not the expected one.
+    /// Whether a lesson is retrying its statement, because the last answer was not the expected one.
     pub again: bool,
 }
 
@@ -56,7 +56,7 @@ impl Shared {
         }
     }
 
-    /// Whether `reset` is under way: samples show nodes that end and begin meanwhile.
+    /// Whether `reset` is in progress: samples show nodes that end and begin meanwhile.
     pub fn is_resetting(&self) -> bool {
         self.ops.values().any(|op| !op.put_off && op.command == Some(Command::RESET))
     }
@@ -83,23 +83,23 @@ impl<'a> Model<'a> {
         Op { command, origin, since: self.shared.now, group: self.number, ..Op::default() }
     }
 
-    /// The commands of operations that have begun and not ended, oldest first.
+    /// The commands of operations that have started and not ended, oldest first.
     pub fn begun(self) -> impl Iterator<Item = &'a Command> {
         let here = move |op: &&Op| !op.put_off && (op.group == self.number || op.command == Some(Command::RESET));
         self.shared.ops.values().filter(here).filter_map(|op| op.command.as_ref())
     }
 
-    /// Whether `compare rules` is under way: it cuts standbys off for moments, and samples show that.
+    /// Whether `compare rules` is in progress: it cuts standbys off for moments, and samples show that.
     pub fn is_trying_rules(self) -> bool {
         self.begun().any(|command| command.facts().severs)
     }
 
-    /// The command under way that makes this node, starts it or brings it back.
+    /// The command in progress that creates, starts or rejoins this node.
     pub fn return_of(self, name: &NodeName) -> Option<&'a Command> {
         self.begun().find(|command| command.facts().brings(name))
     }
 
-    /// Whether a server that doesn't answer is only starting: it was started a moment ago, or a command under way starts it.
+    /// Whether a server that doesn't answer is only starting: it was started a moment ago, or a command in progress starts it.
     pub fn is_starting(self, node: &Node) -> bool {
         let Some((_, why)) = node.unreachable.as_ref().filter(|_| node.runs()) else {
             return false;
@@ -109,12 +109,12 @@ impl<'a> Model<'a> {
         (lately && !why.contains("no answer")) || self.return_of(&node.name).is_some()
     }
 
-    /// Whether a command under way may take the primary away, or bring up another one.
+    /// Whether a command in progress may take the primary down, or bring up another one.
     pub(in crate::model) fn is_unsettled(self) -> bool {
         self.begun().any(|command| command.facts().part != Part::Stays)
     }
 
-    /// The handover under way.
+    /// The handover in progress.
     pub fn handover(self) -> Option<&'a Handover> {
         self.group.handovers.last().filter(|h| self.shared.ops.contains_key(&h.op))
     }
@@ -126,7 +126,7 @@ impl<'a> Model<'a> {
 }
 
 impl ModelMut<'_> {
-    /// Registers an operation that the lab itself begins.
+    /// Registers an operation that the lab itself starts.
     pub(in crate::model) fn book(&mut self, command: Option<Command>, origin: Origin) -> OpId {
         let id = self.shared.number();
         let op = self.view().op(command, origin);

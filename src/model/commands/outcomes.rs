@@ -1,4 +1,4 @@
-//! The end of operations: what it changes in the model, and the sentence that reports it.
+//! Completion of operations: updates the model and reports the result.
 
 use crate::model::basics::text::{one_or, plural};
 use crate::model::commands::handler::{self, Ended};
@@ -98,7 +98,7 @@ fn failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
     }
 }
 
-/// The FATAL or PANIC of a server that ended during the operation, and what mends it.
+/// The FATAL or PANIC of a server that ended during the operation, and how to fix it.
 fn last_error(model: Model, op: &Op) -> Option<String> {
     let dead = model.nodes.iter().filter(|n| n.is_down() && n.state_since >= op.since);
     let mut said = dead.flat_map(|n| n.logs.iter().rev().map(move |l| (&n.name, l)));
@@ -113,11 +113,11 @@ fn last_error(model: Model, op: &Op) -> Option<String> {
     let before = said.next().filter(|_| last.line.text.ends_with("contains errors"));
     let wrong = before.and_then(|(_, l)| l.line.text.split_once(" in file ")).map(|(what, _)| format!("{what}; "));
     let low = |name| model.node(name).and_then(|n| n.shortfall.as_ref());
-    // The history of a standby that was ahead is no part of its upstream's (facts, "Rejoining the old primary").
+    // The history of a standby that was ahead is not part of its upstream's (facts, "Rejoining the old primary").
     let cure = if last.line.text.starts_with("requested timeline") {
-        format!("; `rejoin {name}` mends it")
+        format!("; `rejoin {name}` fixes it")
     } else if let Some(why) = low(name).filter(|_| last.line.text.ends_with("insufficient parameter settings")) {
-        format!(": {why}; `raise {name}` mends it")
+        format!(": {why}; `raise {name}` fixes it")
     } else {
         String::new()
     };

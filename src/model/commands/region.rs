@@ -1,4 +1,4 @@
-//! Places: a region that fails or is cut off, and the delays between places.
+//! Regions: outages, partitions and the delays between regions.
 
 use crate::model::basics::units::{self, TIMES, exact};
 use crate::model::commands::act::Act;
@@ -15,7 +15,7 @@ use crate::model::{Model, ModelMut};
 /// The longest round trip, in microseconds: by satellite it takes 600 ms.
 pub const LONGEST_US: u64 = 2_000_000;
 
-/// A command about places.
+/// A command about regions.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum RegionCommand {
@@ -26,7 +26,7 @@ pub enum RegionCommand {
 /// What happens to a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum What {
-    /// Its links to all other places are cut.
+    /// Its links to all other regions are cut.
     Cut,
     /// These links work again.
     Heal,
@@ -40,12 +40,12 @@ use RegionCommand as C;
 
 spellings! {
     RegionCommand;
-    "region" "cut | heal | down | up PLACE" "cut: nothing passes between the place and others. heal: remove all faults of these links. down: kill all servers there. up: start them":
+    "region" "cut | heal | down | up REGION" "cut: nothing passes between the region and others. heal: remove all faults of these links. down: kill all servers there. up: start them":
         ["cut" place] => Region(What::Cut, place);
         ["heal" place] => Region(What::Heal, place);
         ["down" place] => Region(What::Down, place);
         ["up" place] => Region(What::Up, place);
-    "distance" "PLACE PLACE TIME" "how long a message and its answer take between two places (80ms: 40 ms each way)" by distance:
+    "distance" "REGION REGION TIME" "set the round-trip time between two regions (80ms: 40 ms each way)" by distance:
     display {
         Self::Distance { between: [a, b], round_trip_us } => ("distance {a} {b} {}", exact(*round_trip_us, TIMES)),
     }
@@ -90,9 +90,9 @@ impl Handler for C {
                 let cut = crossing.iter().all(|(a, b)| model.shared.links.lane(a, b).cut);
                 match (what, &model.shared.platform.direct_links) {
                     (What::Cut, Some(why)) => Err(format!("links can't be cut here, they are direct: {why}")),
-                    (What::Cut, None) if cut => Err(format!("{place} is cut off already")),
+                    (What::Cut, None) if cut => Err(format!("{place} is already cut off")),
                     (What::Heal, _) if !crossing.iter().any(|(a, b)| model.shared.links.touches(a, b)) => {
-                        Err(format!("no link between {place} and another place has a fault"))
+                        Err(format!("no link between {place} and another region has a fault"))
                     }
                     _ => Ok(()),
                 }
@@ -120,13 +120,13 @@ impl Handler for C {
 
     fn tell(&self, _: Model, _: &Ended<'_>) -> (Tone, String) {
         match self {
-            Self::Region(What::Heal, place) => (Tone::Good, format!("{place} reaches all other places again")),
+            Self::Region(What::Heal, place) => (Tone::Good, format!("{place} reaches all other regions again")),
             Self::Region(_, place) => {
-                (Tone::Warn, format!("{place} is cut off from all other places. No server gets an error"))
+                (Tone::Warn, format!("{place} is cut off from all other regions. No server gets an error"))
             }
             Self::Distance { between: [a, b], round_trip_us } => {
                 let (both, one) = (exact(*round_trip_us, TIMES), exact(round_trip_us / 2, TIMES));
-                (Tone::Plain, format!("a message from {a} to {b} and its answer take {both} now: {one} each way"))
+                (Tone::Plain, format!("the round trip between {a} and {b} now takes {both}: {one} each way"))
             }
         }
     }
@@ -138,9 +138,9 @@ pub(super) fn there_is(model: Model, place: &PlaceName) -> Admission {
         return Ok(());
     }
     Err(if all.is_empty() {
-        "the servers of this lab have no places; `replab up --topology abroad` opens a lab with places".to_owned()
+        "the servers of this lab have no regions; `replab up --topology abroad` opens a lab with regions".to_owned()
     } else {
         let names: Vec<&str> = all.iter().map(|name| name.as_str()).collect();
-        format!("there is no place {place}; there are {}", names.join(", "))
+        format!("there is no region {place}; the regions are {}", names.join(", "))
     })
 }

@@ -11,7 +11,7 @@ use crate::model::lessons::script::Script;
 use crate::model::network::links::Links;
 use crate::model::{Fault, Group, Model, ModelMut, Node, NodeName, Op, OpId};
 
-/// What a command began: the operations to wait for (none if it is done already), and the effects.
+/// What a command started: the operations to wait for (none if it is done already), and the effects.
 pub type Taken = (Vec<OpId>, Vec<Effect>);
 
 /// Runs a command of the lab itself, and reports a refusal.
@@ -25,7 +25,7 @@ pub fn order(model: &mut ModelMut, command: Command) -> Vec<Effect> {
     }
 }
 
-/// Begins a command, or lets it wait for a new sample; the error says why it is refused.
+/// Starts a command, or defers it until a new sample; the error says why it is refused.
 pub fn request(model: &mut ModelMut, command: Command, origin: Origin) -> Result<Taken, String> {
     let verdict = admit_now(model.view(), &command);
     if must_wait(model.view(), &command, &verdict) {
@@ -43,7 +43,7 @@ fn must_wait(model: Model, command: &Command, verdict: &Admission) -> bool {
     (verdict.is_err() || command.facts().is_return()) && look_is_due(model, command)
 }
 
-/// Begins or refuses the waiting commands whose sample has arrived.
+/// Starts or refuses the deferred commands whose sample has arrived.
 pub fn take_up(model: &mut ModelMut) -> Vec<Effect> {
     let waiting: Vec<OpId> =
         model.shared.ops.iter().filter(|(_, op)| op.put_off && op.group == model.number).map(|(id, _)| *id).collect();
@@ -70,7 +70,7 @@ pub fn take_up(model: &mut ModelMut) -> Vec<Effect> {
     effects
 }
 
-/// Begins a command that is admitted. `waited`: the number under which the command waited, if it did.
+/// Starts an admitted command. `waited`: the number under which the command waited, if it did.
 pub fn begin(model: &mut ModelMut, waited: Option<OpId>, command: Command, origin: Origin) -> Result<Taken, String> {
     if command == Command::HEAL {
         return heal_all(model, origin);
@@ -93,7 +93,7 @@ pub fn begin(model: &mut ModelMut, waited: Option<OpId>, command: Command, origi
         model.note_of(&command, origin.into(), Tone::Plain, command.to_string(), Vec::new());
         model.shared.journal.written().checked_sub(1)
     };
-    // Of several faults that take a node out of service the first counts, until it is well again (see `downtime`).
+    // Of several faults that take a node out of service the first counts, until it is healthy again (see `downtime`).
     if let Some(node) = command.facts().victim() {
         model.group.fault_at.entry(node.clone()).or_insert(model.shared.now);
     }
@@ -143,7 +143,7 @@ fn heal_all(model: &mut ModelMut, origin: Origin) -> Result<Taken, String> {
         effects.push(Effect::Run(ids[0], Act::Links(Links::default())));
     }
     for cure in cures {
-        // The other commands have begun: one that is refused must not end them.
+        // The other commands have started: one that is refused must not end them.
         match request(model, cure.clone(), Origin::Lab) {
             Ok((more, work)) => {
                 ids.extend(more);
@@ -166,10 +166,10 @@ fn call_out_former_primaries(model: &mut ModelMut) {
             continue;
         }
         let text = if matches!(fault, Fault::Rival(_)) {
-            format!("{n} stays a primary of its own: `fence {n}` ends it, `rejoin {n}` then makes it a standby")
+            format!("{n} remains a second primary: `fence {n}` ends it, `rejoin {n}` then makes it a standby")
         } else if model.primary.as_ref() != Some(n) && !model.rejoins_by_itself(n) {
             format!(
-                "{n} stays down: it was a primary, and started it would be a second one; `rejoin {n}` makes it a standby"
+                "{n} stays down: it was a primary, and starting it would create a second one; `rejoin {n}` makes it a standby"
             )
         } else {
             continue;
@@ -178,7 +178,7 @@ fn call_out_former_primaries(model: &mut ModelMut) {
     }
 }
 
-/// Says how a standby whose upstream is down for good gets to the present primary.
+/// Says how a standby whose upstream is down for good can follow the current primary.
 fn call_out_orphans(model: &mut ModelMut) {
     let Some(primary) = model.primary.clone() else { return };
     let fallen = |name: &NodeName| {
@@ -204,7 +204,7 @@ impl Group {
         self.node(name).is_some_and(|n| !self.shortfalls(n).is_empty())
     }
 
-    /// Whether a node that is down comes back as a standby when started: it was one at its last sample.
+    /// Whether a node that is down rejoins as a standby when started: it was one at its last sample.
     fn rejoins_by_itself(&self, name: &NodeName) -> bool {
         self.node(name).is_some_and(Node::is_standby)
     }

@@ -42,7 +42,7 @@ impl RuleCommand {
 impl Handler for RuleCommand {
     fn judge(&self, model: Model) -> Admission {
         if model.is_trying_rules() {
-            return Err("`compare rules` is under way, and tries rules of its own".to_owned());
+            return Err("`compare rules` is in progress and sets its own rules".to_owned());
         }
         answers(model.serving_node())
     }
@@ -101,8 +101,8 @@ fn warn_of_unknown_names(model: &mut ModelMut, rule: &SyncRule) {
     } else {
         (Tone::Warn, "without it the rule names fewer standbys than it asks for, and commits wait")
     };
-    let own = server.map(|name| (tone, format!("{name} is the server itself, no standby of its own: {then}")));
-    let whom = if enough { "the others alone" } else { "a standby that never comes" };
+    let own = server.map(|name| (tone, format!("{name} is the server itself, not one of its standbys: {then}")));
+    let whom = if enough { "the others alone" } else { "a standby that never connects" };
     let strangers = candidates.iter().filter(|c| c.standing.is_none()).map(|c| {
         let name = &c.name;
         (
@@ -129,7 +129,7 @@ fn rule_applied(model: &mut ModelMut, names: &str) {
     }
 }
 
-/// The server answers the clients whose waits were cancelled, but a cut link keeps the answer back.
+/// The server answers the clients whose waits were cancelled, but a cut link blocks the answer.
 fn cancelled(model: Model, waits: u64) -> String {
     let server = model.serving();
     let cut = server.is_some_and(|s| model.shared.links.lane(&End::Node(s.clone()), &End::Client).cut);

@@ -1,4 +1,4 @@
-//! Rows that several groups have: make a conflict, compare the copies, make them equal.
+//! Rows that several groups have: provoke a conflict, compare the copies, reconcile them.
 
 use crate::model::commands::Origin;
 use crate::model::commands::act::Act;
@@ -32,16 +32,16 @@ use SharedRowsCommand as C;
 
 spellings! {
     SharedRowsCommand;
-    "conflict" "insert-insert | update-update | update-delete | delete-delete | unique | three-updates GROUP GROUP" "let two groups write the same row without knowing of each other, and see what PostgreSQL does; three-updates: the first group writes before and after the second":
+    "conflict" "insert-insert | update-update | update-delete | delete-delete | unique | three-updates GROUP GROUP" "let two groups write the same row concurrently, and see what PostgreSQL does; three-updates: the first group writes before and after the second":
         [kind a b] => Conflict(kind, [a, b]);
-    "diff" "GROUP GROUP [TABLE]" "wait for writes on their way, then compare replab.items of two groups, or the table you name":
+    "diff" "GROUP GROUP [TABLE]" "wait for in-flight writes, then compare replab.items of two groups, or the table you name":
         [a b] => Diff { sides: [a, b], table: None };
         [a b table] => Diff { sides: [a, b], table: Some(table) };
     "contend" "GROUP GROUP" "let two groups change the same rows for two seconds, and count the changes that are lost":
         [a b] => Contend([a, b]);
-    "rehearse" "GROUP GROUP" "make every conflict under every way to settle it, and show one table of what came of them":
+    "rehearse" "GROUP GROUP" "provoke every conflict under every conflict policy, and show the outcomes in one table":
         [a b] => Rehearse([a, b]);
-    "resolve" "GROUP GROUP keep GROUP [TABLE]" "where rows of replab.items, or of the table you name, differ between two groups, give both those of one":
+    "resolve" "GROUP GROUP keep GROUP [TABLE]" "where rows of replab.items, or of the table you name, differ between two groups, overwrite them with the kept group's rows":
         [a b "keep" keep] if [&a, &b].contains(&&keep) => Resolve { sides: [a, b], keep, table: None };
         [a b "keep" keep table] if [&a, &b].contains(&&keep) => Resolve { sides: [a, b], keep, table: Some(table) };
 }
@@ -101,20 +101,20 @@ impl Handler for C {
         let is_cut = model.is_cut(&there.publisher, &there.subscriber);
         match self {
             Self::Rehearse(_) if model.shared.subscription_status.iter().any(leads_out) => {
-                Err(format!("other groups get what {a} and {b} write, and would be stuck: `leave` lets them go first"))
+                Err(format!("other groups subscribe to {a} and {b}, and would be blocked: detach them with `leave` first"))
             }
             Self::Resolve { .. } if is_cut => Err(format!("the link between {a} and {b} is cut: `heal` first")),
             Self::Diff { .. } | Self::Resolve { .. } => Ok(()),
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) if is_cut => Err(format!(
-                "the link between {a} and {b} is cut already: `heal` first, the conflict makes a cut of its own"
+                "the link between {a} and {b} is already cut: `heal` first, the conflict needs its own cut"
             )),
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => {
                 match (&model.shared.platform.direct_links, [there, back].into_iter().find(|f| !f.state.is_well())) {
                     (Some(why), _) => {
-                        Err(format!("a conflict needs a moment without a link, and links are direct here: {why}"))
+                        Err(format!("a conflict needs a brief link cut, and links are direct here: {why}"))
                     }
                     (None, Some(subscription)) => Err(format!(
-                        "{} gets nothing of {} now, so nothing would come of it; `resolve {a} {b} keep {a}` mends an earlier conflict",
+                        "{} receives nothing from {} now, so no conflict would occur; `resolve {a} {b} keep {a}` fixes an earlier conflict",
                         subscription.to, subscription.from
                     )),
                     (None, None) => Ok(()),
@@ -127,7 +127,7 @@ impl Handler for C {
         let [a, b] = self.sides();
         let keep = if let Self::Resolve { keep, .. } = self { keep } else { a };
         let other = if keep == a { b } else { a };
-        format!("Where rows of {} differ between {a} and {b}, what {other} has is thrown away.", self.table())
+        format!("Where rows of {} differ between {a} and {b}, what {other} has is discarded.", self.table())
     }
 
     fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
@@ -205,14 +205,14 @@ fn compared_copies(happened: &Happened) -> Option<&DiffResult> {
     }
 }
 
-/// Only counts, such as "settle off: 2 converged, 1 diverged, 2 stopped": the table has every result.
+/// Only counts, such as "conflict-policy off: 2 converged, 1 diverged, 2 stopped": the table has every result.
 fn describe_rehearsal(all: &[(Settling, ConflictKind, ConflictOutcome)], sides: [&GroupName; 2]) -> String {
     let summary = |settling: Settling| {
         let own: Vec<String> = outcomes(all, settling, sides).collect();
         let count = |what: &str| own.iter().filter(|done| done.starts_with(what)).count();
         let counts = ["converged", "diverged", "stopped"].map(|what| (count(what), what));
         let each: Vec<String> = counts.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{n} {what}")).collect();
-        format!("settle {settling}: {}", each.join(", "))
+        format!("conflict-policy {settling}: {}", each.join(", "))
     };
     format!("of {} conflicts each, with {}", ConflictKind::ALL.len(), Settling::ALL.map(summary).join("; "))
 }
@@ -231,7 +231,7 @@ fn differing_rows(strange: &[OtherRowDifference], [a, b]: &[GroupName; 2]) -> Sq
     SqlResult { columns, rows: strange.iter().map(row).collect(), ..SqlResult::default() }
 }
 
-/// A row for each conflict, a column for each way to settle it.
+/// A row for each conflict, a column for each conflict policy.
 fn table(all: &[(Settling, ConflictKind, ConflictOutcome)], sides: [&GroupName; 2]) -> SqlResult {
     let columns: Vec<Vec<String>> = Settling::ALL.map(|settling| outcomes(all, settling, sides).collect()).into();
     let row = |(n, word): (usize, &&str)| {
@@ -254,7 +254,7 @@ fn subscriptions_between<'a>(
         return Err(match names.as_slice() {
             [] => "this lab has one group; `replab up --masters 2` opens one with two that get each other's writes"
                 .to_owned(),
-            names => format!("there is no group {stranger}; there are {}", names.join(", ")),
+            names => format!("there is no group {stranger}; the groups are {}", names.join(", ")),
         });
     }
     if a == b {

@@ -1,4 +1,4 @@
-//! How commands are spelled: one table for each family gives its help, its parser and its `Display`.
+//! Command syntax: one table for each family gives its help, its parser and its `Display`.
 
 use std::str::FromStr;
 
@@ -17,12 +17,12 @@ pub struct Spelling {
     pub(super) parse: fn(&str) -> Option<Command>,
 }
 
-/// Makes `SPELLINGS` and `Display` of a family. A row has the verb, its usage and its help, and then its forms:
+/// Generates `SPELLINGS` and `Display` of a family. A row has the verb, its usage and its help, and then its forms:
 ///
 /// ```text
-/// "rejoin" "NODE [rewind]" "bring a node back":
-///     [node] => Rejoin { node, way: None };
-///     [node "rewind"] => Rejoin { node, way: Some(RejoinMethod::Rewind) };
+/// "rejoin" "NODE [rewind]" "rejoin a node":
+///     [node] => Rejoin { node, method: None };
+///     [node "rewind"] => Rejoin { node, method: Some(RejoinMethod::Rewind) };
 /// ```
 ///
 /// The table reads a form from left to right, and writes it from right to left: a variant without a form doesn't compile. In a form a
@@ -70,7 +70,7 @@ macro_rules! spellings {
 }
 pub(super) use spellings;
 
-/// The arguments that aren't read yet, without blanks around them.
+/// The arguments that aren't read yet, without whitespace around them.
 pub(super) struct Words<'a>(pub &'a str);
 
 impl Words<'_> {

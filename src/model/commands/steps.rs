@@ -1,4 +1,4 @@
-//! The exact steps behind a command, as a person could type them. Journal, screen, clipboard and reports show the same.
+//! The exact steps behind a command, as a user could type them. Journal, screen, clipboard and reports show the same.
 
 use std::fmt;
 
@@ -36,7 +36,7 @@ pub enum ExactStep {
     Engine(String),
     /// A change in the lab's own parts, or a remark about the steps.
     Note(String),
-    /// What does the same between real servers, where the lab has another way.
+    /// The equivalent on real servers, where the lab uses a different method.
     Elsewhere(String),
 }
 

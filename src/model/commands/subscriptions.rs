@@ -30,23 +30,23 @@ use SubscriptionCommand as C;
 
 spellings! {
     SubscriptionCommand;
-    "reconnect" "" "connect a group's subscriptions to its present primary":
+    "reconnect" "" "connect a group's subscriptions to its current primary":
         [] => Reconnect;
     "skip" "FROM TO" "let TO skip the whole transaction of FROM that TO can't apply":
         [from to] => Skip { from, to };
-    "join" "GROUP GROUP [one-way] [origin any]" "let two groups get each other's new writes; one-way: only the second gets them; origin any: forwarded writes, too":
+    "join" "GROUP GROUP [one-way] [origin any]" "subscribe two groups to each other's new writes; one-way: only the second subscribes; origin any: forwarded writes, too":
         [a b] => Join { sides: [a, b], one_way: false, forwards: false };
         [a b "one-way"] => Join { sides: [a, b], one_way: true, forwards: false };
         [a b "origin" "any"] => Join { sides: [a, b], one_way: false, forwards: true };
         [a b "one-way" "origin" "any"] => Join { sides: [a, b], one_way: true, forwards: true };
-    "leave" "GROUP" "end whatever a group sends to others and gets from them":
+    "leave" "GROUP" "drop all subscriptions from and to a group":
         [group] => Leave(group);
     "ddl" "SQL" "run DDL on the primaries of all groups, which commit it together":
         [(text..)] => Ddl(text);
     "disable-on-error" "on | off" "on: PostgreSQL disables a subscription that can't apply a change; off: the subscription retries":
         ["on"] => DisableOnError(true);
         ["off"] => DisableOnError(false);
-    "settle" "last-writer | first-writer | owners | off" "let triggers settle conflicts of the shared rows; owners: only the group that made a row changes it; off: PostgreSQL's own way":
+    "settle" "last-writer | first-writer | owners | off" "resolve conflicts on shared rows with triggers; owners: only the group that created a row may change it; off: PostgreSQL's default":
         [(settling..)] => Settle(settling);
 }
 
@@ -90,7 +90,7 @@ impl Handler for C {
             ),
             Self::Skip { from, to } => {
                 format!(
-                    "{to} passes over a whole transaction of {from}: whatever else it changed is missing on {to} too."
+                    "{to} skips a whole transaction of {from}: whatever else it changed is missing on {to} too."
                 )
             }
         }
@@ -163,7 +163,7 @@ impl Handler for C {
                 let each: Vec<&str> = missed.iter().map(|(_, why)| why.as_str()).collect();
                 (
                     Tone::Bad,
-                    format!("{group} has not left altogether: {}. `leave {group}` tries again", each.join("; ")),
+                    format!("{group} has not left completely: {}. `leave {group}` tries again", each.join("; ")),
                 )
             }
             (Self::Leave(group), _) => {
@@ -215,7 +215,7 @@ impl C {
                 let wanted = [Some(plan(a, b)), (!one_way).then(|| plan(b, a))];
                 let new: Vec<Subscription> = wanted.into_iter().flatten().filter(|plan| !has(plan)).collect();
                 if new.is_empty() {
-                    return Err(format!("{b} gets what {a} writes already"));
+                    return Err(format!("{b} already subscribes to {a}"));
                 }
                 new
             }
@@ -253,7 +253,7 @@ fn group_exists(model: Model, group: &GroupName) -> Admission {
     match names.as_slice() {
         _ if model.shared.group_names.contains(group) => Ok(()),
         [] => Err("this lab has one group; `replab up --masters 2` opens one with two".to_owned()),
-        names => Err(format!("there is no group {group}; there are {}", names.join(", "))),
+        names => Err(format!("there is no group {group}; the groups are {}", names.join(", "))),
     }
 }
 
@@ -271,7 +271,7 @@ fn all_receive(model: Model) -> Admission {
         return Ok(());
     };
     Err(format!(
-        "{to} does not receive the writes of {from} now. `heal` mends a fault; `skip {from} {to}` passes over a change that {to} can't apply"
+        "{to} does not receive the writes of {from} now. `heal` removes a fault; `skip {from} {to}` skips a change that {to} can't apply"
     ))
 }
 
@@ -308,7 +308,7 @@ fn stuck<'a>(model: Model<'a>, from: &GroupName, to: &GroupName) -> Result<(&'a 
         (SubscriptionState::Fails | SubscriptionState::Disabled, None) => {
             Err(format!("the log of {} has not said yet which transaction it can't apply", status.subscriber))
         }
-        _ => Err(format!("{to} applies what {from} writes: there is nothing to pass over")),
+        _ => Err(format!("{to} applies what {from} writes: there is nothing to skip")),
     }
 }
 
@@ -323,16 +323,16 @@ pub(super) fn sharing(model: Model) -> Vec<NodeName> {
 fn describe_settling(settling: Settling, servers: usize) -> &'static str {
     match settling {
         Settling::Off => {
-            "settling is off: a duplicate key stops replication. Other changes are applied, or skipped where their row is gone"
+            "the conflict policy is off: a duplicate key stops replication. Other changes are applied, or skipped where their row is gone"
         }
         Settling::LastWriter if servers > 2 => {
-            "of two writes to one row the later stays, and the client of the other one is not told. But among more than two servers an update can \
+            "of two writes to one row the later stays, and the client of the other one is not notified. But among more than two servers an update can \
              arrive before the row that it changes. It is skipped there, and the copies differ: `diff` shows that"
         }
         Settling::LastWriter => {
-            "of two writes to one row the later stays, on every server alike. The other one is lost, and its client is not told"
+            "of two writes to one row the later stays, on every server. The other one is lost, and its client is not notified"
         }
-        Settling::Owners => "a row is changed only where it was made. Clients of other groups are refused",
+        Settling::Owners => "a row is changed only where it was created. Clients of other groups are refused",
         Settling::FirstWriter => {
             "where two servers each write a row once, the earlier write stays. If one writes before and after the other, the copies stay different"
         }
@@ -353,7 +353,7 @@ fn describe_reconnect(model: Model, anew: &[GroupName], missed: &[(String, Strin
     }
     let whom = anew.iter().map(GroupName::as_str).collect::<Vec<_>>().join(", ");
     let text = format!(
-        "{moved}. {node} had no slot for {whom}, so the lab made one. Older writes that had not arrived stay missing; `verify` counts them"
+        "{moved}. {node} had no slot for {whom}, so the lab created one. Older writes that had not arrived stay missing; `verify` counts them"
     );
     (Tone::Warn, text)
 }

@@ -1,4 +1,4 @@
-//! Clients that write and read. Their commands are done at once: clients take new orders at any time.
+//! Clients that write and read. Their commands complete immediately: clients accept a new plan at any time.
 
 use serde::{Deserialize, Serialize};
 
@@ -47,14 +47,14 @@ spellings! {
     WorkloadCommand;
     "commit" "off | local | remote_write | on | remote_apply" "set synchronous_commit of the writer":
         [(level..)] => Commit(level);
-    "clients" "N" "so many clients write (0 to 64)":
+    "clients" "N" "set the number of writing clients (0 to 64)":
         [n] if n <= 64 => Clients(n);
-    "rate" "N | max" "so many writes a second over all clients, or flat out":
+    "rate" "N | max" "set the total writes per second; max: unthrottled":
         ["max"] => Rate(Rate::Max);
         [n] if WRITES.contains(&n) => Rate(Rate::PerSecond(n));
-    "pause" "" "the writer stops after the writes it has under way":
+    "pause" "" "pause the writer once its in-flight writes finish":
         [] => Pause;
-    "resume" "" "the writer goes on":
+    "resume" "" "resume the writer":
         [] => Resume;
     "write" "[N]" "one write now, or a burst of N":
         [] => Write(1);
@@ -62,7 +62,7 @@ spellings! {
     "mix" "INSERTS/UPDATES/DELETES [over N rows] | off" "every write inserts a row; some also change or delete a shared row. The three numbers add up to 100":
         ["off"] => Mix(None);
         [(mix..)] => Mix(Some(mix));
-    "readers" "N [at RATE/s] [from primary | standbys | nearest | freshest | sticky | token | NODE] [in PLACE] | off" "N clients read; the lab counts the acknowledged writes that each read lacks. sticky: each stays on one standby; token: a read waits for the client's own last write; in PLACE: the clients are there":
+    "readers" "N [at RATE/s] [from primary | standbys | nearest | freshest | sticky | token | NODE] [in REGION] | off" "N clients read; the lab counts the acknowledged writes that each read lacks. sticky: each stays on one standby; token: a read waits for the client's own last write; in REGION: the clients are there":
         ["off"] => Readers(None);
         [(plan..)] => Readers(Some(plan));
     "target" "primary | NODE" "the writer follows the primary, or stays on one node":
@@ -117,7 +117,7 @@ impl Handler for C {
 fn room_to_write(model: Model) -> Admission {
     let Some(free) = model.shared.disk_free.filter(|_| model.shared.disk_low) else { return Ok(()) };
     Err(format!(
-        "the disk of the nodes' data has only {} free, and the floor is {}: make room first, or begin anew with a lower `--disk-floor`",
+        "the disk of the nodes' data has only {} free, and the floor is {}: free some disk space, or restart with a lower `--disk-floor`",
         size(free),
         size(model.shared.disk_floor)
     ))
@@ -126,13 +126,13 @@ fn room_to_write(model: Model) -> Admission {
 fn describe_order(model: Model, command: &C) -> String {
     let plan = &model.writer.plan;
     let rate = match plan.rate {
-        Rate::Max => "flat out".to_owned(),
+        Rate::Max => "unthrottled".to_owned(),
         Rate::PerSecond(n) => format!("{n} writes/s in all"),
     };
     match command {
         C::Commit(level) => format!("{command}: new commits of the writer use synchronous_commit = {level}"),
         C::Clients(_) | C::Rate(_) => format!("{command}: {}, {rate}", plural(plan.clients.into(), "client")),
-        C::Pause => "pause: the writer is paused; writes under way still finish".to_owned(),
+        C::Pause => "pause: the writer is paused; writes in flight still finish".to_owned(),
         C::Resume => format!("resume: {}, {rate}", plural(plan.clients.into(), "client")),
         C::Write(_) if !plan.target.as_ref().and_then(|n| model.node(n)).is_some_and(Node::answers) => {
             let target = plan.target.as_ref().map_or("the primary", NodeName::as_str);

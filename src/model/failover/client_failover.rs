@@ -1,5 +1,5 @@
 //! Client failover: if a group's primary is gone and can't be replaced, its clients write to the nearest group that
-//! exchanges writes with theirs, as a driver does that knows several servers. These writes go into that group's ledger.
+//! exchanges writes with theirs, like a driver with a multi-host connection string. These writes go into that group's ledger.
 
 use crate::model::basics::text::plural;
 use crate::model::commands::Rate;
@@ -50,9 +50,9 @@ fn send_clients(group: &mut ModelMut, to: Option<GroupName>) {
     }
     let clients = plural(group.writer.plan.clients.into(), "client");
     let (tone, text) = match &to {
-        Some(host) => (Tone::Warn, format!("no server of this group runs. The writes of {clients} go to {host} now")),
-        None if takes_writes(group.view()) => (Tone::Good, format!("the primary takes the writes of {clients} again")),
-        None => (Tone::Warn, format!("no group takes the writes of {clients} now")),
+        Some(host) => (Tone::Warn, format!("this group has no running server. The writes of {clients} now go to {host}")),
+        None if takes_writes(group.view()) => (Tone::Good, format!("the primary accepts the writes of {clients} again")),
+        None => (Tone::Warn, format!("no group accepts the writes of {clients} now")),
     };
     group.say(Who::Lab, tone, text);
     group.writer.away = to;
@@ -83,7 +83,7 @@ fn takes_writes(group: Model) -> bool {
     group.primary_node().is_some_and(Node::takes_writes)
 }
 
-/// Adapts writer orders of groups whose clients are elsewhere, or that have clients of others.
+/// Adjusts the writer plans of groups whose clients have failed over, or that host other groups' clients.
 pub fn adapt_writer_plans(lab: &Lab, effects: &mut [Effect]) {
     for (group, plan) in effects.iter_mut().filter_map(client_limit::writer_plan) {
         adapt_plan(lab.nth(group), plan);

@@ -1,4 +1,4 @@
-//! The failure detector: judges by its own probes (`observe` makes them) whether the primary is gone.
+//! The failure detector: decides from its own probes (run by `observe`) whether the primary has failed.
 //!
 //! - An answer is a sign of life, even if it is "too many clients".
 //! - A broken connection and a refused new one mean dead at once.
@@ -15,7 +15,7 @@ use crate::model::{Lsn, NodeName, Stamp};
 
 /// The default for `timeout`, in milliseconds.
 const TIMEOUT_MS: u64 = 3_000;
-/// If nothing asked the detector for this long, replab itself stood still, and the silence of others means nothing.
+/// If the detector wasn't evaluated for this long, replab itself was stalled, so missed probes prove nothing.
 const STOOD_STILL_MS: u64 = 500;
 
 /// Settings of automatic failover.
@@ -56,9 +56,7 @@ impl AutoFailover {
 /// What one probe found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Probe {
-    /// It answered.
     Answered {
-        /// Primary or standby.
         role: Role,
         /// Its WAL position: written by a primary, received by a standby.
         wal: Lsn,
@@ -80,7 +78,7 @@ pub enum Cause {
     Silent,
     /// Every standby has lost it for the configured time.
     CutOff,
-    /// A user ordered the failover.
+    /// A user requested the failover.
     Ordered,
 }
 
@@ -88,10 +86,10 @@ impl Cause {
     /// A phrase to follow the node's name.
     pub fn words(self) -> &'static str {
         match self {
-            Self::Refused => "broke its connections and refuses new ones",
+            Self::Refused => "closed its connections and refuses new ones",
             Self::Silent => "has been silent for the whole timeout",
-            Self::CutOff => "answers, but no standby hears it any more",
-            Self::Ordered => "is replaced by order",
+            Self::CutOff => "answers, but all standbys have lost contact with it",
+            Self::Ordered => "is replaced on request",
         }
     }
 }
@@ -104,7 +102,7 @@ struct View {
     /// Refuses connections since then.
     refused: Option<Stamp>,
     wal: Lsn,
-    /// When a standby last got new WAL, or had all there was.
+    /// When a standby last got new WAL, or was caught up.
     fed: Option<Stamp>,
     /// Whether it lacked WAL at the last probe.
     starves: bool,
@@ -112,7 +110,6 @@ struct View {
     full: bool,
 }
 
-/// The failure detector.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Detector {
     /// None while it is off.
@@ -128,14 +125,14 @@ impl Detector {
         self.asked = now;
     }
 
-    /// While a standby is being repointed, what standbys lack says nothing about the primary.
+    /// Resets the lag timers: while a standby is being repointed, its lag says nothing about the primary.
     pub fn forgive(&mut self, now: Stamp) {
         for view in self.views.values_mut() {
             view.fed = Some(now);
         }
     }
 
-    /// replab itself stood still, so the silence of others means nothing.
+    /// Resets all timers after replab itself was stalled.
     pub fn forgive_silence(&mut self, now: Stamp) {
         for view in self.views.values_mut() {
             view.good = view.good.map(|_| now);
@@ -143,7 +140,7 @@ impl Detector {
         }
     }
 
-    /// Takes in the result of a probe. Returns whether the node has no free connection now, but had one at the last probe.
+    /// Records the result of a probe. Returns whether the node has no free connection now, but had one at the last probe.
     pub fn probed(&mut self, now: Stamp, node: &NodeName, probe: &Probe, primary: Option<&NodeName>) -> bool {
         let head = primary.and_then(|p| self.views.get(p)).map_or(Lsn(0), |v| v.wal);
         let view = self.views.entry(node.clone()).or_default();
@@ -164,7 +161,7 @@ impl Detector {
         view.full && !was_full
     }
 
-    /// Whether the primary is dead, and why. Call it often: a gap between two calls shows that replab itself stood still.
+    /// Whether the primary is dead, and why. Call it often: a gap between two calls shows that replab itself was stalled.
     pub fn judge(&mut self, now: Stamp, primary: &NodeName, followers: &[NodeName]) -> Option<Cause> {
         let timeout = self.auto.as_ref()?.timeout_ms;
         let gap = now.ms_since(std::mem::replace(&mut self.asked, now));
@@ -184,7 +181,7 @@ impl Detector {
         starved.is_some_and(|fed| now.ms_since(fed) >= timeout).then_some(Cause::CutOff)
     }
 
-    /// When the last of the followers got WAL, if all of them answer and none gets any now.
+    /// When the last of the standbys got WAL, if all of them answer and none gets any now.
     fn all_starved_since(&self, now: Stamp, followers: &[NodeName]) -> Option<Stamp> {
         let timeout = self.auto.as_ref()?.timeout_ms;
         let lost = |n: &NodeName| {
@@ -205,7 +202,7 @@ impl Detector {
         self.views.get(standby).is_some_and(|v| v.good.is_some() && v.refused.is_none() && !v.starves)
     }
 
-    /// Milliseconds until the primary counts as dead, and why it will, once it (or each of its followers) has missed some probes.
+    /// Milliseconds until the primary counts as dead, and why it will, once it (or each of its standbys) has missed some probes.
     pub fn gives_up_in(&self, now: Stamp, primary: &NodeName, followers: &[NodeName]) -> Option<(Cause, u64)> {
         let auto = self.auto.as_ref()?;
         let patience = 3 * auto.probe_ms().max(50);
@@ -225,8 +222,8 @@ mod tests {
         text.parse().unwrap()
     }
 
-    /// A story: at each 50 ms p, s1 and s2 say this ('.': a good answer that moves on; '=': a good answer at the same place;
-    /// ' ': nothing; 'x': refused; 'f': full). When the detector says what, with a timeout of 500 ms.
+    /// Runs a probe sequence for p, s1 and s2, one character per 50 ms ('.': LSN advances; '=': same LSN; ' ': no answer;
+    /// 'x': refused; 'f': too many clients). Returns when and why the detector fires, with a timeout of 500 ms.
     fn story(p: &str, s1: &str, s2: &str) -> Option<(u64, Cause)> {
         let auto = Some(AutoFailover { timeout_ms: 500, ..AutoFailover::default() });
         let mut detector = Detector { auto, ..Detector::default() };
@@ -277,7 +274,7 @@ mod tests {
             ("....        ..........", fine, fine, None),
             // One that was never there can't have died.
             ("xxxxxxxxxxxxxxxxxxxxxx", fine, fine, None),
-            // Cut off: it goes on, and both standbys get nothing more.
+            // Cut off: it keeps writing, and both standbys get nothing more.
             (fine, "....==================", "....==================", Some((650, Cause::CutOff))),
             // One of them still follows, or can't say: then it isn't cut off.
             (fine, "....==================", fine, None),
@@ -298,7 +295,7 @@ mod tests {
         detector.probed(Stamp(0), &p, &good, Some(&p));
         assert_eq!(detector.judge(Stamp(0), &p, &[]), None);
         let late = Stamp::default().plus_ms(20_000);
-        assert_eq!(detector.judge(late, &p, &[]), None, "20 s without a question");
+        assert_eq!(detector.judge(late, &p, &[]), None, "20 s without an evaluation");
         for step in 1..=60 {
             let cause = detector.judge(late.plus_ms(step * 50), &p, &[]);
             assert_eq!(cause, (step == 60).then_some(Cause::Silent), "{step}");
@@ -306,7 +303,7 @@ mod tests {
         assert_eq!(detector.gives_up_in(late.plus_ms(1_000), &p, &[]), Some((Cause::Silent, 2_000)));
     }
 
-    /// p goes on, s1 and s2 get nothing more, s2 a little longer than s1: what counts down, and that it keeps its word.
+    /// p keeps writing while s1, then s2, stop receiving WAL: the countdown must match the actual detection.
     #[test]
     fn what_will_be_taken_for_a_cut_off_primary_counts_down() {
         let mut detector = Detector { auto: Some(AutoFailover::default()), ..Detector::default() };

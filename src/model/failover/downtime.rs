@@ -1,4 +1,4 @@
-//! Since when the lab's own faults keep the primary from its work: the start of a handover's downtime. A fault that is over no longer counts.
+//! Tracks since when injected faults have kept the primary out of service: the start of a handover's downtime. Healed faults don't count.
 
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +44,7 @@ fn primary_cut_off(model: Model) -> (bool, bool) {
     (broken(&End::Client), all)
 }
 
-/// A node that runs, with no command under way to end it, is healthy: what happens to it next begins then.
+/// A running node is healthy unless a command in progress stops it: its next fault starts a new downtime.
 fn forget_past_faults(model: &mut ModelMut) {
     let mut at = std::mem::take(&mut model.fault_at);
     at.retain(|name, _| {
@@ -54,7 +54,7 @@ fn forget_past_faults(model: &mut ModelMut) {
     model.fault_at = at;
 }
 
-/// Whether a command under way ends this node's processes, or may do so: then their end is no news.
+/// Whether a command in progress may stop this node's processes, so that their exit is expected.
 pub(in crate::model) fn ends(model: Model, command: &Command, node: &NodeName) -> bool {
     let replaced = |h: &Handover| {
         let its = model.shared.ops.get(&h.op).and_then(|op| op.command.as_ref());

@@ -1,4 +1,4 @@
-//! The election: the most advanced of enough standbys takes over, or there is a reason to wait.
+//! The election: picks the most advanced standby once enough have answered.
 //!
 //! FIRST or ANY k of n listed standbys: every acknowledged write is on at least k of them, so of any n-k+1
 //! at least one has it, and the most advanced of those that answer has it too (`docs/facts.md`, "Electing
@@ -14,7 +14,6 @@ use crate::model::{Lsn, NodeName};
 /// One standby's answer to a poll.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
-    /// The standby.
     pub node: NodeName,
     /// The timeline it received last.
     pub timeline: u32,
@@ -29,7 +28,6 @@ pub struct Election<'a> {
     pub rule: Option<&'a SyncRule>,
     /// All standbys of the lab, in the order they are shown.
     pub standbys: &'a [NodeName],
-    /// The answers.
     pub answers: &'a [Answer],
 }
 
@@ -40,7 +38,7 @@ pub enum Choice {
     Elected {
         /// The most advanced.
         node: NodeName,
-        /// Why it may lack writes under a durability promise, if so.
+        /// Why it may lack writes under a durability guarantee, if so.
         doubt: Option<String>,
     },
     /// Too few answers.
@@ -74,10 +72,10 @@ impl Election<'_> {
         Choice::Elected { doubt: self.doubt(best), node: best.clone() }
     }
 
-    /// Why `chosen` may lack writes under a durability promise; None if it surely has them all.
+    /// Why `chosen` may lack writes under a durability guarantee; None if it surely has them all.
     pub fn doubt(&self, chosen: &NodeName) -> Option<String> {
         let Some(rule) = self.rule else {
-            return Some("the rule in force is one that the lab doesn't understand".to_owned());
+            return Some("the lab doesn't understand the current rule".to_owned());
         };
         if !rule.is_on() {
             return None;
@@ -182,7 +180,7 @@ mod tests {
         assert_eq!(elect("off", 0, &[], true), Choice::Nobody);
     }
 
-    /// Nobody can have confirmed in the name of the primary itself.
+    /// No standby can have acknowledged under the primary's own name.
     #[test]
     fn a_rule_that_names_the_primary_needs_no_answer_of_it() {
         let rule: SyncRule = "any 1 (p, s1, s2)".parse().unwrap();
@@ -204,8 +202,8 @@ mod tests {
     }
 
     proptest! {
-        /// Each write goes to some k of the n listed; whoever is elected without a doubt has them all. The log is one line, so
-        /// who has the last write of its own has all before it.
+        /// Each write reaches some k of the n listed standbys; a standby elected without a risk has them all. WAL is linear,
+        /// so a standby that has a write has all earlier ones.
         #[test]
         fn no_acknowledged_write_is_lost_without_a_doubt(
             n in 1usize..6, k in 1usize..6, acks in prop::collection::vec(any::<u8>(), 0..20), answering: u8, any: bool, loss: bool

@@ -1,4 +1,4 @@
-//! From one primary to the next: how long each phase took, and the timelines that began.
+//! Handovers (failovers and switchovers): the duration of each phase, and the resulting timelines.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,6 @@ use crate::model::{Lsn, NodeName, OpId, Stamp};
 /// One timeline of the cluster's history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timeline {
-    /// Its number.
     pub id: u32,
     /// The number of the timeline it forked off; None for the first.
     pub parent: Option<u32>,
@@ -33,7 +32,7 @@ pub enum Kind {
     Switchover,
 }
 
-/// What the poll under way is for.
+/// What the current poll is for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PollPurpose {
     /// To see whether enough standbys answer: the old primary may still run and write, and is fenced before one is elected.
@@ -45,20 +44,17 @@ pub enum PollPurpose {
     Fences,
 }
 
-/// One failover or switchover, under way or over.
+/// One failover or switchover, in progress or finished.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handover {
     /// The operation that does it.
     pub op: OpId,
-    /// Failover or switchover.
     pub kind: Kind,
-    /// The old primary.
     pub old: Option<NodeName>,
-    /// The new primary.
     pub new: Option<NodeName>,
     /// When it began: the fault, or the moment the primary was asked to stop.
     pub began: Stamp,
-    /// Whether `began` is the moment of the fault; else the primary was last seen well then.
+    /// Whether `began` is the moment of the fault; else the primary was last seen healthy then.
     pub exact: bool,
     /// When the fault was detected; for a switchover, when the old primary was down.
     pub detected: Option<Stamp>,
@@ -72,19 +68,19 @@ pub struct Handover {
     pub acked: Option<Stamp>,
     /// Whether the writer was idle for a part of the time until then, so that this time says nothing of the cluster.
     pub idle: bool,
-    /// Whether the journal has reported the figures.
+    /// Whether the journal has reported the timings.
     pub reported: bool,
     /// The standbys that the election waits for.
     pub waits_for: Vec<String>,
-    /// What the poll under way is for.
+    /// What the current poll is for.
     pub purpose: PollPurpose,
     /// Whether there was no other standby to follow.
     pub alone: bool,
     /// Why it ended without a new primary, if so.
     pub failed: Option<String>,
-    /// Whether that was because the old primary came back, or another was promoted by hand.
+    /// Whether that was because the old primary recovered, or another was promoted manually.
     pub called_off: bool,
-    /// Why the new primary may lack writes under a durability promise, if so.
+    /// Why the new primary may lack writes under a durability guarantee, if so.
     pub doubt: Option<String>,
 }
 
@@ -133,14 +129,14 @@ impl Handover {
         }
     }
 
-    /// The figures as a sentence, once there is a first write and all standbys follow.
+    /// The timings as a sentence, once there is a first write and all standbys follow.
     pub fn sentence(&self) -> Option<String> {
         let split = self.split();
-        let (old, new) = (self.old.as_ref().map_or("nobody", NodeName::as_str), self.new.as_ref()?);
+        let (old, new) = (self.old.as_ref().map_or("no node", NodeName::as_str), self.new.as_ref()?);
         let parts = [split.detection_ms, split.election_ms, split.promotion_ms];
         let parts = self.names().into_iter().zip(parts).filter_map(|(name, ms)| Some(format!("{name} {:.0}", ms?)));
         let from = match (self.kind, self.exact) {
-            (Kind::Switchover, _) => "from the order",
+            (Kind::Switchover, _) => "from the request",
             (_, true) => "from the fault",
             (_, false) => "from the last good probe",
         };
@@ -150,7 +146,7 @@ impl Handover {
         };
         let parts = joined(parts, ", ");
         if self.idle {
-            let why = "how long clients would have waited is not known, because the writer was paused";
+            let why = "client downtime is unknown, because the writer was paused";
             return Some(format!("{old} to {new}: {parts} ms {from}; {why}{others}"));
         }
         let (total, first) = (split.rto_ms?, split.first_ack_ms?);

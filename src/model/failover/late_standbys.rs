@@ -1,4 +1,4 @@
-//! Late standbys: those that were away during a handover are repointed to the new primary as soon as they answer.
+//! Late standbys: those that were unreachable during a handover are repointed to the new primary as soon as they answer.
 
 use crate::model::commands::{Command, Fate, MemberCommand, Part};
 use crate::model::lab::journal::{Tone, Who};
@@ -14,13 +14,13 @@ pub fn note_missed(model: &mut ModelMut, old: &NodeName, new: &NodeName, missed:
             (None, Some(node)) if node.is_down() => "it is down",
             (None, _) => "it didn't answer",
         };
-        let text = format!("{name} still follows {old} ({why}); it is told to follow {new} as soon as it answers");
+        let text = format!("{name} still follows {old} ({why}); it will be repointed to {new} as soon as it answers");
         model.say(Who::Lab, Tone::Warn, text);
         model.late_standbys.insert(name, old.clone());
     }
 }
 
-/// The commands for late standbys that are back. If a user has given one another upstream meanwhile, that holds.
+/// The commands for late standbys that are back. If a user has given one another upstream meanwhile, that is kept.
 pub fn repoint_returned(model: &mut ModelMut) -> Vec<Command> {
     if model.late_standbys.is_empty() {
         return Vec::new();
@@ -38,7 +38,7 @@ pub fn repoint_returned(model: &mut ModelMut) -> Vec<Command> {
             model.late_standbys.insert(name, old);
         } else if node.is_standby() {
             let text = format!(
-                "{name} is back and still follows {old}, which is no primary any more: it is told to follow {primary}"
+                "{name} is back and still follows {old}, which is no longer the primary: repointing it to {primary}"
             );
             model.say(Who::Lab, Tone::Plain, text);
             orders.push(MemberCommand::Follow { standby: name, upstream: primary.clone() }.into());
@@ -47,7 +47,7 @@ pub fn repoint_returned(model: &mut ModelMut) -> Vec<Command> {
     orders
 }
 
-/// Whether it has answered since it runs again: right after its start the last good sample is older. One being started or thawed is left alone.
+/// Whether it has answered since it restarted: right after its start the last good sample is older. One being started or thawed is left alone.
 fn is_back(model: Model, node: &Node) -> bool {
     let coming = |c: &Command| [Some(Fate::Starts), Some(Fate::Thaws)].contains(&c.facts().fate_of(&node.name));
     let busy = model.begun().any(coming);

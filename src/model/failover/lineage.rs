@@ -1,4 +1,4 @@
-//! Which history a server's data belongs to. A timeline's number doesn't tell: two standbys that are promoted off one timeline give
+//! Which history a server's data belongs to. A timeline's number doesn't identify it: two standbys that are promoted off one timeline give
 //! theirs the same number, and PostgreSQL compares numbers alone. The lab saw which node was promoted and when: each entry of
 //! `Group::timelines` is a history of its own, and each node's data belongs to one of them, or to one that the lab didn't see begin.
 
@@ -14,11 +14,10 @@ use crate::model::{Group, Lsn, Node, NodeName};
 /// One timeline of a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Era {
-    /// Its index in `Group::timelines`, which tells it from others.
+    /// Its index in `Group::timelines`, which identifies it.
     pub no: usize,
-    /// Its number.
     pub id: u32,
-    /// The node whose promotion began it.
+    /// The node whose promotion created it.
     pub by: NodeName,
     /// Where it forked off the one before, if known.
     pub fork: Option<Lsn>,
@@ -30,30 +29,28 @@ impl fmt::Display for Era {
     }
 }
 
-/// Where two histories part.
+/// Where two histories diverge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Parting {
     /// They are the same.
     Nowhere,
-    /// The source went on to another timeline there: a node with no more WAL than that has nothing of its own.
+    /// The source switched to another timeline there: a node with no more WAL than that has nothing of its own.
     Left(Option<Lsn>),
-    /// Each went on by itself from there.
+    /// Both wrote their own WAL from there.
     Diverged(Option<Lsn>),
 }
 
 /// The histories of a node and of the source that it is to follow, from the first timeline on; empty if the lab doesn't know them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pair {
-    /// The node's history.
     pub node: Vec<Era>,
-    /// The source's history.
     pub source: Vec<Era>,
     /// The node's history and what its upstream's adds to it: the node may have followed there since its last sample.
     pub led: Vec<Era>,
 }
 
 impl Pair {
-    /// Where they part, if the servers report these timelines; an error if that
+    /// Where they diverge, if the servers report these timelines; an error if that
     /// isn't known, or if equal numbers hide it from streaming and `pg_rewind`.
     pub fn parting(&self, node: u32, source: u32) -> Result<Parting, String> {
         let pair = Self { node: self.followed_to(node).to_vec(), ..self.clone() };
@@ -101,7 +98,7 @@ impl Pair {
 fn check_end(line: &[Era], timeline: u32) -> Result<(), String> {
     match line.last() {
         Some(era) if era.id == timeline => Ok(()),
-        _ => Err(format!("the lab did not see who began timeline {timeline}, so histories can't be compared")),
+        _ => Err(format!("the lab did not see which node created timeline {timeline}, so histories can't be compared")),
     }
 }
 
@@ -142,7 +139,7 @@ impl Group {
         self.timelines.iter().filter(|t| t.id == timeline).count() > 1
     }
 
-    /// Whether a node's history has parted from that of `from`, so that it can't follow, whatever the numbers say; false if
+    /// Whether a node's history has diverged from that of `from`, so that it can't follow, whatever the numbers say; false if
     /// unknown. A node that only has more of a timeline than `from` had when leaving it doesn't count: no number hides that.
     pub fn has_parted(&self, node: &Node, from: &Node) -> bool {
         let (Some(own), Some(theirs)) = (node.history, from.history) else { return false };
@@ -159,12 +156,12 @@ impl Group {
         a.starts_with(&b) || b.starts_with(&a)
     }
 
-    /// Whether a node's history has parted from that of the lab's primary.
+    /// Whether a node's history has diverged from that of the lab's primary.
     pub fn has_diverged(&self, node: &Node) -> bool {
         self.primary_node().is_some_and(|primary| primary.name != node.name && self.has_parted(node, primary))
     }
 
-    /// The node that began this node's timeline, if another timeline has the same number.
+    /// The node that created this node's timeline, if another timeline has the same number.
     pub fn began_by(&self, node: &Node) -> Option<&NodeName> {
         let own = self.timelines.get(node.history?)?;
         self.is_number_shared(own.id).then_some(&own.node)
@@ -214,7 +211,7 @@ impl Group {
 }
 
 worded! {
-    /// How a node came back.
+    /// How a node rejoined.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
     pub enum Road {
         /// It had nothing of its own and simply followed.
@@ -226,16 +223,15 @@ worded! {
     }
 }
 
-/// What became of a node's own history.
+/// The result of a rejoin, and what happened to the node's own WAL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rejoined {
-    /// How it came back.
     pub road: Road,
     /// Why a quicker method wasn't used, if one was tried.
     pub detour: Option<String>,
     /// The node it follows.
     pub source: NodeName,
-    /// Where the histories parted, if they did.
+    /// Where the histories diverged, if they did.
     pub fork: Option<Lsn>,
     /// How far its own history went.
     pub end: Option<Lsn>,
@@ -288,13 +284,13 @@ mod tests {
     #[test]
     fn what_the_lab_did_not_see_is_not_compared() {
         let why = pair(&[0], &[0, 1]).parting(2, 2).unwrap_err();
-        assert_eq!(why, "the lab did not see who began timeline 2, so histories can't be compared");
+        assert_eq!(why, "the lab did not see which node created timeline 2, so histories can't be compared");
         assert!(pair(&[], &[0]).parting(1, 1).is_err() && pair(&[0], &[0]).parting(1, 2).is_err());
         assert_eq!(pair(&[0, 1], &[0]).called(2), "timeline 2 of s1");
         assert_eq!(pair(&[0], &[0]).called(7), "timeline 7");
     }
 
-    /// Killed right after it had followed its upstream to another timeline, before anybody looked.
+    /// Killed right after it had followed its upstream to another timeline, before the next sample.
     #[test]
     fn where_its_upstream_led_is_known_without_a_look() {
         let led =
@@ -303,6 +299,6 @@ mod tests {
         assert_eq!(led(&[0], &[0, 2, 3], &[0, 2, 3]).parting(2, 3), Ok(Parting::Left(Some(Lsn(200)))));
         assert_eq!(led(&[0], &[0, 2], &[0, 2]).parting(1, 2), Ok(Parting::Left(Some(Lsn(90)))), "it had not moved");
         assert!(led(&[0], &[0, 2], &[0, 1]).parting(2, 2).is_err(), "it followed the other timeline 2");
-        assert!(led(&[0], &[0, 2], &[0]).parting(2, 2).is_err(), "nobody led it there");
+        assert!(led(&[0], &[0, 2], &[0]).parting(2, 2).is_err(), "no upstream was on that timeline");
     }
 }

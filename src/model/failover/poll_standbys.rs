@@ -1,5 +1,5 @@
 //! How a failover runs: the primary is watched, the standbys are polled, one is elected.
-//! `detector` and `election` judge; here that becomes effects, timestamps and sentences.
+//! `detector` and `election` decide; this module turns their decisions into effects, timestamps and journal entries.
 
 use crate::model::basics::text::{joined, one_or};
 use crate::model::commands::act::Act;
@@ -21,7 +21,7 @@ const COMES_UP_MS: u64 = 10_000;
 /// An automatic failover that failed isn't tried again before this.
 const TRY_AGAIN_MS: u64 = 5_000;
 
-/// Carries out `auto-failover`: probes begin or end.
+/// Applies `auto-failover`: starts or stops the probes.
 pub fn set_detector(model: &mut ModelMut, auto: Option<AutoFailover>) -> Effect {
     // What was seen before stays valid if only the settings change.
     if model.detector.auto.is_none() {
@@ -31,11 +31,11 @@ pub fn set_detector(model: &mut ModelMut, auto: Option<AutoFailover>) -> Effect 
     Effect::Probe(auto.map(|a| a.probe_ms()))
 }
 
-/// Takes in a probe, and begins a failover if the primary is gone.
+/// Records a probe, and starts a failover if the primary is gone.
 pub fn probed(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Effect> {
     if model.group.detector.probed(model.shared.now, node, probe, model.group.primary.as_ref()) {
         let text = format!(
-            "{node} is full (too many clients). It counts as alive; the failure detector tries again and again to get in"
+            "{node} is full (too many clients). It counts as alive; the failure detector keeps trying to connect"
         );
         model.say(Who::Lab, Tone::Warn, text);
     }
@@ -74,7 +74,7 @@ pub fn by_order(model: &mut ModelMut, id: OpId, kind: Kind) {
     model.handovers.push(Handover { op: id, kind, old, began, exact: true, ..Handover::default() });
 }
 
-/// Records a failover. It begins with its fault if the lab made that; else with `last_well`, when the primary last answered.
+/// Records a failover. It starts at its fault if the lab injected one, else when the primary last answered.
 fn begin_failover(model: &mut ModelMut, id: OpId, cause: Cause, last_well: Option<Stamp>) {
     let (now, fault) = (model.shared.now, model.fault_behind(cause));
     let failover = Handover {
@@ -90,7 +90,7 @@ fn begin_failover(model: &mut ModelMut, id: OpId, cause: Cause, last_well: Optio
     model.handovers.push(failover);
 }
 
-/// The act that polls the standbys. A primary that has ended is fenced before the first poll, if wanted, so that it
+/// The action that polls the standbys. A primary that has ended is fenced before the first poll, if wanted, so that it
 /// stays down. One that may still run isn't fenced for an election that may come to nothing (see `fence_and_poll`).
 pub fn poll_act(model: Model, after_ms: u64) -> Act {
     let fence = after_ms == 0 && wants_fencing(model) && has_ended(model, after_ms);
@@ -108,7 +108,7 @@ fn wants_fencing(model: Model) -> bool {
 }
 
 /// Whether the primary can write nothing more once a poll that begins now is answered. One that
-/// is just being killed by order may be fenced with the first poll, which takes nothing away.
+/// is just being killed by a command may be fenced with the first poll, which takes nothing away.
 fn has_ended(model: Model, after_ms: u64) -> bool {
     let killed = |p: &Node| model.begun().any(|c| *c == Power::Kill.of(p.name.clone()));
     let ended = |p: &Node| p.is_down() || (after_ms == 0 && killed(p));
@@ -158,7 +158,7 @@ fn is_back(model: Model, waiting: &Handover) -> bool {
     over || is_revived(model, waiting)
 }
 
-/// Calls off an election that is no longer needed, and returns why.
+/// Cancels an election that is no longer needed, and returns why.
 pub fn called_off(model: &mut ModelMut, id: OpId) -> Option<String> {
     let why = format!("{}: no failover", why_needless(model.view(), id)?);
     // What the detector has seen led to this failover, and must not lead to the next.
@@ -178,7 +178,7 @@ fn why_needless(model: Model, id: OpId) -> Option<String> {
     (!election.waits_for.is_empty() && is_back(model, election)).then(|| format!("{primary} is back"))
 }
 
-/// The standbys of this cluster whose history hasn't parted from the primary's.
+/// The standbys of this cluster whose history hasn't diverged from the primary's.
 fn candidates(model: Model) -> Vec<NodeName> {
     let ours = |n: &Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
     model.nodes.iter().filter(|n| n.is_standby() && !model.has_diverged(n) && ours(n)).map(|n| n.name.clone()).collect()
@@ -207,7 +207,7 @@ pub fn polled(
     // `failover allow-loss` may have come while the election waited: for this election, or as a setting of the detector.
     let allow_loss = op.command == Some(failover_allow_loss())
         || (by_itself && model.detector.auto.as_ref().is_some_and(|a| a.allow_loss));
-    // Promoting by hand is allowed while an election waits: then no second node is promoted.
+    // Manual promotion is allowed while an election waits: then no second node is promoted.
     if model.view().is_promoting() || may_be_starting(model.view()) {
         return Ok(poll_again(model, id));
     }
@@ -219,16 +219,16 @@ pub fn polled(
     match election.elect(allow_loss) {
         Choice::Nobody => Err(format!("{cost}there is no standby left")),
         Choice::Wait { have, need, whom } if by_itself => {
-            let way_out = if answers.is_empty() { "" } else { " (`failover allow-loss` goes on without them)" };
+            let way_out = if answers.is_empty() { "" } else { " (`failover allow-loss` continues without them)" };
             report_wait(model, id, &format!("{cost}{}", too_few_answered(have, need)), whom, way_out);
             Ok(poll_again(model, id))
         }
         Choice::Wait { have, need, whom } => {
             let (so_far, are) = (too_few_answered(have, need), one_or(whom.len() as u64, "is", "are"));
-            Err(format!("{cost}{so_far}. {} {are} missing. `failover allow-loss` goes on without", whom.join(" and ")))
+            Err(format!("{cost}{so_far}. {} {are} missing. `failover allow-loss` continues without them", whom.join(" and ")))
         }
         Choice::Elected { node, .. } if let Some(why) = model.stopped_by(&node) => Err(format!(
-            "{cost}{node} has most of the log, and PostgreSQL doesn't promote it: it has stopped replaying ({why}). `raise {node}`, \
+            "{cost}{node} has the most WAL, but PostgreSQL can't promote it: it has stopped replaying ({why}). `raise {node}`, \
              then `failover`"
         )),
         Choice::Elected { .. } if asked == PollPurpose::Counts && wants_fencing(model.view()) => {
@@ -262,7 +262,7 @@ fn rule_for_next(model: Model, node: &NodeName) -> Option<SyncRule> {
     (model.node(node).and_then(Node::rule_text) != Some(&rule.setting())).then_some(rule)
 }
 
-/// The act that carries out a switchover.
+/// The action that carries out a switchover.
 pub fn switchover(model: Model, old: NodeName, node: NodeName) -> Act {
     let followers = model.followers_of(&old).map(|n| n.name.clone()).filter(|n| *n != node).collect();
     let rule = rule_for_next(model, &node);
@@ -274,7 +274,7 @@ pub fn allow_loss_in_election(model: &mut ModelMut, origin: Origin) -> Option<Op
     let id = model.view().waiting_election()?.op;
     let (op, command) = (model.shared.ops.get_mut(&id)?, failover_allow_loss());
     op.command = Some(command.clone());
-    model.say(origin.into(), Tone::Plain, format!("{command}: the election makes do with the standbys that answer"));
+    model.say(origin.into(), Tone::Plain, format!("{command}: the election continues with the standbys that answer"));
     Some(id)
 }
 

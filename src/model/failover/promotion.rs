@@ -7,7 +7,7 @@ use crate::model::lab::messages::{Effect, Reached, Taken, WriterPlan};
 use crate::model::nodes::sample::Role;
 use crate::model::{Group, Lsn, Model, ModelMut, NodeName, OpId};
 
-/// Why an election doesn't cover durability promises of an earlier rule (see `durability_promise`).
+/// Why an election doesn't cover durability guarantees of an earlier rule (see `durability_promise`).
 const RULE_CHANGED: &str = "the rule had just changed";
 
 impl Group {
@@ -46,8 +46,8 @@ pub fn reached(model: &mut ModelMut, id: OpId, reached: Reached) -> Vec<Effect> 
     Vec::new()
 }
 
-/// What becomes of durability promises when another node becomes the primary. `doubt` says why it may lack promised writes,
-/// and ends all promises, also those that no sample had confirmed yet. If the rule had just changed, the earlier promises end.
+/// Updates the durability guarantees when another node becomes the primary. A loss risk (why it may lack guaranteed writes)
+/// voids all guarantees, including those no sample had confirmed yet. A recent rule change voids the earlier ones.
 fn carry_promises(model: &mut ModelMut, doubt: Option<String>) {
     if !model.rule_coverage.moved() && doubt.is_none() {
         model.ledger.end_promises(RULE_CHANGED);
@@ -59,7 +59,7 @@ fn carry_promises(model: &mut ModelMut, doubt: Option<String>) {
     }
 }
 
-/// Makes a node the primary: the writer and the heartbeat move there. `doubt`: why it may lack writes under a durability promise, if so.
+/// Makes a node the primary: the writer and the heartbeat move there. `loss_risk`: why it may lack guaranteed writes, if so.
 pub fn become_primary(model: &mut ModelMut, name: &NodeName, doubt: Option<String>) -> Vec<Effect> {
     model.rule_seen = None;
     carry_promises(model, doubt);

@@ -1,4 +1,4 @@
-//! Which servers are ahead of a standby that is to be promoted, as far as that is sure: what it lacks is lost, or stays with another primary.
+//! Finds the servers that are provably ahead of a standby about to be promoted: what it lacks is lost, or stays on another primary.
 
 use crate::model::basics::text::joined;
 use crate::model::{Group, Lsn, Node, NodeName, Stamp};
@@ -13,7 +13,7 @@ impl Group {
         let others = self.nodes.iter().filter(|n| n.name != *name && wal_counts(n) && self.comparable(n, own));
         let ahead = others.filter_map(|n| Some((n, position_at(n, seen)?))).filter(|(_, there)| *there > at);
         let ahead = ahead.map(|(n, there)| (n.name.clone(), there.1.bytes_ahead_of(at.1)));
-        // On a later timeline but no further: its history has parted from this one's.
+        // On a later timeline but no further: its history has diverged from this one's.
         ahead.filter(|(_, bytes)| *bytes > 0).collect()
     }
 
@@ -26,7 +26,7 @@ impl Group {
         if !standbys.is_empty() {
             let names = joined(standbys.iter().map(|(n, _)| n), " and ");
             sentences.push(format!(
-                "If {chosen} is promoted, {chosen} lacks these changes, and {names} can't follow {chosen} until a rewind throws them away."
+                "If {chosen} is promoted, {chosen} lacks these changes, and {names} can't follow {chosen} until a rewind discards them."
             ));
         }
         for (p, bytes) in primaries {

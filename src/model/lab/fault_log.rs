@@ -15,18 +15,18 @@ pub struct FaultSpan {
     pub kind: String,
     /// The fault in words, with the names of nodes.
     pub what: String,
-    /// When it began.
+    /// When it started.
     pub from: Stamp,
     /// When it ended; None while it lasts.
     pub to: Option<Stamp>,
 }
 
-/// Notes which faults have begun or ended since the last call.
+/// Records which faults have started or ended since the last call.
 pub(in crate::model) fn record_faults(model: &mut ModelMut) {
     if model.shared.stage != Stage::Live {
         return;
     }
-    // What `reset` does to nodes is no fault.
+    // What `reset` does to nodes is not a fault.
     let now = if model.shared.is_resetting() { Vec::new() } else { in_force(model.view()) };
     let at = model.shared.now;
     for span in model.fault_log.iter_mut().filter(|s| s.to.is_none()) {
@@ -78,7 +78,7 @@ fn words(fault: &Fault) -> String {
         Fault::Isolated(end) => format!("{end} is isolated"),
         Fault::CutOff(places) => match &places[..] {
             [a, b] => format!("{a} and {b} are cut off from each other"),
-            _ => format!("{} is cut off from all other places", places[0]),
+            _ => format!("{} is cut off from all other regions", places[0]),
         },
         Fault::Frozen(n) => format!("{n} is frozen"),
         Fault::Down(n) => format!("{n} is down"),

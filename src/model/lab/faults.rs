@@ -13,17 +13,17 @@ pub enum Fault {
     Link(LinkFault),
     /// Every link of a node (or of the clients) is cut, both ways.
     Isolated(End),
-    /// Every link between a place and all others is cut; with two places in the lab, both are named.
+    /// Every link between a region and all others is cut; with two regions in the lab, both are named.
     CutOff(Vec<PlaceName>),
     /// A node is frozen.
     Frozen(NodeName),
     /// A node is down.
     Down(NodeName),
-    /// A person has paused replay on a standby.
+    /// The user has paused replay on a standby.
     ReplayPaused(NodeName),
     /// PostgreSQL has paused replay on a standby, and why: "max_connections 150 < 300 on p".
     ReplayStopped(NodeName, String),
-    /// A second primary of the same cluster runs: two histories grow apart.
+    /// A second primary of the same cluster runs: two histories diverge.
     Rival(NodeName),
 }
 
@@ -48,7 +48,7 @@ impl Group {
 }
 
 impl Model<'_> {
-    /// Faults of links; a node or a place that is cut off from all others is one fault.
+    /// Faults of links; a node or a region that is cut off from all others is one fault.
     fn link_faults(self) -> Vec<Fault> {
         // This runs at every message, and mostly no link has a fault.
         if self.shared.links.is_healthy() {

@@ -1,4 +1,4 @@
-//! The first state of a lab, also after `reset`.
+//! The initial state of a lab, also after `reset`.
 
 use crate::model::commands::Origin;
 use crate::model::commands::act::Act;
@@ -16,7 +16,7 @@ use crate::model::work::durability_promise::RuleCoverage;
 use crate::model::work::ledger::Ledger;
 use crate::model::{Lab, ModelMut, Node, Stage, Writer};
 
-/// Sets up the groups and begins bring-up.
+/// Sets up the groups and starts bring-up.
 pub fn open(lab: &mut Lab, opening: Opening) -> Vec<Effect> {
     lab.found(opening.topology.groups());
     lab.shared.lab = opening.lab;
@@ -72,7 +72,7 @@ impl ModelMut<'_> {
     }
 }
 
-/// Makes the lab live after bring-up or `reset`: the writer and the heartbeat begin.
+/// Makes the lab live after bring-up or `reset`: the writer and the heartbeat start.
 pub fn go_live(model: &mut ModelMut, happened: &Happened) -> Vec<Effect> {
     let Happened::BroughtUp { ms, postgres, system_identifier, others, platform } = happened else { return Vec::new() };
     model.shared.stage = Stage::Live;
@@ -96,7 +96,7 @@ pub fn go_live(model: &mut ModelMut, happened: &Happened) -> Vec<Effect> {
             model.say(
                 Who::Lab,
                 Tone::Plain,
-                format!("a container beside the nodes carries the links between them, because {why}"),
+                format!("a sidecar container relays the links between the nodes, because {why}"),
             );
         }
     }

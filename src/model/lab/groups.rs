@@ -48,7 +48,7 @@ pub struct Model<'a> {
     pub group: &'a Group,
 }
 
-/// The same two references, to change what they refer to.
+/// The mutable counterpart of [`Model`].
 #[derive(Debug)]
 pub struct ModelMut<'a> {
     /// What all groups have in common.
@@ -58,7 +58,7 @@ pub struct ModelMut<'a> {
 }
 
 impl ModelMut<'_> {
-    /// The same group, to read.
+    /// A read-only view.
     pub fn view(&self) -> Model<'_> {
         Model { shared: self.shared, group: self.group }
     }
@@ -126,7 +126,7 @@ impl Lab {
         group.map_or((false, Value::Unknown), |number| condition.check(self.nth(number)))
     }
 
-    /// The value of each figure that the lesson's step shows or waits for, by the figure's text.
+    /// The value of each metric that the lesson's step shows or waits for, keyed by the metric's text.
     pub fn figures(&self) -> BTreeMap<String, String> {
         let script = self.shared.script.as_ref();
         let shown = script.and_then(Script::text_step).map_or(&[][..], |step| &step.show);
@@ -153,13 +153,13 @@ impl Lab {
         self.shared.now = self.shared.now.max(to);
     }
 
-    /// The lab as a learner sees it who reads this text of the lesson now, also if nobody read it.
+    /// The lab as a learner would see it at this text of the lesson, even if the text was skipped.
     #[must_use]
     pub fn with_text(&self, step: usize) -> Self {
         let mut lab = self.clone();
         let Shared { now, script: Some(script), ops, .. } = &mut lab.shared else { return lab };
         let asks = script.question(step).is_some();
-        // If nobody read it, the next acts have begun already. They could be the answer.
+        // If the text was skipped, the next actions have already started. They could reveal the answer.
         let was_passed = script.at > step;
         (script.at, script.reread, script.by_hand, script.hints) = (step, None, true, 0);
         script.results.truncate(step);
@@ -168,7 +168,7 @@ impl Lab {
         lab
     }
 
-    /// A copy for other people's eyes, without the journal entries, running commands and results of SQL whose text `is_secret`.
+    /// A redacted copy, without the journal entries, running commands and results of SQL whose text `is_secret`.
     #[must_use]
     pub fn without(&self, is_secret: impl Fn(&str) -> bool) -> Self {
         let mut lab = self.clone();
@@ -184,7 +184,7 @@ impl Lab {
         lab
     }
 
-    /// Writes a sentence about no particular group into the journal.
+    /// Writes a message about no particular group into the journal.
     pub(in crate::model) fn say(&mut self, who: Who, tone: Tone, text: impl Into<String>) {
         self.shared.announce(who, tone, text, Vec::new());
     }

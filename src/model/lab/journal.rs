@@ -12,7 +12,7 @@ const ENTRIES: usize = 2_000;
 /// Where an entry comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Who {
-    /// The person at the screen.
+    /// The user.
     You,
     /// The lesson.
     Script,
@@ -62,7 +62,6 @@ pub struct Entry {
     pub steps: Vec<ExactStep>,
 }
 
-/// The journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Journal {
     entries: VecDeque<Entry>,
@@ -82,7 +81,7 @@ impl Journal {
         self.entries.push_back(entry);
     }
 
-    /// Takes the text from each entry that `is_secret`. The entries keep their numbers.
+    /// Redacts the text of each entry that `is_secret`. The entries keep their numbers.
     pub fn leave_out(&mut self, is_secret: impl Fn(&str) -> bool) {
         for entry in self.entries.iter_mut().filter(|entry| is_secret(&entry.text)) {
             "(left out: this line may have a password)".clone_into(&mut entry.text);
@@ -151,7 +150,7 @@ impl<'a> Model<'a> {
 }
 
 impl ModelMut<'_> {
-    /// Writes a sentence about this group into the journal.
+    /// Writes a message about this group into the journal.
     pub(in crate::model) fn say(&mut self, who: Who, tone: Tone, text: impl Into<String>) {
         self.note(who, tone, text, Vec::new());
     }

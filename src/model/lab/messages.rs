@@ -31,13 +31,13 @@ pub struct Opening {
     pub lab: String,
     /// "docker" or "process".
     pub runtime: String,
-    /// The image, or the folder with PostgreSQL's programs; only shown.
+    /// The image, or the directory with PostgreSQL's programs; only shown.
     pub source: String,
-    /// The cluster to make.
+    /// The cluster to create.
     pub topology: Topology,
     /// The lesson to play, if any.
     pub script: Option<Script>,
-    /// Whether acts are refused (`--read-only`).
+    /// Whether actions are refused (`--read-only`).
     pub read_only: bool,
     /// The writer's first plan.
     pub writer: WriterPlan,
@@ -59,7 +59,7 @@ pub struct WriterPlan {
     /// Updates and deletes of shared rows; None for inserts only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mix: Option<Mix>,
-    /// Whether it pauses; single writes still run when somebody asks for them.
+    /// Whether it pauses; single writes still run on request.
     pub paused: bool,
     /// Whether it writes nothing at all, because the disk is nearly full.
     #[serde(default)]
@@ -73,7 +73,7 @@ impl Default for WriterPlan {
     }
 }
 
-/// A write that has been under way for more than 50 ms.
+/// A write that has been in flight for more than 50 ms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InFlight {
     /// The client's number.
@@ -97,7 +97,7 @@ pub struct WriterPulse {
     pub p99_us: Option<u64>,
     /// The maximum, likewise.
     pub max_us: Option<u64>,
-    /// Writes under way for more than 50 ms.
+    /// Writes in flight for more than 50 ms.
     pub waiting: Vec<InFlight>,
     /// Clients connected now.
     pub connected: u32,
@@ -164,7 +164,7 @@ pub enum Happened {
     },
     /// A node is a standby again.
     Rejoined(Rejoined),
-    /// So many sessions were cancelled or terminated.
+    /// This many sessions were cancelled or terminated.
     Sessions(u64),
     /// The rows of the nodes were read.
     Verified(Reading),
@@ -177,7 +177,7 @@ pub enum Happened {
     Reconnected {
         /// These subscriptions, with the servers that they connect.
         led: Vec<PlacedSubscription>,
-        /// Subscribing groups that had no slot on that server, so that a new one was made.
+        /// Subscribing groups that had no slot on that server, so that a new one was created.
         anew: Vec<GroupName>,
         /// Subscriptions that could not be moved, and why.
         missed: Vec<(String, String)>,
@@ -185,11 +185,11 @@ pub enum Happened {
     /// Two groups wrote the same row.
     #[serde(rename = "Clashed")]
     ConflictMade(Box<ConflictOutcome>),
-    /// Every kind of conflict was made under every way to settle it.
+    /// Every kind of conflict was provoked under every conflict policy.
     Rehearsed {
         /// The outcome of each conflict.
         clashes: Vec<(Settling, ConflictKind, ConflictOutcome)>,
-        /// For each way to settle conflicts: both groups also changed the same rows for a while.
+        /// For each conflict policy: both groups also changed the same rows for a while.
         contests: Vec<(Settling, Contest)>,
     },
     /// Two groups changed the same rows for a while.
@@ -197,7 +197,7 @@ pub enum Happened {
     /// The copies of two groups were compared.
     #[serde(rename = "Compared")]
     Diffed(DiffResult),
-    /// Several ways to do one thing were measured side by side.
+    /// Several alternatives were measured side by side.
     #[serde(rename = "Measured")]
     Compared(Comparison),
 }
@@ -229,7 +229,7 @@ pub struct Outcome {
 /// A key or command that moves the lesson.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Playback {
-    /// Go on.
+    /// Continue.
     Next,
     /// Go back to the text before.
     Back,
@@ -237,13 +237,13 @@ pub enum Playback {
     Answer(usize),
     /// Show a hint.
     Hint,
-    /// Go to this chapter, counted from 0: the cluster is made anew and brought to that state.
+    /// Go to this chapter, counted from 0: the cluster is rebuilt and brought to that state.
     Jump(usize),
-    /// Go to this step, counted from 0, in the same way.
+    /// Go to this step, counted from 0, likewise.
     Step(usize),
-    /// Begin again.
+    /// Restart the lesson.
     Restart,
-    /// Switch between going on after a reading time and waiting for a key.
+    /// Toggle autoplay.
     Auto,
     /// Change how long texts stay.
     Pace {
@@ -263,7 +263,7 @@ impl FromStr for Playback {
     fn from_str(text: &str) -> Result<Self, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let number = |word: &str| word.parse::<usize>().ok().and_then(|n| n.checked_sub(1));
-        let none = || format!("{text} moves no lesson: next, back, hint, answer N, chapter N, step N, again");
+        let none = || format!("{text} is not a lesson command: next, back, hint, answer N, chapter N, step N, again");
         match words[..] {
             ["next"] => Ok(Self::Next),
             ["back"] => Ok(Self::Back),
@@ -288,7 +288,7 @@ pub enum Reached {
     Open(NodeName),
     /// All other nodes that answer follow it.
     Followed,
-    /// The rows that only the returning node has were counted; nothing is deleted yet.
+    /// The rows that only the rejoining node has were counted; nothing is deleted yet.
     Counted(Ids),
     /// Some of the cases to compare are measured.
     #[serde(rename = "Measured")]
@@ -298,21 +298,21 @@ pub enum Reached {
 /// Something that happened.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Msg {
-    /// The lab begins.
+    /// The lab starts.
     Open(Box<Opening>),
     /// A command, and where it came from.
     Command(Command, Origin),
     /// A key or command for the lesson.
     Play(Playback),
-    /// A look at a node, the engine, the relays or the disk.
+    /// An observation of a node, the engine, the relays or the disk.
     Observed(Observation),
     /// These writes are about to be sent.
     Tried(Vec<IdRange>),
     /// These writes were answered.
     Wrote(Vec<(IdRange, Ack)>),
-    /// The writer's figures.
+    /// The writer's metrics.
     Pulse(WriterPulse),
-    /// The readers' figures.
+    /// The readers' metrics.
     Reads(ReadPulse),
     /// A slow operation reached this phase, on one node or as a whole. An empty text ends the phase.
     Phase(Option<NodeName>, String),
@@ -324,9 +324,9 @@ pub enum Msg {
     FirstAck(NodeName),
     /// A session ended while it was idle, and the server's message; empty if the connection broke without one.
     SessionEnded(NodeName, String),
-    /// A node is a standby again, and this became of its slots that the lab did not make.
+    /// A node is a standby again, and this became of its slots that the lab did not create.
     OtherSlots(NodeName, OtherSlots),
-    /// How a trial of an exam stands, and why.
+    /// The grade of an exam trial, and why.
     Graded(Trial, Grade, String),
     /// An operation ended.
     Done(OpId, Outcome),
@@ -334,7 +334,7 @@ pub enum Msg {
     Of(usize, Box<Msg>),
     /// Time passes.
     Tick,
-    /// replab itself stood still for so many milliseconds: stopped by a signal, or without CPU time.
+    /// replab itself was stalled for this many milliseconds: stopped by a signal, or without CPU time.
     StoodStill(u64),
 }
 
@@ -361,13 +361,13 @@ impl Msg {
 /// Work for the adapters. Each `Run` is answered by one `Msg::Done` with its number; an operation may need several in turn.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Carry out this act.
+    /// Execute this action.
     Run(OpId, Act),
     /// The writer's new plan.
     Writer(WriterPlan),
-    /// The readers' new orders.
+    /// The readers' new plan.
     Readers(ReadOrders),
-    /// Send so many single writes now.
+    /// Send this many single writes now.
     Burst(u32),
     /// Send the heartbeat to this node; None stops it.
     Heartbeat(Option<NodeName>),
@@ -377,7 +377,7 @@ pub enum Effect {
     Answer(u64, Result<Vec<OpId>, String>),
     /// Close the lesson's sessions, even if a statement runs in them.
     CloseSql,
-    /// Let the shop meet a trial, with these keywords and values as its connection string.
+    /// Run a trial against the shop, with these keywords and values as its connection string.
     Exam(Trial, Vec<(String, String)>),
     /// An effect for the group with this number; without this wrapper it is for the first group.
     Of(usize, Box<Effect>),

@@ -1,4 +1,4 @@
-//! Looks at servers, and time: what changes the model without a command.
+//! Observations of servers and the passing of time: what changes the model without a command.
 
 use crate::model::basics::terms::{Stream, WalStatus};
 use crate::model::basics::text::{one_or, plural};
@@ -20,7 +20,7 @@ const LOOK_INTERVAL_MS: u64 = 250;
 
 const REPORT_UNREACHABLE_AFTER_MS: u64 = 500;
 
-/// Takes in a look at a node or at what all nodes share.
+/// Applies an observation of a node or of shared infrastructure.
 pub fn observed(model: &mut ModelMut, observation: Observation) -> Vec<Effect> {
     match observation {
         // `disk::note_free_space` handles it for the whole lab.
@@ -79,7 +79,7 @@ fn tell_fork(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     model.say(Who::Lab, Tone::Bad, text);
 }
 
-/// The standby's log may say nothing: with equal timeline numbers PostgreSQL may stream for good, though the standby is no copy.
+/// The standby's log may say nothing: with equal timeline numbers PostgreSQL may stream for good, though the standby has diverged.
 fn tell_parted(model: &mut ModelMut, name: &NodeName) {
     let Some(node) = model.node(name).filter(|n| !n.reported.forked && n.is_standby()) else { return };
     let Some(upstream) = model.upstream_of(node) else { return };
@@ -143,14 +143,14 @@ fn tell_shortfall(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     }
 }
 
-/// Notes whether a person paused replay: two looks saw the pause, one at the primary came between, and no setting is too low.
+/// Records whether the user paused replay: two samples saw the pause, one at the primary came between, and no setting is too low.
 /// A pause by PostgreSQL comes with a line in the log.
 fn note_pause(model: &mut ModelMut, name: &NodeName, before: bool) {
     let Some(node) = model.node(name) else { return };
     let Some(sample) = &node.sample else { return };
     let over = node.shortfall.as_ref().is_some_and(|low| low.is_over(sample));
     let paused = sample.replay_paused;
-    // The primary may have restarted, or be restarting, with settings that no look has shown yet.
+    // The primary may have restarted, or be restarting, with settings that no sample has shown yet.
     let since = node.before.map(|(at, ..)| at);
     let shown = |source: &Node| !source.runs() || (source.answers() && source.seen > since);
     let known = model.source_of(node).is_none_or(shown);
@@ -165,7 +165,7 @@ fn note_pause(model: &mut ModelMut, name: &NodeName, before: bool) {
 fn note_engine(model: &mut ModelMut, why: Option<String>) {
     match (why, model.shared.engine_down.take()) {
         (Some(why), None) => {
-            let text = format!("the engine stopped answering: {why}; what is shown is the last known");
+            let text = format!("the engine stopped answering: {why}; showing the last known state");
             model.shared.announce(Who::Lab, Tone::Bad, text, Vec::new());
             model.shared.engine_down = Some((model.shared.now, why));
         }
@@ -181,10 +181,10 @@ fn note_engine(model: &mut ModelMut, why: Option<String>) {
 fn note_relays(model: &mut ModelMut, why: Option<String>) {
     let (tone, text) = match why {
         Some(why) => {
-            let text = "the container that carries the links has ended; nothing passes between nodes until replab has started another one";
+            let text = "the relay container has exited; nothing passes between nodes until replab has started another one";
             (Tone::Bad, if why.is_empty() { text.to_owned() } else { format!("{text} ({why})") })
         }
-        None => (Tone::Good, "a new container carries the links; their faults are as before".to_owned()),
+        None => (Tone::Good, "a new relay container is running; link faults are unchanged".to_owned()),
     };
     model.shared.announce(Who::Lab, tone, text, Vec::new());
 }
@@ -223,7 +223,7 @@ fn sampled(model: &mut ModelMut, name: &NodeName, sample: Sample) {
     if let Some(before) = before.filter(|b| *b != after) {
         tell_role(model, name, before, after);
     }
-    // A promotion always begins a new timeline.
+    // A promotion always starts a new timeline.
     if after.0 == Role::Primary && before.is_some_and(|b| b.1 < after.1) && is_ours(model.view(), name) {
         promotion::begin_timeline(model, name, after.1, before.map(|b| b.1), None);
     }
@@ -244,23 +244,23 @@ fn sampled(model: &mut ModelMut, name: &NodeName, sample: Sample) {
     }
 }
 
-/// Bytes of WAL a second since the last look. After a late look the next comes early, so the interval counts as `LOOK_INTERVAL_MS` at least.
+/// WAL bytes per second since the last sample. After a late sample the next comes early, so the interval counts as `SAMPLE_INTERVAL_MS` at least.
 fn growth(node: &Node, now: Stamp, sample: &Sample) -> u64 {
     let Some((seen, last)) = node.seen.zip(node.sample.as_ref()) else { return 0 };
     sample.wal.bytes_ahead_of(last.wal).saturating_mul(1_000) / now.ms_since(seen).max(LOOK_INTERVAL_MS)
 }
 
-/// A server may silently initialise an empty data directory and go on as if nothing had happened (facts, "What a failover loses").
+/// A server may silently initialise an empty data directory and continue as if nothing had happened (facts, "What a failover loses").
 fn tell_estranged(model: &mut ModelMut, name: &NodeName) {
     let text = format!(
-        "{name} is another cluster now: its system identifier has changed, so its data directory was made anew behind \
-         the lab's back. What becomes of the writes can't be judged any more; `reset` begins anew"
+        "{name} is another cluster now: its system identifier has changed, so its data directory was reinitialised outside \
+         the lab. Writes can no longer be verified; `reset` rebuilds the lab"
     );
     model.say(Who::Lab, Tone::Bad, text.clone());
     model.foreign_node.get_or_insert(text);
 }
 
-/// Reports a second primary once; not during a handover, when the last look may be outdated.
+/// Reports a second primary once; not during a handover, when the last sample may be outdated.
 fn tell_rival(model: &mut ModelMut, name: &NodeName) {
     let moving = model.view().is_unsettled();
     let rival = model.split_brain().is_some_and(|all| all.contains(&name) && model.primary.as_ref() != Some(name));
@@ -268,10 +268,10 @@ fn tell_rival(model: &mut ModelMut, name: &NodeName) {
     if std::mem::replace(&mut node.reported.rival, rival) || !rival {
         return;
     }
-    let beside = model.primary.as_ref().map_or("nobody", NodeName::as_str);
+    let beside = model.primary.as_ref().map_or("no other", NodeName::as_str);
     let text = format!(
-        "{name} is a primary too, beside {beside}: two histories grow apart, and each may acknowledge what the other \
-         lacks. `fence {name}` ends one of them; `verify` says what each has to itself"
+        "{name} is a primary too, alongside {beside}: two histories diverge, and each may acknowledge what the other \
+         lacks. `fence {name}` ends one of them; `verify` says which rows only one of them has"
     );
     model.say(Who::Lab, Tone::Bad, text);
 }
@@ -331,7 +331,7 @@ fn tell_waiting(model: &mut ModelMut) {
             model.reported_waiting = waiting;
         }
         (1.., 0) => {
-            model.say(Who::Lab, Tone::Good, "no commit waits any more");
+            model.say(Who::Lab, Tone::Good, "no commit is blocked any more");
             model.reported_waiting = 0;
         }
         _ => {}
@@ -353,7 +353,7 @@ fn tell_locked(model: &mut ModelMut, name: &NodeName, locked: Option<Locked>) {
     }
 }
 
-/// Reports once when the state of a standby's link changes: of links that a look at `seen` can show, or of all.
+/// Reports once when the state of a standby's link changes: of links that a sample of `seen` can show, or of all.
 fn tell_links(model: &mut ModelMut, seen: Option<&NodeName>) {
     if model.shared.is_resetting() || model.view().is_trying_rules() {
         return;
@@ -368,9 +368,9 @@ fn tell_links(model: &mut ModelMut, seen: Option<&NodeName>) {
             Link::Unseen => continue,
         };
         let upstream = rung.upstream.as_ref().map(ToString::to_string).unwrap_or_default();
-        // An upstream that doesn't answer has only old figures, and its own state is reported elsewhere.
+        // An upstream that doesn't answer has only old values, and its own state is reported elsewhere.
         let upstream_answers = rung.upstream.as_ref().and_then(|u| model.node(u)).is_some_and(Node::answers);
-        // Links that broke while replab stood still recover by themselves; those that don't are reported later.
+        // Links that broke while replab was stalled recover automatically; those that don't are reported later.
         let lost = matches!(rung.link, Link::LastKnown { .. } | Link::Disconnected);
         let own = lost && model.view().just_stood_still();
         let cut = rung.upstream.as_ref().is_some_and(|up| model.shared.links.between(up, &rung.name).cut);
@@ -402,7 +402,7 @@ fn tell_links(model: &mut ModelMut, seen: Option<&NodeName>) {
             Link::Connected(Stream::Streaming) => (Tone::Good, format!("{name} streams from {upstream}")),
             Link::Disconnected if takes_itself_for_connected => {
                 let text =
-                    format!("{upstream} gave up on {name} and closed the connection; behind the cut {name} isn't told");
+                    format!("{upstream} gave up on {name} and closed the connection; behind the cut {name} isn't notified");
                 (Tone::Warn, text)
             }
             Link::Disconnected => (Tone::Warn, format!("{name} is not connected to {upstream} any more")),
@@ -417,7 +417,7 @@ fn unreachable(model: &mut ModelMut, name: &NodeName, why: String) {
     let Some(node) = model.node_mut(name) else { return };
     let since = node.unreachable.as_ref().map_or(now, |(since, _)| *since);
     node.unreachable = Some((since, why.clone()));
-    // One missed look only means a busy machine, and a node that is down or frozen was reported already.
+    // One missed sample only means a busy machine, and a node that is down or frozen was reported already.
     let new = !node.reported.unreachable && node.sample.is_some() && node.runs();
     let lasts = now.ms_since(since) >= REPORT_UNREACHABLE_AFTER_MS;
     if new && lasts && !resetting && !model.node(name).is_some_and(|node| model.view().is_starting(node)) {
@@ -440,11 +440,11 @@ fn changed_state(model: &mut ModelMut, name: &NodeName, state: NodeState) {
     let NodeState::Exited(code) = state else { return };
     if model.shared.stage == Stage::Live && !expected {
         let how = code.map_or(String::new(), |c| format!(" (exit code {c})"));
-        model.say(Who::Lab, Tone::Bad, format!("{name} went down by itself{how}"));
+        model.say(Who::Lab, Tone::Bad, format!("{name} went down unexpectedly{how}"));
     }
 }
 
-/// Notes the phase that a slow operation has reached.
+/// Records the phase that a slow operation has reached.
 pub fn phase(model: &mut ModelMut, node: Option<&NodeName>, text: String) -> Vec<Effect> {
     match node.and_then(|name| model.node_mut(name)) {
         Some(node) => node.phase = (!text.is_empty()).then_some(text),
@@ -453,15 +453,15 @@ pub fn phase(model: &mut ModelMut, node: Option<&NodeName>, text: String) -> Vec
     Vec::new()
 }
 
-/// replab itself stood still: it looked at no server and its relays carried nothing, so no silence of that time counts.
+/// replab itself was stalled: it sampled no server and its relays carried nothing, so silence during that time doesn't count.
 pub fn stood_still(model: &mut ModelMut, ms: u64) -> Vec<Effect> {
     let now = model.shared.now;
-    // The heartbeat stood still, too.
+    // The heartbeat was stalled, too.
     (model.shared.stood_still, model.heart_since) = (Some(now), now);
     model.detector.forgive_silence(now);
     let lasted = if ms < 10_000 { format!("{:.1} s", ms as f64 / 1e3) } else { format!("{} s", ms / 1_000) };
     let text = format!(
-        "replab stood still for {lasted}. Meanwhile it looked at no node, wrote nothing and carried nothing on its links: no \
+        "replab was stalled for {lasted}. Meanwhile it sampled no node, wrote nothing and carried nothing on its links: no \
          node is to blame for that silence"
     );
     if model.number == 0 {

@@ -59,7 +59,7 @@ fn group_of_nodes(lab: &Lab, facts: &Facts) -> Result<Option<usize>, String> {
     for name in &facts.names {
         let home = lab.home(name).ok_or_else(|| {
             let names: Vec<&str> = lab.groups.iter().flat_map(Group::names).map(NodeName::as_str).collect();
-            format!("there is no node {name}; there are {}", names.join(", "))
+            format!("there is no node {name}; the nodes are {}", names.join(", "))
         })?;
         match found {
             Some((other, first)) if other != home => {
@@ -81,7 +81,7 @@ fn no_group(lab: &Lab, name: &GroupName) -> String {
     if names.is_empty() {
         return format!("this lab has one group, and it has no name: leave `{name}` out");
     }
-    format!("there is no group {name}; there are {}", names.join(", "))
+    format!("there is no group {name}; the groups are {}", names.join(", "))
 }
 
 fn ask_for_group(lab: &Lab, command: &Command) -> String {
@@ -90,7 +90,7 @@ fn ask_for_group(lab: &Lab, command: &Command) -> String {
     format!("in which group? {}", choices.join(" or "))
 }
 
-/// Begins a command; the error says why it is refused. If one group refuses it and another accepts it, it has begun.
+/// Starts a command; the error says why it is refused. It counts as started if at least one group accepts it.
 pub fn request(lab: &mut Lab, command: Command, origin: Origin) -> Result<Taken, String> {
     if let Some(parts) = command.in_parts(&lab.shared.places).filter(|parts| !parts.is_empty()) {
         return combine_results(parts.into_iter().map(|part| request(lab, part, origin)));
@@ -98,7 +98,7 @@ pub fn request(lab: &mut Lab, command: Command, origin: Origin) -> Result<Taken,
     in_its_groups(lab, &command, |model, command| requests::request(model, command, origin))
 }
 
-/// Begins a lesson's command without judging it, for a dry run that doesn't know the cluster well enough to judge.
+/// Starts a lesson's command without validating it, for a dry run that knows too little about the cluster.
 pub fn assume(lab: &mut Lab, command: &Command) -> Vec<Effect> {
     let taken = in_its_groups(lab, command, |model, command| requests::begin(model, None, command, Origin::Script));
     taken.map(|(_, effects)| effects).unwrap_or_default()

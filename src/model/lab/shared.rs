@@ -32,13 +32,13 @@ pub struct Shared {
     pub group_names: Vec<GroupName>,
     /// "docker" or "process".
     pub runtime: String,
-    /// The image, or the folder with PostgreSQL's programs.
+    /// The image, or the directory with PostgreSQL's programs.
     pub source: String,
     /// The server's version, once known.
     pub postgres: String,
     /// What `reset` returns to.
     pub topology: Topology,
-    /// Whether acts are refused.
+    /// Whether actions are refused.
     pub read_only: bool,
     /// What bring-up is doing.
     pub phase: String,
@@ -48,7 +48,7 @@ pub struct Shared {
     pub platform: Platform,
     /// Since when the engine hasn't answered, and why.
     pub engine_down: Option<(Stamp, String)>,
-    /// Free bytes on the disk of the nodes' data at the last look; None where that can't be seen.
+    /// Free bytes on the disk of the nodes' data at the last sample; None where that can't be seen.
     pub disk_free: Option<u64>,
     /// The writer stops when fewer bytes are free; 0 turns that off.
     pub disk_floor: u64,
@@ -60,7 +60,7 @@ pub struct Shared {
     pub places: Places,
     /// The primary of each named group.
     pub heads: BTreeMap<GroupName, NodeName>,
-    /// Which group subscribes to which now; `topology` says how that began.
+    /// Which group subscribes to which now; `topology` has the initial set.
     pub subscriptions: Vec<Subscription>,
     /// The status of each subscription.
     pub subscription_status: Vec<SubscriptionStatus>,
@@ -68,33 +68,32 @@ pub struct Shared {
     pub copies: Option<([GroupName; 2], DiffResult)>,
     /// When that was.
     pub compared_at: Stamp,
-    /// How the groups settle conflicts.
+    /// The conflict policy.
     pub settling: Settling,
     /// The last measurements of `compare`, one table for each subject.
     pub measured: Vec<Comparison>,
-    /// The last trial of an exam, how it stands, and why.
+    /// The last trial of an exam, its grade, and why.
     pub exam: Option<(Trial, Grade, String)>,
     /// The traffic of the links.
     pub traffic: Vec<Traffic>,
     /// Whether programs other than the lab's own have connected to its servers.
     pub has_programs: bool,
-    /// When replab last went on after it had stood still: no server is to blame for silence before that.
+    /// When replab last resumed after a stall: no server is to blame for silence before that.
     pub stood_still: Option<Stamp>,
     /// The result of the last `sql`, and its node.
     pub sql: Option<(NodeName, SqlResult)>,
-    /// The same for the last one that a person gave: a lesson may run its own right after it.
+    /// The same for the last one that the user ran: a lesson may run its own right after it.
     pub own_sql: Option<(NodeName, SqlResult)>,
     /// The results of the last operations that ran SQL.
     pub answers: BTreeMap<OpId, SqlResult>,
-    /// The kept sessions, by name.
+    /// The persistent sessions, by name.
     pub sessions: BTreeMap<NodeName, Session>,
     /// How the last operations ended, for a lesson that waits for them: None means success.
     pub ended: BTreeMap<OpId, Option<String>>,
-    /// Operations under way.
+    /// Operations in progress.
     pub ops: BTreeMap<OpId, Op>,
     /// The number of the next operation.
     pub next_op: u64,
-    /// The journal.
     pub journal: Journal,
     /// The lesson, if one plays.
     pub script: Option<Script>,
@@ -103,7 +102,7 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// The image that the nodes' containers are made from; None where nodes are processes.
+    /// The image that the nodes' containers are created from; None where nodes are processes.
     pub fn image(&self) -> Option<&str> {
         (self.runtime == "docker").then_some(&self.source)
     }
@@ -113,7 +112,7 @@ impl Shared {
         self.image().is_some()
     }
 
-    /// Whether a command is a part of the trial that runs, and no act of a learner.
+    /// Whether a command is a part of the running trial, not an action of the learner.
     pub fn is_examiners(&self, origin: Origin) -> bool {
         matches!((origin, &self.exam), (Origin::Outside(_), Some((_, Grade::Running, _))))
     }
@@ -123,7 +122,7 @@ impl Shared {
         self.script.as_ref().or(self.set_aside.as_ref())
     }
 
-    /// Writes a sentence about the whole lab into the journal.
+    /// Writes a message about the whole lab into the journal.
     pub(in crate::model) fn announce(&mut self, who: Who, tone: Tone, text: impl Into<String>, steps: Vec<ExactStep>) {
         let at = self.now;
         self.journal.add(Entry { at, who, tone, text: text.into(), steps });

@@ -70,7 +70,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
     effects
 }
 
-/// Begins a command, or writes into the journal why it is refused.
+/// Starts a command, or logs why it is refused.
 fn requested(lab: &mut Lab, command: Command, origin: Origin) -> Vec<Effect> {
     let is_examiners = lab.shared.is_examiners(origin);
     let undo = command.undone_by(lab.first());

@@ -1,4 +1,4 @@
-//! Sentences for the journal about events that no command caused.
+//! Journal messages about events that no command caused.
 
 use crate::model::basics::terms::WalStatus;
 use crate::model::basics::text::{one_or, plural};
@@ -13,7 +13,7 @@ use crate::model::{Model, Node, NodeName};
 pub fn unreachable(name: &NodeName, why: &str) -> String {
     if why.contains("53300") {
         return format!(
-            "{name} is full: it has no room for a session of the lab, so what it does can't be seen ({why})"
+            "{name} has too many connections: the lab can't open a session to monitor it ({why})"
         );
     }
     // 57P03 is cannot_connect_now: the server starts or shuts down.
@@ -40,16 +40,16 @@ pub fn locked(name: &NodeName, locked: &Locked) -> String {
 pub fn too_far_ahead(model: Model, name: &NodeName) -> String {
     let upstream = model.node(name).and_then(|n| n.upstream.clone());
     let Some(upstream) = upstream else {
-        return format!("{name} can't follow its upstream: their histories have parted");
+        return format!("{name} can't follow its upstream: their histories have diverged");
     };
     let pair = model.pair(name, &upstream);
     let why = match (pair.node.last(), pair.source.get(pair.node.len())) {
         (Some(own), Some(next)) if pair.node.iter().zip(&pair.source).all(|(a, b)| a.no == b.no) => {
-            format!("{name} has replayed more of {own} than {} had when it began timeline {}", next.by, next.id)
+            format!("{name} has replayed more of {own} than {} had when it started timeline {}", next.by, next.id)
         }
-        _ => format!("{name} has replayed WAL that is no part of {upstream}'s history"),
+        _ => format!("{name} has replayed WAL that is not part of {upstream}'s history"),
     };
-    format!("{name} can't follow {upstream}: {why}. It only goes on answering reads; `rejoin {name}` mends it")
+    format!("{name} can't follow {upstream}: {why}. It still serves reads; `rejoin {name}` fixes it")
 }
 
 /// For a standby whose history differs from its upstream's.
@@ -60,25 +60,25 @@ pub fn parted(model: Model, name: &NodeName, upstream: &NodeName) -> String {
         || format!("{name} is on {}, and {upstream} on {}", on(&pair.node), on(&pair.source)),
         |why| format!("{why}. PostgreSQL compares only numbers and may stream all the same"),
     );
-    format!("{name} has diverged from {upstream}: {why}. {name} is no copy of {upstream}; `rejoin {name}` mends it")
+    format!("{name} has diverged from {upstream}: {why}. {name} is not a copy of {upstream}; `rejoin {name}` fixes it")
 }
 
-/// For a session that ended by itself. A server says why it ends a session; a killed server process says nothing.
+/// For a session that ended unexpectedly. A server says why it ends a session; a killed server process says nothing.
 pub fn session_lost(model: Model, session: &NodeName, node: &NodeName, said: &str) -> String {
     let during = model.begun().find(|command| downtime::ends(model, command, node));
     match (said, during) {
         ("", Some(command)) => {
-            format!("the session {session} is gone: its connection to {node} ended without a word during `{command}`")
+            format!("the session {session} is gone: its connection to {node} ended without a message during `{command}`")
         }
         ("", None) => format!(
-            "the session {session} is gone: its connection to {node} ended without a word. A server process that is killed says none"
+            "the session {session} is gone: its connection to {node} ended without a message. A killed server process sends none"
         ),
         (said, _) => format!("{node} has ended the session {session}: {said}"),
     }
 }
 
 /// For a slot whose `wal_status` has changed; if it is lost, with PostgreSQL's reason where it gives one.
-/// A slot that no standby of this node uses may belong to a former standby, another program or a person.
+/// A slot that no standby of this node uses may belong to a former standby, another program or the user.
 pub fn slot(model: Model, on: &NodeName, row: &SlotRow) -> (Tone, String) {
     let (slot, status) = (&row.name, row.wal_status.unwrap_or(WalStatus::Unknown));
     let is_its = |n: &Node| n.name.as_str() == slot && n.follows(on);
@@ -91,13 +91,13 @@ pub fn slot(model: Model, on: &NodeName, row: &SlotRow) -> (Tone, String) {
     let who = match subscription {
         Some(subscription) => subscription.to.as_str(),
         None if is_a_standbys => slot,
-        None => "whoever uses it",
+        None => "its consumer",
     };
     let why = row.invalidated.as_ref().map_or(String::new(), |why| format!(" ({why})"));
     let is = format!("the slot {slot} on {on} is {status}{why}");
     match status {
         WalStatus::Reserved => (Tone::Good, format!("{is}: it keeps no more WAL than max_wal_size")),
-        WalStatus::Extended => (Tone::Warn, format!("{is}: for its sake {on} keeps more WAL than max_wal_size")),
+        WalStatus::Extended => (Tone::Warn, format!("{is}: it makes {on} keep more WAL than max_wal_size")),
         WalStatus::Unreserved => (
             Tone::Warn,
             format!("{is}: beyond max_slot_wal_keep_size; at the next checkpoint it is lost unless {who} catches up"),
@@ -105,14 +105,14 @@ pub fn slot(model: Model, on: &NodeName, row: &SlotRow) -> (Tone, String) {
         WalStatus::Lost if let Some(SubscriptionStatus { from, to, .. }) = subscription => (
             Tone::Bad,
             format!(
-                "{is}: {to} gets nothing more of what {from} writes. `leave {to}`, then `join {from} {to}` begins anew; \
+                "{is}: {to} gets nothing more of what {from} writes. `leave {to}`, then `join {from} {to}` subscribes again; \
                  what {to} has missed stays missing"
             ),
         ),
         WalStatus::Lost if !is_a_standbys => (
             Tone::Bad,
             format!(
-                "{is}: nobody can use it any more, and no standby of {on} streams by it. \
+                "{is}: it can't be used any more, and no standby of {on} streams from it. \
                  `sql {on} SELECT pg_drop_replication_slot('{slot}')` drops it"
             ),
         ),
@@ -138,7 +138,7 @@ pub fn other_slots(node: &NodeName, slots: &OtherSlots) -> (Tone, String) {
     }
     if !slots.gone.is_empty() {
         let gone = slots.gone.join(", ");
-        said.push(format!("Slots of other programs went with the old data of {node}: {gone}"));
+        said.push(format!("Slots of other programs were discarded with the old data of {node}: {gone}"));
     }
     if !slots.moved.is_empty() {
         let moved = slots.moved.join(", ");

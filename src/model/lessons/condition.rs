@@ -54,7 +54,7 @@ const COMPARISONS: [(&str, Cmp); 9] = [
     (">", Cmp::Gt),
 ];
 
-/// One comparison of a quantity with a value.
+/// A comparison of a quantity with a value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Condition {
@@ -65,7 +65,7 @@ pub struct Condition {
     value: Value,
 }
 
-/// Why a text is no condition.
+/// Why a text is not a valid condition.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct BadCondition(String);
@@ -85,7 +85,7 @@ impl Condition {
         self.figure.quantity.shown(value)
     }
 
-    /// The quantity, and what it is asked of.
+    /// The quantity, and its argument.
     pub fn figure(&self) -> &Figure {
         &self.figure
     }
@@ -95,7 +95,7 @@ impl Condition {
         self.figure.quantity()
     }
 
-    /// The node that the quantity is asked of.
+    /// The quantity's node argument.
     pub fn node(&self) -> Option<&NodeName> {
         self.figure.node()
     }
@@ -122,7 +122,7 @@ impl Condition {
         if let (Value::Text(word), Cmp::Eq) = (&self.value, self.cmp) { Some(word) } else { None }
     }
 
-    /// Why it can never hold, or never fail, though its form is right.
+    /// A lint: why this well-formed condition can never hold, or never fail.
     pub fn doubt(&self) -> Option<String> {
         let (quantity, name) = (self.figure.quantity, self.quantity());
         let is_of_sign = |c: &char| "!=<>~".contains(*c);
@@ -142,7 +142,7 @@ impl Condition {
         }
     }
 
-    /// The session that the quantity is asked of.
+    /// The quantity's session argument.
     pub fn of_session(&self) -> Option<&NodeName> {
         self.figure.of.as_ref().filter(|_| self.figure.quantity.of == Of::Session)
     }
@@ -193,7 +193,7 @@ impl FromStr for Condition {
     type Err = BadCondition;
 
     fn from_str(text: &str) -> Result<Self, BadCondition> {
-        // Of operators at one place the longest counts, so that `<=` isn't read as `<`.
+        // Of operators at the same position the longest counts, so that `<=` isn't read as `<`.
         let (at, sign, cmp) = COMPARISONS
             .iter()
             .filter_map(|(sign, cmp)| text.find(sign).map(|at| (at, *sign, *cmp)))
@@ -224,7 +224,7 @@ fn parse_value(quantity: &Quantity, right: &str) -> Result<Value, BadCondition> 
 /// Parses a size with its unit, such as `1MB`, into bytes.
 pub fn size(text: &str) -> Result<u64, BadCondition> {
     let bytes = parse_number("disk_free", Dimension::Bytes, text.trim())?;
-    if bytes < 0.0 { Err(BadCondition(format!("`{text}` is less than nothing"))) } else { Ok(bytes as u64) }
+    if bytes < 0.0 { Err(BadCondition(format!("`{text}` is negative"))) } else { Ok(bytes as u64) }
 }
 
 /// A number with its unit, in the base unit of the quantity `name`.

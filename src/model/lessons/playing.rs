@@ -1,4 +1,4 @@
-//! Moves a lesson on after each message, as far as it can go. `reader` handles the person's keys.
+//! Advances a lesson after each message, as far as possible. `reader` handles the user's keys.
 //!
 //! Each function that plays a step returns whether the lesson has moved: false means that it waits for the next message.
 
@@ -18,7 +18,7 @@ use crate::model::lab::messages::Effect;
 use crate::model::lessons::script::{Progress, Script, Step, StepKind, StepResult};
 use crate::model::{Lab, Stage, Stamp};
 
-/// Moves the lesson on until it has to wait for something.
+/// Advances the lesson until it has to wait.
 pub fn advance(lab: &mut Lab) -> Vec<Effect> {
     let Some(mut playing) = Playing::of(lab) else { return Vec::new() };
     if playing.lab.shared.stage == Stage::Live && playing.reset_for_jump() {
@@ -27,7 +27,7 @@ pub fn advance(lab: &mut Lab) -> Vec<Effect> {
     playing.effects
 }
 
-/// A lab in which a lesson plays, and the work that its steps have asked for.
+/// A lab with a lesson in progress, and the effects that its steps have requested.
 struct Playing<'a> {
     lab: &'a mut Lab,
     effects: Vec<Effect>,
@@ -47,7 +47,7 @@ impl<'a> Playing<'a> {
         self.lab.shared.script.as_mut().unwrap_or_else(|| unreachable!("a lesson plays"))
     }
 
-    /// The present step. The lesson must not be over.
+    /// The current step. The lesson must not be over.
     fn step(&self) -> &Step {
         &self.script().steps[self.script().at]
     }
@@ -103,7 +103,7 @@ impl<'a> Playing<'a> {
         }
     }
 
-    /// The present step waits in this state.
+    /// The current step waits in this state.
     fn wait(&mut self, progress: Progress) -> bool {
         self.script_mut().progress = progress;
         false
@@ -117,12 +117,12 @@ impl<'a> Playing<'a> {
         self.finish(true, String::new())
     }
 
-    /// Ends the present step, and goes to the next.
+    /// Ends the current step, and goes to the next.
     fn finish(&mut self, ok: bool, detail: String) -> bool {
         self.finish_in_words(ok, detail, String::new())
     }
 
-    /// The same; `told` is the result for a person.
+    /// Like `finish`; `wording` is the result as shown to the user.
     fn finish_in_words(&mut self, ok: bool, detail: String, wording: String) -> bool {
         let (ms, after) = (self.now().ms_since(self.step_began()), self.lab.shared.journal.written());
         if !ok {
@@ -140,7 +140,7 @@ impl<'a> Playing<'a> {
         true
     }
 
-    /// Fails the present step, and ends the lesson.
+    /// Fails the current step, and ends the lesson.
     fn fail(&mut self, why: String) -> bool {
         self.finish(false, why);
         self.end_early()
@@ -152,7 +152,7 @@ impl<'a> Playing<'a> {
         let steps = script.steps.len();
         (script.at, script.jump) = (steps, None);
         if let Some(step) = script.stopped_at().map(|at| at + 1) {
-            let text = format!("the lesson stops here, at step {step} of {steps}: what it has left to tell is not so");
+            let text = format!("the lesson stops here, at step {step} of {steps}: the remaining texts would be wrong");
             self.say(Tone::Bad, text);
         }
         true

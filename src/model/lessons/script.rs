@@ -1,4 +1,4 @@
-//! A lesson as it plays: its steps, the present one, and the results. Only `update` moves it on, after each message.
+//! A lesson in progress: its steps, the current one, and the results. Only `update` advances it, after each message.
 
 use std::collections::BTreeMap;
 
@@ -24,23 +24,23 @@ pub use question::{Hidden, Question, without_outlook};
 pub use statements::Statement;
 pub use step::{Step, StepKind, StepResult};
 
-/// The state of the present step.
+/// The state of the current step.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub enum Progress {
-    /// Not begun.
+    /// Not started.
     #[default]
     Fresh,
     /// Its text has been on the screen since then.
     Reading(Stamp),
     /// Its question has waited for an answer since then.
     Asking(Stamp),
-    /// Its command has been the learner's to give since then.
+    /// It has waited for the learner's command since then.
     Yours(Stamp),
-    /// Commands, or attempts of SQL, are under way.
+    /// Commands, or attempts of SQL, are in progress.
     Doing {
-        /// The index of the present command or attempt.
+        /// The index of the current command or attempt.
         index: usize,
-        /// Its operations; None before it was asked for.
+        /// Its operations; None before it was submitted.
         ops: Option<Vec<OpId>>,
         /// When the step began.
         since: Stamp,
@@ -67,42 +67,39 @@ impl Progress {
         }
     }
 
-    /// The index of the present command or attempt.
+    /// The index of the current command or attempt.
     pub fn index(&self) -> usize {
         if let Self::Doing { index, .. } = self { *index } else { 0 }
     }
 
-    /// The operations of the present command or attempt, once it was asked for.
+    /// The operations of the current command or attempt, once submitted.
     pub fn ops(&self) -> Option<&[OpId]> {
         if let Self::Doing { ops, .. } = self { ops.as_deref() } else { None }
     }
 }
 
-/// The lesson is taken to another step: the cluster is reset, and all steps up to there run again without reading.
+/// A jump to another step: the cluster is reset, and all earlier steps run again without showing their texts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Jump {
     /// The step to stop at.
     pub to: usize,
-    /// The reset's operations; None before it was asked for.
+    /// The reset's operations; None before it was requested.
     pub reset: Option<Vec<OpId>>,
 }
 
-/// A lesson and how far it is.
+/// A lesson and its progress.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Script {
     /// The name of a shipped lesson, or the path of a file.
     pub name: String,
-    /// Its title.
     pub title: String,
-    /// What one will see, in one line.
+    /// A one-line description.
     pub summary: String,
-    /// The steps.
     pub steps: Vec<Step>,
-    /// Whether texts wait for the person.
+    /// Whether texts wait for the user.
     pub by_hand: bool,
-    /// The index of the present step; `steps.len()` when the lesson is over.
+    /// The index of the current step; `steps.len()` when the lesson is over.
     pub at: usize,
-    /// The state of the present step.
     pub progress: Progress,
     /// The results so far, one for each step.
     pub results: Vec<StepResult>,
@@ -112,41 +109,41 @@ pub struct Script {
     /// The answers given: step and choice.
     #[serde(default)]
     pub answers: BTreeMap<usize, usize>,
-    /// How many hints of the present step are shown.
+    /// How many hints of the current step are shown.
     #[serde(default)]
     pub hints: usize,
     /// How many hints were taken in all.
     #[serde(default)]
     pub hints_taken: usize,
-    /// The earlier text that the person went back to.
+    /// The earlier text that the user went back to.
     pub reread: Option<usize>,
-    /// The jump under way.
+    /// The jump in progress.
     pub jump: Option<Jump>,
     /// What was wrong with the last result of repeated SQL.
     pub amiss: Option<String>,
     /// The furthest step that was reached.
     #[serde(default)]
     pub furthest: usize,
-    /// Which conditions of the present goal hold now.
+    /// Which conditions of the current goal hold now.
     #[serde(default)]
     pub met: Vec<bool>,
-    /// Whether the lab shows its own solution for the present goal.
+    /// Whether the lab shows its own solution for the current goal.
     #[serde(default)]
     pub shows_way: bool,
     /// Whether a jump has passed over steps since the beginning.
     #[serde(default)]
     pub skipped: bool,
-    /// When the last act of the lesson began: `log` conditions see only later lines.
+    /// When the last lesson action started: `log` conditions see only later lines.
     #[serde(default)]
     pub acted: Stamp,
     /// The last command since then that was not the lesson's own, given while the condition of the text still held.
     pub meddled: Option<String>,
-    /// The last such command since the cluster was last made anew: why a later check may fail.
+    /// The last such command since the cluster was last rebuilt: why a later check may fail.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strayed: Option<String>,
-    /// Since when the condition of the present text or check no longer holds.
+    /// Since when the condition of the current text or check no longer holds.
     pub gone: Option<Stamp>,
-    /// Since when auto-play goes on after a reading time; None if each text waits for the person.
+    /// Since when autoplay is on; None if each text waits for the user.
     pub auto: Option<Stamp>,
     /// Steps faster (or slower, below 0) than the usual pace: see [`Script::pace`].
     #[serde(default)]
@@ -162,18 +159,18 @@ pub struct Script {
 }
 
 impl Script {
-    /// A lesson that has not begun.
+    /// A lesson that has not started.
     pub fn new(name: &str, title: &str, summary: &str, steps: Vec<Step>) -> Self {
         let [name, title, summary] = [name, title, summary].map(str::to_owned);
         Self { name, title, summary, steps, ..Self::default() }
     }
 
-    /// Its name without folder and ending, as other people may see it.
+    /// Its name without directory and extension, safe to share.
     pub fn stem(&self) -> &str {
         self.name.rsplit('/').next().unwrap_or_default().trim_end_matches(".toml")
     }
 
-    /// Whether links between nodes need relays: the lesson adds faults to them, places are apart, or groups subscribe to each other.
+    /// Whether links between nodes need relays: the lesson adds faults to them, regions have latency between them, or groups subscribe to each other.
     pub fn faults_links(&self, topology: &Topology) -> bool {
         let nodes = || topology.nodes.iter().map(|plan| &plan.name);
         let between = |command: &Command| {
@@ -208,7 +205,7 @@ impl Script {
         (self.over() && self.results.len() < self.steps.len()).then(|| self.results.len().saturating_sub(1))
     }
 
-    /// Whether a step after the present one asks for what the last SQL gave, before other SQL runs.
+    /// Whether a step after the current one checks the last SQL result, before other SQL runs.
     pub fn asks_for_sql_result(&self) -> bool {
         const RESULT: [&str; 3] = ["sqlstate", "sql_value", "sql_rows"];
         let runs_sql = |step: &Step| step.query().is_some() || step.commands().iter().any(|c| c.sql().is_some());
@@ -219,38 +216,37 @@ impl Script {
         self.steps.iter().skip(self.at + 1).take_while(|step| !runs_sql(step)).any(asks)
     }
 
-    /// The present step; the failed one if the lesson ended early.
+    /// The current step; the failed one if the lesson ended early.
     pub fn stands_at(&self) -> usize {
         self.stopped_at().unwrap_or(self.at)
     }
 
-    /// The present step.
     pub fn step(&self) -> Option<&Step> {
         self.steps.get(self.at)
     }
 
-    /// Makes a step the present one, not yet begun.
+    /// Makes a step the current one, not yet started.
     pub(in crate::model) fn go_to(&mut self, step: usize) {
         (self.at, self.progress, self.hints) = (step, Progress::Fresh, 0);
         (self.reread, self.amiss, self.gone) = (None, None, None);
     }
 
-    /// Whether a person reads along: not if the lesson plays by itself, and not on the way to another step.
+    /// Whether a user is reading: false in a headless run and during a jump.
     pub fn is_read(&self) -> bool {
         self.by_hand && !self.skims()
     }
 
-    /// Whether nobody reads now: the lesson is on the way to another step.
+    /// Whether a jump is replaying the steps before its target.
     pub fn skims(&self) -> bool {
         self.jump.as_ref().is_some_and(|jump| self.at < jump.to)
     }
 
-    /// The step whose text is on the screen: the present one, the last one before it, or the one read again.
+    /// The step whose text is on the screen: the current one, the last one before it, or the one read again.
     pub fn text_at(&self) -> Option<usize> {
         self.reread.or_else(|| self.present_text())
     }
 
-    /// The present step if it is a text, else the last text before it.
+    /// The current step if it is a text, else the last text before it.
     pub fn present_text(&self) -> Option<usize> {
         self.steps.iter().take(self.stands_at() + 1).rposition(Step::is_text)
     }
@@ -268,7 +264,7 @@ impl Script {
         self.steps.iter().enumerate().filter_map(|(at, step)| Some((at, step.chapter.as_deref()?)))
     }
 
-    /// Notes the time if the present step begins a chapter.
+    /// Records the time if the current step starts a chapter.
     pub(in crate::model) fn note_chapter(&mut self, now: Stamp) {
         let begins = self.step().is_some_and(|step| step.chapter.is_some());
         if begins && !self.skims() && self.chapters_begun.last().is_none_or(|(at, _)| *at != self.at) {
@@ -281,7 +277,7 @@ impl Script {
         self.chapters().enumerate().take_while(|(_, (at, _))| *at <= step).last().map(|(n, (_, name))| (n + 1, name))
     }
 
-    /// The step that `[` and `]` start from: the present one, the target of a jump, or the one where the lesson ended early.
+    /// The step that `[` and `]` start from: the current one, the target of a jump, or the one where the lesson ended early.
     pub fn here(&self) -> usize {
         self.jump.as_ref().map_or(self.stands_at().min(self.results.len()), |jump| jump.to)
     }

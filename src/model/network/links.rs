@@ -13,13 +13,11 @@ pub(in crate::model) use words::rate;
 
 const LONGEST_DELAY_US: u64 = 60_000_000;
 
-/// An end of a link: a node, or the place of the clients (the lab's writers).
+/// An end of a link: a node, or the clients (the lab's writers).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum End {
-    /// The clients.
     Client,
-    /// A node.
     Node(NodeName),
 }
 
@@ -87,7 +85,7 @@ impl Lane {
         }
     }
 
-    /// Whether exactly this fault is in force.
+    /// Whether exactly this fault is active.
     pub fn has(&self, harm: Harm) -> bool {
         let mut more = *self;
         more.harm(harm);
@@ -165,14 +163,12 @@ pub struct LinkFault {
     pub to: End,
     /// Whether both directions have it.
     pub both: bool,
-    /// The fault itself.
     pub harm: Harm,
 }
 
 /// The traffic of one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Passed {
-    /// Bytes.
     pub bytes: u64,
     /// Messages of PostgreSQL's protocol; None if something else passed, such as encrypted data.
     pub messages: Option<u64>,

@@ -1,4 +1,4 @@
-//! Where nodes and clients are, and how far apart. A distance is no fault: faults come on top of it, and `heal` leaves it.
+//! The regions of nodes and clients, and the latency between them. A distance is not a fault: faults add to it, and `heal` keeps it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -36,7 +36,7 @@ impl Places {
         Self { spots: topology.nodes.iter().filter_map(spot).collect(), distances: topology.distances.clone() }
     }
 
-    /// Puts a new node at the place of its upstream.
+    /// Puts a new node in the region of its upstream.
     pub fn join(&mut self, node: &NodeName, upstream: &NodeName) {
         if let Some(spot) = self.spots.get(upstream).cloned() {
             self.spots.insert(node.clone(), spot);
@@ -48,33 +48,33 @@ impl Places {
         self.spots.remove(node);
     }
 
-    /// The current distances between places.
+    /// The current distances between regions.
     pub fn distances(&self) -> impl Iterator<Item = &Distance> {
         self.distances.iter()
     }
 
-    /// The place of a node, if the lab has a map.
+    /// The region of a node, if the lab has a map.
     pub fn place(&self, node: &NodeName) -> Option<&PlaceName> {
         self.spots.get(node).map(|spot| &spot.at)
     }
 
-    /// The place of the clients that write to a node.
+    /// The region of the clients that write to a node.
     pub fn clients(&self, node: &NodeName) -> Option<&PlaceName> {
         self.spots.get(node).map(|spot| &spot.clients)
     }
 
-    /// All places that have nodes or clients, each once.
+    /// All regions that have nodes or clients, each once.
     pub fn all(&self) -> Vec<&PlaceName> {
         let ends = self.spots.values().flat_map(|spot| [&spot.at, &spot.clients]);
         ends.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// The nodes at a place.
+    /// The nodes in a region.
     pub fn nodes_at<'a>(&'a self, place: &'a PlaceName) -> impl Iterator<Item = &'a NodeName> {
         self.spots.iter().filter(move |(_, spot)| spot.at == *place).map(|(node, _)| node)
     }
 
-    /// All directions between a place and the others; clients belong to the place where they are.
+    /// All directions between a region and the others, including those of its clients.
     pub fn crossing(&self, place: &PlaceName) -> Lanes {
         let is_in = |at: &PlaceName| at == place;
         let mut found = Vec::new();
@@ -89,7 +89,7 @@ impl Places {
         found
     }
 
-    /// Places that are cut off from all others, with the cut links. With two places in the lab each is cut off from the other: both are named.
+    /// Regions that are cut off from all others, with the cut links. If the lab has only two, both are named.
     pub fn cut_off(&self, links: &Links) -> Vec<(Vec<&PlaceName>, Lanes)> {
         let all = self.all();
         let named = all.chunks(if all.len() == 2 { 2 } else { 1 });
@@ -97,14 +97,14 @@ impl Places {
         each.filter(|(_, lanes)| !lanes.is_empty() && lanes.iter().all(|(a, b)| links.lane(a, b).cut)).collect()
     }
 
-    /// Moves the clients of a node to another place.
+    /// Moves the clients of a node to another region.
     pub fn clients_move(&mut self, node: &NodeName, to: &PlaceName) {
         if let Some(spot) = self.spots.get_mut(node) {
             spot.clients.clone_from(to);
         }
     }
 
-    /// Sets the distance between two places.
+    /// Sets the distance between two regions.
     pub fn move_apart(&mut self, between: &[PlaceName; 2], round_trip_us: u64) {
         self.distances.retain(|distance| !distance.is_between(&between[0], &between[1]));
         self.distances.push(Distance { between: between.clone(), round_trip_us });
@@ -129,7 +129,7 @@ impl Places {
         self.spots.get(node).map_or(0, |spot| self.apart_us(&spot.clients, &spot.at))
     }
 
-    /// The same between two places.
+    /// The same between two regions.
     pub fn apart_us(&self, a: &PlaceName, b: &PlaceName) -> u64 {
         self.distances.iter().find(|distance| distance.is_between(a, b)).map_or(0, |distance| distance.round_trip_us)
     }

@@ -84,7 +84,7 @@ impl Model<'_> {
     }
 
     /// How long a WAL receiver's silence means nothing: a moment where the heartbeat arrives or the lab knows of a fault; else half of its
-    /// timeout, when the receiver itself asks for a reply (manual 19.6.3).
+    /// timeout, when the receiver itself asks for a reply (manual, "Standby Servers").
     fn receiver_patience_us(self, standby: &Node, upstream: &Node, timeout_ms: u64) -> i64 {
         let cut = self.shared.links.between(&upstream.name, &standby.name).cut;
         if cut || upstream.is_frozen() || upstream.is_down() || self.beats_at(upstream) {
@@ -119,7 +119,7 @@ impl Model<'_> {
         self.countdowns().iter().filter(|c| about(c)).find_map(Countdown::left_ms)
     }
 
-    /// Milliseconds until the failure detector takes the primary for dead, and why it will.
+    /// Milliseconds until the failure detector declares the primary dead, and why it will.
     pub fn fails_over_in(self) -> Option<(Cause, u64)> {
         let primary = self.primary.as_ref().filter(|_| self.handover().is_none())?;
         self.detector.gives_up_in(self.shared.now, primary, &self.witnesses(primary))
@@ -168,7 +168,7 @@ mod tests {
         }
     }
 
-    /// p and s1, looked at 100 ms ago, when s1's last reply and s1's last message were this old; the heartbeat beats.
+    /// p and s1, sampled 100 ms ago, when s1's last reply and s1's last message were this old; the heartbeat beats.
     fn model(reply_age_ms: i64, message_age_ms: i64) -> Lab {
         let lsn = Some(Lsn(900));
         let sender = SenderRow {
@@ -218,7 +218,7 @@ mod tests {
         assert_eq!(left(model(9_000, 40).first()), ["p>s1 Some(0)"], "it is over, but not yet seen to be");
     }
 
-    /// One way only: whoever still hears the other's regular messages counts nothing down.
+    /// With one direction cut, the side that still receives messages has no countdown.
     #[test]
     fn behind_a_cut_of_one_way_one_side_counts() {
         let cut = |from: usize, to: usize, (reply_age_ms, message_age_ms)| {

@@ -1,4 +1,4 @@
-//! Explains a slow clean stop once. In a fast shutdown (manual 18.5) PostgreSQL first sends all WAL to standbys and subscribers,
+//! Explains a slow clean stop once. In a fast shutdown (manual, "Shutting Down the Server") PostgreSQL first sends all WAL to standbys and subscribers,
 //! and waits until they confirm it.
 
 use crate::model::basics::text::{first_up, joined};
@@ -45,12 +45,12 @@ fn slow_receivers(model: Model, node: &NodeName) -> Vec<(String, bool)> {
     let why = |name: &NodeName| {
         let there = End::Node(name.clone());
         if model.node(name).is_some_and(Node::is_frozen) {
-            Some((format!("{name} is frozen"), true))
+            Some((format!("node {name} is frozen"), true))
         } else if model.shared.links.touches(&here, &there) {
             let fault = if model.is_cut(node, name) { "cut" } else { "slow" };
             Some((format!("the link to {name} is {fault}"), true))
         } else {
-            model.shared.places.away(&here, &there).map(|away| (format!("{name} is {away}"), false))
+            model.shared.places.away(&here, &there).map(|away| (format!("node {name} is {away}"), false))
         }
     };
     followers.chain(subscriptions.map(|status| &status.subscriber)).filter_map(why).collect()

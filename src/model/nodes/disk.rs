@@ -7,13 +7,13 @@ use crate::model::nodes::sample::LogLine;
 use crate::model::work::client_limit;
 use crate::model::{Lab, ModelMut, NodeName, Stage};
 
-/// In per cent of the floor: the writer goes on only with this much free, so that it doesn't stop and go at the edge.
+/// Hysteresis, in percent of the floor: the writer resumes only with this much free space.
 const ROOM_AGAIN: u64 = 110;
 
 /// With this many free bytes a disk doesn't count as full.
 const ROOM_TO_WRITE: u64 = 64 * 1024 * 1024;
 
-/// Notes the free bytes, and stops or resumes the writer.
+/// Records the free bytes, and stops or resumes the writer.
 pub fn note_free_space(lab: &mut Lab, free: Option<u64>) -> Vec<Effect> {
     lab.shared.disk_free = free;
     if free.is_some_and(|free| free >= ROOM_TO_WRITE) {
@@ -26,12 +26,12 @@ pub fn note_free_space(lab: &mut Lab, free: Option<u64>) -> Vec<Effect> {
         lab.shared.disk_low = true;
         let text = format!(
             "only {left} are free on the disk of the nodes' data, less than the floor of {floor}: the writer is held. \
-             Make room, or remove slots and nodes that keep WAL; it goes on by itself"
+             Free disk space, or remove slots and nodes that keep WAL; it resumes automatically"
         );
         lab.shared.announce(Who::Lab, Tone::Bad, text, Vec::new());
     } else if lab.shared.disk_low && free >= lab.shared.disk_floor / 100 * ROOM_AGAIN {
         lab.shared.disk_low = false;
-        lab.shared.announce(Who::Lab, Tone::Good, format!("{left} are free again: the writer goes on"), Vec::new());
+        lab.shared.announce(Who::Lab, Tone::Good, format!("{left} are free again: the writer resumes"), Vec::new());
     } else {
         return Vec::new();
     }
@@ -46,7 +46,7 @@ pub fn report_full_disk(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]
     let full = |line: &LogLine| line.text.contains("No space left on device");
     if let Some(line) = lines.iter().find(|line| full(line) && is_memory(line)) {
         let text = format!(
-            "a query on {name} failed: it needs more shared memory than /dev/shm has room for ({}). The disk has room, and {name} goes on. \
+            "a query on {name} failed: it needs more shared memory than /dev/shm has free ({}). The disk is not full, and {name} keeps running. \
              A lower `work_mem` or `max_parallel_workers_per_gather` helps",
             line.text
         );
@@ -59,7 +59,7 @@ pub fn report_full_disk(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]
     node.reported.disk_full = true;
     let text = format!(
         "the disk of {name}'s data is full (No space left on device): {name} can write nothing more, and that is why writes fail \
-         there. Make room, or remove slots and nodes that keep WAL"
+         there. Free disk space, or remove slots and nodes that keep WAL"
     );
     model.say(Who::Lab, Tone::Bad, text);
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::model::nodes::topology::Topology;
 
-/// What all servers start with (`pg/conf.rs`). PostgreSQL starts no standby with less than its primary ran with (manual 26.4.3).
+/// What all servers start with (`pg/conf.rs`). PostgreSQL starts no standby with less than its primary ran with (manual, "Hot Standby").
 pub const AT_START: [(&str, u64); 4] = [
     ("max_connections", 150),
     ("max_worker_processes", 40),
@@ -19,7 +19,6 @@ const SESSIONS: u64 = 20;
 /// A setting that is too low for the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TooLow {
-    /// Its name.
     pub setting: String,
     /// The requested value.
     pub value: u64,
@@ -51,7 +50,7 @@ impl Topology {
         let at_start = AT_START.iter().find(|(name, _)| *name == setting).filter(|_| has_standbys);
         if let Some((_, least)) = at_start {
             let why =
-                "replab's servers begin with that, and PostgreSQL starts no standby with less than its primary had";
+                "replab's servers start with that, and PostgreSQL starts no standby with less than its primary had";
             return Some((*least, why.to_owned()));
         }
         if setting == "max_connections" {
@@ -100,7 +99,7 @@ mod tests {
             of_standbys[1].starts_with("`max_connections` must be at least 150 here, not 100: "),
             "{of_standbys:?}"
         );
-        assert_eq!(told(Topology::primary_with(0), &low), [""; 0], "nobody follows");
+        assert_eq!(told(Topology::primary_with(0), &low), [""; 0], "no standbys");
         assert_eq!(told(Topology::primary_with(0), &[("max_connections", "5")]).len(), 1);
         let mesh = |settings: &[(&str, &str)]| told(Topology::with_primaries(12, 0), settings);
         let enough = [(ORIGINS, "11"), ("max_worker_processes", "12"), ("max_replication_slots", "11")];

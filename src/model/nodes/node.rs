@@ -1,4 +1,4 @@
-//! A node: what the lab last learned of it, and short questions about that.
+//! A node: its last known state, and predicates on it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,16 +15,14 @@ use crate::model::{Group, Lsn, NodeName, Stamp};
 pub struct Logged {
     /// When the lab read it.
     pub at: Stamp,
-    /// The line.
     pub line: LogLine,
 }
 
-/// A node and what the lab last learned of it. Old values stay until there are new ones; `seen` tells their age.
+/// A node and what the lab last learned of it. Old values stay until there are new ones; `seen` gives their age.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Node {
-    /// Its name.
     pub name: NodeName,
-    /// The node that it was told to follow; None for a primary or a separately initialised server.
+    /// The node that it is configured to follow; None for a primary or a separately initialised server.
     pub upstream: Option<NodeName>,
     /// The state of its container or processes.
     pub state: NodeState,
@@ -44,7 +42,7 @@ pub struct Node {
     pub unreachable: Option<(Stamp, String)>,
     /// What is being done to it now, such as "pg_basebackup" or "starting".
     pub phase: Option<String>,
-    /// Settings that were changed on it since it was made, with the values as the lab wrote them.
+    /// Settings that were changed on it since it was created, with the values as the lab wrote them.
     pub changed: BTreeMap<String, String>,
     /// The lines of its files that differ from the defaults, and when `files` last read them.
     pub files: Option<(Stamp, SqlResult)>,
@@ -52,9 +50,9 @@ pub struct Node {
     pub logs: VecDeque<Logged>,
     /// The history of its data, as an index into `Group::timelines`; None if unknown.
     pub history: Option<usize>,
-    /// The setting that its log last reported as too low for replay, until that is mended.
+    /// The setting that its log last reported as too low for replay, until that is fixed.
     pub shortfall: Option<Shortfall>,
-    /// Whether a person paused replay, as far as the lab knows.
+    /// Whether the user paused replay, as far as the lab knows.
     pub paused_by_hand: bool,
     /// What it receives from other groups, by the last successful sample, and when that was.
     pub subscribed: Option<(Stamp, Subscribed)>,
@@ -133,7 +131,6 @@ impl Node {
         self.state == NodeState::Running
     }
 
-    /// Whether it is frozen.
     pub fn is_frozen(&self) -> bool {
         self.state == NodeState::Frozen
     }
@@ -158,7 +155,7 @@ impl Node {
         self.answers() && self.is_primary_now()
     }
 
-    /// Whether it was told to follow this node.
+    /// Whether it is configured to follow this node.
     pub fn follows(&self, upstream: &NodeName) -> bool {
         self.upstream.as_ref() == Some(upstream)
     }
@@ -180,7 +177,7 @@ impl Node {
 }
 
 impl Group {
-    /// The node that this one was told to follow.
+    /// The node that this one is configured to follow.
     pub fn upstream_of(&self, node: &Node) -> Option<&Node> {
         self.node(node.upstream.as_ref()?)
     }

@@ -1,4 +1,4 @@
-//! What a look at a node shows: `observe` and `pg` fill these types, and the model keeps them.
+//! The results of sampling a node: `observe` and `pg` fill these types, and the model keeps them.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::model::{Lsn, NodeName};
 /// The state of a node's container or process tree, by the engine or the operating system.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeState {
-    /// Made, but never started.
+    /// Created, but never started.
     #[default]
     Created,
     /// Running; PostgreSQL in it may not answer.
@@ -34,7 +34,7 @@ pub enum Role {
     Standby,
 }
 
-/// A row of `pg_stat_replication` (manual 27.2.4): one WAL sender, and what it knows of its receiver.
+/// A row of `pg_stat_replication`: one WAL sender, and what it knows of its receiver.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SenderRow {
     /// `application_name`, which the synchronous rule matches.
@@ -63,7 +63,7 @@ pub struct SenderRow {
     pub reply_age_us: Option<i64>,
 }
 
-/// The row of `pg_stat_wal_receiver` (manual 27.2.6).
+/// The row of `pg_stat_wal_receiver`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReceiverRow {
     /// The state of the stream, as the receiver reports it.
@@ -78,10 +78,9 @@ pub struct ReceiverRow {
     pub last_msg_age_us: Option<i64>,
 }
 
-/// A row of `pg_replication_slots` (manual 52.19).
+/// A row of `pg_replication_slots`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SlotRow {
-    /// slot_name.
     pub name: String,
     /// Whether a connection uses it.
     pub active: bool,
@@ -102,7 +101,7 @@ pub struct SlotRow {
     /// Why it is lost (`wal_removed`, `idle_timeout`); PostgreSQL says so from 17 on.
     #[serde(default)]
     pub invalidated: Option<String>,
-    /// Whether this copy of a subscription's slot on a standby would survive a promotion (manual 47.2.3); None if it is no copy.
+    /// Whether this copy of a subscription's slot on a standby would survive a promotion (manual, "Replication Slot Synchronization"); None if it is no copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<bool>,
 }
@@ -157,10 +156,9 @@ pub struct NodeSettings {
     pub max_slot_wal_keep_bytes: Option<u64>,
 }
 
-/// A successful look at a server by SQL, in one round trip.
+/// A server's state, sampled by SQL in one round trip.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
-    /// Primary or standby.
     pub role: Role,
     /// The timeline that a primary writes, or that a standby replayed last.
     pub timeline: u32,
@@ -188,19 +186,18 @@ pub struct Sample {
     pub slots: Vec<SlotRow>,
     /// Commits that wait for a synchronous standby.
     pub waiting: Vec<WaitingCommit>,
-    /// Settings in force.
+    /// Effective settings.
     pub settings: NodeSettings,
     /// Settings that may not be lower than the primary's, in the order of [`AT_LEAST`](crate::model::nodes::standby_settings::AT_LEAST).
     #[serde(default)]
     pub limits: Option<[u64; 5]>,
-    /// How long the look took, in microseconds.
+    /// How long sampling took, in microseconds.
     pub took_us: u64,
 }
 
 /// A subscription, as the subscribing server knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubscriptionRow {
-    /// Its name.
     pub name: String,
     /// Whether it is enabled.
     pub enabled: bool,
@@ -244,7 +241,7 @@ pub struct LogLine {
     pub text: String,
 }
 
-/// The result of a look at a node. A failed look is a result, too.
+/// One observation of a node, including a failed attempt to sample it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Look {
     /// The server answered.
@@ -289,7 +286,7 @@ pub struct Locked {
     pub open_s: u64,
 }
 
-/// A look at a node, or at what all nodes share.
+/// An observation of a node, or of what all nodes share.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Observation {
     /// About one node.

@@ -1,4 +1,4 @@
-//! The cluster as it is now, as values from which another lab or files can be made.
+//! A snapshot of the current cluster, from which another lab or files can be created.
 
 use std::collections::BTreeMap;
 

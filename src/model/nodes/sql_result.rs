@@ -1,4 +1,4 @@
-//! The result of SQL that a person or a lesson ran, and the state of the session after it.
+//! The result of SQL that the user or a lesson ran, and the state of the session after it.
 
 use serde::{Deserialize, Serialize};
 

@@ -42,7 +42,7 @@ impl Shared {
         }
     }
 
-    /// Notes that a statement begins; that opens the session if necessary.
+    /// Records the start of a statement, opening the session if necessary.
     pub(in crate::model) fn session_begins(&mut self, name: &NodeName, node: &NodeName, op: OpId, origin: Origin) {
         let fresh = Session { node: node.clone(), origin, op: None, result: None, standing: SessionState::Idle };
         let session = self.sessions.entry(name.clone()).or_insert_with(|| fresh.clone());
@@ -53,7 +53,7 @@ impl Shared {
         session.result = None;
     }
 
-    /// Notes that a statement ended; without a result the connection is gone.
+    /// Records that a statement ended; without a result the connection is gone.
     pub(in crate::model) fn session_ended(&mut self, op: OpId, result: Option<&SqlResult>) {
         if let Some(session) = self.sessions.values_mut().find(|s| s.op == Some(op)) {
             session.op = None;
@@ -67,7 +67,7 @@ impl Shared {
         self.sessions.get(name).is_some_and(Session::is_open)
     }
 
-    /// Notes that an idle session ended by itself, and returns its node. None if it was closed already, or if a new statement will report it.
+    /// Records that an idle session was disconnected, and returns its node. None if it was closed already, or if a new statement will report it.
     pub(in crate::model) fn session_lost(&mut self, name: &NodeName) -> Option<NodeName> {
         let session = self.sessions.get_mut(name).filter(|s| s.op.is_none() && s.is_open())?;
         session.standing = SessionState::Closed;

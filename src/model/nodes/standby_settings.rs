@@ -1,5 +1,5 @@
 //! Settings that a standby may not have lower than its primary. Where one is lower, PostgreSQL pauses replay itself; if the standby is
-//! resumed or restarted like that, it shuts down (manual 26.4.3). So a pause may be a person's or PostgreSQL's. The settings of
+//! resumed or restarted like that, it shuts down (manual, "Hot Standby"). So a pause may be the user's or PostgreSQL's. The settings of
 //! both servers show which, and so does the standby's log, which names one setting with both values.
 
 use std::fmt;
@@ -21,7 +21,6 @@ pub const AT_LEAST: [&str; 5] = [
 /// A setting of a standby that is too low.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shortfall {
-    /// Its name.
     pub setting: String,
     /// The standby's value.
     pub own: u64,
@@ -53,7 +52,7 @@ impl Shortfall {
         (&self.setting, self.own, self.needed) == (&other.setting, other.own, other.needed)
     }
 
-    /// Whether a look shows that the problem is over: the setting was raised, or the node is a primary now.
+    /// Whether a sample shows that the problem is over: the setting was raised, or the node is a primary now.
     pub(in crate::model) fn is_over(&self, sample: &Sample) -> bool {
         sample.role == Role::Primary || self.of(sample).is_some_and(|has| has >= self.needed)
     }
@@ -67,11 +66,11 @@ impl Shortfall {
 /// Why replay is paused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pause {
-    /// Somebody used `replay pause` or the function behind it.
+    /// The user ran `replay pause` or the function behind it.
     Person,
     /// PostgreSQL paused it because of this setting.
     Postgres(Shortfall),
-    /// Not known yet: only one look has seen the pause.
+    /// Not known yet: only one sample has seen the pause.
     Unknown,
 }
 
@@ -88,7 +87,7 @@ impl Pause {
 
 impl Group {
     /// Why replay is paused on a node; None if it isn't. The log decides. Without a line there, a pause that came while a setting was too
-    /// low is PostgreSQL's, and one that was there before is a person's.
+    /// low is PostgreSQL's, and one that was there before is the user's.
     pub fn pause_of(&self, node: &Node) -> Option<Pause> {
         node.sample.as_ref().filter(|s| s.replay_paused)?;
         let seen = || self.too_low(node).into_iter().next().filter(|_| !node.paused_by_hand);
@@ -99,7 +98,7 @@ impl Group {
         })
     }
 
-    /// All settings of a standby that are too low, by the last looks at both servers and by its log.
+    /// All settings of a standby that are too low, by the last samples of both servers and by its log.
     pub fn shortfalls(&self, node: &Node) -> Vec<Shortfall> {
         let mut found = self.too_low(node);
         if let Some(logged) = &node.shortfall {

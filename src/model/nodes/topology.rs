@@ -1,4 +1,4 @@
-//! The wanted cluster: nodes, groups, places and subscriptions.
+//! The desired cluster: nodes, groups, regions and subscriptions.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::NodeName;
 
-/// The cluster that bring-up makes and `reset` returns to.
+/// The cluster that startup creates and `reset` returns to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topology {
     /// Nodes in the order of display; a node without upstream is a primary.
@@ -16,7 +16,7 @@ pub struct Topology {
     /// Where the clients are; if None, where the first primary of their group is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients: Option<PlaceName>,
-    /// The distances between places.
+    /// The distances between regions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub distances: Vec<Distance>,
     /// Which group receives another group's writes.
@@ -48,7 +48,7 @@ impl Topology {
         (!self.subscriptions.is_empty()).then_some(16)
     }
 
-    /// Whether links must pass relays: for places that are apart, and for subscriptions.
+    /// Whether links must pass relays: for distant regions, and for subscriptions.
     pub fn needs_relays(&self) -> bool {
         !self.distances.is_empty() || !self.subscriptions.is_empty()
     }
@@ -101,7 +101,7 @@ pub struct NodePlan {
     /// Its group; None in a lab of one group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<GroupName>,
-    /// Its place; None in a lab of one place.
+    /// Its region; None in a single-region lab.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<PlaceName>,
 }
@@ -145,13 +145,13 @@ impl Subscription {
 /// The name of a group, with the same rules as a node's name.
 pub type GroupName = NodeName;
 
-/// The name of a place, with the same rules.
+/// The name of a region, with the same rules.
 pub type PlaceName = NodeName;
 
-/// The distance between two places.
+/// The distance between two regions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Distance {
-    /// The two places, in any order.
+    /// The two regions, in any order.
     pub between: [PlaceName; 2],
     /// The round trip in microseconds; half of it each way.
     pub round_trip_us: u64,

@@ -18,7 +18,7 @@ pub struct Mix {
     pub updates: u32,
     /// Percentage that also delete one.
     pub deletes: u32,
-    /// How many shared rows there are to be; if there are fewer, a change makes a new one.
+    /// How many shared rows to maintain; if there are fewer, a change inserts a new one.
     pub rows: u32,
 }
 
@@ -76,7 +76,7 @@ pub fn in_words(all: &[Written]) -> Option<String> {
     }
 }
 
-/// What became of the rows that two groups changed for a while.
+/// The result of two groups updating the same rows for a while.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Contest {
     /// How many rows were changed.
@@ -130,7 +130,7 @@ impl Contest {
         let done = format!("{a} and {b} changed the same {rows}, {one} and {other} times{refused}");
         let lost = match lost {
             0 => "No change is lost".to_owned(),
-            n => format!("{n} of these {all} changes lost a conflict, and no client was told"),
+            n => format!("{n} of these {all} changes lost a conflict, and no client got an error"),
         };
         let [in_rows, in_journal] = self.counted;
         let counted = (in_rows < in_journal).then(|| {

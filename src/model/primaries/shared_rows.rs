@@ -1,5 +1,5 @@
 //! The rows that all groups share (`replab.items`), as two groups have them: the writer of each, and the version that
-//! it was made from. That tells an overwrite by a writer that had seen the old value from one by a writer that hadn't.
+//! it was derived from. That distinguishes an overwrite by a writer that had seen the old value from one by a writer that hadn't.
 
 use std::fmt::Display;
 
@@ -37,7 +37,7 @@ impl ConflictKind {
 }
 
 worded! {
-    /// How groups settle conflicts by themselves.
+    /// The conflict policy: how groups resolve conflicts automatically.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
     pub enum Settling {
         /// Not at all: PostgreSQL stops at a duplicate key, and else applies what arrives.
@@ -47,7 +47,7 @@ worded! {
         LastWriter = "last-writer",
         /// Of two writes that hadn't seen each other, the earlier stays.
         FirstWriter = "first-writer",
-        /// A row can be changed only in the group that made it: elsewhere the client is refused.
+        /// A row can be changed only in the group that created it: elsewhere the client is refused.
         Owners = "owners",
     }
 }
@@ -55,7 +55,6 @@ worded! {
 /// Two servers that get each other's writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pair {
-    /// The two servers.
     pub nodes: [NodeName; 2],
     /// The subscription by which each gets the other's writes.
     pub gets: [String; 2],
@@ -64,9 +63,7 @@ pub struct Pair {
 /// One row as one side has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item {
-    /// Its key.
     pub id: i32,
-    /// Its value.
     pub value: String,
     /// A value that must be unique besides the key, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -86,7 +83,7 @@ pub struct Item {
     /// How often it was changed, by its own counter.
     #[serde(default)]
     pub changed: i32,
-    /// The group that made it.
+    /// The group that created it.
     #[serde(default)]
     pub home: String,
     /// The columns that a user has added, as JSON; None if there are none.
@@ -97,7 +94,6 @@ pub struct Item {
 /// A row that differs between the two sides.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowDifference {
-    /// Its key.
     pub id: i32,
     /// The row on each side; None if it isn't there.
     pub sides: [Option<Item>; 2],
@@ -108,7 +104,7 @@ pub struct RowDifference {
 pub struct DiffResult {
     /// For each side, whether all that it had written before has reached the other.
     pub drained: [bool; 2],
-    /// Rows that are the same on both sides.
+    /// Rows that are identical on both sides.
     pub alike: u64,
     /// The first rows that differ.
     pub apart: Vec<RowDifference>,
@@ -135,7 +131,7 @@ pub struct OtherRowDifference {
 }
 
 impl DiffResult {
-    /// "converged", "diverged", or "unknown" while writes are under way or rows still change.
+    /// "converged", "diverged", or "unknown" while writes are in transit or rows still change.
     pub fn word(&self) -> &'static str {
         match self.drained {
             [true, true] if self.differing > 0 => "diverged",
@@ -146,7 +142,7 @@ impl DiffResult {
 
     /// The result for two groups, in sentences.
     pub fn in_words(&self, [a, b]: [&GroupName; 2]) -> String {
-        let unknown = |why: &str| format!("nobody can tell yet whether {a} and {b} are alike: {why}");
+        let unknown = |why: &str| format!("it is not known yet whether {a} and {b} are identical: {why}");
         match self.drained {
             [true, true] if self.differing > 0 => {
                 let own = self.apart.first().map(|row| row.in_words([a, b]));
@@ -157,12 +153,12 @@ impl DiffResult {
                 format!("{a} and {b} have diverged: {least}{rows} {differ}{first}")
             }
             [true, true] => match self.moving {
-                0 => format!("{a} and {b} have converged: {} alike", plural(self.alike, "row")),
+                0 => format!("{a} and {b} have converged: {} identical", plural(self.alike, "row")),
                 n => unknown(&format!("rows still change ({n}). `pause by {a}` and `pause by {b}`, then `diff` again")),
             },
             [false, false] => unknown("neither has what the other wrote"),
-            [false, true] => unknown(&format!("something of {a} has not reached {b}")),
-            [true, false] => unknown(&format!("something of {b} has not reached {a}")),
+            [false, true] => unknown(&format!("some changes from {a} have not reached {b}")),
+            [true, false] => unknown(&format!("some changes from {b} have not reached {a}")),
         }
     }
 }
@@ -198,7 +194,7 @@ impl RowDifference {
     }
 }
 
-/// What came of a conflict.
+/// The outcome of a conflict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConflictOutcome {
     /// The copies afterwards.
@@ -212,7 +208,7 @@ pub struct ConflictOutcome {
     /// The row as both have it now, and the side that wrote it (0 or 1); None if it is gone or differs.
     #[serde(default)]
     pub left: Option<(Item, usize)>,
-    /// What the second side told its client, if it refused the write.
+    /// The error that the second side returned, if it refused the write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
 }
@@ -251,12 +247,12 @@ impl ConflictOutcome {
         };
         let done = match self.stopped {
             [true, true] => {
-                format!("replication has stopped both ways: neither {a} nor {b} can apply what the other wrote")
+                format!("replication has stopped in both directions: neither {a} nor {b} can apply what the other wrote")
             }
-            [true, false] => format!("{a} can't apply what {b} wrote, and gets nothing more of it"),
-            [false, true] => format!("{b} can't apply what {a} wrote, and gets nothing more of it"),
+            [true, false] => format!("{a} can't apply what {b} wrote, and receives no further changes from it"),
+            [false, true] => format!("{b} can't apply what {a} wrote, and receives no further changes from it"),
             [false, false] => {
-                format!("replication goes on, and no client was told. {}", self.what_is_left(clash, [a, b]))
+                format!("replication continues, and no client got an error. {}", self.what_is_left(clash, [a, b]))
             }
         };
         format!("{done}. {counters}")
@@ -268,7 +264,7 @@ impl ConflictOutcome {
             ("converged", ConflictKind::DeleteDelete, _) => "Both deleted the row, and it is gone on both".to_owned(),
             ("converged", _, Some((Item { value, .. }, _))) => {
                 format!(
-                    "Both have \"{value}\". What {loser} wrote is lost, and its client was told that it is committed"
+                    "Both have \"{value}\". What {loser} wrote is lost, and its client saw a successful commit"
                 )
             }
             ("converged", ConflictKind::UpdateDelete, None) => {

@@ -11,7 +11,7 @@ use crate::model::replication::status::HEART_WARM_MS;
 use crate::model::work::ledger::{count, minus};
 use crate::model::{Lab, Logged, Lsn, Model, ModelMut, Node, Op, Stage, Stamp};
 
-/// A heartbeat that is older than this and the round trip is late: ten come in a second, and four samples of them.
+/// A heartbeat older than this plus the round trip is late: there are ten beats and four samples per second.
 const LATE_US: u64 = 1_000_000;
 /// The log explains a failure this soon after the counters show it, in milliseconds.
 const EXPLAINED_MS: u64 = 300;
@@ -86,7 +86,7 @@ fn has_moved(group: Model) -> bool {
         && group.shared.subscription_status.iter().any(elsewhere)
 }
 
-/// Only once for each new primary: a user can order another try.
+/// Only once for each new primary: a user can request a retry.
 fn reconnect(group: &mut ModelMut) -> Vec<Effect> {
     let (own, node) = (group.called.clone(), group.primary.clone());
     for status in &mut group.shared.subscription_status {
@@ -106,7 +106,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let source = lab.nth(lab.named(&plan.from)?);
     let target = lab.nth(lab.home(subscriber)?);
     let node = target.node(subscriber)?;
-    // A sample from before the node went away, or before replab stood still, says nothing about now.
+    // A sample from before the node went away, or before replab was stalled, says nothing about now.
     let seen = node.subscribed.as_ref().filter(|(at, _)| node.answers() && now.us_since(*at) < LATE_US);
     let warm = now.ms_since(source.heart_since) > HEART_WARM_MS;
     let row = seen.and_then(|(_, found)| found.rows.iter().find(|row| row.name == plan.name()));
@@ -163,7 +163,7 @@ fn missing_writes(from: Model, to: Model, known: Option<(Stamp, u64)>) -> Option
 }
 
 /// What the node's log says of that failure: the error, and where the transaction ends ("processing remote data for replication origin
-/// "pg_16412" ... in transaction 742, finished at 0/14F3EE8", manual 29.7). If no error has the subscription's origin: the last one.
+/// "pg_16412" ... in transaction 742, finished at 0/14F3EE8", manual, Logical Replication, Conflicts). If no error has the subscription's origin: the last one.
 fn logged_failure(node: &Node, origin: &str, failed_at: Stamp) -> Option<(String, Option<Lsn>)> {
     let recent = |logged: &&Logged| failed_at.ms_since(logged.at) <= SEEN_AFTER_MS;
     let lines: Vec<&LogLine> = node.logs.iter().rev().filter(recent).map(|logged| &logged.line).collect();
@@ -176,7 +176,7 @@ fn logged_failure(node: &Node, origin: &str, failed_at: Stamp) -> Option<(String
         let end = context.text.rsplit_once(", finished at ").and_then(|(_, lsn)| lsn.trim().parse().ok());
         (head.severity == "ERROR").then(|| (head.text.clone(), end))
     });
-    // A client's error has a STATEMENT line beside it; a worker's has none.
+    // A client's error has a STATEMENT line after it; a worker's has none.
     let details = |at: usize| lines[..at].iter().rev().take_while(|line| is_detail(line));
     let is_from_client = |at: usize| details(at).any(|line| line.severity == "STATEMENT");
     let mut all = lines.iter().enumerate().filter(|(at, line)| line.severity == "ERROR" && !is_from_client(*at));
@@ -200,7 +200,7 @@ fn forwarding_circle(subscriptions: &[Subscription], status: &SubscriptionStatus
     let SubscriptionStatus { from, to, subscriber, .. } = status;
     reached.contains(&from).then(|| {
         format!(
-            "what {from} writes comes back to {from} and goes round for ever, so {to} is late. Subscriptions with `origin = none` send only what was \
+            "what {from} writes is forwarded back to {from} in an endless loop, so {to} is late. Subscriptions with `origin = none` send only what was \
              written at their publisher: `sql {subscriber} ALTER SUBSCRIPTION {} SET (origin = none)`",
             own.name()
         )
@@ -231,16 +231,16 @@ fn state_sentence(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, S
     let (from, to) = (&status.from, &status.to);
     Some(match state {
         State::Flows | State::Connected if before.is_well() || before == State::Unseen => return None,
-        State::Flows | State::Connected => (Tone::Good, format!("{to} again gets what {from} writes")),
+        State::Flows | State::Connected => (Tone::Good, format!("{to} receives the changes from {from} again")),
         State::Fails => {
             let why = status.trouble.as_ref().map_or(String::new(), |why| format!(" ({why})"));
-            let then = format!("PostgreSQL tries it again and again, and no later change of {from} reaches {to}");
+            let then = format!("PostgreSQL keeps retrying, and no later change of {from} reaches {to}");
             (Tone::Bad, format!("{to} can't apply a change of {from}{why}: {then}"))
         }
         State::Silent if let Some(why) = forwarding_circle(&lab.shared.subscriptions, status) => (Tone::Warn, why),
         State::Silent => (Tone::Warn, format!("nothing that {from} writes reaches {to} any more")),
-        State::Idle => (Tone::Warn, format!("{to} has no worker for what {from} writes: its log says why")),
-        State::Disabled => (Tone::Warn, format!("{to} has switched off its subscription to {from}")),
+        State::Idle => (Tone::Warn, format!("{to} has no worker for the changes from {from}: its log says why")),
+        State::Disabled => (Tone::Warn, format!("{to} has disabled its subscription to {from}")),
         State::Missing => (Tone::Warn, format!("{to} has no subscription to {from}")),
         State::Unseen => return None,
     })

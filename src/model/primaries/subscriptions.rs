@@ -15,13 +15,13 @@ worded! {
         /// Not known yet, or no longer: the subscriber doesn't answer.
         #[default]
         Unseen = "unknown",
-        /// What is written arrives.
-        Flows = "flows",
+        /// Changes are streaming.
+        Flows = "streaming",
         /// Its worker runs; without a heartbeat nothing more is known.
         Connected = "connected",
         /// Nothing new arrives.
         Silent = "silent",
-        /// A change can't be applied: PostgreSQL tries again and again, and holds all later ones back.
+        /// A change can't be applied: PostgreSQL keeps retrying, and holds all later ones back.
         Fails = "fails",
         /// It has no worker.
         Idle = "no worker",
@@ -42,7 +42,7 @@ impl SubscriptionState {
 /// A subscription and the servers that it connects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacedSubscription {
-    /// What was asked for when the lab began.
+    /// As configured when the lab started.
     pub plan: Subscription,
     /// The server that publishes.
     pub publisher: NodeName,
@@ -61,9 +61,8 @@ pub struct SubscriptionStatus {
     pub publisher: NodeName,
     /// The node that subscribes.
     pub subscriber: NodeName,
-    /// Its state.
     pub state: SubscriptionState,
-    /// Since when.
+    /// When `state` last changed.
     pub since: Stamp,
     /// Age of the newest change that has arrived, in microseconds; None if that can't be known.
     pub age_us: Option<u64>,

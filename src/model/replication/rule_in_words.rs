@@ -43,14 +43,14 @@ impl Model<'_> {
             format!("{name} is frozen: connections stay open, and no commit returns until {name} is thawed {others}.")
         } else if !server.answers() {
             let seen = match rule {
-                "" => "At the last look no rule was set.".to_owned(),
-                rule => format!("The rule seen last: {rule}."),
+                "" => "At the last sample no rule was set.".to_owned(),
+                rule => format!("Last known rule: {rule}."),
             };
             format!("{name} does not answer, so it is not known what a commit waits for now. {seen}")
         } else if let Some(rule) = SyncRule::from_setting(rule) {
             joined(std::iter::once(self.meaning_of(&rule)).chain(self.impostors_in_words()), " ")
         } else {
-            "The rule is one that the lab can't put into words.".to_owned()
+            "The lab can't explain this rule.".to_owned()
         }
     }
 
@@ -65,7 +65,7 @@ impl Model<'_> {
         let mut text = sync_rule::words(&effective, &scene);
         if effective.names().len() < rule.names().len() {
             text +=
-                &format!(" The rule names {server} too. A server is no standby of its own, so {server} never counts.");
+                &format!(" The rule names {server} too. A server is not its own standby, so {server} never counts.");
         }
         text
     }

@@ -1,5 +1,5 @@
 //! How each standby replicates from its upstream. Streaming, last known, disconnected and
-//! unreachable are different things, idle isn't lag, and old figures carry their age.
+//! unreachable are different things, idle isn't lag, and old values carry their age.
 
 use crate::model::basics::terms::{Stream, SyncState};
 use crate::model::network::links::Lane;
@@ -13,11 +13,11 @@ pub(in crate::model) const SILENT_US: i64 = 500_000;
 /// The heartbeat must have run for this long before silence means anything.
 pub(in crate::model) const HEART_WARM_MS: u64 = 1_500;
 
-/// For this long after replab stood still, links that broke meanwhile aren't reported: standbys try again every half second.
+/// For this long after replab was stalled, links that broke meanwhile aren't reported: standbys try again every half second.
 const FORGIVEN_MS: u64 = 3_000;
 
 /// More WAL than this, in bytes a second, isn't the heartbeat alone. A beat is an update in place and its commit, 200 bytes in
-/// the shipped recordings, so ten beats are 2 kB; the rest is room for locks of its row, running-xacts records and a late sample.
+/// the shipped recordings, so ten beats are 2 kB; the rest is a margin for locks of its row, running-xacts records and a late sample.
 const HEARTBEAT_BYTES: u64 = 8 * 1024;
 
 /// What is known of a standby's connection to its upstream.
@@ -34,26 +34,23 @@ pub enum Link {
     },
     /// The upstream answers and doesn't list it, or the standby itself reports that its connection is gone.
     Disconnected,
-    /// Its history has parted from its upstream's: it connects again and again, and can't follow.
+    /// Its history has diverged from its upstream's: it keeps reconnecting, but can't follow.
     Forked,
     /// The upstream has never answered.
     Unseen,
 }
 
-/// One row of the replication ladder.
+/// The replication status of one standby.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rung {
-    /// The standby.
     pub name: NodeName,
-    /// Its upstream.
     pub upstream: Option<NodeName>,
-    /// Its connection.
     pub link: Link,
     /// Its `sync_state` on the upstream; None if not connected.
     pub sync_state: Option<SyncState>,
     /// The upstream's WAL position; None if the standby's can't be compared with it.
     pub wal: Option<Lsn>,
-    /// Positions sent, written, flushed and replayed.
+    /// The LSN of each stage: sent, written, flushed and replayed.
     pub steps: [Option<Lsn>; 4],
     /// Bytes that replay is behind the upstream; None if unknown.
     pub behind: Option<u64>,
@@ -66,7 +63,7 @@ pub struct Rung {
 }
 
 impl Model<'_> {
-    /// The ladder: every node that has an upstream and isn't a primary.
+    /// The replication status of every node that has an upstream and isn't a primary.
     pub fn ladder(self) -> Vec<Rung> {
         self.ladder_of(|_| true)
     }
@@ -77,7 +74,7 @@ impl Model<'_> {
         self.nodes.iter().filter(is_standby).filter(|n| wanted(n)).map(|n| self.rung(n)).collect()
     }
 
-    /// The row of one standby.
+    /// The status of one standby.
     pub fn rung(self, node: &Node) -> Rung {
         let upstream = self.upstream_of(node);
         let feed = upstream.map_or(Feed::None, |u| self.feed(u, node));
@@ -139,7 +136,7 @@ impl Model<'_> {
         }
     }
 
-    /// The link as the standby itself reports it, as far as it can know: for when its WAL sender can't be told from others.
+    /// The link as the standby itself reports it, as far as it can know: for when its WAL sender can't be distinguished from others.
     fn link_by_receiver(self, node: &Node, upstream: &Node, own: &ReceiverRow) -> Link {
         let last_known = |ms| Link::LastKnown { state: own.status, ms };
         if node.is_down() {
@@ -167,25 +164,25 @@ impl Model<'_> {
         let age = self.silence_us(age, upstream);
         let standby = self.node_called(&row.name).filter(|node| self.feed(upstream, node).is(row));
         let [down, back] = standby.map(|node| self.lanes(upstream, node)).unwrap_or_default();
-        // A reply is under way for this long: slow isn't silent, and neither is far.
+        // A reply is in transit for this long: slow isn't silent, and neither is far.
         let apart = standby.map_or(0, |node| self.shared.places.between_us(&upstream.name, &node.name));
         let delay = |lane: Lane| lane.slow.map_or(0, |slow| slow.delay_us + slow.jitter_us);
         let age = age.saturating_sub((apart + delay(down) + delay(back)) as i64);
         // Behind a cut silence means something without a heartbeat, too: no reply arrives, or no WAL to confirm.
         let cut = back.cut || (down.cut && owes);
-        // Behind a throttle, the WAL to confirm may be under way for any time.
+        // Behind a throttle, the WAL to confirm may be in transit for any time.
         let throttled = down.rate.is_some() || back.rate.is_some();
         age > reply_due_us(upstream) || (age > SILENT_US && (cut || (owes && !throttled && self.beats_at(upstream))))
     }
 
-    /// The part of a silence reported by this node that came after replab itself last stood still.
+    /// The part of a silence reported by this node that came after replab itself was last stalled.
     pub(in crate::model) fn silence_us(self, age_us: i64, reported_by: &Node) -> i64 {
         let Some(still) = self.shared.stood_still else { return age_us };
         let since = reported_by.seen.unwrap_or(self.shared.now).us_since(still);
         age_us.min(i64::try_from(since).unwrap_or(i64::MAX))
     }
 
-    /// Whether replab stood still a moment ago: what broke meanwhile has had no time to recover.
+    /// Whether replab was stalled a moment ago: what broke meanwhile has had no time to recover.
     pub fn just_stood_still(self) -> bool {
         self.shared.stood_still.is_some_and(|still| self.shared.now.ms_since(still) < FORGIVEN_MS)
     }
@@ -220,7 +217,7 @@ impl Model<'_> {
             }
             let Some(up) = self.upstream_of(at).filter(|_| !at.is_primary()) else { return false };
             let row = self.feed(up, at).row();
-            // By age alone: `is_silent` would come back here, for ever in a circle of nodes.
+            // By age alone: `is_silent` would recurse forever in a cycle of nodes.
             let carries = row.is_some_and(|r| r.reply_age_us.is_none_or(|age| age <= self.silent_us(up, at)));
             if !carries || self.shared.links.between(&up.name, &at.name).cut {
                 return false;

@@ -120,7 +120,7 @@ impl Model<'_> {
     }
 }
 
-/// Each name once, at its first place: PostgreSQL compares names without case, and counts no standby twice.
+/// Each name once, at its first position: PostgreSQL compares names without case, and counts no standby twice.
 pub(in crate::model) fn each_once<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut once: Vec<&str> = Vec::new();
     for name in names {

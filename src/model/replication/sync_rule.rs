@@ -1,4 +1,4 @@
-//! The synchronous rule: `synchronous_standby_names` as a value (PostgreSQL manual, sections 19.6.2 and 26.2.8).
+//! The synchronous rule: `synchronous_standby_names` as a value (PostgreSQL manual, "Synchronous Replication").
 
 use std::fmt;
 use std::str::FromStr;
@@ -63,7 +63,7 @@ impl SyncRule {
         }
     }
 
-    /// The rule as it works on one server. That is no standby of its own, so its name matches nothing; how many standbys are needed stays.
+    /// The rule as it works on one server. A server is not its own standby, so its name matches nothing; how many standbys are needed stays.
     #[must_use]
     pub fn on(&self, server: &str) -> Self {
         let others = |names: &[String]| names.iter().filter(|n| !n.eq_ignore_ascii_case(server)).cloned().collect();

@@ -89,7 +89,7 @@ impl Group {
         self.serving_node()?.rule_text()
     }
 
-    /// The rule in force there; None if the lab doesn't understand it.
+    /// The active rule there; None if the lab doesn't understand it.
     pub fn serving_rule(&self) -> Option<SyncRule> {
         SyncRule::from_setting(self.serving_rule_text()?)
     }
@@ -180,7 +180,7 @@ fn still_waiting(server: &Node) -> &[WaitingCommit] {
 }
 
 impl ModelMut<'_> {
-    /// The clients may have left the server `before`. Commits that wait there go on waiting: the journal must not say that they returned.
+    /// The clients may have left the server `before`. Commits that wait there keep waiting: the journal must not say that they returned.
     pub(in crate::model) fn leave_waiting_behind(&mut self, before: Option<&NodeName>) {
         if self.serving() == before {
             return;

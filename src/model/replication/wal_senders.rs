@@ -1,6 +1,6 @@
 //! Which standby a WAL sender belongs to. PostgreSQL knows a receiver by its application_name alone: a second standby,
 //! `pg_receivewal` or a subscription may have the same name, and the synchronous rule counts them all. A node of the lab streams
-//! through the slot of its own name, which tells its WAL sender from the others; without that slot it may be any of them.
+//! through the slot of its own name, which distinguishes its WAL sender from the others; without that slot it may be any of them.
 
 use crate::model::basics::terms::{Stream, SyncState};
 use crate::model::commands::Fate;
@@ -84,7 +84,7 @@ impl<'a> Model<'a> {
         server.senders().filter(|r| rule.lists(&r.name) && is_candidate(r)).filter(is_impostor).collect()
     }
 
-    /// Those of them that PostgreSQL counts now. Another may be next at any moment, so a durability promise needs that there are no `impostors`.
+    /// Those of them that PostgreSQL counts now. Another may be next at any moment, so a durability guarantee requires that there are no `impostors`.
     pub fn impostors_that_count(self, server: &'a Node) -> Vec<&'a SenderRow> {
         self.impostors(server).into_iter().filter(|r| may_count(r)).collect()
     }
@@ -96,7 +96,7 @@ impl<'a> Model<'a> {
         names.sort_unstable();
         names.dedup();
         let sentences = names.into_iter().filter_map(|name| self.impostor_sentence(server, name));
-        sentences.map(|text| format!("{text} The rule promises nothing for such commits.")).collect()
+        sentences.map(|text| format!("{text} The rule doesn't guarantee such commits.")).collect()
     }
 
     fn impostor_sentence(self, on: &Node, name: &str) -> Option<String> {

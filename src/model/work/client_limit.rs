@@ -15,7 +15,7 @@ pub fn free_connections(model: Model) -> Option<u32> {
     u32::try_from(connections.saturating_sub(RESERVED).max(1)).ok()
 }
 
-/// The plan in an order for a writer, and the number of that writer's group.
+/// The plan in a writer effect, and the number of that writer's group.
 pub fn writer_plan(effect: &mut Effect) -> Option<(usize, &mut WriterPlan)> {
     if let Effect::Of(group, effect) = effect {
         return writer_plan(effect).map(|(_, plan)| (*group, plan));
@@ -23,7 +23,7 @@ pub fn writer_plan(effect: &mut Effect) -> Option<(usize, &mut WriterPlan)> {
     if let Effect::Writer(plan) = effect { Some((0, plan)) } else { None }
 }
 
-/// Tells the writer if the number of clients without a connection has changed, and reports it.
+/// Notifies the writer if the number of clients without a connection has changed, and reports it.
 pub fn limit_clients(lab: &mut Lab) -> Vec<Effect> {
     let live = lab.shared.stage == Stage::Live;
     lab.each(|model| {
@@ -36,7 +36,7 @@ pub fn limit_clients(lab: &mut Lab) -> Vec<Effect> {
         if without > 0 {
             let clients = plural(clients.into(), "client");
             let text = format!(
-                "{without} of the {clients} have no room: max_connections allows {room} beside the sessions that the lab itself needs"
+                "{without} of the {clients} can't connect: max_connections allows {room} in addition to the lab's own sessions"
             );
             model.say(Who::Lab, Tone::Warn, text);
         }

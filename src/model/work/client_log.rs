@@ -1,4 +1,4 @@
-//! What one client of the writer sent last and what came back, for users who want to see the answers themselves.
+//! What one client of the writer sent last and the responses, for users who want to see the answers themselves.
 
 use std::collections::VecDeque;
 
@@ -16,7 +16,7 @@ pub struct Exchange {
     pub at: Stamp,
     /// The writes.
     pub writes: IdRange,
-    /// What came back; None when they were sent.
+    /// The response; None when they were sent.
     pub answer: Option<Ack>,
 }
 

@@ -39,7 +39,6 @@ impl Subject {
 /// The servers on which something is measured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bench {
-    /// The primary.
     pub primary: NodeName,
     /// The standbys that follow it.
     pub standbys: Vec<NodeName>,
@@ -50,7 +49,7 @@ pub struct Bench {
 /// What is measured of a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[expect(missing_docs, reason = "each is described in COLUMNS")]
+#[expect(missing_docs, reason = "each is described in the table below")]
 pub enum Column {
     Far,
     Expected,
@@ -94,7 +93,7 @@ const COLUMNS: [(Column, &str, &str, Dimension); 22] = [
     (C::Slowest, "p99", "99 of 100 are quicker than", Time),
     (C::Writes, "writes/s", "Writes per second", Count),
     (C::Lost, "lost", "Acknowledged writes that no other server had", Count),
-    (C::WithoutOne, "1 away", "Commits per second with one standby away", Count),
+    (C::WithoutOne, "1 down", "Commits per second with one standby down", Count),
     (C::Unseen, "unseen", "Of 100 own writes, not yet seen on a standby", Count),
     (C::PerRow, "per row", "Bytes for each changed row", Bytes),
     (C::Sent, "sent", "Bytes sent", Bytes),
@@ -131,7 +130,7 @@ impl Column {
     }
 }
 
-/// One alternative and its figures.
+/// One alternative and its measurements.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Case {
     /// Its name in conditions.
@@ -139,13 +138,13 @@ pub struct Case {
     /// Its name on the screen.
     #[serde(rename = "told")]
     pub label: String,
-    /// The figures. The first is the one that bars show.
+    /// The measurements. The first is the one that bars show.
     #[serde(with = "by_column")]
     pub figures: Vec<(Column, f64)>,
 }
 
 impl Case {
-    /// The figure in this column.
+    /// The value in this column.
     pub fn get(&self, column: Column) -> Option<f64> {
         self.figures.iter().find(|(other, _)| *other == column).map(|(_, value)| *value)
     }
@@ -179,7 +178,7 @@ mod by_column {
         type Value = Vec<(Column, f64)>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("figures by column")
+            f.write_str("values by column")
         }
 
         fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
@@ -199,7 +198,7 @@ pub struct Comparison {
     pub subject: Subject,
     /// Each alternative; while `compare` runs, those that are done.
     pub cases: Vec<Case>,
-    /// What a reader must know about the figures, in sentences.
+    /// What a reader must know about the measurements, in sentences.
     pub notes: Vec<String>,
 }
 
@@ -231,7 +230,7 @@ impl Comparison {
     }
 }
 
-/// The figure of a case, from the newest table that has it.
+/// The value of a case, from the newest table that has it.
 pub fn find_figure(all: &[Comparison], case: &NodeName, column: Column) -> Option<f64> {
     all.iter().rev().flat_map(|table| &table.cases).find(|found| found.name == *case)?.get(column)
 }

@@ -1,7 +1,7 @@
-//! How long a durability promise holds. A synchronous rule promises that an acknowledged write survives the loss of the primary,
-//! by an election with enough answers from the standbys that the rule lists. If another rule replaces it (by order, or because
-//! it moved to a new primary without that one's name), the next election asks the standbys of the new rule, and those need not
-//! have what the old one promised. So after a change earlier promises count only once they are seen to be covered again.
+//! How long a durability guarantee holds. A synchronous rule guarantees that an acknowledged write survives the loss of the
+//! primary, given an election with enough answers from the listed standbys. If the rule changes (by a command, or because it
+//! moved to a new primary without that one's name), the next election asks the new rule's standbys, which may lack what the
+//! old rule guaranteed. So after a change, earlier guarantees count only once they are seen to be covered again.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ use crate::model::Lsn;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 enum State {
-    /// The rule in force covers all that was promised.
+    /// The active rule covers all guaranteed writes.
     #[default]
     Firm,
     /// The rule has changed since the last sample of the primary.
@@ -18,7 +18,7 @@ enum State {
     Until(Lsn),
 }
 
-/// Whether the rule in force covers earlier durability promises.
+/// Whether the active rule covers earlier durability guarantees.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuleCoverage {
     rule: String,
@@ -26,7 +26,7 @@ pub struct RuleCoverage {
 }
 
 impl RuleCoverage {
-    /// Takes in a sample of the primary: its rule, the end of its WAL, whether writes were promised under this same rule since the
+    /// Records a sample of the primary: its rule, the end of its WAL, whether writes were guaranteed under this same rule since the
     /// last sample (a standby that confirmed those has all before them), and whether every standby has flushed up to a position.
     pub fn seen(&mut self, rule: &str, end: Lsn, promised: bool, all_have: impl FnOnce(Lsn) -> bool) {
         if self.rule != rule {
@@ -43,7 +43,7 @@ impl RuleCoverage {
         };
     }
 
-    /// Another node is the primary. Returns whether its election covered all earlier promises.
+    /// Another node is the primary. Returns whether its election covered all earlier guarantees.
     pub fn moved(&mut self) -> bool {
         std::mem::replace(&mut self.state, State::Changed) == State::Firm
     }
@@ -60,12 +60,12 @@ mod tests {
         assert!(rule_coverage.moved(), "the first election is covered");
         assert!(!rule_coverage.moved(), "one right after it isn't");
         rule_coverage.seen("ANY 1 (s2)", Lsn(20), false, |_| true);
-        assert!(!rule_coverage.moved(), "the place to reach is known only now");
+        assert!(!rule_coverage.moved(), "the target LSN is known only now");
         rule_coverage.seen("ANY 1 (s2)", Lsn(30), false, |_| false);
         rule_coverage.seen("ANY 1 (s2)", Lsn(40), false, |at| at == Lsn(30));
         assert!(rule_coverage.moved(), "every standby had all there was");
         rule_coverage.seen("", Lsn(50), false, |_| true);
         rule_coverage.seen("FIRST 1 (s1)", Lsn(60), true, |_| false);
-        assert!(rule_coverage.moved(), "a promise under the rule now in force takes the earlier ones along");
+        assert!(rule_coverage.moved(), "a write guaranteed by the active rule covers the earlier ones");
     }
 }

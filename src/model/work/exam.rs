@@ -1,4 +1,4 @@
-//! The trials of an exam, which a program of one's own meets on the lab's cluster, and what the lab knows of the last one.
+//! The trials of an exam, which tests the user's application against the lab's cluster, and their grades.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::basics::terms::worded;
 use crate::model::lab::journal::Tone;
 
-/// An accident that a program must survive.
+/// A failure that an application must survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[expect(missing_docs, reason = "see `TRIALS`")]
@@ -27,11 +27,11 @@ pub enum Trial {
 pub const TRIALS: [(Trial, &str, &str); 8] = [
     (Trial::Crash, "crash", "the primary crashes before it has answered a commit"),
     (Trial::Frozen, "frozen", "the primary freezes, and stays frozen after the failover"),
-    (Trial::Switchover, "switchover", "the old primary lives on as a standby"),
+    (Trial::Switchover, "switchover", "the old primary continues as a standby"),
     (Trial::Cut, "cut", "the network drops all packets to the primary"),
     (Trial::Outage, "outage", "the failover takes long"),
     (Trial::Full, "full", "the server has no free connection"),
-    (Trial::Promotion, "promotion", "the standby that the program reads from is promoted"),
+    (Trial::Promotion, "promotion", "the standby that the application reads from is promoted"),
     (Trial::Restart, "restart", "the primary restarts during a transaction"),
 ];
 
@@ -58,17 +58,17 @@ impl FromStr for Trial {
 }
 
 worded! {
-    /// How a trial stands.
+    /// The status of a trial.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
     #[serde(rename_all = "lowercase")]
     pub enum Grade {
-        /// It is under way.
+        /// It is in progress.
         Running = "running",
-        /// The program survived it.
+        /// The application survived it.
         Passed = "passed",
-        /// The program did not.
+        /// The application did not.
         Failed = "failed",
-        /// It can't be made with this program or on this cluster.
+        /// It can't run with this application or on this cluster.
         Skipped = "skipped",
     }
 }

@@ -1,5 +1,5 @@
 //! The charts' data: one point about every 250 ms. The last ten minutes in full, for the screen; and
-//! the lab's whole life for reports, the coarser the longer it lasts, so that its size is bounded.
+//! the lab's whole run for reports, downsampled as it grows, so that its size is bounded.
 
 use std::collections::VecDeque;
 
@@ -9,13 +9,12 @@ use crate::model::{NodeName, Stamp};
 
 /// Ten minutes at four points a second.
 const POINTS: usize = 2_400;
-/// When the whole life has so many points, each two become one: an even number.
+/// At this many points the whole run is downsampled by two; must be even.
 const WHOLE: usize = 1_200;
 
 /// One moment of the charts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Point {
-    /// When.
     pub at: Stamp,
     /// Commits per second.
     pub commits_per_s: f64,
@@ -23,7 +22,7 @@ pub struct Point {
     pub p50_us: Option<u64>,
     /// 99th percentile.
     pub p99_us: Option<u64>,
-    /// Age of the oldest write under way, in microseconds.
+    /// Age of the oldest write in progress, in microseconds.
     pub oldest_us: u64,
     /// Bytes that each connected standby is behind.
     pub behind: Vec<(NodeName, u64)>,
@@ -53,10 +52,10 @@ impl Point {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct History {
     last: VecDeque<Point>,
-    /// The whole life, at one point for each `1 << halvings`.
+    /// The whole run, at one point for each `1 << halvings`.
     whole: Vec<Point>,
     halvings: u32,
-    /// The next point of the whole life, and how many it stands for so far.
+    /// The next point of the whole run, and how many it stands for so far.
     under_way: Option<(Point, u32)>,
 }
 
@@ -75,7 +74,7 @@ impl History {
         self.last.range(self.last.len().saturating_sub(n)..)
     }
 
-    /// The lab's whole life, oldest first, in at most 1,200 points.
+    /// The lab's whole run, oldest first, in at most 1,200 points.
     pub fn whole(&self) -> impl Iterator<Item = &Point> {
         self.whole.iter().chain(self.under_way.iter().map(|(point, _)| point))
     }
@@ -115,7 +114,7 @@ mod tests {
     }
 
     proptest! {
-        /// However long it lives, the whole life stays small, and the worst moment is still in it.
+        /// However long the run, its history stays small and keeps the worst moment.
         #[test]
         fn the_whole_life_is_bounded_and_keeps_the_worst(count in 1u64..20_000, worst in any::<prop::sample::Index>()) {
             let (mut history, worst) = (History::default(), worst.index(count as usize) as u64);

@@ -1,7 +1,7 @@
 //! The ledger: every write that clients tried and how it was answered, as ranges per client.
 //!
-//! tried = acked + warned + failed + unknown + pending, always. An acknowledged write counts as promised only if the
-//! samples of the primary before and after it show the same synchronous rule in force, with no change under way.
+//! tried = acked + warned + failed + unknown + pending, always. An acknowledged write counts as guaranteed only if the
+//! samples of the primary before and after it show the same synchronous rule active, with no change in progress.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,6 @@ pub enum Ack {
 /// Consecutive writes of one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdRange {
-    /// The client.
     pub client: u32,
     /// First sequence number.
     pub first: u64,
@@ -104,11 +103,10 @@ pub struct Counts {
     pub failed: u64,
     /// No answer: it may be there or not.
     pub unknown: u64,
-    /// Still under way.
+    /// Still in progress.
     pub pending: u64,
 }
 
-/// The ledger.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
     /// All writes that were tried.
@@ -121,13 +119,13 @@ pub struct Ledger {
     pub failed: Ids,
     /// Without an answer.
     pub unknown: Ids,
-    /// Acknowledged writes that a synchronous rule promised to keep.
+    /// Acknowledged writes that a synchronous rule guarantees.
     pub promised: Ids,
-    /// Acknowledged since the last sample of the primary: the next one shows whether they were promised.
+    /// Acknowledged since the last sample of the primary: the next one shows whether they were guaranteed.
     fresh: Ids,
-    /// Acknowledged under a rule by a primary that was never sampled again: whether they were promised can't be known.
+    /// Acknowledged under a rule by a primary that was never sampled again: whether they were guaranteed can't be known.
     open: Ids,
-    /// Writes that were promised, or may have been, until an election that the promise doesn't cover; by the reason why it doesn't.
+    /// Writes that were, or may have been, guaranteed until an unsafe election; keyed by why it was unsafe.
     pub ended: BTreeMap<String, Ids>,
     /// Whether a primary ever had a synchronous rule since the ledger began. If not, all commits were asynchronous.
     pub ruled: bool,
@@ -160,7 +158,7 @@ impl Ledger {
         }
     }
 
-    /// Settles at a sample of the primary whether the writes acknowledged since the last one were promised. Returns whether any was.
+    /// At a sample of the primary, decides whether the writes acknowledged since the last one are guaranteed. Returns whether any is.
     pub fn settle_promise(&mut self, promised: bool) -> bool {
         let fresh = std::mem::take(&mut self.fresh);
         if promised {
@@ -169,12 +167,12 @@ impl Ledger {
         promised && !fresh.is_empty()
     }
 
-    /// Another node is the primary: whether writes acknowledged since the old one's last sample were promised will never be known.
+    /// Another node is the primary: whether writes acknowledged since the old one's last sample were guaranteed will never be known.
     pub fn primary_moved(&mut self) {
         add_all(&mut self.open, &std::mem::take(&mut self.fresh));
     }
 
-    /// An election doesn't cover the writes that were promised so far, or may have been; `why`. Those
+    /// Voids the guarantee of all writes so far, because an election doesn't cover them (`why`). Those
     /// acknowledged since the last sample of the primary belong to them only after `primary_moved`.
     pub fn end_promises(&mut self, why: &str) {
         let given = or(&std::mem::take(&mut self.promised), &std::mem::take(&mut self.open));
@@ -183,12 +181,11 @@ impl Ledger {
         }
     }
 
-    /// Acknowledged writes of which it isn't known whether they were promised.
+    /// Acknowledged writes of which it isn't known whether they were guaranteed.
     pub fn unsettled(&self) -> Ids {
         or(&self.open, &self.fresh)
     }
 
-    /// The totals.
     pub fn counts(&self) -> Counts {
         let c = self.counts;
         Counts { pending: c.tried - (c.acked + c.acked_with_warning + c.failed + c.unknown).min(c.tried), ..c }

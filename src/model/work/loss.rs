@@ -1,11 +1,11 @@
-//! What a verification says of losses, in words: "lost" only if every node that may still have a write was read, "stranded" while a node
-//! is known to have it, "unknown" if it was never answered; what each node has and lacks; and why that breaks no durability promise.
+//! Describes the losses of a verification: "lost" only if every node that may still have a write was read, "stranded" while a node
+//! is known to have it, "unknown" if it was never answered; what each node has and lacks; and why that breaks no durability guarantee.
 
 use crate::model::NodeName;
 use crate::model::basics::text::{first_up, joined, one_or, plural};
 use crate::model::work::verdict::{Verdict, Verification};
 
-/// How bad a part of the sentence is.
+/// The severity of a part of the description.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weight {
     /// Nothing is missing.
@@ -19,10 +19,10 @@ pub enum Weight {
 }
 
 impl Verification {
-    /// The parts of the sentence, each with its weight.
+    /// The parts of the sentence, each with its severity.
     pub fn parts(&self) -> Vec<(Weight, String)> {
         let Some(primary) = self.primary.as_ref().filter(|_| self.judged) else {
-            return vec![(Weight::Aside, "what is lost is not known".to_owned())];
+            return vec![(Weight::Aside, "it is unknown whether writes are lost".to_owned())];
         };
         let mut parts = Vec::new();
         parts.extend(self.split_brain_costs().map(|text| (Weight::Held, text)));
@@ -53,7 +53,7 @@ impl Verification {
         parts.extend(self.missing_wal.as_ref().map(|wal| (Weight::Held, wal.in_words(primary))));
         parts.extend(self.unknown_outcomes().map(|text| (Weight::Aside, text)));
         if self.pending > 0 {
-            parts.push((Weight::Aside, format!("{} still under way and not judged", self.pending)));
+            parts.push((Weight::Aside, format!("{} still in progress and not checked", self.pending)));
         }
         parts
     }
@@ -68,7 +68,7 @@ impl Verification {
         })
     }
 
-    /// Writes that no node was found to have: gone only if every node was read, and no write was under way meanwhile.
+    /// Writes that no node was found to have: gone only if every node was read, and no write was in progress meanwhile.
     fn missing(&self, primary: &NodeName, n: u64) -> (Weight, String) {
         let (writes, are) = (writes(n), one_or(n, "is", "are"));
         let elsewhere = match joined(&self.unread, " and ").as_str() {
@@ -79,30 +79,30 @@ impl Verification {
         (Weight::Held, format!("{writes} {are} not on {primary}{elsewhere}"))
     }
 
-    /// Acknowledged writes that no node has any more; None if a node wasn't read or writes were under way meanwhile.
+    /// Acknowledged writes that no node has any more; None if a node wasn't read or writes were in progress meanwhile.
     pub fn gone(&self) -> Option<u64> {
         let all_read = self.judged && self.unread.is_empty() && self.pending == 0;
         all_read.then(|| self.lost.saturating_sub(self.stranded))
     }
 
-    /// Why lost writes break no durability promise; None if none is lost, or the verdict isn't `Sound`.
+    /// Why lost writes break no durability guarantee; None if none is lost, or the verdict isn't `Sound`.
     pub fn excuse(&self) -> Option<String> {
         let excused = self.verdict == Verdict::Sound && self.lost > 0;
         let unruled = || match (self.lost == self.lost_warned, self.asynchronous) {
-            (true, _) => "an acknowledgement with a warning promises nothing",
-            (false, true) => "asynchronous commits promise nothing",
-            (false, false) => "no rule promised to keep the missing writes",
+            (true, _) => "writes acknowledged with a warning are not guaranteed",
+            (false, true) => "asynchronous commits are not guaranteed",
+            (false, false) => "no rule guaranteed the missing writes",
         };
-        excused.then(|| self.uncovered("none").unwrap_or_else(|| unruled().to_owned()))
+        excused.then(|| self.uncovered("the rule").unwrap_or_else(|| unruled().to_owned()))
     }
 
-    /// What became of the durability promises, and the reason.
+    /// Whether the durability guarantees held, and the reason. Shown after the losses.
     pub fn promises(&self) -> (&'static str, Option<String>) {
         match &self.verdict {
-            Verdict::Sound => ("No promise was broken", self.excuse()),
-            Verdict::Unknown(why) => ("Not known whether a promise was broken", Some(why.clone())),
-            Verdict::Broken(why) if self.lost_promised > 0 => ("A promise was broken", Some(why.join("; "))),
-            Verdict::Broken(why) => ("The books and the servers disagree", Some(why.join("; "))),
+            Verdict::Sound => ("No guarantee was broken", self.excuse()),
+            Verdict::Unknown(why) => ("Unknown whether a guarantee was broken", Some(why.clone())),
+            Verdict::Broken(why) if self.lost_promised > 0 => ("A guarantee was broken", Some(why.join("; "))),
+            Verdict::Broken(why) => ("The ledger and the servers disagree", Some(why.join("; "))),
         }
     }
 
@@ -114,22 +114,22 @@ impl Verification {
         }
     }
 
-    /// Whether every promise was kept and no acknowledged write is known to be missing, whichever node is the primary or becomes it.
+    /// Whether every guarantee held and no acknowledged write is known to be missing, whichever node is the primary or becomes it.
     pub fn is_well(&self) -> bool {
         let missing = |(weight, _): (Weight, String)| matches!(weight, Weight::Held | Weight::Gone);
         self.verdict == Verdict::Sound && !self.parts().into_iter().any(missing)
     }
 
-    /// The reason if an election ended a promise: then the rule isn't to blame.
+    /// The reason if an unsafe election voided the guarantee: then the rule isn't to blame.
     fn uncovered(&self, none: &str) -> Option<String> {
         let why = self.uncovered.join("; ");
-        (!why.is_empty()).then(|| format!("{none} covered that election ({why})"))
+        (!why.is_empty()).then(|| format!("{none} didn't guarantee the missing writes, because {why}"))
     }
 
     /// The sentences that explain the verdict.
     pub fn findings(&self) -> Vec<String> {
         if self.verdict == Verdict::Sound {
-            return self.uncovered("no promise").into_iter().collect();
+            return self.uncovered("the rule").into_iter().collect();
         }
         self.verdict.findings()
     }
@@ -145,7 +145,7 @@ impl Verification {
             }
             _ => {
                 let each = sides.iter().map(|(name, n)| format!("only {name} has {}", writes(*n)));
-                Some(format!("{} primaries, and what loses is lost: {}", sides.len(), joined(each, ", ")))
+                Some(format!("{} primaries, and only one can keep its writes: {}", sides.len(), joined(each, ", ")))
             }
         }
     }

@@ -18,11 +18,11 @@ pub struct MissingWal {
 }
 
 impl MissingWal {
-    /// PostgreSQL writes WAL by itself, too, so this doesn't claim that other programs committed something.
+    /// PostgreSQL writes WAL on its own, too, so this doesn't claim that other programs committed something.
     pub fn in_words(&self, primary: &NodeName) -> String {
         let least = if self.is_all { "" } else { "at least " };
         format!(
-            "{primary} lacks {least}{} of the WAL that {} wrote, and whatever other programs committed in it",
+            "the primary {primary} lacks {least}{} of the WAL that {} wrote, and whatever other programs committed in it",
             size(self.bytes),
             self.by
         )

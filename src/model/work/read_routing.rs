@@ -1,4 +1,4 @@
-//! Where the readers read: updated after each message that may have changed it, as a driver does that knows several servers.
+//! Where the readers read: updated after each message that may have changed it, like a driver with a multi-host connection string.
 
 use crate::model::lab::messages::Effect;
 use crate::model::nodes::topology::PlaceName;
@@ -8,7 +8,7 @@ use crate::model::{Model, ModelMut, Node, NodeName, Stage};
 /// A standby that is fresher by no more than these bytes isn't worth a change: each sample finds another one ahead.
 const AS_FRESH: u64 = 64 * 1024;
 
-/// Tells the readers where to read, if that has changed.
+/// Sends the readers their targets, if those have changed.
 pub fn route_reads(model: &mut ModelMut) -> Vec<Effect> {
     let orders = match &model.readers.plan {
         Some(plan) if model.shared.stage == Stage::Live && !model.shared.is_resetting() => orders(model.view(), plan),
@@ -49,7 +49,7 @@ fn servers(model: Model, plan: &ReaderPlan) -> Vec<NodeName> {
         Route::Nearest => nearest(model, &standbys, plan.place.as_ref()),
         Route::Freshest => freshest(model, &standbys).into_iter().collect(),
     };
-    // Without a standby the primary serves the reads, as with `target_session_attrs=prefer-standby` (manual 32.1.2).
+    // Without a standby the primary serves the reads, as with `target_session_attrs=prefer-standby` (manual, libpq, "Parameter Key Words").
     if found.is_empty() { primary(model).cloned().into_iter().collect() } else { found }
 }
 

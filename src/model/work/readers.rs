@@ -65,7 +65,7 @@ impl FromStr for Route {
     fn from_str(text: &str) -> Result<Self, String> {
         match ROUTES.iter().find(|(_, word)| *word == text) {
             Some((route, _)) => Ok(route.clone()),
-            None => text.parse().map(Self::Node).map_err(|_| format!("{text} is no way to read")),
+            None => text.parse().map(Self::Node).map_err(|_| format!("{text} is not a read route")),
         }
     }
 }
@@ -134,7 +134,7 @@ impl FromStr for ReaderPlan {
 /// The plan, with the servers to read from now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadOrders {
-    /// Number of the plan. Figures carry it, so that none counts for another plan.
+    /// Number of the plan. Metrics carry it, so that none counts for another plan.
     pub asked: u64,
     /// Number of clients.
     pub clients: u32,
@@ -166,7 +166,7 @@ pub struct Tally {
     pub most: u64,
     /// The longest time since a missing write was acknowledged, in microseconds.
     pub oldest_us: u64,
-    /// Reads that could be judged: those that lacked nothing, then by the age of
+    /// Reads that could be evaluated: those that lacked nothing, then by the age of
     /// the oldest missing write, below each bound of `AFTER_US` or above all.
     pub by_age: Vec<u64>,
 }
@@ -179,12 +179,12 @@ impl Tally {
         Self { reads: 1, stale: u64::from(lacks > 0), most: lacks, oldest_us, by_age, ..Self::default() }
     }
 
-    /// A read that lacked a write which the primary may lack, too: the write's client has not come back to a primary yet.
+    /// A read that lacked a write which the primary may lack, too: the write's client has not reconnected to a primary yet.
     pub fn unjudged() -> Self {
         Self { reads: 1, ..Self::default() }
     }
 
-    /// How many reads could be judged.
+    /// How many reads could be evaluated.
     pub fn judged(&self) -> u64 {
         self.by_age.iter().sum()
     }
@@ -215,7 +215,7 @@ impl Tally {
         }
     }
 
-    /// Percentage of stale reads; None if none could be judged.
+    /// Percentage of stale reads; None if none could be evaluated.
     pub fn stale_of_100(&self) -> Option<f64> {
         let judged = self.judged();
         (judged > 0).then(|| self.stale as f64 * 100.0 / judged as f64)
@@ -247,29 +247,29 @@ pub struct Readers {
     pub plan: Option<ReaderPlan>,
     /// Number of the plan.
     pub asked: u64,
-    /// The last orders that were sent to them.
+    /// The last targets that were sent to them.
     pub orders: ReadOrders,
     /// What reads have lacked under this plan, by server.
     pub nodes: BTreeMap<NodeName, Tally>,
-    /// Their last figures.
+    /// Their latest metrics.
     pub pulse: ReadPulse,
-    /// The last minute: when, reads that could be judged, and how many of them were stale.
+    /// The last minute: when, reads that could be evaluated, and how many of them were stale.
     pub recent: VecDeque<(Stamp, u64, u64)>,
 }
 
 impl Readers {
-    /// Sets a plan and drops all figures of the last one.
+    /// Sets a plan and drops all metrics of the last one.
     pub fn ask(&mut self, plan: Option<ReaderPlan>) {
         *self = Self { plan, asked: self.asked + 1, orders: std::mem::take(&mut self.orders), ..Self::default() };
     }
 
-    /// Takes in figures.
+    /// Records a metrics report.
     pub fn add_pulse(&mut self, now: Stamp, mut pulse: ReadPulse) {
         if self.plan.is_none() || pulse.asked != self.asked {
             return;
         }
         if pulse.nodes.is_empty() {
-            // No client could read since the last figures, for the same reason.
+            // No client could read since the last report, for the same reason.
             pulse.trouble = pulse.trouble.or(self.pulse.trouble.take());
         }
         let mut all = Tally::default();
@@ -284,7 +284,7 @@ impl Readers {
         self.pulse = pulse;
     }
 
-    /// Percentage of stale reads by the last figures; None while there are no readers.
+    /// Percentage of stale reads by the latest metrics; None while there are no readers.
     pub fn stale_now(&self) -> Option<f64> {
         let (_, reads, stale) = self.recent.back().filter(|_| self.plan.is_some())?;
         (*reads > 0).then(|| *stale as f64 * 100.0 / *reads as f64)
@@ -297,7 +297,7 @@ impl Readers {
         all
     }
 
-    /// Reads a second, by the last figures.
+    /// Reads a second, by the latest metrics.
     pub fn per_second(&self) -> f64 {
         let reads: u64 = self.pulse.nodes.iter().map(|(_, tally)| tally.reads).sum();
         if self.pulse.interval_us == 0 { 0.0 } else { reads as f64 * 1e6 / self.pulse.interval_us as f64 }

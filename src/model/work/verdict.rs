@@ -1,7 +1,7 @@
-//! The verdict: what the rows on the nodes say about the durability promises.
+//! The verdict: what the rows on the nodes say about the durability guarantees.
 //!
-//! `Broken` means that a write was lost that the rule in force promised to keep, that a failed write is there, or that the ledger doesn't add
-//! up. A loss that the rule allowed, or of writes whose promise an election had ended, is reported as lost, and the verdict stays `Sound`.
+//! `Broken` means that a guaranteed write was lost, that a failed write is present, or that the ledger is inconsistent. A loss
+//! that the rule allowed, or of writes whose guarantee an unsafe election voided, is reported, and the verdict stays `Sound`.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +14,15 @@ use crate::model::work::missing_wal::MissingWal;
 use crate::model::work::node_rows::{NodeReading, Reading};
 use crate::model::{NodeName, Stamp};
 
-/// The verdict on the durability promises.
+/// The verdict on the durability guarantees.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// Every promise was kept.
+    /// Every guarantee held.
     #[default]
     Sound,
     /// It can't be known, for this reason.
     Unknown(String),
-    /// Promises were broken; one sentence for each finding.
+    /// Guarantees were broken; one sentence for each finding.
     Broken(Vec<String>),
 }
 
@@ -64,9 +64,9 @@ pub struct NodeTally {
 /// The result of a verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verification {
-    /// When it was judged.
+    /// When it was evaluated.
     pub at: Stamp,
-    /// The primary it was judged against.
+    /// The primary it was evaluated against.
     pub primary: Option<NodeName>,
     /// By node.
     pub nodes: BTreeMap<NodeName, NodeTally>,
@@ -100,19 +100,18 @@ pub struct Verification {
     pub written: Option<Vec<Written>>,
     /// WAL of the old primary that the primary lacks, if programs wrote there whose writes aren't in the ledger.
     pub missing_wal: Option<MissingWal>,
-    /// Writes that were under way when the reading began: not judged.
+    /// Writes that were in progress when the reading began: not evaluated.
     pub pending: u64,
     /// Whether the primary's rows were read at all: if not, losses aren't known.
     pub judged: bool,
     /// Each side of a split brain, the lab's primary among them; empty otherwise.
     pub sides: BTreeMap<NodeName, Side>,
-    /// Why elections didn't cover the promises of lost writes; empty if nothing was promised of them.
+    /// Why elections didn't cover the guarantees of lost writes; empty if those had none.
     pub uncovered: Vec<String>,
-    /// Lost writes that a promise in force covered.
+    /// Lost writes that were guaranteed.
     pub lost_promised: u64,
-    /// Whether no synchronous rule was ever seen in force: all commits were asynchronous.
+    /// Whether no synchronous rule was ever seen active: all commits were asynchronous.
     pub asynchronous: bool,
-    /// The verdict.
     pub verdict: Verdict,
 }
 
@@ -125,14 +124,14 @@ pub struct Side {
     pub acked_only: u64,
 }
 
-/// What `judge` needs.
+/// The input of an evaluation.
 #[derive(Clone, Debug)]
 pub struct Case<'a> {
-    /// When it is judged.
+    /// When it is evaluated.
     pub at: Stamp,
     /// The ledger before the first row was read.
     pub ledger: &'a Ledger,
-    /// The ledger after the last row was read: rows may be read before it has them as tried, and an election may end promises meanwhile.
+    /// The ledger after the last row was read: rows may be read before it has them as tried, and an election may void guarantees meanwhile.
     pub now: &'a Ledger,
     /// What was read.
     pub reading: &'a Reading,
@@ -146,7 +145,7 @@ pub struct Case<'a> {
     pub rivals: &'a [NodeName],
 }
 
-/// Judges a reading of the nodes.
+/// Evaluates a reading of the nodes.
 pub fn judge(case: &Case<'_>) -> Verification {
     let (acked, nodes) = (or(&case.ledger.acked, &case.ledger.warned), &case.reading.nodes);
     let tally = |reading: &NodeReading| match reading {
@@ -191,8 +190,8 @@ fn sides(case: &Case<'_>, acked: &Ids) -> BTreeMap<NodeName, Side> {
 
 fn rows_that_count<'a>(case: &Case<'a>) -> Result<&'a Ids, String> {
     let name = case.primary.ok_or("there is no primary to read")?;
-    let reading = case.reading.nodes.get(name).ok_or_else(|| format!("{name} was not read"))?;
-    own_rows(case, reading).map_err(|why| format!("{name} {why}"))
+    let reading = case.reading.nodes.get(name).ok_or_else(|| format!("the primary {name} was not read"))?;
+    own_rows(case, reading).map_err(|why| format!("the primary {name} {why}"))
 }
 
 /// A node's rows, or why they don't count: ids are the same in every lab, so they alone prove nothing.
@@ -238,7 +237,7 @@ impl Verification {
     /// writes that only it had are nowhere. None if that takes a new reading.
     pub fn without(mut self, node: &NodeName, primary: Option<&NodeName>) -> Option<Self> {
         let concerned = self.held.contains_key(node) || self.sides.contains_key(node) || self.unread.contains(node);
-        // It was judged against a primary that isn't there any more.
+        // It was evaluated against a primary that isn't there any more.
         if self.primary.as_ref() == Some(node) || (concerned && self.primary.as_ref() != primary) {
             return None;
         }
@@ -266,19 +265,19 @@ fn verdict(case: &Case<'_>, present: &Ids, lost: &Ids) -> Verdict {
     let mut findings = Vec::new();
     if broken > 0 {
         let (writes, were) = (things(broken, "write"), one_or(broken, "was", "were"));
-        findings.push(format!("{broken} lost {writes} {were} promised by the synchronous rule in force"));
+        findings.push(format!("{broken} lost {writes} {were} guaranteed by the synchronous rule"));
     }
     if ghosts > 0 {
         let (writes, are) = (plural(ghosts, "write"), one_or(ghosts, "is", "are"));
-        findings.push(format!("{writes} that failed {are} there all the same"));
+        findings.push(format!("{writes} that failed {are} present anyway"));
     }
     if !case.ledger.adds_up() {
-        findings.push("the books don't add up: tried is not acked + warned + failed + unknown + pending".to_owned());
+        findings.push("the ledger is inconsistent: tried is not acked + warned + failed + unknown + pending".to_owned());
     }
     if !findings.is_empty() {
         Verdict::Broken(findings)
     } else if unsettled > 0 {
-        let why = format!("no look at the primary confirmed the rule in force for {unsettled} of the lost writes");
+        let why = format!("no sample of the primary shows which rule applied to {unsettled} of the lost writes");
         Verdict::Unknown(why)
     } else {
         Verdict::Sound
@@ -309,7 +308,7 @@ mod tests {
         read_while(ledger, ledger, nodes)
     }
 
-    /// The books had this when the reading began, and that when it was over.
+    /// `ledger` is the state when the reading began, `now` when it ended.
     fn read_while(ledger: &Ledger, now: &Ledger, nodes: &[(&str, NodeReading)]) -> Verification {
         let reading = Reading {
             nodes: nodes.iter().map(|(n, r)| (n.parse().unwrap(), r.clone())).collect(),
@@ -357,7 +356,7 @@ mod tests {
         assert_eq!(v.in_words(), format!("{words}; 1 of them is on s2"), "as many as are missing on s1");
         let dead = NodeReading::Unreadable("connection refused".into());
         let v = verdict_of(&ledger_of((1, 10), false), &[("s1", dead)]);
-        assert_eq!(v.in_words(), "what is lost is not known", "the primary was not read");
+        assert_eq!(v.in_words(), "it is unknown whether writes are lost", "the primary was not read");
     }
 
     #[test]
@@ -378,7 +377,7 @@ mod tests {
         ledger.wrote(&[(range, Ack::Unknown)]);
         let v = verdict_of(&ledger, &[("s1", rows(1, 8))]);
         assert_eq!((v.lost, v.unknown_present, v.unknown_absent, v.pending), (0, 2, 2, 1));
-        let words = "every acknowledged write of the lab's clients is on s1; 4 writes have an unknown outcome, 2 of them are there; 1 still under way and not judged";
+        let words = "every acknowledged write of the lab's clients is on s1; 4 writes have an unknown outcome, 2 of them are there; 1 still in progress and not checked";
         assert_eq!(v.in_words(), words);
     }
 
@@ -390,20 +389,20 @@ mod tests {
         ended.end_promises("s2 was ahead");
         let v = verdict_of(&ended, &[("s1", rows(1, 7))]);
         assert_eq!((v.lost, v.verdict.word()), (3, "sound"));
-        assert_eq!(v.findings(), ["no promise covered that election (s2 was ahead)"]);
-        // Where nothing is lost there is nothing to excuse.
+        assert_eq!(v.findings(), ["the rule didn't guarantee the missing writes, because s2 was ahead"]);
+        // Where nothing is lost there is nothing to explain.
         let v = verdict_of(&ended, &[("s1", rows(1, 10))]);
         assert_eq!((v.findings(), v.excuse()), (vec![], None));
-        // Each write is judged by its own promise: one of a later day counts.
+        // Each write is evaluated by its own guarantee: a later one still counts.
         let range = IdRange { client: 2, first: 1, last: 1 };
         ended.tried(&[range]);
         ended.wrote(&[(range, Ack::Acked)]);
         ended.settle_promise(true);
         let v = verdict_of(&ended, &[("s1", rows(1, 7))]);
-        assert_eq!(v.findings(), ["1 lost write was promised by the synchronous rule in force"]);
+        assert_eq!(v.findings(), ["1 lost write was guaranteed by the synchronous rule"]);
     }
 
-    /// The rows are read for a while; an election meanwhile ends promises that the books had when the reading began.
+    /// The rows are read for a while; an election meanwhile voids guarantees that the ledger had when the reading began.
     #[test]
     fn a_promise_that_ends_during_the_reading_counts_no_more() {
         let (before, mut now) = (ledger_of((1, 10), true), ledger_of((1, 10), true));
@@ -448,9 +447,9 @@ mod tests {
         let v = verdict_of(&ledger, &[("s1", rows(1, 2))]);
         assert_eq!(
             (v.verdict.word(), v.findings()),
-            ("broken", vec!["2 writes that failed are there all the same".into()])
+            ("broken", vec!["2 writes that failed are present anyway".into()])
         );
         let v = verdict_of(&ledger, &[("s1", rows(1, 1))]);
-        assert_eq!(v.findings(), ["1 write that failed is there all the same"]);
+        assert_eq!(v.findings(), ["1 write that failed is present anyway"]);
     }
 }

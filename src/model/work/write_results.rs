@@ -1,4 +1,4 @@
-//! What the writer did, and which writes the synchronous rule promised to keep.
+//! Records the writer's results, and which writes the synchronous rule guarantees.
 
 use crate::model::lab::messages::{Effect, WriterPulse};
 use crate::model::nodes::sample::Role;
@@ -27,7 +27,7 @@ pub fn wrote(model: &mut ModelMut, answers: &[(IdRange, Ack)]) -> Vec<Effect> {
     Vec::new()
 }
 
-/// Takes in the writer's figures, and adds a point to the charts.
+/// Records the writer's metrics, and adds a point to the charts.
 pub fn pulse(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Effect> {
     let seconds = pulse.interval_us as f64 / 1e6;
     let behind = model.view().ladder().into_iter().filter_map(|r| Some((r.name, r.behind?))).collect();
@@ -45,7 +45,7 @@ pub fn pulse(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Effect> {
     Vec::new()
 }
 
-/// Writes acknowledged since the last sample count as promised only if this one shows the same rule, and nothing was changing it in between.
+/// Writes acknowledged since the last sample count as guaranteed only if this one shows the same rule, and nothing was changing it in between.
 pub fn settle_promise(model: &mut ModelMut) {
     let Some(sample) = model.primary_node().and_then(|n| n.sample.as_ref()) else { return };
     let seen = sample.settings.synchronous_standby_names.clone();
@@ -53,7 +53,7 @@ pub fn settle_promise(model: &mut ModelMut) {
     let changing = model.view().begun().any(|c| c.facts().configures);
     let same = model.rule_seen.as_ref() == Some(&seen);
     let end = sample.wal;
-    // If it isn't known which standby confirms, nothing is promised.
+    // If it isn't known which standby confirms, nothing is guaranteed.
     let clear = model.primary_node().is_some_and(|p| model.view().impostors(p).is_empty());
     let counts = same && is_primary && !changing && clear && may_be_promised(model.view());
     let promised = model.ledger.settle_promise(counts);
@@ -65,7 +65,7 @@ pub fn settle_promise(model: &mut ModelMut) {
     model.rule_seen = (!changing && is_primary && clear).then_some(seen);
 }
 
-/// Whether the last sample showed a rule that the writer's commits wait for. The rule is the primary's: it promises nothing
+/// Whether the last sample showed a rule that the writer's commits wait for. The rule is the primary's: it guarantees nothing
 /// for writes that an old primary acknowledges, right after another was promoted or because `target` keeps the writer there.
 fn may_be_promised(model: Model) -> bool {
     let writer = &model.writer;

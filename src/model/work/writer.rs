@@ -1,4 +1,4 @@
-//! The clients that write: their orders, where they are, and their latest figures.
+//! The clients that write: their plan, their target, and their latest metrics.
 
 use serde::{Deserialize, Serialize};
 
@@ -37,7 +37,7 @@ pub struct Writer {
     pub without_room: u32,
     /// The node whose first acknowledgement arrived last. All answers from the target before it are in the ledger by then.
     pub arrived: Option<NodeName>,
-    /// The latest figures.
+    /// The latest metrics.
     pub pulse: WriterPulse,
     /// When `pulse` arrived.
     pub pulse_at: Stamp,

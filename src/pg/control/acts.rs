@@ -1,4 +1,4 @@
-//! Statements and questions of the lab on a server.
+//! Commands and queries that the lab runs on a server.
 
 use std::str::FromStr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What can go wrong on a control connection, in words that are safe for a terminal. The client library's own text is just "db error".
+//! Control connection errors, with messages that are safe for a terminal. The client library's own text is just "db error".
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -7,12 +7,12 @@ use std::time::Duration;
 use crate::model::safe_text;
 use crate::pg::connect::NoConnection;
 
-/// An error or notice of the server (manual 55.8), safe for a terminal.
+/// An error or notice of the server (manual, "Error and Notice Message Fields"), safe for a terminal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServerError {
     /// ERROR, FATAL, PANIC, WARNING, NOTICE …
     pub severity: String,
-    /// SQLSTATE (manual, appendix A).
+    /// SQLSTATE (manual, "PostgreSQL Error Codes").
     pub code: String,
     /// The primary message.
     pub message: String,
@@ -47,7 +47,7 @@ pub enum ControlError {
     /// The server reported an error.
     #[error("{0}")]
     Server(Box<ServerError>),
-    /// The answer, or the request, isn't as it should be.
+    /// The response or the request is malformed.
     #[error("{0}")]
     Shape(String),
 }
@@ -76,7 +76,7 @@ impl ControlError {
         }
     }
 
-    /// The same, if it happened during the log-in.
+    /// Reclassifies a lost connection as a connect error, for failures during login.
     pub(in crate::pg) fn while_connecting(self, address: SocketAddr) -> Self {
         if let Self::Lost(why) = self { Self::Connect(address, why) } else { self }
     }
@@ -99,7 +99,7 @@ impl ControlError {
         self.code() == Some("53300")
     }
 
-    /// Whether trying again is useless: the server answers, and refuses.
+    /// Whether retrying is pointless: the server responds and refuses.
     pub(super) fn is_hopeless(&self) -> bool {
         match self {
             // 57P03: starting up or shutting down; 53300: no slot free.

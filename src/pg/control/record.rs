@@ -1,4 +1,4 @@
-//! Reads a row that PostgreSQL wrote as text, `(s1,t,,"a ""b""")` (manual 8.16.6): the cheapest way to get several rows of several columns in one.
+//! Reads a row that PostgreSQL wrote as text, `(s1,t,,"a ""b""")` (manual, "Composite Types"): the cheapest way to get several rows of several columns in one.
 
 use std::str::FromStr;
 
@@ -25,7 +25,7 @@ impl Fields {
         Ok(safe_text(&self.text()?.unwrap_or_default()))
     }
 
-    /// The next field as one of PostgreSQL's own words; NULL is an unknown one.
+    /// The next field as one of PostgreSQL's enumerated values; NULL is an unknown one.
     pub(super) fn word<T: for<'a> From<&'a str>>(&mut self) -> Result<T, ControlError> {
         Ok(self.text()?.unwrap_or_default().as_str().into())
     }
@@ -46,7 +46,7 @@ impl Fields {
 }
 
 fn bad(text: &str) -> ControlError {
-    ControlError::Shape(format!("a row of a look: {}", safe_text(text)))
+    ControlError::Shape(format!("malformed sample row: {}", safe_text(text)))
 }
 
 /// In a quoted field quotes and backslashes are doubled. An empty field without quotes is NULL.

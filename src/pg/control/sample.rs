@@ -1,4 +1,4 @@
-//! Looks at a server: one round trip, one row, turned into the model's [`Sample`].
+//! Samples a server: one round trip, one row, turned into the model's [`Sample`].
 
 use std::cmp::Reverse;
 use std::time::Instant;
@@ -15,7 +15,7 @@ use crate::pg::control::session::{Identity, Names, Session};
 use crate::pg::control::{Control, ControlError};
 use crate::pg::sql;
 
-/// Where only the [`Identity`] has the timeline, it is read again every so many samples.
+/// Where only the [`Identity`] has the timeline, it is read again at this interval, in samples.
 const IDENTITY_EVERY: u32 = 10;
 
 impl Control {
@@ -136,7 +136,7 @@ pub(super) async fn identify(session: &Session) -> Result<Identity, ControlError
 
 fn get<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, ControlError> {
     row.try_get(column)
-        .map_err(|error| ControlError::Shape(format!("column {column} of a look: {}", safe_text(&error.to_string()))))
+        .map_err(|error| ControlError::Shape(format!("column {column} of a sample: {}", safe_text(&error.to_string()))))
 }
 
 /// A text, safe for a terminal.
@@ -198,7 +198,7 @@ fn read_sample(
     Ok((sample, sure.is_none()))
 }
 
-/// The timeline in a WAL file's name: its first eight hexadecimal digits (manual 30.6).
+/// The timeline in a WAL file's name: its first eight hexadecimal digits (manual, "WAL Internals").
 fn timeline_of(wal_file: &str) -> Option<u32> {
     wal_file.get(..8).and_then(|digits| u32::from_str_radix(digits, 16).ok())
 }
@@ -206,7 +206,7 @@ fn timeline_of(wal_file: &str) -> Option<u32> {
 /// A setting as `current_setting` prints it (`1min`, `64MB`, `0`), in microseconds or bytes.
 fn setting(text: &str, units: &Units) -> Result<u64, ControlError> {
     let number = if text == "0" { Some(0) } else { units::measured(text, units) };
-    number.ok_or_else(|| ControlError::Shape(format!("`{}` is no setting with its unit", safe_text(text))))
+    number.ok_or_else(|| ControlError::Shape(format!("`{}` is not a setting value with a unit", safe_text(text))))
 }
 
 fn milliseconds(text: &str) -> Result<u64, ControlError> {

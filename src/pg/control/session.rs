@@ -24,7 +24,7 @@ pub(super) struct Session {
     known: Mutex<Known>,
 }
 
-/// What samples remember, so that the next one needs one round trip only.
+/// State cached between samples, so that the next one needs only one round trip.
 #[derive(Debug, Default)]
 pub(super) struct Known {
     pub(super) identity: Option<Identity>,
@@ -49,7 +49,7 @@ impl Session {
     pub(super) async fn connect(address: SocketAddr, key: &Secret, limit: Duration) -> Result<Self, ControlError> {
         let work = async {
             match Self::log_in(address, key, sql::DATABASE).await {
-                // 3D000: a server that wasn't made from the template has no database `lab`.
+                // 3D000: a server that wasn't created from the template has no database `lab`.
                 Err(error) if error.code() == Some("3D000") => Self::log_in(address, key, sql::DATABASE_OF_ALL).await,
                 done => done,
             }

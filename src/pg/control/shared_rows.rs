@@ -16,7 +16,6 @@ const LIMIT: Duration = Duration::from_secs(20);
 const PACE: Duration = Duration::from_millis(10);
 
 impl Control {
-    /// All rows.
     pub async fn items(&self) -> Result<Vec<Item>, ControlError> {
         self.call(async |session| session.rows(shared_rows::ALL, item).await).await
     }
@@ -69,7 +68,7 @@ impl Control {
         self.has_row(&shared_rows::marked(sender.as_str(), mark)).await
     }
 
-    /// Changes rows on this server alone: others don't get it. Has a connection of its own, because the session gets an origin.
+    /// Changes rows on this server only, without replicating them. Has a connection of its own, because the session gets an origin.
     pub async fn mend(&self, text: &str) -> Result<(), ControlError> {
         self.apart(LIMIT, async |session| {
             for text in shared_rows::TAKE_ORIGIN.into_iter().chain([text]) {

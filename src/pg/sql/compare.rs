@@ -1,8 +1,8 @@
-//! SQL of `compare`: a table of its own, and ways to write and read it.
+//! SQL of `compare`: its table, and the methods to write and read it.
 
 use crate::pg::quote::literal;
 
-/// Rows that each way writes or reads.
+/// Rows that each method writes or reads.
 pub const ROWS: i32 = 100;
 
 /// Creates the table.
@@ -66,7 +66,7 @@ pub const CHANGE: &str = "UPDATE public.compared SET client = client + 1 WHERE s
 
 /// Publishes the table to other groups. They get its rows once they have refreshed their subscription.
 pub const SHARE: &str = "ALTER PUBLICATION replab ADD TABLE public.compared";
-/// Ends that.
+/// Reverts [`SHARE`].
 pub const UNSHARE: &str = "ALTER PUBLICATION replab DROP TABLE public.compared";
 
 /// Publishes the table's changes for [`logical_bytes`].

@@ -1,4 +1,4 @@
-//! What a server's files set, apart from PostgreSQL's defaults (manual 53: `pg_file_settings`, `pg_settings`, `pg_hba_file_rules`).
+//! What a server's files set, apart from PostgreSQL's defaults (manual: `pg_file_settings`, `pg_settings`, `pg_hba_file_rules`).
 
 /// The lines that are in force or pending; the file that wins comes first. Columns: file, line, text, PostgreSQL's explanation, the manual's section
 /// by title (numbers change between versions), and the problem, if any.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::tables::Table;
 use crate::pg::quote::literal;
 
-/// Makes a session write values in one fixed way.
+/// Makes a session output values in a fixed format.
 pub const SESSION: &str = "SET datestyle = 'ISO, YMD'; SET intervalstyle = 'iso_8601'; SET extra_float_digits = 1; SET bytea_output = 'hex'; \
 SET timezone = 'UTC'; SET lc_monetary = 'C'; SET xmlbinary = 'base64'; SET search_path = pg_catalog";
 
@@ -81,7 +81,7 @@ impl Fingerprint {
         )
     }
 
-    /// The parts in groups of this size; all in one group where each group would read the whole table.
+    /// The parts in batches of this size; a single batch if each batch would read the whole table.
     pub fn stretches(&self, bounds: &[String], parts: usize) -> Vec<Range<usize>> {
         let (all, each) = (bounds.len() + 1, if self.has_key { parts.max(1) } else { usize::MAX });
         (0..all).step_by(each).map(|first| first..all.min(first.saturating_add(each))).collect()

@@ -1,5 +1,5 @@
 //! Whole rows of any table, taken from one server and put on another. Values are text, as PostgreSQL writes and reads it. They travel in base64,
-//! because sessions for people replace control characters.
+//! because console sessions replace control characters.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -51,7 +51,7 @@ impl Rows {
     }
 }
 
-/// Decodes what [`Rows::take`] gave. None: the answer is damaged, and nothing may be written back.
+/// Decodes what [`Rows::take`] returned. None: the response is damaged, and nothing may be written back.
 pub fn read(answer: &Texts) -> Option<Texts> {
     let value = |coded: &Option<String>| match coded {
         Some(coded) => Some(Some(String::from_utf8(STANDARD.decode(coded).ok()?).ok()?)),

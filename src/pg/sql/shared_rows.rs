@@ -1,4 +1,4 @@
-//! SQL on the rows that all groups share. Each version of a row has a name, and the name of the version that it was made from.
+//! SQL on the rows that all groups share. Each version of a row has a name, and the name of the version that it was derived from.
 
 use crate::model::NodeName;
 use crate::model::lab::groups::CLIENTS_EACH;
@@ -67,13 +67,13 @@ GRANT SELECT ON replab.changes, replab.lost TO replab_lesson;
 
 /// Keys up to this one are for conflicts on demand, the higher ones for the writers.
 const HOT: i32 = 1_000;
-/// The most groups that there may be: each has its own keys.
+/// The maximum number of groups: each has its own keys.
 const GROUPS: i32 = 26;
 /// The next key for a conflict. A key that was used before would mix up what became of two rows.
 pub fn next() -> String {
     format!("SELECT coalesce(max(item), 0) + 1 FROM replab.changes WHERE item <= {HOT}")
 }
-/// How many changes of each server have arrived here, and from how many of them no row here descends. No rows on a standby, which nobody asks.
+/// How many changes of each server have arrived here, and from how many of them no row here descends. No rows on a standby, which is never queried.
 pub(in crate::pg) const WRITTEN: &str = "\
 SELECT c.writer, count(*), count(l.version) FROM replab.changes c LEFT JOIN replab.lost l USING (version)
 WHERE current_setting('in_hot_standby') = 'off' GROUP BY 1 ORDER BY 1";
@@ -89,7 +89,7 @@ pub(in crate::pg) fn counted(ids: &[i32]) -> String {
 pub(in crate::pg) fn lost(ids: &[i32]) -> String {
     format!("SELECT version FROM replab.lost WHERE item = ANY ({})", array(ids))
 }
-/// Makes a new primary leave out keys that the old one may have given and that other servers know already.
+/// Makes a new primary skip keys that the old one may have issued and that other servers already have.
 pub const LEAVE_KEYS_OUT: &str = "SELECT setval('replab.keys', nextval('replab.keys') + 1000)";
 
 /// The writers' statement: always a new row in `replab.writes`, and in the same transaction the changes that `mix` wants. A changed row's value
@@ -116,7 +116,7 @@ WITH dice AS MATERIALIZED (
         super::INSERT
     )
 }
-/// All rows. The lab made ten columns. Later ones come as JSON, the names in order.
+/// All rows. The lab created ten columns. Later ones come as JSON, the names in order.
 pub const ALL: &str = "\
 WITH later AS MATERIALIZED (
     SELECT array_agg(attname::text) AS names FROM pg_attribute
@@ -137,20 +137,16 @@ pub(in crate::pg) fn marked(sender: &str, mark: &str) -> String {
     format!("SELECT 1 FROM replab.passed WHERE sender = {} AND mark = {}", literal(sender), literal(mark))
 }
 
-/// Inserts a row.
 pub fn insert(id: i32, writer: &NodeName, code: Option<&str>) -> String {
     let code = code.map_or("NULL".to_owned(), literal);
     format!("INSERT INTO replab.items (id, code, value) VALUES ({id}, {code}, 'made by {writer}')")
 }
-/// Updates a row.
 pub fn update(id: i32, writer: &NodeName) -> String {
     format!("UPDATE replab.items SET value = 'changed by {writer}' WHERE id = {id}")
 }
-/// Deletes a row.
 pub fn delete(id: i32) -> String {
     format!("DELETE FROM replab.items WHERE id = {id}")
 }
-/// Deletes several rows.
 pub fn delete_all(ids: &[i32]) -> String {
     format!("DELETE FROM replab.items WHERE {}", with_ids(ids))
 }
@@ -163,8 +159,8 @@ pub fn with_ids(ids: &[i32]) -> String {
     format!("id = ANY ({})", array(ids))
 }
 
-/// Lets servers settle conflicts by themselves. One trigger fires only for changes from other servers (manual, ALTER TABLE, ENABLE REPLICA TRIGGER).
-/// Another turns a deleted row into one that says so, because a change of a missing row would fire nothing. Applying a change reads no clock: both
+/// Installs a conflict policy. One trigger fires only for changes from other servers (manual, ALTER TABLE, ENABLE REPLICA TRIGGER).
+/// Another turns a deleted row into a tombstone, because a change of a missing row would fire nothing. Applying a change reads no clock: both
 /// rows have their own time, and the writer's name decides where that is the same.
 pub fn settle(settling: Settling) -> String {
     let wins = match settling {
@@ -197,7 +193,7 @@ CREATE TRIGGER bury BEFORE DELETE ON replab.items FOR EACH ROW EXECUTE FUNCTION 
     )
 }
 const UNSETTLE: &str = "DROP FUNCTION IF EXISTS replab.settle, replab.bury, replab.guard CASCADE";
-/// Rows are changed only where they were made. An ordinary trigger lets changes from other servers in; a CHECK would stop their apply worker.
+/// Rows are changed only where they were created. An ordinary trigger lets changes from other servers in; a CHECK would stop their apply worker.
 const GUARD: &str = "\
 CREATE FUNCTION replab.guard() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
@@ -207,10 +203,10 @@ BEGIN
     RETURN CASE WHEN tg_op = 'DELETE' THEN old ELSE new END;
 END $$; \
 CREATE TRIGGER guard BEFORE UPDATE OR DELETE ON replab.items FOR EACH ROW EXECUTE FUNCTION replab.guard()";
-/// The SQLSTATE of a change that the guard refuses (manual, appendix A: raise_exception).
+/// The SQLSTATE of a change that the guard refuses (manual, "PostgreSQL Error Codes": raise_exception).
 pub const REFUSED: &str = "P0001";
 
-/// Gives the session an origin (manual 48.3), so that its changes are sent to nobody: subscriptions with `origin = none` get only changes without
+/// Gives the session an origin (manual, "Replication Progress Tracking"), so that its changes aren't replicated: subscriptions with `origin = none` get only changes without
 /// one. In the replica role ordinary triggers don't fire, so a deletion stays one and no version gets a new name.
 pub const TAKE_ORIGIN: [&str; 3] = [
     "SELECT pg_replication_origin_create('replab_mend') \
@@ -229,7 +225,7 @@ pub fn as_lesson(text: &str) -> String {
         literal(text)
     )
 }
-/// A text after [`TAKE_ORIGIN`], as a person would type it.
+/// A text after [`TAKE_ORIGIN`], as the user would type it.
 pub fn alone(text: &str) -> String {
     format!("{}; {text}", TAKE_ORIGIN.join("; "))
 }

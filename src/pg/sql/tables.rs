@@ -11,7 +11,7 @@ pub struct Table {
     pub published: bool,
     /// Whether it has a primary key.
     pub has_key: bool,
-    /// Whether a lesson made it: reading it may run functions that the lesson made too.
+    /// Whether a lesson created it: reading it may run the lesson's functions.
     pub is_lessons: bool,
     /// Its constraints and unique indexes.
     pub rules: String,
@@ -25,7 +25,6 @@ impl Table {
         self.columns.iter().any(|own| (&own.name, &own.number) == (&column.name, &column.number))
     }
 
-    /// Its columns' names.
     pub fn names(&self) -> Vec<&str> {
         self.columns.iter().map(|column| column.name.as_str()).collect()
     }
@@ -39,7 +38,6 @@ pub type Sent = BTreeMap<String, Option<Vec<String>>>;
 pub struct Column {
     /// Its name, quoted where needed.
     pub name: String,
-    /// Its number.
     pub number: String,
     /// Whether an INSERT must name it: it is NOT NULL without a default.
     pub is_needed: bool,
@@ -84,13 +82,13 @@ WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND n.nspname !~ '^pg_' AND n.n
     AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated = ''
 ORDER BY c.oid, a.attnum";
 
-/// Runs a text and undoes it. Returns the tables that it writes rows of, and what all tables would be after it. Within a DO the text can't end the
+/// Runs a text and rolls it back. Returns the tables that it writes rows of, and what all tables would be after it. Within a DO the text can't end the
 /// transaction: PostgreSQL refuses that with [`HAS_TRANSACTION`].
 pub fn rehearsal(text: &str) -> String {
     format!("BEGIN; {}; {WRITTEN}; {ALL}; ROLLBACK", in_do_block(text))
 }
 
-/// What new columns would hold after a text, which is undone: the least and greatest values of some rows, and the column's sequence. A sequence
+/// What new columns would hold after a text, which is rolled back: the least and greatest values of some rows, and the column's sequence. A sequence
 /// numbers rows in the order in which they lie on the disk, so its values are on no other server.
 pub fn filling(text: &str, table: &str, columns: &[&str]) -> String {
     let ends = |column: &&str| {
@@ -117,17 +115,17 @@ pub fn begin(text: &str) -> String {
     format!("BEGIN; {}", impatient(text))
 }
 
-/// The SQLSTATE of a lock that wasn't granted in time (manual, appendix A: lock_not_available).
+/// The SQLSTATE of a lock that wasn't granted in time (manual, "PostgreSQL Error Codes": lock_not_available).
 pub const IS_LOCKED: &str = "55P03";
 
-/// The SQLSTATE of a BEGIN or COMMIT where none is allowed (manual, appendix A: feature_not_supported).
+/// The SQLSTATE of a BEGIN or COMMIT where none is allowed (manual, "PostgreSQL Error Codes": feature_not_supported).
 pub const HAS_TRANSACTION: &str = "0A000";
 
 const WRITTEN: &str = "\
 SELECT pg_catalog.format('%I.%I', schemaname, relname) FROM pg_catalog.pg_stat_xact_user_tables
 WHERE n_tup_ins + n_tup_upd + n_tup_del > 0";
 
-/// Publishes these tables and no others. Row filters that a person has set are lost.
+/// Publishes these tables and no others. Row filters that the user has set are lost.
 pub fn publish(sent: &Sent) -> String {
     let columns =
         |names: &Option<Vec<String>>| names.as_ref().map_or(String::new(), |c| format!(" ({})", c.join(", ")));
@@ -153,7 +151,7 @@ pub fn open() -> String {
     closing_function("BEGIN RETURN NULL; END")
 }
 
-/// Removes what [`close`] has made.
+/// Removes what [`close`] created.
 pub fn forget_closing() -> String {
     impatient("DROP FUNCTION IF EXISTS replab.closed() CASCADE")
 }
@@ -162,7 +160,7 @@ fn closing_function(body: &str) -> String {
     format!("CREATE OR REPLACE FUNCTION replab.closed() RETURNS trigger LANGUAGE plpgsql AS {}", literal(body))
 }
 
-/// Tells a subscription of new tables. The rows that were in them before aren't copied.
+/// Refreshes a subscription's table list. The rows that were in them before aren't copied.
 pub fn refresh(subscription: &str) -> String {
     format!("ALTER SUBSCRIPTION {} REFRESH PUBLICATION WITH (copy_data = false)", ident(subscription))
 }

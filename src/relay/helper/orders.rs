@@ -8,7 +8,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
 use crate::relay::{Faults, Reading};
 
-/// The first byte of the connection with the orders. Others begin with the length of an address.
+/// The first byte of the control connection. Other connections start with the length of an address.
 pub(super) const ORDERS: u8 = 0;
 
 /// To the helper.
@@ -16,7 +16,7 @@ pub(super) const ORDERS: u8 = 0;
 pub(super) enum Order {
     /// The state of the relay at this port; None: it ends.
     Relay(u16, Option<Wanted>),
-    /// Report what has passed by now, and then this number.
+    /// Report the current counters, then acknowledge with this number.
     Count(u64),
 }
 
@@ -40,7 +40,7 @@ pub(super) enum Upstream {
 pub(super) enum Report {
     /// The counts of the relay at this port.
     Passed(u16, Reading),
-    /// All orders before this question are carried out, and everything is counted.
+    /// All earlier requests are applied and the counters are current.
     Counted(u64),
 }
 

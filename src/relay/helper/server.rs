@@ -1,4 +1,4 @@
-//! The helper's own side: runs relays and makes connections as ordered. Orders come only by its standard input and output, and it ends with them.
+//! The helper process: runs relays and opens connections on request. It is controlled only through stdin and stdout, and exits when they close.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -52,7 +52,7 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
     }
 }
 
-/// Serves one connection, by its first byte. Some: it was the one with the orders, and ended like this.
+/// Dispatches one connection by its first byte. Returns Some with the result if it was the control connection.
 async fn serve_tunnel(mut tunnel: Tunnel) -> Option<io::Result<()>> {
     match tunnel.read_u8().await.ok()? {
         ORDERS => return Some(obey(tunnel).await),
@@ -62,7 +62,7 @@ async fn serve_tunnel(mut tunnel: Tunnel) -> Option<io::Result<()>> {
     None
 }
 
-/// A relay with its last order, and the counts that were reported last.
+/// A relay with its last applied state and last reported counters.
 struct Hosted {
     relay: Relay,
     dial: watch::Sender<Option<Dialled>>,
@@ -121,7 +121,7 @@ async fn obey(orders: Tunnel) -> io::Result<()> {
     }
 }
 
-/// Sends the counts that have changed, and then the number of the question, if there is one.
+/// Sends the changed counters, then the sync request's number, if any.
 async fn report(
     to: &mut WriteHalf<Tunnel>,
     relays: &mut BTreeMap<u16, Hosted>,

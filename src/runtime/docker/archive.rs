@@ -42,10 +42,10 @@ pub(super) fn path(place: &NodePath) -> String {
     }
 }
 
-/// The path of a place, unless its name leads out of its folder.
+/// The path in the container. Fails if the name escapes its directory.
 fn checked_path(place: &NodePath) -> Result<String> {
     if !place.is_inside() || place.name().contains('\0') {
-        return Err(plain("place a file", format!("`{}` leaves the node's folder", place.name())));
+        return Err(plain("place a file", format!("`{}` leaves the node's directory", place.name())));
     }
     Ok(path(place))
 }
@@ -87,7 +87,7 @@ impl Pack {
         self.node_files(files)?.file(LAID, "")
     }
 
-    /// The folders of a node without data, and the script of its first process.
+    /// The directories of a node without data, and the script of its first process.
     pub(super) fn skeleton(self) -> Result<Self> {
         let folders = self.dir("/replab")?.dir(DATA)?.dir(PRIVATE)?;
         folders.entry("/replab/node.sh", 0o500, tar::EntryType::Regular, include_str!("node.sh"))
@@ -247,7 +247,7 @@ mod tests {
         assert_eq!(read_of(vec![missing()], 200).await.unwrap(), None);
         assert!(read_of(vec![missing()], 404).await.is_err(), "the container is missing");
         assert!(read_of(vec![(500, b"{}".to_vec())], 200).await.is_err());
-        // Nothing at all, no file, half a file: the first may mend itself, and else it is an error.
+        // Nothing at all, no file, half a file: the first may succeed on retry, otherwise it is an error.
         let empty = (200, Vec::new());
         assert_eq!(read_of(vec![empty.clone(), (200, packed("b"))], 200).await.unwrap().as_deref(), Some("b"));
         let why = read_of(vec![empty], 200).await.unwrap_err();

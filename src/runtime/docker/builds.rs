@@ -1,5 +1,5 @@
-//! Finds and removes the working folders that killed image builds left, up to 1 GB each.
-//! The recipe and all its child processes hold a lock for each image, so a folder whose lock is free belongs to no running build.
+//! Finds and removes the working directories that killed image builds left, up to 1 GB each.
+//! The recipe and all its child processes hold a lock for each image, so a directory whose lock is free belongs to no running build.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
@@ -11,14 +11,14 @@ use crate::runtime::{Leftover, Result, entries, is_own_folder};
 
 /// The kind of these leftovers.
 pub const BUILD: &str = "image build";
-/// Prefix of the folders' names. The image's name follows as the recipe writes it, a dot, and `mktemp`'s random characters.
+/// Prefix of the directories' names. The image's name follows as the recipe writes it, a dot, and `mktemp`'s random characters.
 const BEGIN: &str = "replab-image.";
 const RANDOM: usize = 8;
 const LOCKS: &str = "/run/replab-image";
-/// The recipe's working folder unless TMPDIR is set.
+/// The recipe's working directory unless TMPDIR is set.
 const USUAL: &str = "/var/tmp";
 
-/// The folders of this user's builds that no longer run.
+/// The directories of this user's builds that no longer run.
 pub fn abandoned_builds() -> Vec<Leftover> {
     let mut named = vec![PathBuf::from(USUAL)];
     named.extend(std::env::var_os("TMPDIR").map(PathBuf::from).filter(|place| place.is_absolute()));
@@ -30,17 +30,17 @@ pub fn abandoned_builds() -> Vec<Leftover> {
     over.map(|folder| Leftover::abandoned(BUILD, &folder)).collect()
 }
 
-/// Removes one after checking it again, while no build of that image can begin.
+/// Removes one after checking it again, while no build of that image can start.
 pub fn remove_build(left: &Leftover) -> Result<()> {
     let (folder, what) = (Path::new(&left.id), format!("remove {}", left.name));
     if fs::symlink_metadata(folder).is_err_and(|e| e.kind() == ErrorKind::NotFound) {
         return Ok(());
     }
     if !is_ours(folder) {
-        return Err(plain(what, "it isn't an image build's folder, or not this user's"));
+        return Err(plain(what, "it isn't an image build's directory, or not this user's"));
     }
     let Lock::Free(lock) = lock_of(Path::new(LOCKS), folder).failed(&what)? else {
-        return Err(plain(what, "a build of this image is under way"));
+        return Err(plain(what, "a build of this image is in progress"));
     };
     unmount_below(folder).failed(&what)?;
     fs::remove_dir_all(folder).failed(&what)?;
@@ -76,7 +76,7 @@ fn lock_of(locks: &Path, folder: &Path) -> io::Result<Lock> {
     }
 }
 
-/// A killed build may have left file systems of this machine mounted in its folder: nothing in those may be deleted.
+/// A killed build may have left file systems of this machine mounted in its directory: nothing in those may be deleted.
 fn unmount_below(folder: &Path) -> io::Result<()> {
     for mounted in mounted_below(folder) {
         Command::new("umount").arg("-l").arg(mounted).status()?;
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn a_build_that_goes_on_has_its_lock() {
-        let locks = tempfile::tempdir().expect("a folder");
+        let locks = tempfile::tempdir().expect("a directory");
         let folder = Path::new("/var/tmp/replab-image.x_1.a1B2c3D4");
         assert!(matches!(lock_of(locks.path(), folder), Ok(Lock::Free(None))), "there never was a build");
         let file = File::create(locks.path().join("x_1.lock")).expect("a lock");

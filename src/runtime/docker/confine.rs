@@ -1,4 +1,4 @@
-//! Limits and rights of every container that replab makes: no more than a server needs.
+//! Resource limits and privileges of every container that replab creates: no more than a server needs.
 
 use std::collections::HashMap;
 use std::net::Ipv4Addr;
@@ -44,7 +44,7 @@ pub(super) fn host_config(limits: Limits) -> HostConfig {
     }
 }
 
-/// A container of an image with PostgreSQL. The folders that the image declares as `volumes` get small empty tmpfs
+/// A container of an image with PostgreSQL. The directories that the image declares as `volumes` get small empty tmpfs
 /// mounts: without them each container would get volumes that nothing uses.
 fn of_image(image: &str, volumes: &[String], entrypoint: &[&str], host: HostConfig) -> ContainerCreateBody {
     let tmpfs = volumes.iter().map(|folder| (folder.clone(), "size=64k".to_owned())).collect();
@@ -58,7 +58,7 @@ fn of_image(image: &str, volumes: &[String], entrypoint: &[&str], host: HostConf
     }
 }
 
-/// A container without a network that isn't a node. `clean` finds it by its label once its maker is gone.
+/// A container without a network that isn't a node. `clean` finds it by its label once its creator is gone.
 pub(super) fn offline(image: &str, volumes: &[String], entrypoint: &[&str], maker: &Owner) -> ContainerCreateBody {
     let host = HostConfig { network_mode: Some("none".to_owned()), ..host_config(SERVER_LIMITS) };
     ContainerCreateBody { labels: Some(labels::of_maker(maker)), ..of_image(image, volumes, entrypoint, host) }

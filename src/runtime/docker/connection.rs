@@ -108,7 +108,7 @@ impl Engine {
         usual && network::is_near(&self.docker).await
     }
 
-    /// The folder of the engine's images and containers, if this machine can see it.
+    /// The directory of the engine's images and containers, if this machine can see it.
     pub async fn root_dir(&self) -> Option<PathBuf> {
         if self.is_far() {
             return None;
@@ -155,7 +155,7 @@ fn with_certificates(address: &str, folder: &Path, limit: u64, version: &ClientV
     let needed = [&authority, &key, &certificate].into_iter().take(if has_own { 3 } else { 1 });
     if let Some(missing) = needed.into_iter().find(|file| !file.exists()) {
         let hint =
-            "name the folder that has ca.pem, and cert.pem and key.pem if the engine wants them: DOCKER_CERT_PATH=DIR";
+            "set DOCKER_CERT_PATH=DIR to the directory with ca.pem, and cert.pem and key.pem if the engine needs them";
         return Err(hinted(WHAT, format!("there is no certificate {}", missing.display()), hint));
     }
     Docker::connect_with_ssl(address, &key, &certificate, &authority, limit, version).failed(WHAT)
@@ -175,7 +175,7 @@ fn refused(host: &Host, err: &bollard::errors::Error) -> RuntimeError {
             let why =
                 format!("ssh reached {}, but the engine's socket {} did not answer", login.to, login.socket.display());
             let hint = "log in there and try `docker ps`; if that works, its ssh server must allow AllowStreamLocalForwarding. \
-                        Another socket is named so: ssh://USER@HOST/run/user/1000/docker.sock";
+                        To use another socket: ssh://USER@HOST/run/user/1000/docker.sock";
             hinted(WHAT, why, hint)
         }
         Host::Tcp(..) => {
@@ -189,7 +189,7 @@ fn refused(host: &Host, err: &bollard::errors::Error) -> RuntimeError {
     }
 }
 
-/// Docker's own folder, or containerd's, which has the images from Docker 29 on. If Docker started containerd itself, that folder is in Docker's.
+/// Docker's data directory, or containerd's, which holds the images since Docker 29. If Docker started containerd, that one is inside Docker's.
 fn store(info: &SystemInfo) -> Option<PathBuf> {
     let root = PathBuf::from(info.docker_root_dir.as_ref()?);
     let mut driver = info.driver_status.iter().flatten().flatten();
@@ -239,7 +239,7 @@ mod tests {
             let info = format!(
                 r#"{{"DockerRootDir":"/d","DriverStatus":[["driver-type","{driver}"]],"Containerd":{{"Address":"{socket}"}}}}"#
             );
-            store(&serde_json::from_str(&info).expect("JSON")).expect("a folder")
+            store(&serde_json::from_str(&info).expect("JSON")).expect("a directory")
         };
         let containerd = "io.containerd.snapshotter.v1";
         assert_eq!(told("xfs", "/run/containerd/containerd.sock"), Path::new("/d"));

@@ -1,4 +1,4 @@
-//! Acts on one container: creates, starts, stops, freezes, limits and removes it.
+//! Operations on one container: create, start, stop, freeze, limit and remove.
 
 use std::net::IpAddr;
 use std::pin::pin;
@@ -27,7 +27,7 @@ use crate::runtime::Result;
 const SIGNAL_AGAIN: Duration = Duration::from_secs(1);
 const KILL_LIMIT: Duration = Duration::from_secs(10);
 const REMOVAL_LIMIT: Duration = Duration::from_secs(20);
-/// Period of the processor limit, in microseconds. It is short, so that a container that has used up its share doesn't wait long for the next.
+/// CPU quota period in microseconds. It is short, so that a throttled container doesn't wait long.
 const CPU_PERIOD: i64 = 10_000;
 
 /// A container during one operation.
@@ -69,7 +69,7 @@ impl Container {
         Ok(self.inspect().await?.state.unwrap_or_default())
     }
 
-    /// A frozen container runs too.
+    /// A frozen container counts as running.
     pub(super) async fn is_running(&self) -> Result<bool> {
         Ok(self.state().await?.running == Some(true))
     }
@@ -87,7 +87,7 @@ impl Container {
         address.ok_or_else(|| plain(&self.what, "it has no address: it isn't running"))
     }
 
-    /// Sends a signal to the first process; false if the container is down. Engines word refusals differently, but report states alike.
+    /// Sends a signal to the first process; false if the container is down. Engines word refusals differently, but report states identically.
     async fn signal(&self, name: &str) -> Result<bool> {
         let options = KillContainerOptionsBuilder::new().signal(name).build();
         let is_down = |state: ContainerState| state.running != Some(true) && state.paused != Some(true);
@@ -141,7 +141,7 @@ impl Container {
         self.stopped_within(KILL_LIMIT).await.map(drop)
     }
 
-    /// Freezes or thaws the container; fine if it is so already.
+    /// Freezes or thaws the container; succeeds if it is already in that state.
     pub(super) async fn set_frozen(&self, frozen: bool) -> Result<()> {
         let Self { docker, id, what } = self;
         let asked = if frozen { docker.pause_container(id).await } else { docker.unpause_container(id).await };
@@ -158,7 +158,7 @@ impl Container {
         let limits = ContainerUpdateBody { cpu_period: Some(CPU_PERIOD), cpu_quota: Some(quota), ..Default::default() };
         match self.docker.update_container(&self.id, limits).await {
             Err(err) if is_refusal(&err) => {
-                tracing::info!(id = self.id, why = reason(&err), "no share of the processors");
+                tracing::info!(id = self.id, why = reason(&err), "CPU limit refused");
             }
             updated => updated.failed(&self.what)?,
         }
@@ -172,7 +172,7 @@ impl Container {
             Some(Ok(answer)) => Ok(answer.status_code),
             Some(Err(Error::DockerContainerWaitError { code, .. })) => Ok(code),
             Some(Err(err)) => Err(err.of(&self.what)),
-            None => Err(plain(&self.what, "the engine broke off")),
+            None => Err(plain(&self.what, "the engine closed the connection")),
         }
     }
 
@@ -186,7 +186,7 @@ impl Container {
         timeout(limit, pin!(self.docker.wait_container(&self.id, Some(options))).next()).await.is_ok()
     }
 
-    /// Removes the container, running or not, with its anonymous volumes; fine if it is gone.
+    /// Removes the container, running or not, with its anonymous volumes; succeeds if it is gone.
     pub(super) async fn remove(&self) -> Result<()> {
         let options = RemoveContainerOptionsBuilder::new().force(true).v(true).build();
         let is_being_removed = |state: ContainerState| state.status == Some(ContainerStateStatusEnum::REMOVING);
@@ -226,7 +226,7 @@ mod tests {
     use super::super::scripted::Scripted;
     use super::*;
 
-    /// An engine that refuses every signal, pause and thaw with this status, and tells this state.
+    /// An engine that refuses every signal, pause and thaw with this status, and reports this state.
     fn refusing(status: u16, state: &str) -> Scripted {
         let refusal = |end| ("POST", end, status, br#"{"message":"nie da rady"}"#.to_vec());
         let state = format!(r#"{{"Id":"c1","State":{state}}}"#).into_bytes();

@@ -1,4 +1,4 @@
-//! Turns the engine's errors into messages for people, with the next step if one is known.
+//! Converts engine errors into user-facing messages, with a hint if one is known.
 
 use std::fmt::Display;
 use std::io;
@@ -15,7 +15,7 @@ use crate::runtime::{RuntimeError, install};
 pub(super) const START_HINT: &str = "start it: sudo systemctl start docker (or your Docker application)";
 
 /// Docker 20.10 may lose count of a network's endpoints when containers come and go at the same moment. Then it
-/// refuses to remove the network for good, though `docker network inspect` shows no endpoints.
+/// refuses to remove the network permanently, though `docker network inspect` shows no endpoints.
 const ENDPOINTS_HINT: &str = "if no container is in that network (docker network inspect), the engine has lost count, as 20.10 \
     sometimes does: only a restart of the engine helps (sudo systemctl restart docker), then run replab clean";
 

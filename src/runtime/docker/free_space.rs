@@ -1,4 +1,4 @@
-//! Asks a running container how much disk space is free, for engines whose folder this machine can't see.
+//! Asks a running container how much disk space is free, for engines whose data directory this machine can't see.
 
 use bollard::Docker;
 use bollard::exec::{CreateExecOptions, StartExecOptions, StartExecResults};

@@ -1,4 +1,4 @@
-//! Tries on a running container whether an engine can freeze containers. Some can't: rootless ones with cgroup v1, and some sandboxes.
+//! Tests on a running container whether the engine can freeze containers. Some can't: rootless ones with cgroup v1, and some sandboxes.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::runtime::{Result, owner};
 const WHAT: &str = "try to freeze a container";
 /// What this is called among the checks of `replab doctor`.
 pub const CHECK: &str = "freeze";
-/// Seconds that the container runs, long enough for the try.
+/// How long the test container runs, in seconds.
 const STAYS: &str = "30";
 const LIMIT: Duration = Duration::from_secs(20);
 
@@ -64,7 +64,7 @@ impl Freezer {
     }
 }
 
-/// Why containers of this image can't be frozen, if so. Makes a container to try it, and removes it.
+/// Why containers of this image can't be frozen, if so. Tests this on a temporary container.
 pub async fn no_freezer(engine: &Engine, image: &Image) -> Result<Option<String>> {
     let body = confine::offline(&image.id, &image.volumes, &["sleep", STAYS], &owner::current(owner::new_lab_id()));
     let container = Container::create(&engine.docker, body, WHAT).await?;
@@ -96,7 +96,7 @@ mod tests {
     use super::super::scripted::Scripted;
     use super::*;
 
-    /// A root's engine may do better next time; one without root and with control groups of the first kind never will.
+    /// A rootful engine may succeed next time; a rootless one with cgroup v1 never will.
     #[tokio::test]
     async fn a_refusal_of_one_moment_is_not_kept() {
         for (info, kept) in [

@@ -14,13 +14,13 @@ use crate::runtime::{Result, entries};
 pub(super) const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 const WHAT: &str = "find the Docker engine";
 const FORMS: &str = "name it as unix:///PATH, ssh://USER@HOST or tcp://HOST:PORT";
-const CHECKED: &str = "set DOCKER_TLS_VERIFY=1, with the engine's ca.pem in the folder DOCKER_CERT_PATH";
+const CHECKED: &str = "set DOCKER_TLS_VERIFY=1, with the engine's ca.pem in the directory DOCKER_CERT_PATH";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Host {
     Socket(PathBuf),
     Ssh(Login),
-    /// A network address, and the folder of the certificates if the connection uses TLS.
+    /// A network address, and the directory of the certificates if the connection uses TLS.
     Tcp(String, Option<PathBuf>),
 }
 
@@ -112,7 +112,7 @@ fn login(text: &str) -> Option<Login> {
     let (to, port, path) = split_address(text);
     let port = port.map(str::parse).transpose().ok()?;
     let to = to.replace(['[', ']'], "");
-    // ssh would take a name that begins with `-` for an option.
+    // ssh would take a name that starts with `-` for an option.
     let named = !to.is_empty() && !to.starts_with('-') && !to.ends_with('@') && !to.contains(char::is_whitespace);
     let socket = if path.len() > 1 { path } else { DEFAULT_SOCKET };
     named.then(|| Login { to, port, socket: PathBuf::from(socket) })
@@ -137,7 +137,7 @@ fn current_context(folder: &Path) -> Option<String> {
     config["currentContext"].as_str().filter(|name| !name.is_empty()).map(str::to_owned)
 }
 
-/// The engine of a context. The contexts' folders have hashes as names; each `meta.json` has the name of its context.
+/// The engine of a context. The contexts' directories have hashes as names; each `meta.json` has the name of its context.
 fn of_context(folder: &Path, name: &str) -> Result<Host> {
     let mut contexts = entries(&folder.join("contexts/meta")).filter_map(|one| read_json(&one.join("meta.json")));
     let context = contexts.find(|context| context["Name"] == name).unwrap_or_default();
@@ -189,7 +189,7 @@ mod tests {
         assert_eq!(tcp(&[("DOCKER_TLS_VERIFY", "1"), ("DOCKER_CERT_PATH", "/c")]), at(Some("/c")));
     }
 
-    /// What `docker` makes of each form (docker/cli, opts/hosts.go).
+    /// How `docker` parses each form (docker/cli, opts/hosts.go).
     #[test]
     fn docker_host_is_read_as_docker_reads_it() {
         for (given, meant) in [
@@ -240,17 +240,17 @@ mod tests {
 
     #[test]
     fn the_current_context_is_followed() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let meta = folder.path().join("contexts/meta/abc");
-        std::fs::create_dir_all(&meta).expect("folders");
+        std::fs::create_dir_all(&meta).expect("directories");
         let text = r#"{"Name":"mine","Metadata":{},"Endpoints":{"docker":{"Host":"tcp://there:2376"}}}"#;
         std::fs::write(meta.join("meta.json"), text).expect("a file");
         std::fs::write(folder.path().join("config.json"), r#"{"currentContext":"mine","auths":{}}"#).expect("a file");
         let there = |keys| Host::Tcp("there:2376".to_owned(), keys);
         assert_eq!(chosen(&[], Some(folder.path())).expect("a host"), there(None));
-        // The name of the folder is what docker makes of the context's name (sha256sum).
+        // Docker names the directory after the SHA-256 of the context's name.
         let keys = "contexts/tls/3fd30542fe3f61b14bd4a4b2dc0b6fb30fa6f63ebce52dd1778aaa8c4dc02cff/docker";
-        std::fs::create_dir_all(folder.path().join(keys)).expect("folders");
+        std::fs::create_dir_all(folder.path().join(keys)).expect("directories");
         assert_eq!(chosen(&[], Some(folder.path())).expect("a host"), there(Some(folder.path().join(keys))));
         let text = text.replace(r#"2376""#, r#"2376","SkipTLSVerify":true"#);
         std::fs::write(meta.join("meta.json"), text).expect("a file");

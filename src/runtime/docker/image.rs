@@ -41,7 +41,7 @@ impl ImageChoice {
         self.explicit.clone().unwrap_or_else(|| format!("postgres:{}", self.major))
     }
 
-    /// What to build if the named image is one that only the recipe makes, and no registry has.
+    /// What to build if the named image is one that only the recipe builds, and no registry has.
     pub fn of_our_own(&self) -> Option<Self> {
         let major = self.explicit.as_ref()?.strip_prefix("replab/postgres:")?.parse().ok()?;
         Some(Self { explicit: None, major })
@@ -55,7 +55,6 @@ impl ImageChoice {
 /// A usable base image on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
-    /// Its name.
     pub name: String,
     /// Its exact id.
     pub id: String,
@@ -79,7 +78,7 @@ pub async fn find_image(engine: &Engine, choice: &ImageChoice) -> Result<Option<
 
 async fn check(docker: &Docker, name: String, found: ImageInspect) -> Result<Image> {
     let what = format!("use image {name}");
-    let id = found.id.ok_or_else(|| plain(&what, "the engine told no id"))?;
+    let id = found.id.ok_or_else(|| plain(&what, "the engine returned no id"))?;
     let config = found.config.unwrap_or_default();
     let volumes = config.volumes.unwrap_or_default();
     let declared = config.env.iter().flatten().find_map(|pair| pair.strip_prefix("PG_MAJOR="));

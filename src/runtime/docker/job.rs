@@ -60,12 +60,12 @@ impl DockerRuntime {
         code
     }
 
-    /// Returns the job's exit code. The container's events meanwhile don't concern the server, so they are kept back.
+    /// Returns the job's exit code. The container's events meanwhile don't concern the server, so they are suppressed.
     async fn run_in_stopped(&self, node: &NodeName, container: &Container, job: &Job) -> Result<i64> {
         let what = &container.what;
         self.remove_mark(node, container).await?;
         if container.is_running().await? {
-            return Err(hinted(what, "the server runs", format!("stop it first: stop {node}")));
+            return Err(hinted(what, "the server is running", format!("stop it first: stop {node}")));
         }
         let pack = self.pack(what)?.file(FILE, &script(job)?)?.file(OUTPUT, "")?;
         pack.node_files(&job.before)?.upload(container).await?;
@@ -112,7 +112,7 @@ fn work(job: &Job) -> String {
     )
 }
 
-/// The script for a kept container, whose first process goes on and reports the end.
+/// The script for a kept container, whose first process keeps running and reports the end.
 fn kept_script(job: &Job) -> Result<String> {
     let (work, after) = (work(job), archive::script(&job.after)?);
     Ok(format!("(\nrm -f {DATA}/postmaster.pid\n{work}{after}) >{OUTPUT} 2>&1 </dev/null\necho \"ended $?\"\n"))

@@ -96,7 +96,7 @@ impl KeptContainer {
         *self.phase.borrow() == Phase::Gone
     }
 
-    /// Stops the server; fine if the container is idle.
+    /// Stops the server; succeeds if the container is idle.
     pub(super) async fn stop(&self, container: &Container, limit: Duration) -> Result<()> {
         if self.exit_code().is_none() {
             container.ask_to_stop(limit, || self.phase_after(Phase::Serves)).await?;
@@ -122,14 +122,14 @@ impl KeptContainer {
         Ok(())
     }
 
-    /// Starts the server in place of the first process and releases the container. After success no command is still on its way.
+    /// Starts the server in place of the first process and releases the container. After success no command is still in flight.
     pub(super) async fn release(&self, what: &str) -> Result<()> {
         self.phase.send_replace(Phase::Leaves);
         self.send_script(&format!("trap - INT\necho '{FREE}'\nexec postgres \"$@\" </dev/null\n"), what).await?;
         match timeout(RELEASE_LIMIT, self.phase_after(Phase::Leaves)).await {
             Ok(Phase::Free) => Ok(()),
-            Ok(_) => Err(plain(what, "its container went down before it was told to serve")),
-            Err(_) => Err(plain(what, "its container does not say that it was told to serve")),
+            Ok(_) => Err(plain(what, "its container stopped before it received the start command")),
+            Err(_) => Err(plain(what, "its container did not confirm the start command")),
         }
     }
 
@@ -139,7 +139,7 @@ impl KeptContainer {
             input.write_all(format!("{script}{THAT_IS_ALL}\n").as_bytes()).await?;
             input.flush().await
         };
-        sent.await.map_err(|err| plain(what, format!("its container can't be told: {err}")))
+        sent.await.map_err(|err| plain(what, format!("can't send a command to its container: {err}")))
     }
 
     /// Waits until this phase is over, and returns the next one.

@@ -1,4 +1,4 @@
-//! The labels of everything that a lab makes. Things without a lab label are never touched.
+//! Labels on everything that a lab creates. Resources without a lab label are never touched.
 
 use std::collections::HashMap;
 
@@ -9,7 +9,7 @@ use crate::runtime::{Owner, owner};
 pub(super) const NODE: &str = "replab.node";
 /// The hash of a template image, or the tag of a relay image.
 pub(super) const TEMPLATE: &str = "replab.template";
-/// The owner, as JSON, of a container that makes a template. Blank in the image made from it, because containers inherit their image's labels.
+/// The owner, as JSON, of a container that builds a template. Blank in the resulting image, because containers inherit their image's labels.
 pub(super) const MAKER: &str = "replab.maker";
 
 pub(super) type Labels = HashMap<String, String>;
@@ -21,7 +21,7 @@ pub(super) fn of_lab(owner: &Owner) -> Labels {
 pub(super) fn of_node(owner: &Owner, node: &NodeName) -> Labels {
     let mut labels = of_lab(owner);
     labels.insert(NODE.to_owned(), node.to_string());
-    // Overrides the image's label: a node doesn't belong to the lab that made its image.
+    // Overrides the image's label: a node doesn't belong to the lab that built its image.
     labels.insert(MAKER.to_owned(), String::new());
     labels
 }

@@ -15,7 +15,7 @@ const CONTAINER: &str = "container";
 const NETWORK: &str = "network";
 const TEMPLATE_IMAGE: &str = "template image";
 
-/// The containers and networks of all labs, containers first, because a network in use can't be removed. `alive` tells whether an owner still runs.
+/// The containers and networks of all labs, containers first, because a network in use can't be removed. `alive` reports whether an owner still runs.
 pub async fn leftovers(engine: &Engine, alive: impl Fn(&Owner) -> bool) -> Result<Vec<Leftover>> {
     let docker = &engine.docker;
     let (nodes, makers, networks) = tokio::try_join!(
@@ -44,14 +44,14 @@ pub async fn templates(engine: &Engine) -> Result<Vec<Leftover>> {
     Ok(listed.collect())
 }
 
-/// Removes one leftover; fine if it is gone. Things without replab's label are refused.
+/// Removes one leftover; succeeds if it is gone. Things without replab's label are refused.
 pub async fn remove(engine: &Engine, leftover: &Leftover) -> Result<()> {
     let docker = &engine.docker;
     match leftover.kind.as_str() {
         CONTAINER => remove_container(docker, &leftover.id, labels::is_ours).await,
         NETWORK => network::remove(docker, &leftover.id, labels::is_ours).await,
         TEMPLATE_IMAGE => remove_template(docker, &leftover.id).await,
-        kind => Err(plain(format!("remove {}", leftover.name), format!("a {kind} is nothing of Docker's"))),
+        kind => Err(plain(format!("remove {}", leftover.name), format!("a {kind} is not a Docker resource"))),
     }
 }
 

@@ -19,7 +19,7 @@ pub(super) async fn containers(docker: &Docker, label: &str) -> Result<Vec<Conta
     }
 }
 
-/// Podman's `stopped` means ended and not cleaned up yet: such a container never runs again by itself. Any other unknown state becomes none.
+/// Podman's `stopped` means ended and not cleaned up yet: such a container never restarts automatically. Any other unknown state becomes none.
 fn read(contents: &str) -> Option<Vec<ContainerSummary>> {
     let all: Vec<Value> = serde_json::from_str(contents).ok()?;
     let one = |mut container: Value| {
@@ -42,7 +42,7 @@ mod tests {
     fn a_strange_word_for_a_state_costs_no_list() {
         let listed =
             r#"[{"Id": "a", "State": "running"}, {"Id": "b", "State": "stopped"}, {"Id": "c", "State": "napping"}]"#;
-        assert!(serde_json::from_str::<Vec<ContainerSummary>>(listed).is_err(), "bollard reads it: this room can go");
+        assert!(serde_json::from_str::<Vec<ContainerSummary>>(listed).is_err(), "bollard now parses this: remove this module");
         let read = read(listed).unwrap();
         let states: Vec<_> = read.iter().map(|container| container.state).collect();
         assert_eq!(states, [Some(State::RUNNING), Some(State::EXITED), None]);

@@ -35,7 +35,7 @@ impl Follower {
         let starts = Arc::clone(&started);
         let task = tokio::spawn(async move {
             let mut seen = Seen::default();
-            // The stream of lines ends when the container stops, and a new one begins at each start.
+            // The stream of lines ends when the container stops, and a new one opens at each start.
             loop {
                 starts.notified().await;
                 follow(&container, &node, &events, &mut seen).await;
@@ -44,7 +44,7 @@ impl Follower {
         Self { started, _task: AbortOnDropHandle::new(task) }
     }
 
-    /// The container was started: goes on from where the last log ended.
+    /// The container was started: resumes where the last log ended.
     pub(super) fn resume(&self) {
         self.started.notify_one();
     }
@@ -122,7 +122,7 @@ impl Batch {
         }
     }
 
-    /// Adds a line, which begins with the engine's timestamp, unless it was read before.
+    /// Adds a line, which starts with the engine's timestamp, unless it was read before.
     fn add(&mut self, seen: &mut Seen, stamped: &str) {
         let (stamp, line) = stamped.split_once(' ').unwrap_or((stamped.trim_end(), ""));
         // A line without a timestamp counts as new.
@@ -141,7 +141,7 @@ impl Batch {
         let batch = std::mem::take(self);
         let mut lines = batch.lines;
         if batch.left_out > 0 {
-            let text = format!("… {} more lines in this moment, left out here", batch.left_out);
+            let text = format!("… {} more lines omitted", batch.left_out);
             lines.push(LogLine { severity: String::new(), text });
         }
         lines
@@ -181,7 +181,7 @@ mod tests {
             add(&mut batch, &mut seen, 1, text);
         }
         assert_eq!(texts(&mut batch), ["a", "b", "b"]);
-        // The stream begins anew: what was seen comes again, and one more with that stamp after it.
+        // The stream restarts: earlier lines are repeated, followed by a new one with the same timestamp.
         seen.again = 0;
         for (second, text) in [(0, "old"), (1, "a"), (1, "b"), (1, "b"), (1, "c"), (2, "d"), (2, "d")] {
             add(&mut batch, &mut seen, second, text);

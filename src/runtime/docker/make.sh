@@ -1,11 +1,11 @@
-# The rest of the job that makes a template; `set -eu` and the call of initdb stand before it.
+# The rest of the job that builds a template; `set -eu` and the initdb call precede it.
 # Sets the new cluster up with a temporary server that only its private socket reaches, and stops it cleanly.
 say() { printf 'replab: %s\n' "$*"; }
 say 'settings'
-# After a crash the server first makes everything it finds durable. File by file, in a container's layered file system, that takes
-# most of a second; at one go a tenth of that (manual, recovery_init_sync_method). Before the lab's own lines, so that those win.
+# Before crash recovery the server syncs the whole data directory. File by file, on a container's layered file system, that takes
+# most of a second; syncfs takes a tenth of that (manual, recovery_init_sync_method). The lab's own settings follow and override it.
 printf '%s\n' 'recovery_init_sync_method = syncfs' >>/replab/data/postgresql.conf
-# From 18 on processes of their own read and write: three by default (19: two, and more as they are needed), in each of many small
+# PostgreSQL 18 added I/O workers: three by default (19: two, and more on demand). One is enough for each of many small
 # servers.
 for workers in io_workers io_min_workers; do
   if postgres -D /replab/data -C "$workers" >/dev/null 2>&1; then
@@ -24,12 +24,12 @@ if [ -s /replab/make/sql ]; then
   pg_ctl -D /replab/data -w -t 60 -m fast stop
   [ -z "${failed-}" ] || exit 1
 fi
-# Hints of where there is room and what everybody sees, a quarter of all files. A server makes them anew as it needs them, and without
-# one it looks for itself (manual, "Free Space Map", "Visibility Map"); a copy is the quicker without. And what every start throws away.
+# Free space and visibility maps are a quarter of all files. The server recreates them on demand (manual, "Free Space Map",
+# "Visibility Map"), and copying is faster without them. pg_internal.init is discarded at every start anyway.
 for folder in /replab/data/global /replab/data/base/*; do
   rm -f "$folder"/*_fsm "$folder"/*_vm "$folder"/pg_internal.init
 done
-# What making it has counted: a copy would read it, and take it away, at its first start.
+# Statistics from the build: a copy would load and delete them at its first start.
 rm -f /replab/data/pg_stat/pgstat.stat
 rm -rf /replab/make /replab/data/postmaster.opts
 say "version $(postgres --version)"

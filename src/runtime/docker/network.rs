@@ -1,4 +1,4 @@
-//! Makes the lab's own network, and finds out whether it is on this host.
+//! Creates the lab's own network, and finds out whether it is on this host.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr, TcpListener};
@@ -31,14 +31,14 @@ pub(super) struct LabNetwork {
 }
 
 impl LabNetwork {
-    /// A door at the network's gateway, for its containers and this host, and the gateway's address as text.
+    /// A listen address at the network's gateway, for its containers and this host, and the gateway's address as text.
     pub(super) fn door(&self) -> Option<(Door, String)> {
         let (gateway, subnet) = self.gateway?;
         Some((Door::near(SocketAddr::new(gateway, 0), subnet), gateway.to_string()))
     }
 }
 
-/// The network while it is being made. That takes an engine an eighth of a second, and only the start of a container has to wait for it.
+/// The network while it is being created. That takes an engine an eighth of a second, and only the start of a container has to wait for it.
 pub(super) type PendingNetwork = Shared<BoxFuture<'static, Result<LabNetwork>>>;
 
 pub(super) fn name(owner: &Owner) -> String {
@@ -51,14 +51,14 @@ pub(super) fn with_alias(owner: &Owner, alias: &str) -> NetworkingConfig {
     NetworkingConfig { endpoints_config: Some(HashMap::from([(name(owner), endpoint)])) }
 }
 
-/// Finds or makes the lab's network in the background, tracked by `tasks`.
+/// Finds or creates the lab's network in the background, tracked by `tasks`.
 pub(super) fn begin(docker: &Docker, owner: &Owner, tasks: &TaskTracker) -> PendingNetwork {
     let task = tasks.spawn(ensure(docker.clone(), owner.clone()));
-    async { task.await.failed("make the lab's network")? }.boxed().shared()
+    async { task.await.failed("create the lab's network")? }.boxed().shared()
 }
 
 async fn ensure(docker: Docker, owner: Owner) -> Result<LabNetwork> {
-    let what = format!("make network {}", name(&owner));
+    let what = format!("create network {}", name(&owner));
     let id = match list(&docker, &labels::with_lab(&owner.lab)).await?.into_iter().find_map(|network| network.id) {
         Some(id) => id,
         None => make(&docker, &owner, &what).await?,
@@ -81,7 +81,7 @@ fn is_here(found: &NetworkInspect) -> bool {
         && gateway(found).is_some_and(|(gateway, _)| is_own_address(gateway))
 }
 
-/// Parses /proc/net/dev: after two header lines, each line begins with a name and a colon.
+/// Parses /proc/net/dev: after two header lines, each line starts with a name and a colon.
 fn has_interface(interfaces: &str, name: &str) -> bool {
     interfaces.lines().filter_map(|line| line.split(':').next()).any(|one| one.trim() == name)
 }
@@ -91,7 +91,7 @@ pub(super) fn is_own_address(address: IpAddr) -> bool {
     TcpListener::bind((address, 0)).is_ok()
 }
 
-/// None also if the subnet is unknown, because its containers couldn't be told from strangers.
+/// None also if the subnet is unknown, because its containers couldn't be distinguished from other peers.
 fn gateway(found: &NetworkInspect) -> Option<(IpAddr, Subnet)> {
     let configs = found.ipam.as_ref()?.config.as_ref()?;
     configs.iter().find_map(|config| {
@@ -185,7 +185,7 @@ mod tests {
         assert!(!has_interface(interfaces, "br-0011") && !has_interface("", "lo"));
     }
 
-    /// The gateway is an address of this host, and yet another engine's: as two networks of two engines may have it.
+    /// The gateway address exists on this host but belongs to another engine: two engines may use the same subnet.
     #[test]
     fn an_address_alone_proves_nothing() {
         let [gateway_told, subnet] = ["127.0.0.1", "127.0.0.0/8"].map(|text| Some(text.to_owned()));

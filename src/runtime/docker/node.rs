@@ -1,4 +1,4 @@
-//! Makes a node's container, and starts it for the first time.
+//! Creates a node's container, and starts it for the first time.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const PORT_TRIES: usize = 5;
 const HEAD_START: Duration = Duration::from_millis(300);
 
 impl DockerRuntime {
-    /// Makes a node's container, with a port of its own. The node isn't in the table yet.
+    /// Creates a node's container, with a port of its own. The node isn't in the table yet.
     pub(super) async fn make(&self, prepared: &Prepared, name: &NodeName, origin: Origin, what: &str) -> Result<Node> {
         let tunnel = self.helper_for_all().map(|helper| Tunnel::new(helper).map(Arc::new)).transpose().failed(what)?;
         let port = tunnel.as_ref().map_or_else(|| self.nodes.claim_port(), |tunnel| Ok(tunnel.port()))?;
@@ -109,7 +109,7 @@ impl DockerRuntime {
     ///
     /// An engine that is asked for several containers at once starts them in any order, and most of the time goes into
     /// the network, one container after the other. So the first container gets ahead: the others wait until it has
-    /// joined the network. It loses that lead if it must be made again on another port.
+    /// joined the network. It loses that lead if it must be recreated on another port.
     async fn start_with_script(&self, container: &Container, script: &str, network: &str) -> Result<()> {
         let Container { docker, id, what } = container;
         let options = AttachContainerOptionsBuilder::new().stdin(true).stream(true).build();

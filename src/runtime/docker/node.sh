@@ -1,26 +1,26 @@
-# The first process of a replab node. A job that was laid in runs once, in place of the server. Nothing else lives in a
-# container that has just started, so a postmaster.pid left there by a kill is stale; it names process 1, which programs
-# like pg_rewind would take for a running server. The server itself knows better and needs no help.
-# Programs here start with few files to open: in a layered file system each name that is looked up can cost the reading of its whole
-# folder. Messages are in English either way (the template's lc_messages).
+# The first process of a replab node. If a job file exists, the job runs once instead of the server. Nothing else runs in a
+# container that has just started, so a postmaster.pid left by a kill is stale; it names process 1, which programs
+# like pg_rewind would take for a running server. The server detects this itself.
+# These settings avoid opening locale and time zone files: on a layered file system each lookup can read a whole
+# directory. Messages are in English regardless (the template's lc_messages).
 export LC_ALL=C TZ=UTC0
 # In the official image /usr/bin has Perl scripts under these names, which look for the right version first.
 export PATH="/usr/lib/postgresql/${PG_MAJOR-}/bin:$PATH"
 set -- -D /replab/data -c listen_addresses='*' -c port=5432 -c unix_socket_directories=/replab/private
-# Held: the server will be stopped, worked on and started again soon, and a container's start costs more than all of that. What is to be
-# done comes by standard input. Nothing is served when it breaks off: whoever held it may have been half-way.
+# Held mode: the server will soon be stopped, modified and restarted, and starting a container costs more than all of that. Commands
+# arrive on standard input. If that closes, no server is started: the work may be only half done.
 serve() {
   trap '[ -z "$server" ] || kill -INT "$server"' INT
   postgres "$@" </dev/null &
   server=$!
-  # A signal ends the waiting, and not the server.
+  # A signal interrupts the wait while the server is still running.
   while :; do
     wait "$server"
     code=$?
     kill -0 "$server" 2>/dev/null || break
   done
   server=
-  # One that comes too late would end the reading of what is to be done.
+  # A late signal would interrupt the reading of commands.
   trap '' INT
   echo "ended $code"
 }
@@ -44,9 +44,9 @@ if [ -s /replab/job ]; then
   mv /replab/job /replab/job.taken && rm -f /replab/data/postmaster.pid || exit 126
   exec /bin/sh /replab/job.taken >/replab/job.out 2>&1 </dev/null
 fi
-# A copy of the template begins with its own files, told through standard input: the engine takes an eighth of a second to
-# put files into a container, and each program run in a fresh one costs another hundredth. Without the last of them, a standby
-# would come up as a primary.
+# A copy of the template first receives its own files through standard input: the engine takes an eighth of a second to
+# upload files into a container, and each program run in a fresh one costs another hundredth. Without the last file, a standby
+# would start as a primary.
 if [ ! -e /replab/laid ]; then
   umask 077
   told=

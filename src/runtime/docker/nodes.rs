@@ -19,7 +19,7 @@ impl Nodes for DockerRuntime {
     }
 
     async fn is_up(&self, node: &NodeName) -> Result<bool> {
-        let container = self.container(node, &format!("look at {node}"))?;
+        let container = self.container(node, &format!("inspect {node}"))?;
         Ok(self.nodes.kept_idle(node).is_none() && container.is_running().await?)
     }
 
@@ -58,7 +58,7 @@ impl Nodes for DockerRuntime {
         // Without the network no address works, and its error is the one to report.
         self.prepared(&format!("find {node}"))?.network.await?;
         // A name, because another container may get the address after a restart, and because a standby's files
-        // are written while its container is being made.
+        // are written while its container is being created.
         Ok((node.to_string(), PORT))
     }
 

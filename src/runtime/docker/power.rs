@@ -52,7 +52,7 @@ impl Power for DockerRuntime {
     }
 
     async fn share(&self, node: &NodeName, thousandths: Option<u32>) -> Result<bool> {
-        self.container(node, &format!("give {node} its share of the processors"))?.share(thousandths).await
+        self.container(node, &format!("set {node}'s CPU limit"))?.share(thousandths).await
     }
 }
 

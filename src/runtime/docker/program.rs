@@ -19,7 +19,7 @@ use crate::runtime::hash::hex;
 use crate::runtime::{Result, RuntimeError, owner};
 
 const REPOSITORY: &str = "replab/relay";
-const WHAT: &str = "make the relays' image";
+const WHAT: &str = "build the relay image";
 /// Time for the engine to receive the image; one on another machine gets it over the network.
 const LIMIT: Duration = Duration::from_mins(5);
 /// The variable that names a program for the engine's machine, if that differs from this one.
@@ -39,14 +39,14 @@ struct Parts {
     entrypoint: Vec<String>,
 }
 
-/// Finds or makes the image of this program, or of the `named` one, and removes older ones.
+/// Finds or builds the image of this program, or of the `named` one, and removes older ones.
 pub(super) async fn ensure(engine: &Engine, named: Option<&Path>) -> Result<Program> {
     let arch = engine.docker.version().await.failed(WHAT)?.arch.unwrap_or_default();
     let parts = parts(&arch, named)?;
     let (machine, entrypoint) = (owner::machine(), parts.entrypoint.clone());
     let name = format!("{machine}-{}", hash(&parts).failed(WHAT)?);
     let tagged = format!("{REPOSITORY}:{name}");
-    let id_of = |found: ImageInspect| found.id.ok_or_else(|| plain(WHAT, "the engine told no id"));
+    let id_of = |found: ImageInspect| found.id.ok_or_else(|| plain(WHAT, "the engine returned no id"));
     if let Some(found) = unless_missing(engine.docker.inspect_image(&tagged).await, WHAT)? {
         return Ok(Program { image: id_of(found)?, entrypoint });
     }
@@ -70,21 +70,21 @@ async fn remove_older(engine: &Engine, ours: &str, image: &str) {
     let all = leftovers::templates(engine).await.unwrap_or_default();
     for old in all.into_iter().filter(|old| old.name.starts_with(ours) && old.id != image) {
         let options = RemoveImageOptionsBuilder::new().force(false).build();
-        // An image in use stays until the next one is made.
+        // An image in use stays until the next one is built.
         if let Err(error) = engine.docker.remove_image(&old.id, Some(options), None).await {
             tracing::debug!(%error, name = old.name, "an older image stays");
         }
     }
 }
 
-/// The program that the variable names, else this one if it fits the engine's machine, else one that lies next to it.
+/// The program that the variable names, else this one if it fits the engine's machine, else one next to it.
 fn parts(arch: &str, named: Option<&Path>) -> Result<Parts> {
     let arch = ARCHITECTURES.iter().find(|(theirs, _)| *theirs == arch).map_or(arch, |(_, ours)| ours);
-    // Other programs lie next to the file itself, not next to a link to it.
+    // Other programs are next to the file itself, not next to a link to it.
     let own = env::current_exe().and_then(fs::canonicalize).failed(WHAT)?;
     let alone =
         |file: PathBuf| Parts { files: vec![("replab".to_owned(), file)], entrypoint: vec!["/replab".to_owned()] };
-    // Release archives have them in the folder `relays`.
+    // Release archives have them in the directory `relays`.
     let name = format!("replab-linux-{arch}");
     let beside = [own.with_file_name(&name), own.with_file_name("relays").join(&name)];
     match env::var_os(OTHER).filter(|file| !file.is_empty()).map(PathBuf::from) {
@@ -194,7 +194,7 @@ mod tests {
         assert!(err.why.contains("Linux on riscv64") && err.hint.is_some_and(|hint| hint.contains(OTHER)));
     }
 
-    /// What was packed runs where nothing else is: tried by chroot's like, with the loader's own path.
+    /// The packed program must run in an otherwise empty file system, through the loader's own path.
     #[test]
     fn the_running_program_has_all_that_it_needs() {
         let parts = running(Path::new("/proc/self/exe")).expect("read");

@@ -1,4 +1,4 @@
-//! Makes and removes nodes: their containers, first files and programs.
+//! Creates and removes nodes: their containers, first files and programs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::model::NodeName;
 use crate::runtime::provision::is_own_failure;
 use crate::runtime::{Job, JobOutput, NodeFile, NodePath, Origin, Progress, Provision, Result, Template, locked};
 
-/// Time for the engine to answer the requests that are still under way.
+/// Time for the engine to answer the requests that are still in progress.
 const TASKS_LIMIT: Duration = Duration::from_secs(20);
 
 impl Provision for DockerRuntime {
@@ -28,7 +28,7 @@ impl Provision for DockerRuntime {
         *self.any_started.lock().await = false;
         if locked(&self.prepared).replace(Prepared { template, images, network: network.clone() }).is_some() {
             *self.reachability.lock().await = None;
-            // Do this now and not when a standby needs it: the container that tries must not come and go while a primary starts.
+            // Do this now and not when a standby needs it: the probe container must not come and go while a primary starts.
             let network = network.await?;
             if !network.shared && self.helper().is_none() {
                 self.reachability(&network).await?;
@@ -38,10 +38,10 @@ impl Provision for DockerRuntime {
     }
 
     async fn create(&self, node: &NodeName, origin: Origin, files: &[NodeFile]) -> Result<()> {
-        let what = format!("make {node}");
+        let what = format!("create {node}");
         let prepared = self.prepared(&what)?;
         if self.nodes.get(node).is_some() {
-            return Err(plain(what, "it is there already"));
+            return Err(plain(what, "it already exists"));
         }
         let made = self.make(&prepared, node, origin, &what).await?;
         if origin != Origin::Empty {
@@ -107,12 +107,12 @@ impl Provision for DockerRuntime {
     }
 
     async fn destroy_all(&self) -> Result<()> {
-        // From now on no new relay container is made.
+        // From now on no new relay container is created.
         *locked(&self.relay_container) = None;
-        // The engine may still be making something for a cancelled call: it must exist before it can be removed.
+        // The engine may still be creating something for a cancelled call: it must exist before it can be removed.
         self.tasks.close();
         if tokio::time::timeout(TASKS_LIMIT, self.tasks.wait()).await.is_err() {
-            tracing::warn!("the engine is still making something; replab clean removes it");
+            tracing::warn!("the engine is still creating a resource; replab clean removes it");
         }
         self.tasks.reopen();
         self.nodes.clear();

@@ -26,7 +26,7 @@ pub async fn pull(engine: &Engine, choice: &ImageChoice, progress: &Progress) ->
     let (repo, tag) = split_tag(&name);
     let options = CreateImageOptionsBuilder::new().from_image(repo).tag(tag).build();
     let messages = engine.docker.create_image(Some(options), None, None);
-    // Fails if nobody receives the progress any more; the pull goes on.
+    // The pull continues even if the progress receiver is gone.
     let ended = follow(messages, |line| drop(progress.send(format!("pulling {name}: {line}")))).await;
     match (find_image(engine, choice).await?, ended) {
         (Some(image), _) => Ok(image),
@@ -35,7 +35,7 @@ pub async fn pull(engine: &Engine, choice: &ImageChoice, progress: &Progress) ->
     }
 }
 
-/// Reads the engine's messages to their end and passes on those for people; an error is the reason for a failed pull.
+/// Reads the engine's messages to the end and forwards progress lines. An error is the reason for a failed pull.
 async fn follow(
     messages: impl Stream<Item = std::result::Result<CreateImageInfo, Error>>,
     mut say: impl FnMut(&str),
@@ -89,7 +89,7 @@ struct Layer {
 struct Layers(HashMap<String, Layer>);
 
 impl Layers {
-    /// Records the message, and returns a line for people if it is new.
+    /// Records the message, and returns a progress line if it is new.
     fn note(&mut self, info: CreateImageInfo) -> Option<String> {
         let (id, status) = (info.id.unwrap_or_default(), info.status?);
         let (current, total) = info.progress_detail.map_or((0, 0), |d| (d.current.unwrap_or(0), d.total.unwrap_or(0)));
@@ -157,7 +157,7 @@ mod tests {
             (250, "a", "Pull complete"),
         ];
         let (ended, said) = followed(&good).await;
-        assert_eq!((ended, said.len()), (Ok(()), 5), "what is said twice is told once: {said:?}");
+        assert_eq!((ended, said.len()), (Ok(()), 5), "repeated lines are reported once: {said:?}");
         let (ended, _) = followed(&[(70, "18", "Pulling from library/postgres")]).await;
         assert_eq!(ended, Err("the engine said nothing for 60 s".to_owned()));
         let (ended, _) =

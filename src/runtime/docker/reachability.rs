@@ -1,4 +1,4 @@
-//! Finds out whether this host and an engine's containers reach each other, by a container that tries if it isn't known otherwise.
+//! Determines whether this host and the engine's containers can reach each other, using a probe container if necessary.
 
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -20,16 +20,16 @@ use super::{DockerRuntime, labels};
 use crate::relay::Door;
 use crate::runtime::{Result, RuntimeError};
 
-const WHAT: &str = "try what containers and this host reach of each other";
+const WHAT: &str = "test connectivity between containers and this host";
 /// The name that engines on another host give to this one.
 const HOST: &str = "host.docker.internal";
-/// The container hangs if its tries take longer than this. They may take long on a busy machine.
+/// The probe is considered hung after this long. It can be slow on a busy machine.
 const WAY_LIMIT: Duration = Duration::from_secs(15);
 /// A connection made just before the container ended is noticed within this time.
 const LATE: Duration = Duration::from_millis(100);
 /// Once the container has reached this host, it knows within this time whether a connection reached it.
 const PORT_LIMIT: Duration = Duration::from_secs(5);
-/// Pause between tries. One isn't enough: a port is published before its container runs, and some engines forward it with a program of their own.
+/// Pause between tries. One isn't enough: a port is published before its container runs, and some engines forward it with a proxy process.
 const AGAIN: Duration = Duration::from_millis(50);
 /// A connection to a port of this host succeeds or fails long before this.
 const KNOCK_LIMIT: Duration = Duration::from_millis(500);
@@ -62,11 +62,11 @@ pub(super) struct Reachability {
     pub(super) door: Result<(Door, String)>,
 }
 
-/// A door with its listening socket, and its host name in containers.
+/// A listening socket, its listen address, and the host name by which containers reach it.
 type OpenDoor = (TcpListener, Door, String);
 
 impl DockerRuntime {
-    /// Tries whether containers and this host reach each other; the result is kept until `prepare` runs again.
+    /// Tests whether containers and this host reach each other; the result is kept until `prepare` runs again.
     pub(super) async fn reachability(&self, network: &LabNetwork) -> Result<Reachability> {
         let mut known = self.reachability.lock().await;
         if let Some(known) = &*known {
@@ -74,7 +74,7 @@ impl DockerRuntime {
         }
         let (probe, doors) = self.make_probe(network).await?;
         let found = try_both_ways(&probe, network, doors).await;
-        // Remove it while nodes are being made.
+        // Remove it while nodes are being created.
         let removal = self.tasks.spawn(async move {
             if let Err(error) = probe.remove().await {
                 tracing::warn!(%error, "replab clean removes what is left");
@@ -84,7 +84,7 @@ impl DockerRuntime {
         Ok(known.insert(found?).clone())
     }
 
-    /// Waits until the container that tried is removed: Docker 20.10 loses count of a network's endpoints
+    /// Waits until the probe container is removed: Docker 20.10 loses count of a network's endpoints
     /// if containers join and leave it at the same moment.
     pub(super) async fn until_probe_is_gone(&self) {
         let mut removal = self.probe_removal.lock().await;
@@ -95,7 +95,7 @@ impl DockerRuntime {
         }
     }
 
-    /// Opens the doors, and creates a container that tries each of them.
+    /// Opens the listeners and creates a container that connects to each of them.
     async fn make_probe(&self, network: &LabNetwork) -> Result<(Container, Vec<OpenDoor>)> {
         let (mut doors, mut script) = (Vec::new(), String::new());
         for (door, name) in network.ways() {
@@ -115,7 +115,7 @@ impl DockerRuntime {
     }
 }
 
-/// Starts the container and waits for the result in both directions. If only the way to this host is
+/// Starts the container and waits for the result in both directions. If only the route to this host is
 /// unknown, the first connection ends the wait; else the end of the container's tries does.
 async fn try_both_ways(probe: &Container, network: &LabNetwork, doors: Vec<OpenDoor>) -> Result<Reachability> {
     let shared = network.shared;
@@ -167,7 +167,7 @@ async fn published_port(probe: &Container) -> Result<Option<u16>> {
     Ok(bindings.into_iter().find_map(|binding| binding.host_port?.parse().ok()))
 }
 
-/// Waits for the first container at any of these doors, and returns that door.
+/// Waits for the first container to connect to any of these listeners, and returns its address.
 fn first_connection(doors: Vec<OpenDoor>) -> BoxFuture<'static, std::io::Result<(Door, String)>> {
     let comes = |(listener, door, name): OpenDoor| {
         async move {
@@ -187,7 +187,7 @@ fn first_connection(doors: Vec<OpenDoor>) -> BoxFuture<'static, std::io::Result<
     select_ok(doors.into_iter().map(comes)).map(|came| came.map(|(way, _)| way)).boxed()
 }
 
-/// Connects to a port of 127.0.0.1 again and again. Sets `knocked` once it has tried, and `answered` once a connection succeeded.
+/// Connects to a port on 127.0.0.1 repeatedly. Records whether it has tried, and whether a connection succeeded.
 async fn knock(port: Option<u16>, knocked: &AtomicBool, answered: &AtomicBool) -> Infallible {
     let Some(port) = port else { return std::future::pending().await };
     loop {
@@ -216,17 +216,17 @@ pub(super) fn no_ports(engine: &str) -> RuntimeError {
         "containers run, but their ports are not at 127.0.0.1 here: the engine ({engine}) is on another machine, or replab \
          runs in a container"
     );
-    hinted("reach a container's port", why, "leave out --relays here; or --runtime process")
+    hinted("reach a container's port", why, "omit --relays host; or --runtime process")
 }
 
 /// `here`: the network may be on this host.
 fn no_way(here: bool, shared: bool, names: &str) -> RuntimeError {
     let (what, why) = ("link nodes through this host", "no connection of a container reaches this host");
     if here {
-        let hint = format!("allow it: {}; or leave out --relays here, or --runtime process", firewall_command(shared));
+        let hint = format!("allow it: {}; or omit --relays host, or --runtime process", firewall_command(shared));
         return hinted(what, format!("{why} at {names}: a firewall drops it, most likely"), hint);
     }
-    hinted(what, format!("{why} (tried: {names})"), "leave out --relays here; or --runtime process")
+    hinted(what, format!("{why} (tried: {names})"), "omit --relays host; or --runtime process")
 }
 
 /// The command that lets containers through this host's firewall until the next boot.
@@ -234,7 +234,7 @@ pub(super) fn firewall_command(shared: bool) -> &'static str {
     if shared {
         "sudo iptables -I INPUT -i br-+ -p tcp -j ACCEPT"
     } else {
-        // Podman makes a bridge only with the network's first container.
+        // Podman creates a bridge only with the network's first container.
         "sudo iptables -I INPUT -i podman+ -p tcp -j ACCEPT"
     }
 }
@@ -248,7 +248,7 @@ mod tests {
     use super::*;
     use crate::relay::Subnet;
 
-    /// Where containers may come in: at their network's own gateway, or from this host itself.
+    /// Connections are accepted only at the network's gateway, or from this host itself.
     #[test]
     fn nobody_beyond_this_machine_is_let_in() {
         let gateway: Option<(IpAddr, Subnet)> = "172.20.0.1".parse().ok().zip("172.20.0.0/16".parse().ok());
@@ -270,7 +270,7 @@ mod tests {
         }
     }
 
-    /// In a network of its own, so that nothing else is counted: `come` is what happens there beside it.
+    /// Runs the watch script in its own network namespace, so that nothing else is counted, with the given command in the background.
     #[cfg(target_os = "linux")]
     fn watched(come: &str) -> Option<i32> {
         let script = format!("ip link set lo up && {{ {come} & }}\n{WATCH}");
@@ -278,19 +278,19 @@ mod tests {
         ran.ok().and_then(|status| status.code())
     }
 
-    /// A connection to a port where nobody serves is seen, whatever brought it there; and nothing is seen where none came.
+    /// A connection to a closed port is detected, however it got there, and nothing is detected without one.
     #[cfg(target_os = "linux")]
     #[test]
     fn a_container_sees_who_is_turned_away() {
         let can = Command::new("unshare").args(["--user", "--map-root-user", "--net", "ip", "link"]).output();
         if !can.is_ok_and(|output| output.status.success()) {
             assert!(std::env::var("CI").as_deref() != Ok("true"), "no network of its own on CI");
-            eprintln!("skipped: no network of its own can be made");
+            eprintln!("skipped: can't create a network namespace");
             return;
         }
         let knock = "bash -c ': </dev/tcp/127.0.0.1/5432'";
         assert_eq!(watched(knock).map(i64::from), Some(CAME));
-        // On a machine that has much to do.
+        // Simulates a busy machine.
         assert_eq!(watched(&format!("sleep 1.5; {knock}")).map(i64::from), Some(CAME));
         assert_eq!(watched("true").map(i64::from), Some(NOBODY_CAME));
     }

@@ -26,7 +26,7 @@ const NEEDS_A_PERSON: i32 = 4;
 /// Why the image can't be built on this machine; None if it is worth a try.
 pub fn build_refusal(choice: &ImageChoice) -> Option<String> {
     if choice.explicit.is_some() {
-        Some("an image named by hand isn't built".to_owned())
+        Some("an explicitly named image isn't built".to_owned())
     } else if !Path::new("/etc/debian_version").exists() {
         Some("building an image needs a Debian-like system".to_owned())
     } else if !geteuid().is_root() {
@@ -41,7 +41,7 @@ fn by_hand(choice: &ImageChoice) -> String {
     format!("{sudo}{}", command(choice))
 }
 
-/// With the program's full path, because `sudo` searches other folders than the user's shell.
+/// With the program's full path, because `sudo` searches other directories than the user's shell.
 fn command(choice: &ImageChoice) -> String {
     let program = std::env::current_exe().map_or("replab".to_owned(), |path| path.display().to_string());
     format!("{program} image build --postgres {}", choice.major)
@@ -65,10 +65,10 @@ pub async fn build(engine: &Engine, choice: &ImageChoice, progress: &Progress) -
     let child = recipe.spawn().map_err(|err| plain(&what, format!("bash can't be run: {err}")))?;
     follow(Building(child), &what, &name, progress).await?;
     let found = find_image(engine, &ImageChoice { explicit: Some(name), ..choice.clone() }).await?;
-    found.ok_or_else(|| plain(what, "the recipe ended well, but the image isn't here"))
+    found.ok_or_else(|| plain(what, "the recipe succeeded, but the image isn't here"))
 }
 
-/// Writes the recipe into this folder, which is gone when the user reads the recipe's messages: so they name replab's own command for another try.
+/// Writes the recipe into this directory, which is gone when the user reads the recipe's messages: so they name replab's own command for another try.
 fn write_recipe(folder: &Path, choice: &ImageChoice, host: &str) -> io::Result<Command> {
     for (file, text) in SCRIPTS {
         std::fs::write(folder.join(file), text)?;
@@ -104,7 +104,7 @@ async fn follow(mut building: Building, what: &str, name: &str, progress: &Progr
         while let Ok(Some(line)) = lines.next_line().await {
             let Some(said) = line.strip_prefix(SIGN) else { continue };
             match said.strip_prefix("phase ") {
-                // Fails if nobody receives the progress any more; the build goes on.
+                // The build continues even if the progress receiver is gone.
                 Some(phase) => drop(progress.send(format!("building {name}: {}", safe_text(phase)))),
                 None => said.clone_into(&mut last),
             }
@@ -157,10 +157,10 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_to_be_run_again_is_still_there() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let choice = ImageChoice { explicit: None, major: 17 };
         let mut command = write_recipe(folder.path(), &choice, "unix:///nowhere").expect("written");
-        // Whoever runs it: that it needs root is what the recipe says before it does anything.
+        // Fakes a non-root user: the recipe reports that it needs root before doing anything.
         let child = command.env("BASH_FUNC_id%%", "() { echo 1000; }").spawn().expect("bash");
         let (progress, _phases) = tokio::sync::mpsc::unbounded_channel();
         let err = follow(Building(child), "build x", "x", &progress).await.expect_err("no root");

@@ -30,7 +30,7 @@ use crate::runtime::{Owner, Result, RuntimeEvent};
 
 /// The container's host name for nodes. No node can have that name.
 pub(super) const HOST: &str = "replab-relay";
-const WHAT: &str = "start the relays beside the nodes";
+const WHAT: &str = "start the relay sidecar";
 /// The memory for links is bounded: a lab of 16 nodes takes a tenth of this.
 const LIMITS: Limits = Limits { memory_mb: 512, processes: 64, shared_mb: 1 };
 /// Pause before the next container.
@@ -76,7 +76,7 @@ impl RelayContainer {
             is_lost: false,
         };
         let first_start = first_start.subscribe();
-        // Tracked, because the removal of the lab must wait for it: else it could still make a container.
+        // Tracked, because the removal of the lab must wait for it: otherwise it could still create a container.
         let task = runtime.tasks.spawn(async move {
             let Err(why) = supervisor.keep_running().await;
             supervisor.first_start.send_replace(Some(Err(why)));
@@ -112,7 +112,7 @@ struct Supervisor {
 impl Supervisor {
     /// Returns only if the first container can't be started.
     async fn keep_running(&mut self) -> Result<Infallible> {
-        // Make the image only once: after an upgrade this program's libraries may be gone.
+        // Build the image only once: after an upgrade this program's libraries may be gone.
         let mut program = program::ensure(&self.engine, self.program.as_deref()).await?;
         loop {
             let why = match self.run_once(&mut program).await {
@@ -133,7 +133,7 @@ impl Supervisor {
         let container = Container::new(&self.engine.docker, &self.create(program).await?, WHAT);
         let ended = self.steer(&container).await;
         if let Err(error) = container.remove().await {
-            tracing::warn!(%error, "what is left of it goes with the lab");
+            tracing::warn!(%error, "the relay container will be removed with the lab");
         }
         ended
     }
@@ -144,7 +144,7 @@ impl Supervisor {
         let (engine, id) = (self.engine.clone(), container.id.clone());
         let stream = async move {
             let stream = attach(&engine, &id).await;
-            // Fails if the caller has gone: nobody waits for this result.
+            // Fails only if the caller is gone.
             drop(report.send(stream.as_ref().map(drop).map_err(Clone::clone)));
             stream.map_err(|err| io::Error::other(err.why))
         };
@@ -178,7 +178,7 @@ impl Supervisor {
         let request = |program: &Program| create_tracked(docker, &self.tasks, &name, self.body(program));
         let is_own = |labels: &labels::Labels| labels::filled(labels, labels::LAB) == Some(self.owner.lab.as_str());
         match request(program).await.failed(WHAT)? {
-            // An old container that could not be removed while the engine was away.
+            // An old container that could not be removed while the engine was unreachable.
             Err(err)
                 if failure::status(&err) == Some(409)
                     && Container::new(docker, &name, WHAT).remove_if(is_own).await? => {}

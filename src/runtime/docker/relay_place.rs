@@ -1,5 +1,5 @@
 //! Decides where the lab's relays run: in this process if nodes reach it, else in a container on their
-//! network. All links of a lab use the same place.
+//! network. All links of a lab use the same mode.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use super::{DockerRuntime, program, reachability};
 use crate::relay::helper::Helper;
 use crate::runtime::{Result, locked};
 
-/// A reason for relays in a container, found by a try.
+/// A reason to use the sidecar, found by the connectivity probe.
 pub const NO_PORTS: &str = "this host does not reach the ports of containers";
 /// See [`NO_PORTS`].
 pub const NO_WAY: &str = "containers do not reach this host";
@@ -44,7 +44,7 @@ impl DockerRuntime {
 
     /// Refuses an engine that can't run the lab as requested: one whose containers can't be reached from here or, if
     /// `links` between nodes need faults, can't reach this host. If relays may run in a container, they do so from
-    /// then on instead. May make the lab's network, which `destroy_all` removes.
+    /// then on instead. May create the lab's network, which `destroy_all` removes.
     pub async fn prove(&self, links: bool) -> Result<()> {
         if let Some(why) = self.untried() {
             return self.use_relay_container(Carries::All, &why).await;
@@ -69,10 +69,10 @@ impl DockerRuntime {
         }
     }
 
-    /// Why relays run in a container without a try, if so.
+    /// The reason to use the sidecar without probing, if any.
     pub fn untried(&self) -> Option<String> {
         match self.relays {
-            Relays::Beside => Some("`--relays beside` asks for it".to_owned()),
+            Relays::Beside => Some("`--relays sidecar` asks for it".to_owned()),
             Relays::Auto if self.engine.is_far() => {
                 Some(format!("replab reaches the engine over the network ({})", self.engine.place()))
             }
@@ -81,7 +81,7 @@ impl DockerRuntime {
     }
 
     /// Both results of `prove`: whether containers' ports are on this host, and whether containers reach
-    /// it. `destroy_all` removes the network that it makes.
+    /// it. `destroy_all` removes the network that it creates.
     pub async fn examine(&self) -> Result<(Result<()>, Result<()>)> {
         if let Some(why) = self.untried() {
             let why = plain("link nodes through this host", why);
@@ -102,8 +102,8 @@ impl DockerRuntime {
     /// Makes relays run in a container from now on. Returns once the image exists; the container starts in the background.
     pub(super) async fn use_relay_container(&self, carries: Carries, why: &str) -> Result<()> {
         if self.relays == Relays::Here {
-            let hint = "leave --relays out, or --relays beside";
-            return Err(hinted("run relays beside the nodes", "`--relays here` keeps them in this program", hint));
+            let hint = "omit --relays, or use --relays sidecar";
+            return Err(hinted("run relays in a sidecar", "`--relays host` keeps them in this process", hint));
         }
         program::ensure(&self.engine, self.program.as_deref()).await?;
         let network = self.network();
@@ -134,7 +134,7 @@ impl DockerRuntime {
             .map(|container| container.helper.clone())
     }
 
-    /// The lab's network: the one that is being made, else it is looked up, or made if it doesn't exist.
+    /// The lab's network: the one being created, otherwise looked up or created.
     pub(super) fn network(&self) -> PendingNetwork {
         let begun = locked(&self.early_network).take();
         begun.unwrap_or_else(|| network::begin(&self.engine.docker, &self.owner, &self.tasks))

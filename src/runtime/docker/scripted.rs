@@ -21,7 +21,7 @@ pub(super) struct Scripted {
 
 impl Scripted {
     pub(super) fn new(mut answers: Vec<Answer>) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let socket = folder.path().join("engine.sock");
         let listener = UnixListener::bind(&socket).expect("a socket");
         let docker = Docker::connect_with_unix(&socket.to_string_lossy(), 5, API_DEFAULT_VERSION).expect("a client");

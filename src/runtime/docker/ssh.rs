@@ -1,7 +1,7 @@
 //! Makes the engine of another machine available as a local socket, forwarded by one ssh.
 //!
 //! ssh asks no questions and accepts no unknown host. It runs a remote program that ends when its standard input closes. That input belongs to
-//! this process, so ssh ends with it in any case, and a shell that waits for ssh then removes the folder with the socket.
+//! this process, so ssh ends with it in any case, and a shell that waits for ssh then removes the directory with the socket.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -52,8 +52,8 @@ const HINTS: [(&str, &str); 6] = [
     ("timed out", "check that the host is on and can be reached: ssh "),
 ];
 
-/// Runs ssh (the arguments after the folder), then removes the folder. A connection that breaks (exit
-/// code 255) is made again as long as this program lives.
+/// Runs ssh (the arguments after the directory), then removes the directory. A connection that breaks (exit
+/// code 255) is reopened while this process runs.
 const RUN: &str = r#"folder=$1
 shift
 while :; do
@@ -148,7 +148,7 @@ fn refusal(what: &str, to: &str, said: &str) -> RuntimeError {
     }
 }
 
-/// Folders of this user whose ssh has ended.
+/// Directories of this user whose ssh has ended.
 pub fn abandoned_forwards() -> Vec<Leftover> {
     let abandoned = entries(&std::env::temp_dir()).filter(|folder| is_abandoned(folder));
     abandoned.map(|folder| Leftover::abandoned(FORWARD, &folder)).collect()
@@ -168,7 +168,7 @@ fn is_abandoned(folder: &Path) -> bool {
 pub fn remove_forward(left: &Leftover) -> Result<()> {
     let (folder, what) = (Path::new(&left.id), format!("remove {}", left.name));
     if !is_abandoned(folder) {
-        return Err(plain(what, "it isn't an ssh socket that nobody has any more"));
+        return Err(plain(what, "it isn't an abandoned ssh socket"));
     }
     fs::remove_dir_all(folder).failed(&what)
 }
@@ -189,10 +189,10 @@ mod tests {
 
     #[test]
     fn only_a_socket_that_nobody_has_is_left() {
-        let folder = folder().expect("a folder");
+        let folder = folder().expect("a directory");
         assert!(!is_abandoned(folder.path()), "nothing is there yet");
         let listener = std::os::unix::net::UnixListener::bind(folder.path().join(SOCKET)).expect("bound");
-        assert!(!is_abandoned(folder.path()), "somebody listens");
+        assert!(!is_abandoned(folder.path()), "a process is listening");
         drop(listener);
         let left = Leftover::abandoned(FORWARD, folder.path());
         // A program that another test starts just now may have it for a moment longer.

@@ -47,7 +47,7 @@ pub(super) struct Entry {
 #[derive(Debug, Default)]
 struct Inner {
     nodes: HashMap<NodeName, Entry>,
-    /// Ports of all nodes, including those that are being made.
+    /// Ports of all nodes, including those that are being created.
     ports: Ports,
     /// Containers that run a job, with the channel that reports its end. If the caller is cancelled, a job
     /// stays here until the engine reports its end.
@@ -125,7 +125,7 @@ impl Table {
         locked(&self.0).nodes.values().map(|entry| entry.node.id.clone()).collect()
     }
 
-    /// Keeps back the events of this container until the engine reports its job's end. The channel says when it has.
+    /// Suppresses this container's events until the engine reports the job's end, which the channel signals.
     pub(super) fn begin_job(&self, id: &str) -> oneshot::Receiver<()> {
         let (end, ended) = oneshot::channel();
         locked(&self.0).jobs.insert(id.to_owned(), end);
@@ -146,7 +146,7 @@ impl Table {
         locked(&self.0).jobs.retain(|_, end| !end.is_closed());
     }
 
-    /// Takes note of an event (`action`) of this container. False if it belongs to a job, or to a container that is no longer a node.
+    /// Records an event (`action`) of this container. False if it belongs to a job, or to a container that is no longer a node.
     pub(super) fn concerns_server(&self, name: &NodeName, id: &str, action: &str) -> bool {
         let mut inner = locked(&self.0);
         if action == "die"

@@ -1,4 +1,4 @@
-//! Makes the cluster template, an image with a cleanly stopped data directory, once for all labs.
+//! Builds the cluster template, an image with a cleanly stopped data directory, once for all labs.
 
 use std::time::Duration;
 
@@ -20,15 +20,15 @@ use crate::runtime::hash::{FNV_BASIS, fnv};
 use crate::runtime::versions::parse_version;
 use crate::runtime::{Owner, Progress, Result, Template, account_ids, owner};
 
-const WHAT: &str = "make the template";
+const WHAT: &str = "build the template";
 const REMOVAL: &str = "remove the template's container";
-/// Raise this when templates are made differently, so that old ones aren't used any more.
+/// Bump this when the build changes, so that old ones aren't used any more.
 const RECIPE: u32 = 5;
 const MAKE: &str = include_str!("make.sh");
 const NODE: &str = include_str!("node.sh");
 const MAKE_LIMIT: Duration = Duration::from_mins(3);
 const COMMIT_LIMIT: Duration = Duration::from_mins(5);
-/// Time for another replab that makes the same template; after that it counts as dead.
+/// How long to wait for another replab that is building the same template, before treating it as dead.
 const OTHERS_LIMIT: Duration = Duration::from_secs(90);
 
 const UID: &str = "replab.uid";
@@ -45,13 +45,13 @@ pub(super) struct TemplateImage {
     pub(super) freezer: Freezer,
 }
 
-/// Finds the template, or makes it. Tries whether containers can be frozen if that is unknown.
+/// Finds or builds the template. Tests whether containers can be frozen if that is unknown.
 pub(super) async fn ensure(runtime: &DockerRuntime, template: &Template, progress: &Progress) -> Result<TemplateImage> {
     let mut found = find_or_make(runtime, template, progress).await?;
     if found.freezer == Freezer::Unknown {
         let (engine, base) = (runtime.engine.clone(), runtime.image.clone());
         let tried = runtime.tasks.spawn(async move { freezer::no_freezer(&engine, &base).await });
-        match tried.await.failed("try the engine")? {
+        match tried.await.failed("test the engine")? {
             Ok(refusal) => found.freezer = refusal.map_or(Freezer::Works, Freezer::Refuses),
             // A lab doesn't fail without an answer: then the first `freeze` shows it.
             Err(error) => tracing::warn!(%error, "whether containers can be frozen isn't known"),
@@ -60,7 +60,7 @@ pub(super) async fn ensure(runtime: &DockerRuntime, template: &Template, progres
     Ok(found)
 }
 
-/// The replab that creates the container of that name makes the template; others wait. All of it runs as a
+/// The replab that creates the container of that name builds the template; others wait. All of it runs as a
 /// tracked task, so that the container is removed even if the caller is cancelled.
 async fn find_or_make(runtime: &DockerRuntime, template: &Template, progress: &Progress) -> Result<TemplateImage> {
     let maker = Maker {
@@ -91,12 +91,12 @@ struct Maker {
     template: Template,
     progress: Progress,
     hash: String,
-    /// The caller has gone.
+    /// Cancelled when the caller is dropped.
     cancelled: CancellationToken,
 }
 
 impl Maker {
-    /// None if another replab was making the template, or if the caller has gone.
+    /// None if another replab was building the template, or if the caller was cancelled.
     async fn make_if_first(self) -> Result<Option<TemplateImage>> {
         let (docker, name) = (&self.engine.docker, format!("replab-template-{}", self.hash));
         let options = CreateContainerOptionsBuilder::new().name(&name).build();
@@ -120,7 +120,7 @@ impl Maker {
         {
             return Container::new(docker, &id, REMOVAL).remove().await;
         }
-        self.report("another replab makes it; waiting");
+        self.report("another replab is building it; waiting");
         if self.cancelled.run_until_cancelled(theirs.is_removed_within(OTHERS_LIMIT)).await != Some(false) {
             return Ok(());
         }
@@ -190,8 +190,8 @@ impl Maker {
     }
 
     fn report(&self, phase: &str) {
-        // Fails if nobody receives the progress any more; the work goes on.
-        let _ = self.progress.send(format!("making the template: {phase}"));
+        // The build continues even if the progress receiver is gone.
+        let _ = self.progress.send(format!("building the template: {phase}"));
     }
 }
 
@@ -209,7 +209,7 @@ async fn find(docker: &Docker, hash: &str) -> Result<Option<TemplateImage>> {
     Ok(Some(TemplateImage { id, account: Account { uid, gid }, version, freezer }))
 }
 
-/// The job that makes the cluster. initdb sets trust, and the template's own `pg_hba.conf` replaces it before any server listens on a network.
+/// The job that creates the cluster. initdb sets trust, and the template's own `pg_hba.conf` replaces it before any server listens on a network.
 fn script(template: &Template) -> String {
     let call = "initdb -D /replab/data -U postgres -k -E UTF8 --locale=C --no-sync -A trust";
     let args: String = template.initdb.iter().map(|arg| format!(" {}", quoted(arg))).collect();
@@ -226,7 +226,7 @@ fn account(passwd: &str) -> Option<Account> {
 }
 
 /// The template's name: it changes with the base image, the settings and the recipe. Each part's length goes before it. A weak hash
-/// is enough: a user who can make images controls the engine anyway.
+/// is enough: a user who can create images controls the engine anyway.
 fn hash(base: &Image, template: &Template) -> String {
     let recipe = RECIPE.to_string();
     let mut parts = vec![recipe.as_str(), &base.id, MAKE, NODE, &template.conf, &template.hba, &template.sql];

@@ -25,7 +25,7 @@ const PING_EVERY: Duration = Duration::from_millis(700);
 /// Time for an answer to a ping. With `PING_EVERY` this means that a hanging engine is reported and shown within two seconds.
 const PING_LIMIT: Duration = Duration::from_millis(900);
 const RETRY_EVERY: Duration = Duration::from_millis(250);
-/// How often the containers are listed in addition to the events: Podman may report much later that a container has ended by itself.
+/// How often the containers are listed in addition to the events: Podman may report much later that a container has exited on its own.
 const COUNT_EVERY: Duration = Duration::from_secs(1);
 const LIST_LIMIT: Duration = Duration::from_secs(5);
 /// Actions requested from the event stream; exec and health checks would flood it. Podman says "remove" for Docker's "destroy".
@@ -76,7 +76,7 @@ impl Watch {
                         since = at;
                         break states;
                     }
-                    Err(why) if is_reported => tracing::debug!(why, "the engine is still away"),
+                    Err(why) if is_reported => tracing::debug!(why, "the engine is still unreachable"),
                     Err(why) => {
                         self.report_lost(&broken.why, &why).await;
                         is_reported = true;
@@ -125,7 +125,7 @@ impl Watch {
         let before = std::mem::take(&mut self.missed);
         for (name, id, state) in ended {
             if before.contains(&id) {
-                tracing::info!(%name, "the engine told of no end");
+                tracing::info!(%name, "container exited without an event");
                 self.report_state(&name, &id, state).await;
             } else {
                 self.missed.insert(id);
@@ -193,12 +193,12 @@ impl Watch {
     }
 
     async fn report_lost(&self, broken: &str, why: &str) {
-        tracing::warn!(broken, why, "the engine is away");
+        tracing::warn!(broken, why, "the engine is unreachable");
         self.events.send(RuntimeEvent::Engine(Some(broken.to_owned()))).await;
     }
 }
 
-/// Ticks at once and then regularly; a late tick delays those after it.
+/// Ticks immediately and then regularly; a late tick delays those after it.
 fn every(period: Duration) -> Interval {
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -7,15 +7,15 @@ use super::folders::{self, LabFile, MAKING, TEMPLATE_FILE};
 use super::{Failed, failed, fetch, template, tree};
 use crate::runtime::{Dirs, Leftover, Result, entries, owner};
 
-/// The folder of a lab whose servers still run.
+/// The directory of a lab whose servers still run.
 const TREE: &str = "process tree";
-/// The folder of a lab without servers, or a template that was never finished.
+/// The directory of a lab without servers, or a template that was never finished.
 const FOLDER: &str = "folder";
 /// A finished template. Later labs can use it, so only `--all` removes it.
 const TEMPLATE: &str = "template";
 const KILL_LIMIT: Duration = Duration::from_secs(10);
 
-/// Everything that labs with these folders have or left, running or not; templates too.
+/// Everything that labs with these directories have or left, running or not; templates too.
 pub fn leftovers(dirs: &Dirs) -> Vec<Leftover> {
     let mut found = Vec::new();
     for dirs in folders::candidates(dirs) {
@@ -55,7 +55,7 @@ fn finished_template(folder: &Path) -> Option<Leftover> {
     Some(Leftover::cached(TEMPLATE, folder.to_string_lossy().into_owned(), template::name_of(folder)?))
 }
 
-/// Every data directory in a lab's folder: those of nodes, of the trash, or of an unfinished template.
+/// Every data directory in a lab's directory: those of nodes, of the trash, or of an unfinished template.
 fn data_folders(lab: &Path) -> Vec<PathBuf> {
     let nodes = ["nodes", "trash"].into_iter().flat_map(|part| sorted_entries(&lab.join(part)));
     nodes.chain([lab.to_owned()]).map(|node| node.join("data")).filter(|data| data.is_dir()).collect()
@@ -75,12 +75,12 @@ pub fn remove(leftover: &Leftover) -> Result<()> {
         return remove_template(folder, what);
     }
     let now =
-        LabFile::read(folder).ok_or_else(|| failed(&what, "it isn't a folder of replab's, or not this user's"))?;
+        LabFile::read(folder).ok_or_else(|| failed(&what, "it isn't a replab directory, or belongs to another user"))?;
     if Some(&now.owner) != leftover.owner.as_ref() {
         return Err(failed(what, "it belongs to another lab by now").hinted("list again"));
     }
     if owner::alive(&now.owner) && !leftover.alive {
-        return Err(failed(what, "its owner lives").hinted("quit that replab first"));
+        return Err(failed(what, "its owner is still running").hinted("quit that replab first"));
     }
     if fetch::is_being_made(folder) {
         return Err(failed(what, "a package client still writes there").hinted("try again when it has ended"));
@@ -90,12 +90,12 @@ pub fn remove(leftover: &Leftover) -> Result<()> {
 
 fn remove_template(folder: &Path, what: String) -> Result<()> {
     if template::name_of(folder).is_none() {
-        return Err(failed(what, "it isn't a template of replab's, or not this user's"));
+        return Err(failed(what, "it isn't a replab template, or belongs to another user"));
     }
     folders::remove_cached(folder, TEMPLATE_FILE).failed(what)
 }
 
-/// Kills the processes in a lab's folder and removes it; fine if it is gone.
+/// Kills the processes in a lab's directory and removes it; succeeds if it is gone.
 pub fn remove_lab_folder(lab: &Path) -> Result<()> {
     let what = format!("remove {}", lab.display());
     if !lab.exists() {

@@ -45,7 +45,7 @@ pub fn copy_tree(from: &Path, to: &Path, account: &Account) -> io::Result<Size> 
         } else if kind.is_file() {
             size.add(Size { files: 1, bytes: copy_file(&source, &target, account)? });
         } else {
-            return Err(io::Error::other(format!("{} is neither a file nor a folder", source.display())));
+            return Err(io::Error::other(format!("{} is neither a file nor a directory", source.display())));
         }
     }
     Ok(size)
@@ -78,9 +78,9 @@ mod tests {
 
     #[test]
     fn a_copy_has_all_but_the_lock() {
-        let above = tempfile::tempdir().expect("a folder");
+        let above = tempfile::tempdir().expect("a directory");
         let [from, to] = ["from", "to"].map(|name| above.path().join(name));
-        fs::create_dir_all(from.join("base/1")).expect("made");
+        fs::create_dir_all(from.join("base/1")).expect("created");
         fs::write(from.join("base/1/112"), vec![7; 20_000]).expect("written");
         fs::write(from.join("postmaster.pid"), "1").expect("written");
         let copied = copy_tree(&from, &to, &Account::pick().expect("an account")).expect("copied");

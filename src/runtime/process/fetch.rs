@@ -1,7 +1,7 @@
 //! Fetches PostgreSQL for a machine that has none, with the machine's own package client and into the cache: without root, and without a change to
 //! the system (only Homebrew installs it for the whole machine). Clients know their mirrors, proxies and certificates, so no address is needed here.
 //!
-//! Each installation is a folder of its own. While unfinished it has a `lab.json`, by which `clean` finds what a
+//! Each installation is a directory of its own. While unfinished it has a `lab.json`, by which `clean` finds what a
 //! killed replab left. When complete it has a `programs.json` instead, and only then it is used.
 
 use std::fs::{self, File, TryLockError};
@@ -36,7 +36,7 @@ const ROOM: u64 = 400 * 1024 * 1024;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct ProgramsFile {
-    /// The folder with the programs, relative to the installation's folder.
+    /// The directory with the programs, relative to the installation's directory.
     folder: PathBuf,
     name: String,
 }
@@ -62,7 +62,7 @@ pub async fn fetch(
     }
     let account = Account::pick()?;
     let (above, mode) = (installations(&folders::choose(dirs, &account)?), account.open_mode());
-    folders::make_folders(&above, mode).failed(format!("make {}", above.display()))?;
+    folders::make_folders(&above, mode).failed(format!("create {}", above.display()))?;
     let held_lock = wait_for_lock(&above, progress).await?;
     remove_unfinished(&above)?;
     if let Some(found) = fetched(dirs, wanted) {
@@ -70,7 +70,7 @@ pub async fn fetch(
     }
     if free_bytes(&above).is_ok_and(|free| free < ROOM) {
         let why = format!("less than {} MB are free at {}", ROOM / 1_000_000, above.display());
-        return Err(failed(WHAT, why).hinted("free some room, or name another folder: XDG_CACHE_HOME=DIR"));
+        return Err(failed(WHAT, why).hinted("free some disk space, or choose another directory: XDG_CACHE_HOME=DIR"));
     }
     refuse_noexec(&above)?;
     let folder = above.join(format!("{}-{:08x}", client.name, fastrand::u32(..)));
@@ -105,7 +105,7 @@ impl Making {
     fn finish(&mut self, client: &Client, bin: &Path, wanted: Wanted) -> Result<Programs> {
         let folder = self.folder.join(bin);
         let programs = Programs::find(Some(&folder), wanted)
-            .map_err(|why| failed(WHAT, format!("{} fetched what doesn't do: {}", client.name, why.why)))?;
+            .map_err(|why| failed(WHAT, format!("{} fetched an unusable installation: {}", client.name, why.why)))?;
         for program in ["initdb", "psql"] {
             let tried = Command::new(programs.path(program)).arg("--version").envs(programs.environment()).output();
             let tried = tried.failed(WHAT)?;
@@ -158,7 +158,7 @@ async fn wait_for_lock(above: &Path, progress: &Progress) -> Result<File> {
             Err(TryLockError::Error(why)) => return Err(failed(WHAT, why)),
         }
         if !std::mem::replace(&mut is_reported, true) {
-            drop(progress.send("another replab fetches PostgreSQL: waiting for it".to_owned()));
+            drop(progress.send("another replab is fetching PostgreSQL: waiting for it".to_owned()));
         }
         sleep(LOOK_EVERY).await;
     }
@@ -173,7 +173,7 @@ fn refuse_noexec(above: &Path) -> Result<()> {
     match ran {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
             let why = format!("nothing may be run in {} (a file system mounted noexec)", above.display());
-            Err(failed(WHAT, why).hinted("name another folder: XDG_CACHE_HOME=DIR"))
+            Err(failed(WHAT, why).hinted("name another directory: XDG_CACHE_HOME=DIR"))
         }
         _ => Ok(()),
     }
@@ -188,13 +188,13 @@ pub(super) fn is_being_made(folder: &Path) -> bool {
 /// Removes what killed replabs left. No process works there, because this replab has the lock.
 fn remove_unfinished(above: &Path) -> Result<()> {
     let mut unfinished = subfolders(above).filter(|folder| LabFile::read(folder).is_some() && read(folder).is_none());
-    unfinished.try_for_each(|folder| folders::remove_busy_lab(&folder)).failed("remove half of the programs")
+    unfinished.try_for_each(|folder| folders::remove_busy_lab(&folder)).failed("remove an unfinished installation")
 }
 
 pub(super) fn leftovers(dirs: &Dirs) -> Vec<Leftover> {
     let leftover = |folder: PathBuf| match read(&folder) {
         Some(file) => Some(Leftover::cached(PROGRAMS, folder.to_string_lossy().into_owned(), file.name)),
-        None => Some(LabFile::read(&folder)?.into_leftover("folder", "half of PostgreSQL's programs".to_owned())),
+        None => Some(LabFile::read(&folder)?.into_leftover("folder", "unfinished PostgreSQL installation".to_owned())),
     };
     subfolders(&installations(dirs)).filter_map(leftover).collect()
 }
@@ -202,7 +202,7 @@ pub(super) fn leftovers(dirs: &Dirs) -> Vec<Leftover> {
 pub(super) fn remove_installation(folder: &Path) -> Result<()> {
     let what = format!("remove {}", folder.display());
     if read(folder).is_none() {
-        return Err(failed(what, "these are no programs of replab's, or not this user's"));
+        return Err(failed(what, "it isn't a replab installation, or belongs to another user"));
     }
     folders::remove_cached(folder, PROGRAMS_FILE).failed(what)
 }

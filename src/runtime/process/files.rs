@@ -17,7 +17,7 @@ use crate::runtime::{NodeFile, NodePath, Result};
 const READ_BYTES: u64 = 4 * 1024 * 1024;
 
 impl Node {
-    /// Writes these files, each whole or not at all.
+    /// Writes these files, each atomically.
     pub async fn put(&self, files: &[NodeFile]) -> Result<()> {
         if files.is_empty() {
             return Ok(());
@@ -60,7 +60,7 @@ fn read_plain(path: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// No folder between the data directory and the file may be a link either.
+/// No directory between the data directory and the file may be a link either.
 fn refuse_linked_folder(path: &Path) -> io::Result<()> {
     let real = path.parent().map(Path::canonicalize).transpose()?;
     if real.as_deref() == path.parent() { Ok(()) } else { Err(io::Error::other("a link is in the way")) }

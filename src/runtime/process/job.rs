@@ -24,11 +24,11 @@ const REST: Duration = Duration::from_millis(500);
 const KILL_LIMIT: Duration = Duration::from_secs(5);
 
 /// Runs the job's program as the servers' user; its placeholders must be replaced already. An exit code other than 0 is not an error here.
-/// `folder` is its working directory: the data directory, by which `tree` finds it.
+/// It runs in the given data directory, by which `tree` finds it.
 pub async fn run(machine: &Machine, job: Job, folder: &Path) -> Result<JobOutput> {
     let what = format!("run {}", job.program);
     if job.program.is_empty() || job.program.contains('/') {
-        return Err(failed(what, "a program is named without its folder"));
+        return Err(failed(what, "a program is named without its directory"));
     }
     let mut command = machine.account.command(&machine.programs.path(&job.program), folder);
     command.args(job.args).envs(job.env);
@@ -44,7 +44,7 @@ pub async fn run(machine: &Machine, job: Job, folder: &Path) -> Result<JobOutput
     let Ok(end) = end else {
         group.kill();
         let folder = folder.to_owned();
-        // It may have started a server itself (pg_rewind does): no process may be left in the folder when this returns.
+        // It may have started a server itself (pg_rewind does): no process may be left in the directory when this returns.
         blocking(&what, move || tree::kill(&folder, KILL_LIMIT)).await?;
         let output = text(&kept);
         return Err(failed(what, format!("not done after {} s; it was killed. {output}", job.limit.as_secs_f32())));
@@ -85,7 +85,7 @@ impl Group {
         if let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed()))
             && let Err(error) = kill_process_group(group, Signal::KILL)
         {
-            tracing::debug!(%error, "a program ended by itself before it was killed");
+            tracing::debug!(%error, "a program exited before it was killed");
         }
     }
 }

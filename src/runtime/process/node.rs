@@ -31,7 +31,7 @@ const PORT_TRIES: usize = 3;
 /// A server usually listens a few hundredths of a second after its start. One that doesn't by this limit (on a busy machine) counts as started.
 const LISTEN_LIMIT: Duration = Duration::from_secs(2);
 const LISTEN_POLL: Duration = Duration::from_millis(3);
-/// The server's log file doesn't grow beyond this; log events go on.
+/// The server's log file doesn't grow beyond this; log events continue.
 const LOG_FILE_BYTES: u64 = 16 * 1024 * 1024;
 /// A socket's whole path must be shorter than 108 bytes on Linux, and 104 on other systems.
 pub const SOCKET_PATH_BYTES: usize = 103;
@@ -106,7 +106,7 @@ impl Node {
         code
     }
 
-    /// Starts the server; fine if it already runs.
+    /// Starts the server; succeeds if it already runs.
     pub async fn start(&self) -> Result<()> {
         let _idle = self.gate.lock().await;
         if self.is_up() {
@@ -134,7 +134,7 @@ impl Node {
             self.keep_or_move_port().await?;
             let mut child = self.spawn().failed(what)?;
             let Some(process) = child.id().map(u32::cast_signed).and_then(Process::with_id) else {
-                return Err(failed(what, "the server ended at once; its log tells why"));
+                return Err(failed(what, "the server exited immediately; see its log"));
             };
             left -= 1;
             if left == 0 || self.wait_until_listening(&mut child).await || ports::is_free(self.address().port()) {
@@ -198,11 +198,11 @@ impl Node {
         let sockets = format!("unix_socket_directories={sockets}");
         let mut command = self.machine.server(&self.folders.data, &[&port, "listen_addresses=127.0.0.1", &sockets]);
         command.stdout(Stdio::null()).stderr(Stdio::piped());
-        // Dropping the handle doesn't kill the server: the runtime's `Drop` decides, and a kept lab goes on.
+        // Dropping the handle doesn't kill the server: the runtime's `Drop` decides, and a kept lab keeps running.
         Command::from(command).kill_on_drop(false).spawn()
     }
 
-    /// Fast shutdown; fine if no server runs.
+    /// Fast shutdown; succeeds if no server runs.
     pub async fn stop(&self, limit: Duration) -> Result<()> {
         let Some(server) = self.server() else { return Ok(()) };
         let what = format!("stop {}", self.name);
@@ -293,9 +293,9 @@ impl Node {
         done
     }
 
-    /// Makes a new, empty data directory next to the node's own.
+    /// Creates a new, empty data directory next to the node's own.
     async fn make_new_data(&self) -> Result<PathBuf> {
-        let what = format!("make room for {}", self.name);
+        let what = format!("create a data directory for {}", self.name);
         let (new, account) = (self.folders.root.join("data.new"), self.machine.account);
         let make = move || {
             remove_tree(&new)?;
@@ -319,7 +319,7 @@ impl Node {
         blocking(&what, replace).await?.failed(what)
     }
 
-    /// Kills the server or job and waits until nothing uses the folders. The guard keeps it so.
+    /// Kills the server or job and waits until nothing uses the directories. The guard keeps it so.
     pub async fn kill_and_lock(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
         self.kill().await?;
         let guard = self.gate.lock().await;
@@ -329,7 +329,7 @@ impl Node {
     }
 }
 
-/// Quotes a folder as an item of `unix_socket_directories`, whatever characters its name has.
+/// Quotes a directory as an item of `unix_socket_directories`, whatever characters its name has.
 pub(super) fn quoted(folder: &Path) -> String {
     format!("\"{}\"", folder.display().to_string().replace('"', "\"\""))
 }

@@ -47,7 +47,7 @@ impl Account {
         self.steps_down
     }
 
-    /// Mode of the folders above the data: the account must be able to pass through them.
+    /// Mode of the directories above the data: the account must be able to pass through them.
     pub fn open_mode(&self) -> u32 {
         if self.steps_down { 0o711 } else { 0o700 }
     }
@@ -57,12 +57,12 @@ impl Account {
         if self.steps_down { fchown(file, Some(self.uid), Some(self.gid)) } else { Ok(()) }
     }
 
-    /// Makes the account the owner of a folder; never follows a link.
+    /// Makes the account the owner of a directory; never follows a link.
     pub fn take_folder(&self, folder: &Path) -> io::Result<()> {
         if self.steps_down { std::os::unix::fs::lchown(folder, Some(self.uid), Some(self.gid)) } else { Ok(()) }
     }
 
-    /// Whether the mode bits let the account enter this folder.
+    /// Whether the mode bits let the account enter this directory.
     pub fn may_enter(&self, folder: &Path) -> io::Result<bool> {
         let meta = fs::metadata(folder)?;
         let bit = if meta.uid() == self.uid {

@@ -8,10 +8,10 @@ use std::process::Command;
 use crate::runtime::versions::{self, Wanted, parse_version};
 use crate::runtime::{Result, RuntimeError, entries, install};
 
-/// The programs that a lab needs, all in one folder.
+/// The programs that a lab needs, all in one directory.
 const NEEDED: [&str; 6] = ["postgres", "initdb", "pg_basebackup", "pg_rewind", "pg_controldata", "psql"];
 
-/// Where distributions install PostgreSQL: the parent folder, the prefix of each version's folder, and the subfolder with the programs.
+/// Where distributions install PostgreSQL: the parent directory, the prefix of each version's directory, and the subdirectory with the programs.
 const USUAL: [(&str, &str, &str); 10] = [
     ("/usr/lib/postgresql", "", "bin"),
     ("/usr", "pgsql-", "bin"),
@@ -63,14 +63,13 @@ impl Programs {
         self.folder.join(program)
     }
 
-    /// The folder with the programs.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
     /// Additional environment variables that the programs need.
     pub fn environment(&self) -> Vec<(&'static str, OsString)> {
-        // conda-forge's psql looks for terminal descriptions in its own folder only.
+        // conda-forge's psql looks for terminal descriptions in its own directory only.
         let terminals = ("TERMINFO_DIRS", "/etc/terminfo:/lib/terminfo:/usr/share/terminfo".into());
         environment(&self.folder).into_iter().chain([terminals]).collect()
     }
@@ -91,7 +90,7 @@ impl Programs {
     }
 }
 
-/// Checks one folder, and adds what was found there, or what is wrong with it, to `seen`.
+/// Checks one directory, and adds what was found there, or what is wrong with it, to `seen`.
 fn look(folder: &Path, seen: &mut Vec<String>) -> Option<Programs> {
     let found = programs_in(folder);
     seen.push(format!("{}: {}", folder.display(), found.as_ref().map_or_else(|why| why, |found| &found.version)));
@@ -113,7 +112,7 @@ fn programs_in(folder: &Path) -> std::result::Result<Programs, String> {
     Ok(Programs { folder: folder.to_owned(), version: version.to_owned(), major, warning: versions::judge(major)? })
 }
 
-/// Environment of fetched programs: the library path, if they are packages unpacked into a folder (`DIR/usr/lib/postgresql/15/bin`).
+/// Environment of fetched programs: the library path, if they are packages unpacked into a directory (`DIR/usr/lib/postgresql/15/bin`).
 pub fn environment(folder: &Path) -> Vec<(&'static str, OsString)> {
     let usr = folder.ancestors().nth(4).filter(|usr| usr.ends_with("usr") && *usr != Path::new("/usr"));
     let Some(root) = usr.and_then(Path::parent) else { return Vec::new() };
@@ -146,11 +145,11 @@ fn not_found(wanted: Wanted, seen: &[String], named: bool) -> RuntimeError {
         Wanted { .. } => String::new(),
     };
     let places = if seen.is_empty() {
-        "PATH and the usual folders of distributions hold none".to_owned()
+        "PATH and the usual directories of distributions hold none".to_owned()
     } else {
         format!("looked at {}", seen.join("; "))
     };
-    let hint = "name the folder that holds `postgres` and `initdb`, e.g. --pg-bin /usr/lib/postgresql/17/bin";
+    let hint = "name the directory that holds `postgres` and `initdb`, e.g. --pg-bin /usr/lib/postgresql/17/bin";
     RuntimeError { what: format!("find PostgreSQL{version}"), why: places, hint: named.then(|| hint.to_owned()) }
 }
 
@@ -179,7 +178,7 @@ mod tests {
 
     #[test]
     fn an_empty_folder_is_named_with_what_mends_it() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let error = Programs::find(Some(folder.path()), Some(15)).expect_err("nothing there");
         assert!(error.why.contains(&folder.path().display().to_string()), "{error}");
         assert!(error.hint.is_some_and(|hint| hint.contains("--pg-bin")));

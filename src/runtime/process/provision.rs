@@ -1,4 +1,4 @@
-//! Makes and removes nodes: their folders, which are copies of a template or empty.
+//! Creates and removes nodes: their directories, which are copies of a template or empty.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,7 @@ use crate::runtime::{
     Job, JobOutput, NodeFile, NodePath, Origin, Power, Progress, Provision, Result, Template, locked,
 };
 
-/// This many destroyed nodes stay until the end of the lab, because deleting files slows down making new ones for minutes.
+/// This many destroyed nodes stay until the end of the lab, because deleting files slows down creating new ones for minutes.
 const TRASH_COUNT: usize = 10;
 
 impl Provision for ProcessRuntime {
@@ -33,7 +33,7 @@ impl Provision for ProcessRuntime {
         if filled.is_err() {
             self.forget_node(node);
             if let Err(error) = self.move_to_trash(&new) {
-                tracing::warn!(%error, "half a node stays until the end of the lab");
+                tracing::warn!(%error, "a partly created node stays until the end of the lab");
             }
         }
         filled
@@ -81,7 +81,7 @@ impl Provision for ProcessRuntime {
         let _idle = killed?;
         locked(&self.nodes).clear();
         let lab = self.lab.clone();
-        blocking("remove the lab's folder", move || clean::remove_lab_folder(&lab)).await?
+        blocking("remove the lab's directory", move || clean::remove_lab_folder(&lab)).await?
     }
 
     fn keep_running(&self) {
@@ -129,7 +129,7 @@ impl ProcessRuntime {
         node.put(files).await
     }
 
-    /// Moves a node's folder to the trash, which is deleted at the end of the lab, or from the oldest on when it holds too many.
+    /// Moves a node's directory to the trash, which is deleted at the end of the lab, or from the oldest on when it holds too many.
     fn move_to_trash(&self, node: &Node) -> Result<()> {
         if !node.folders.root.exists() {
             return Ok(());

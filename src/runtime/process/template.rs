@@ -1,6 +1,6 @@
-//! Makes the template cluster that nodes are copied from, once for each version, settings and recipe.
+//! Builds the template cluster that nodes are copied from, once for each version, settings and recipe.
 //!
-//! It is made in a temporary folder and then renamed, so the cache has it completely or not at all; if two labs make the same one, the first wins.
+//! It is built in a temporary directory and then renamed, so it enters the cache atomically; if two labs build the same one, the first wins.
 //! Nothing is flushed to disk, so a template is valid only until the next boot, and only while the number and size of its files stay the same.
 
 use std::fs;
@@ -20,13 +20,13 @@ use super::{Failed, Machine, blocking, failed, job, node, tree};
 use crate::runtime::hash::{FNV_BASIS, fnv};
 use crate::runtime::{Job, Progress, Result, RuntimeError, Template, owner};
 
-/// Raise this when templates are made differently, so that old ones aren't used any more.
+/// Bump this when the build changes, so that old ones aren't used any more.
 const EDITION: u32 = 3;
 const LIMIT: Duration = Duration::from_mins(2);
 const KILL_LIMIT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(5);
 
-/// What the template is made from. `template.json` stores it, and a template with another recipe isn't used, whatever its folder's name is.
+/// What the template is made from. `template.json` stores it, and a template with another recipe isn't used, whatever its directory's name is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Recipe {
     edition: u32,
@@ -50,7 +50,7 @@ pub struct Ready {
     pub size: Size,
 }
 
-/// Finds the template in the cache, or makes it.
+/// Finds the template in the cache, or builds it.
 pub async fn prepare(machine: &Machine, template: &Template, progress: &Progress) -> Result<Ready> {
     let recipe =
         Recipe { edition: EDITION, version: machine.programs.version().to_owned(), template: template.clone() };
@@ -61,7 +61,7 @@ pub async fn prepare(machine: &Machine, template: &Template, progress: &Progress
         return Ok(ready);
     }
     let making = Making::begin(machine)?;
-    let report = |step: &str| drop(progress.send(format!("making the template: {step}")));
+    let report = |step: &str| drop(progress.send(format!("building the template: {step}")));
     report("initdb");
     making.initdb(template).await?;
     let conf = format!("{}{}", few_workers(machine.programs.major()), template.conf);
@@ -89,15 +89,15 @@ fn find(place: &Path, wanted: &Recipe) -> Option<Ready> {
     (recipe == *wanted && boot_id == owner::boot_id() && size_of(&data).ok()? == size).then_some(Ready { data, size })
 }
 
-/// "template for PostgreSQL 15.18", if this folder is a template of replab.
+/// "template for PostgreSQL 15.18", if this directory is a template of replab.
 pub fn name_of(place: &Path) -> Option<String> {
     let file: TemplateFile = folders::read_marker(place, TEMPLATE_FILE)?;
     Some(format!("template for PostgreSQL {}", file.recipe.version))
 }
 
-/// Removes a quarter of all files, which a server makes again when it needs them: the free space maps (`_fsm`), the
+/// Removes a quarter of all files, which a server recreates when it needs them: the free space maps (`_fsm`), the
 /// visibility maps (`_vm`; without one the server looks at the table itself: manual, "Free Space Map", "Visibility Map"),
-/// and what every start discards: the relation cache, and the statistics of making the template.
+/// and what every start discards: the relation cache, and the statistics from the build.
 fn remove_hints(data: &Path) -> io::Result<()> {
     let databases = fs::read_dir(data.join("base"))?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     for folder in databases.into_iter().chain([data.join("global")]) {
@@ -116,7 +116,7 @@ fn append_conf(path: &Path, lines: &str) -> io::Result<()> {
     fs::OpenOptions::new().append(true).open(path)?.write_all(format!("\n# replab\n{lines}\n").as_bytes())
 }
 
-/// An unfinished template; dropping it leaves no process and no folder.
+/// An unfinished template; dropping it leaves no process and no directory.
 struct Making<'a> {
     machine: &'a Machine,
     folder: PathBuf,
@@ -126,7 +126,7 @@ struct Making<'a> {
 
 impl<'a> Making<'a> {
     fn begin(machine: &'a Machine) -> Result<Self> {
-        let what = "make a folder for the template";
+        let what = "create a directory for the template";
         let name = format!("{MAKING}{}-{:08x}", machine.owner.lab, fastrand::u32(..));
         let folder = folders::templates(&machine.dirs).join(name);
         make_folder(&folder, machine.account.open_mode()).failed(what)?;
@@ -145,7 +145,7 @@ impl<'a> Making<'a> {
         if output.code == Some(0) {
             return Ok(());
         }
-        Err(failed(format!("make the template with {program}"), output.output))
+        Err(failed(format!("build the template with {program}"), output.output))
     }
 
     async fn initdb(&self, template: &Template) -> Result<()> {
@@ -231,7 +231,7 @@ impl<'a> Making<'a> {
     }
 }
 
-/// Writes the remaining files and moves the template to its place. If another lab has put the same one there meanwhile, that is used.
+/// Writes the remaining files and moves the template into the cache. If another lab has put the same one there meanwhile, that is used.
 fn move_into_cache(folder: &Path, place: &Path, recipe: Recipe, account: &Account) -> io::Result<Ready> {
     let (data, made) = (folder.join("data"), folder.join("made"));
     write_whole(&data.join("pg_hba.conf"), recipe.template.hba.as_bytes(), 0o600, Some(account))?;
@@ -257,7 +257,7 @@ impl Drop for Making<'_> {
         tree::kill(&self.data, KILL_LIMIT);
         tree::release_shared_memory(&self.data);
         if let Err(error) = folders::remove_lab(&self.folder) {
-            tracing::warn!(%error, folder = %self.folder.display(), "the template's temporary folder stays");
+            tracing::warn!(%error, folder = %self.folder.display(), "the template's temporary directory stays");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Finds, freezes, thaws and kills the processes of one data directory. All functions block.
 //!
-//! Every PostgreSQL process has its data directory as working directory. So that directory (compared by device and inode) tells
+//! Every PostgreSQL process has its data directory as working directory. So that directory (compared by device and inode) identifies
 //! which node a process belongs to, even if the postmaster is gone or process ids were reused. Before each signal the process's
 //! start time is compared again, and the signal goes through a pidfd if the kernel has them.
 
@@ -253,7 +253,7 @@ mod tests {
         for (name, counts) in [("postgres", true), ("pg_basebackup", true), ("bash", false), ("vim", false)] {
             assert_eq!(is_program(name), counts, "{name}");
         }
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         assert!(of(folder.path()).is_empty());
         assert!(kill(folder.path(), Duration::ZERO));
         assert!(!freeze(folder.path(), Duration::ZERO));
@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn a_lock_file_is_read() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let text = "123\n/data\n1763906400\n5432\n/sock\n127.0.0.1\n  5432001    98304\nready   \n";
         fs::write(folder.path().join("postmaster.pid"), text).expect("written");
         let lock = lock_file(folder.path()).expect("read");

@@ -25,7 +25,7 @@ pub struct DryRun {
     pub ever_frozen: BTreeSet<NodeName>,
     /// Nodes whose replay may be paused or not.
     pub unknown_replay: BTreeSet<NodeName>,
-    /// Whether the model's primary is certain. If not, it is a guess that lets commands begin.
+    /// Whether the model's primary is certain. If not, it is a guess that lets commands start.
     pub knows_primary: bool,
     /// Whether the model's links have exactly the faults that there are.
     pub knows_links: bool,
@@ -84,11 +84,11 @@ impl DryRun {
         }
         self.sample_nodes();
         if facts.shows_on == NodeScope::Everybody && (facts.repoints || facts.part == Part::Moves) {
-            // A standby that is away keeps its upstream for a while.
+            // A standby that is unreachable keeps its upstream for a while.
             self.nodes_mut().for_each(|node| node.upstream = None);
         }
         let changed_links = links != self.lab.shared.links;
-        // Automatic failover kills and promotes nodes by itself.
+        // Automatic failover kills and promotes nodes on its own.
         let is_fault = facts.victim().is_some() || (changed_links && !self.lab.shared.links.is_healthy());
         let may_fail_over = self.is_watched() && (is_fault || !was_watched);
         let is_open = facts.names.is_empty() || (may_fail && command.promotes().is_none());
@@ -170,8 +170,8 @@ impl DryRun {
         }
     }
 
-    /// What ideal servers answer. They elect nobody at a failover: who wins is unknown anyway.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the model itself knows what other acts change")]
+    /// What ideal servers answer. They elect no node at a failover: who wins is unknown anyway.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the model itself knows what other actions change")]
     fn answer(&mut self, id: OpId, act: Act) -> Happened {
         match act {
             Act::BringUp(_) | Act::Reset(_) => {
@@ -209,7 +209,7 @@ impl DryRun {
         Happened::Plain
     }
 
-    /// Gives a sample to each node whose role the model tells.
+    /// Gives a sample to each node whose role the model knows.
     fn sample_nodes(&mut self) {
         for group in &mut self.lab.groups {
             if group.primary_node().is_none() {
@@ -309,7 +309,7 @@ pub fn set_role(node: &mut Node, role: Role) {
     node.upstream.take_if(|_| role == Role::Primary);
 }
 
-/// Pauses or resumes the node's replay, as a person does.
+/// Pauses or resumes the node's replay, as a user does.
 pub fn set_replay_paused(node: &mut Node, paused: bool) {
     node.paused_by_hand = paused;
     node.sample.iter_mut().for_each(|sample| sample.replay_paused = paused);

@@ -1,4 +1,4 @@
-//! Asks the lab's own judge whether it refuses a command, however the steps before it turn out.
+//! Asks the lab's own validation whether it refuses a command, however the steps before it turn out.
 
 use super::dry_run::{DryRun, set_replay_paused, set_role};
 use crate::model::commands::admit::admit;
@@ -8,7 +8,7 @@ use crate::model::nodes::sample::{NodeState, Role, SenderRow};
 use crate::model::nodes::standby_settings::Shortfall;
 use crate::model::{Lab, Node, NodeName};
 
-/// One way to fill in what is unknown of a dry run.
+/// One possible assignment of a dry run's unknowns.
 struct Guess<'a> {
     primary: &'a NodeName,
     /// Of the unknown nodes that the command names. The others run: that allows the most.
@@ -21,7 +21,7 @@ struct Guess<'a> {
 
 /// Why the lab refuses the command, if no guess makes the lab admit it.
 pub fn certain_refusal(run: &DryRun, command: &Command) -> Option<String> {
-    // Commands across groups are judged by how subscriptions stand, which only servers tell. `flow` itself checks sessions.
+    // Commands across groups are validated against subscription status, which only servers know. `flow` itself checks sessions.
     if run.lab.count() > 1 || command.sql().is_some() || command.in_parts(&run.lab.shared.places).is_some() {
         return None;
     }
@@ -52,8 +52,8 @@ fn possible_primaries<'a>(run: &'a DryRun, facts: &Facts) -> Vec<&'a NodeName> {
     if names.is_empty() { Vec::from_iter(&group.primary) } else { names }
 }
 
-/// The lab as it is if the guess is right. No file tells whether a standby has lost its slot, or has too low a setting: only a whole
-/// cluster, for a command that names no node, is taken to be well.
+/// The lab as it is if the guess is right. No file says whether a standby has lost its slot, or has too low a setting: only a fault-free
+/// cluster, for a command that names no node, is assumed healthy.
 fn guessed(run: &DryRun, facts: &Facts, guess: &Guess<'_>) -> Lab {
     let is_well = guess.is_well || (facts.names.is_empty() && run.is_whole());
     let mut lab = run.lab.clone();
@@ -86,7 +86,7 @@ fn guessed(run: &DryRun, facts: &Facts, guess: &Guess<'_>) -> Lab {
             sample.senders.push(SenderRow { name, state: "streaming".into(), ..SenderRow::default() });
         }
     }
-    // Only commands about links are judged by their faults: a learner heals them in passing.
+    // Only commands about links are validated against their faults: a learner heals them in passing.
     if !(run.knows_links && facts.crosses) {
         lab.shared.links = Links::default();
         // Any fault lets `heal` run, and this one hinders no other command.

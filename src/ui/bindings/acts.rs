@@ -1,4 +1,4 @@
-//! What the keys of the main screen do, each a small function named in `bindings::TABLE`.
+//! The key handlers of the main screen, referenced from `bindings::TABLE`.
 
 use crate::keys::{Intent, Key, QuitHow};
 use crate::model::commands::{Command, LinkCommand, MemberCommand, NodeCommand, Power, RuleCommand};
@@ -21,7 +21,7 @@ pub fn name(model: Model, view: &View) -> Made<NodeName> {
 }
 
 pub fn script(model: Model<'_>) -> Made<&Script> {
-    model.shared.script.as_ref().ok_or_else(|| "no lesson plays".to_owned())
+    model.shared.script.as_ref().ok_or_else(|| "no lesson is running".to_owned())
 }
 
 pub fn freeze(model: Model, view: &View) -> Made<Command> {
@@ -39,7 +39,7 @@ pub fn cut(model: Model, view: &View) -> Made<Command> {
     let node = view.needs_node(model)?;
     let me = node.name.clone();
     let Some(up) = topology::upstream(node).cloned() else {
-        return Err(format!("{me} follows nobody: select a standby, x cuts its link to its upstream"));
+        return Err(format!("{me} has no upstream: select a standby, x cuts its link to its upstream"));
     };
     let cut = model.is_cut(&up, &me);
     let link = Which::Between(up.into(), me.into());
@@ -111,13 +111,13 @@ pub fn why_no_next(model: Model) -> Option<String> {
     }
     let why = match script.progress {
         _ if script.stopped_at().is_some() => {
-            "the lesson stopped: its step failed. [ makes the cluster anew, X leaves the lesson"
+            "the lesson stopped: its step failed. [ rebuilds the cluster, X leaves the lesson"
         }
         _ if script.over() => "the lesson is over; X leaves it, and the lab stays",
         Progress::Asking(_) => "the lesson asks: answer with a digit, or H for a hint",
-        _ if !script.goal().is_empty() => "the lesson goes on when the goal is reached; H gives a hint",
+        _ if !script.goal().is_empty() => "the lesson continues when the goal is reached; H gives a hint",
         Progress::Reading(_) => return None,
-        _ => "the lesson goes on by itself when this step is done",
+        _ => "the lesson continues when this step is done",
     };
     Some(why.to_owned())
 }
@@ -164,9 +164,9 @@ pub fn auto(model: Model, view: &mut View) -> Made<Option<Intent>> {
         return Err("the lesson is over".to_owned());
     }
     let text = if script.auto.is_some() {
-        "each text waits for Space again"
+        "autoplay is off: each text waits for Space"
     } else {
-        "the lesson goes on by itself; questions wait for you; < and > change the pace"
+        "autoplay is on; questions wait for you; < and > change the pace"
     };
     view.say(Tone::Plain, text);
     Ok(Some(Intent::Play(Playback::Auto)))
@@ -179,7 +179,7 @@ pub fn leave(model: Model, view: &mut View) -> Made<Option<Intent>> {
     let text = if script(model)?.over() {
         "X shows the lesson again"
     } else {
-        "X comes back to the lesson: it waits where it is, and the lab is yours"
+        "X returns to the lesson: it waits where it is, and the lab is yours"
     };
     view.say(Tone::Plain, text);
     Ok(Some(Intent::Play(Playback::Leave)))
@@ -192,7 +192,7 @@ pub fn next_lesson(model: Model, view: &mut View) -> Made<Option<Intent>> {
     }
     let next = view.next_lesson(script).ok_or("this was the last lesson")?;
     if !script.over() {
-        // A class that is late goes on before the end.
+        // A class that is running late may skip the rest.
         view.windows.push(Box::new(ConfirmWindow { question: Question::Next(next), choice: 0 }));
         return Ok(None);
     }
@@ -204,7 +204,7 @@ pub fn mouse(view: &mut View) -> Intent {
     let text = if view.mouse {
         "the mouse selects panels and nodes again"
     } else {
-        "the mouse is free: select text with it; m takes it back"
+        "the mouse is released: select text with it; m captures it again"
     };
     view.say(Tone::Plain, text);
     Intent::Mouse(view.mouse)

@@ -1,4 +1,4 @@
-//! How a person gives a command now: which node to choose, which key to press, and what to type instead.
+//! Instructions for issuing a command: which node to select, which key to press, and what to type instead.
 
 use crate::keys::Key;
 use crate::model::commands::Command;
@@ -7,10 +7,10 @@ use crate::ui::bindings::TABLE;
 use crate::ui::bindings::row::{Does, Group, Row};
 use crate::ui::view::View;
 
-/// Tells how to give a command, with keys and typed text between backticks: "choose s1 with the arrow keys and press `k`, or type `:kill s1`".
+/// Describes how to issue a command, with keys and typed text between backticks: "select s1 with the arrow keys and press `k`, or type `:kill s1`".
 pub(in crate::ui) fn how_to_give(command: &Command, model: Model, view: &View) -> String {
     if let Some(sql) = command.sql() {
-        let run = format!("run `{}` (`\u{2191}` brings it)", sql.text);
+        let run = format!("run `{}` (`\u{2191}` fills it in)", sql.text);
         let key = row_of("SQL").map_or(Key::Other, |row| row.keys[0]);
         return press(view.selected(model).map(|node| &node.name), Some(&sql.node), key, &run);
     }
@@ -26,7 +26,7 @@ fn key_for(command: &Command, model: Model, view: &View) -> Option<String> {
     let (group, plain) = command.aim();
     if let Some(group) = group.filter(|group| model.called.as_ref() != Some(*group)) {
         let key = window_for(plain)?.keys[0];
-        return Some(format!("choose a server of {group} with the arrow keys, press `{key}` and choose it there"));
+        return Some(format!("select a server of {group} with the arrow keys, press `{key}` and choose it there"));
     }
     let selected = view.selected(model).map(|node| &node.name);
     let names = || model.nodes.iter().map(|node| &node.name);
@@ -53,8 +53,8 @@ fn window_for(command: &Command) -> Option<&'static Row> {
 /// Which node to choose, if it isn't chosen yet, which key to press, and what to do `then`.
 fn press(selected: Option<&NodeName>, node: Option<&NodeName>, key: Key, then: &str) -> String {
     match (node.filter(|node| Some(*node) != selected), then) {
-        (Some(node), "") => format!("choose {node} with the arrow keys and press `{key}`"),
-        (Some(node), then) => format!("choose {node} with the arrow keys, press `{key}` and {then}"),
+        (Some(node), "") => format!("select {node} with the arrow keys and press `{key}`"),
+        (Some(node), then) => format!("select {node} with the arrow keys, press `{key}` and {then}"),
         (None, "") => format!("press `{key}`"),
         (None, then) => format!("press `{key}` and {then}"),
     }

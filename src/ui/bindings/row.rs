@@ -1,4 +1,4 @@
-//! A row of `bindings::TABLE`: what a key is called, what it does, and when it can. Everything that shows keys reads it.
+//! A row of `bindings::TABLE`: a key's label, its handler, and when it is available. Every list of keys is built from these.
 
 use crate::keys::{Intent, Key};
 use crate::model::commands::Command;
@@ -38,20 +38,19 @@ impl Group {
         Row { keys, label, help: "", group: self, hint: 0, continues_lesson: false, offers: &[], does }
     }
 
-    /// Its heading.
     pub fn title(self) -> &'static str {
         match self {
             Self::Node => "The selected node",
             Self::Rule => "Rule and commits",
             Self::Writes => "Writes",
             Self::Lesson => "Lesson",
-            Self::Looking => "Looking",
+            Self::Looking => "Navigation",
             Self::Lab => "The lab",
         }
     }
 }
 
-/// Keys that do the same.
+/// A binding: keys that share one handler.
 #[derive(Debug)]
 pub struct Row {
     /// The keys, the first one shown in hints.
@@ -60,14 +59,12 @@ pub struct Row {
     pub label: &'static str,
     /// One sentence.
     pub help: &'static str,
-    /// Its heading.
     pub group: Group,
-    /// Its place in the hint line, from the left; 0: not there. 1 is for lessons only.
+    /// Its position in the hint line, from the left; 0: not there. 1 is for lessons only.
     pub hint: u8,
     continues_lesson: bool,
     /// The verbs of the commands that can be chosen in its window.
     pub offers: &'static [&'static str],
-    /// What it does.
     pub does: Does,
 }
 
@@ -91,7 +88,7 @@ impl Row {
         Self { offers, ..self }
     }
 
-    /// Whether it is the key that goes on with a lesson.
+    /// Whether it is the key that continues a lesson.
     pub fn goes_on(&self) -> bool {
         self.continues_lesson
     }
@@ -104,7 +101,7 @@ impl Row {
         }
     }
 
-    /// Why it can't act now; None when it can.
+    /// Why the key is unavailable now; None if it is available.
     pub fn why_not(&self, model: Model, view: &View) -> Option<String> {
         match self.does {
             Does::Act(make) => make(model, view).and_then(|c| admit(model, &c)).err(),
@@ -116,7 +113,7 @@ impl Row {
         }
     }
 
-    /// Its place in the hint line now: what helps at this moment comes first, and what would make it worse isn't offered.
+    /// Its position in the hint line now: what helps at this moment comes first, and what would make it worse isn't offered.
     pub fn place(&self, model: Model, view: &View) -> u8 {
         const FIRST: u8 = 2;
         let has = |key: char| self.keys.contains(&Key::Char(key));
@@ -142,7 +139,7 @@ impl Row {
         match does.split_once(' ').unwrap_or((&does, "")) {
             ("thaw", _) => "thaw",
             ("start", _) => "start",
-            ("heal", link) if !link.is_empty() => "mend",
+            ("heal", link) if !link.is_empty() => "heal",
             ("resume", _) => "resume",
             _ => self.label,
         }

@@ -23,11 +23,11 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
         return Vec::new();
     }
     if view.past.is_some() && waits_for_keys {
-        return vec![Line::styled("as it was then: the keys below move in time, not the lesson", theme.dim)];
+        return vec![Line::styled("past state: the keys below seek in time, not in the lesson", theme.dim)];
     }
     if script.reread.is_none() {
         if let Some(command) = script.stands_by(model.shared.now) {
-            let text = format!(" brings the cluster back to the lesson: `{command}` was your own way");
+            let text = format!(" resets the lab for the lesson: you ran `{command}`");
             return words(widgets::badge("Space", theme.badge_good), &text, width, theme);
         }
         if let Some(wanted) = script.wanted() {
@@ -35,7 +35,7 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
             let why_not = || admit(model, wanted).err().filter(|_| !wanted.is_for_another(model));
             let text = match &script.meddled {
                 Some(own) => {
-                    format!(" {}. Or `Space` brings the cluster back to before `{own}`", why_not().unwrap_or(how))
+                    format!(" {}. Or `Space` resets the lab to before `{own}`", why_not().unwrap_or(how))
                 }
                 None => format!(" {how}. Space: the lab does it"),
             };
@@ -45,7 +45,7 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
     let tool = script.text_step().and_then(|step| row_of(step.tool.as_ref()?));
     let tool = tool.filter(|_| matches!(script.progress, Progress::Reading(_)) && script.reread.is_none());
     let mut lines = tool.map_or_else(Vec::new, |row| {
-        let on = if row.group == Group::Node { " on the chosen server" } else { "" };
+        let on = if row.group == Group::Node { " on the selected server" } else { "" };
         words(Span::styled("Try ", theme.strong), &format!("`{}`{on}: {}", row.keys[0], row.help), width, theme)
     });
     lines.push(progress_line(script, model, width, view));
@@ -62,11 +62,11 @@ fn words(badge: Span<'static>, text: &str, width: usize, theme: &Theme) -> Vec<L
 fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Line<'static> {
     let theme = &view.theme;
     if script.reread.is_some() {
-        return prompt("Space", " reads on to where the lesson is", "", theme);
+        return prompt("Space", " continues towards the current text", "", theme);
     }
     let spin = spinner(model.shared.now);
     if let Some(jump) = script.jump.as_ref().filter(|j| script.at < j.to || j.reset.is_none()) {
-        let text = format!("{spin} the cluster is made anew and taken to step {}", jump.to + 1);
+        let text = format!("{spin} rebuilding the cluster up to step {}", jump.to + 1);
         return prose::clipped(&text, theme.info, width);
     }
     let age = |since: &Stamp| figures::lasted(model.shared.now.ms_since(*since));
@@ -95,7 +95,7 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
         (Some(StepKind::Goal { .. }), _) if script.by_hand && !script.shows_way => {
             return open_goal(script, width, theme);
         }
-        _ => "goes on by itself".to_owned(),
+        _ => "continues automatically".to_owned(),
     };
     prose::clipped(&format!("{spin} {text}"), theme.info, width)
 }
@@ -113,8 +113,8 @@ fn hints_left(script: &Script) -> bool {
 fn reading(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'static> {
     let left = script.goes_on_in(model.shared.now).map(|(left, _)| left.div_ceil(1_000));
     let (badge, text, more) = match left {
-        Some(left) => ("auto", format!(" goes on in {left} s"), "   Space: at once   A: waits again"),
-        None => ("Space", " goes on".to_owned(), "   A: by itself   C: all steps"),
+        Some(left) => ("auto", format!(" continues in {left} s"), "   Space: now   A: autoplay off"),
+        None => ("Space", " continues".to_owned(), "   A: autoplay   C: all steps"),
     };
     prompt(badge, &text, if width >= 50 { more } else { "" }, theme)
 }

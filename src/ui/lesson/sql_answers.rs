@@ -70,7 +70,7 @@ fn rows<'a>(script: &'a Script, model: Model) -> Vec<Row<'a>> {
     rows
 }
 
-/// The statements with their answers, in so many lines at most. Where room is short, statements are clipped before their answers, and
+/// The statements with their answers, in so many lines at most. When space is short, statements are clipped before their answers, and
 /// statements without rows go first.
 pub(super) fn lines(script: &Script, model: Model, (width, most): (usize, usize), theme: &Theme) -> Vec<Line<'static>> {
     let mut rows = rows(script, model);

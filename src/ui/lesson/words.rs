@@ -17,7 +17,7 @@ pub struct Words {
     pub question: Option<Question>,
     /// The step of the question that this answers, and its right choice from 0.
     pub answers: Option<(usize, usize)>,
-    /// The figures that the text speaks of.
+    /// The metrics that the text refers to.
     pub figures: Vec<String>,
     /// The SQL that ran for it.
     pub sql: Vec<Ran>,

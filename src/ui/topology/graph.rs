@@ -101,7 +101,7 @@ fn draw_box(buf: &mut Buffer, rect: Rect, card: &Card, selected: bool, theme: &T
     // The state matters more than the end of a long name.
     let head = format!("{} {}", card.face.glyph, card.name);
     let left = room.saturating_sub(prose::width(card.face.word) + 1);
-    // The place is shown whole or not at all.
+    // The region is shown whole or not at all.
     let head = if prose::width(&head) > left { head.split(" (").next().unwrap_or_default() } else { &head };
     let head = prose::clip(head, left);
     put(buf, inner, x, inner.y, &head, card.face.style);

@@ -36,7 +36,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &Tree, view: &View, hea
         first.extend(arrow(tree, at, theme));
         first.extend(head);
         if rect.height > 1 {
-            // Where the frame has no room for the timelines, each primary shows where its own forked off.
+            // Where the frame can't fit the timelines, each primary shows where its own forked off.
             let with_fork = fork_of(tree.model, tree.node(at), header).map(|fork| joined(&[&note, &fork]));
             let note = prose::first_fitting(with_fork, room).unwrap_or(note);
             let below = if tree.children(at).next().is_some() { "┃ " } else { "  " };
@@ -50,7 +50,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &Tree, view: &View, hea
     }
 }
 
-/// What is wrong with the link and with the clients' route comes before the node's own note; less of it where there is less room.
+/// What is wrong with the link and with the clients' route comes before the node's own note; shortened if space is tight.
 fn note(tree: &Tree, at: usize, own: &str, room: usize) -> String {
     let link = tree.link_remark(at, 0).unwrap_or_default();
     let Some(clients) = tree.clients_remark(at, 0) else { return joined(&[&link, own]) };
@@ -64,9 +64,9 @@ fn note(tree: &Tree, at: usize, own: &str, room: usize) -> String {
 fn fitted(note: &str, room: usize, width: u16) -> String {
     let firsts = [", ", ": ", " · "].into_iter().filter_map(|end| note.split_once(end).map(|(first, _)| first));
     let fits = prose::first_fitting(std::iter::once(note).chain(firsts), room);
-    // Half a word tells nothing.
+    // Half a word is useless.
     let note = fits.map_or_else(|| if room < 8 { String::new() } else { prose::clip(note, room) }, str::to_owned);
-    // "idle, up to date" is "idle" where there is no room for both.
+    // "idle, up to date" is "idle" where both don't fit.
     if width < 44 { note.split(',').next().unwrap_or_default().to_owned() } else { note }
 }
 
@@ -74,7 +74,7 @@ fn joined(texts: &[&str]) -> String {
     texts.iter().copied().filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" · ")
 }
 
-/// The lines that go on below a node, to later siblings of its ancestors and of its own.
+/// The lines that continue below a node, to later siblings of its ancestors and of its own.
 fn stems(tree: &Tree, at: usize) -> String {
     let branch = &tree.branches[at];
     branch.parent.map_or_else(String::new, |parent| stems(tree, parent) + if branch.last { "    " } else { "┃   " })

@@ -1,4 +1,4 @@
-//! A lab of several groups: each in a column, with the subscriptions between them; where columns have no room, one below the other.
+//! A lab of several groups: each in a column, with the subscriptions between them; if columns don't fit, one below the other.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -15,14 +15,14 @@ use crate::ui::topology::{Tree, graph, list, ring};
 use crate::ui::view::View;
 use crate::ui::widgets::{self, put};
 
-/// Room between two groups for an arrow with a word over it.
+/// Space between two groups for an arrow with a word over it.
 const ARROW: u16 = 15;
 /// The narrowest column of one node; the widest is twice that.
 const COLUMN: u16 = 18;
 /// What a primary's name and role take in a list.
 const NAMED: u16 = 14;
 
-/// A group's place in the panel.
+/// A group's area in the panel.
 pub(super) struct Part {
     /// The area of its nodes.
     pub area: Rect,
@@ -32,7 +32,7 @@ pub(super) struct Part {
     gets: Rect,
 }
 
-/// A place for each group; below them, why changes can't be applied.
+/// An area for each group; below them, why changes can't be applied.
 pub(super) fn parts(inner: Rect, lab: &Lab, view: &View) -> (Vec<Part>, Rect) {
     let why = (troubles(lab, usize::from(inner.width), &view.theme).len() as u16).min(inner.height / 3);
     // An arrow shows what fails, too: the reasons give way to the drawing.
@@ -150,7 +150,7 @@ fn group(buf: &mut Buffer, part: &Part, model: Model, view: &View) {
     }
 }
 
-/// "◀ b flows"
+/// "◀ b streaming"
 fn inflow(model: Model, subscription: &SubscriptionStatus, theme: &Theme) -> Line<'static> {
     let arrow = Arrow::of(model.shared, subscription, theme);
     line![

@@ -23,7 +23,7 @@ const BETWEEN: (u16, u16) = (6, 24);
 const COMES: u16 = 2;
 const LEAVES: u16 = 6;
 
-/// A box for each group: two side by side, the third below them. None where they have no room.
+/// A box for each group: two side by side, the third below them. None where they don't fit.
 pub(super) fn place(area: Rect, lab: &Lab) -> Option<Vec<Rect>> {
     let count = lab.count() as u16;
     let others = lab.iter().map(|model| model.nodes.len().saturating_sub(1) as u16).max()?;
@@ -87,7 +87,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, boxes: &[Rect], lab: &Lab, vi
     }
 }
 
-/// From one box to another. The two ways of a pair are beside each other.
+/// From one box to another. The two directions of a pair are next to each other.
 fn path(boxes: &[Rect], from: usize, to: usize) -> Vec<(u16, u16)> {
     let (first, second) = (boxes[from.min(to)], boxes[from.max(to)]);
     // Of a box with three lines these are the first and the last one, else those beside the middle.

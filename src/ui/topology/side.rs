@@ -33,7 +33,7 @@ pub(super) fn place(tree: &Tree, area: Rect) -> Option<Vec<Rect>> {
         return None;
     }
     let rows = tree.leaves();
-    // Where room is short, a box's lower border is the next one's upper border.
+    // When space is short, a box's lower border is the next one's upper border.
     let (height, step) = match area.height / rows {
         each if each >= HEIGHTS.0 => (each.min(HEIGHTS.1), each.min(HEIGHTS.1)),
         _ if area.height > rows * 2 => (HEIGHTS.0, HEIGHTS.0 - 1),
@@ -51,7 +51,7 @@ pub(super) fn place(tree: &Tree, area: Rect) -> Option<Vec<Rect>> {
         }
         let span = standbys.saturating_sub(1) * step + height;
         let tall = span.min(TALLEST);
-        // A primary without standbys has the room of its links.
+        // A primary without standbys has the space of its links.
         let width = if standbys == 0 { right.min(left + gap) } else { left };
         Rect { x, y: y + (span - tall) / 2, width, height: tall }
     };
@@ -91,7 +91,7 @@ fn remark(tree: &Tree, at: usize, room: usize, theme: &Theme) -> Option<(String,
     tree.clients_remark(at, room).map(|remark| (prose::clip(&format!("clients {remark}"), room), theme.warn))
 }
 
-/// As much as fits: a clipped figure would read as another one.
+/// As much as fits: a clipped number would read as another one.
 fn whole_words(text: &str, room: usize) -> String {
     let ends = text.match_indices(' ').map(|(at, _)| at).chain([text.len()]);
     let fits = prose::first_fitting(ends.rev().map(|end| text[..end].trim_end_matches(" +")), room);
@@ -119,7 +119,7 @@ pub(super) fn draw_box(buf: &mut Buffer, tree: &Tree, boxes: &[Rect], at: usize,
     let mut lines = Vec::new();
     match remark(tree, at, room.saturating_sub(2), theme) {
         Some((text, style)) if shares_border => {
-            // In a box of one line, a short remark leaves the position its room.
+            // In a box of one line, a short remark leaves space for the position.
             let position = span!(card.value; "{} ", card.lsn);
             let fits = inner.height == 1 && position.width() + prose::width(&text) <= room;
             lines.push(fits.then_some(position).into_iter().chain([Span::styled(text, style)]).collect());
@@ -136,7 +136,7 @@ pub(super) fn draw_box(buf: &mut Buffer, tree: &Tree, boxes: &[Rect], at: usize,
     widgets::lines(buf, inner, lines);
 }
 
-/// The name with the state; false where the state has no room and the sign alone doesn't tell it.
+/// The name with the state; false where the state doesn't fit and the glyph alone doesn't show it.
 fn head(card: &Card, room: usize) -> (String, bool) {
     let node_badge::Face { glyph, word, .. } = card.face;
     let name = card.name.split(" (").next().unwrap_or_default();
@@ -164,7 +164,7 @@ fn inside(card: &Card, room: usize, height: usize, theme: &Theme) -> Vec<Line<'s
     lines
 }
 
-/// The note in so many lines; where it doesn't fit, its first part, which matters most. A clipped figure would read as another one.
+/// The note in so many lines; where it doesn't fit, its first part, which matters most. A clipped number would read as another one.
 fn note(note: &str, room: usize, lines: usize) -> Vec<String> {
     let wrapped = |parts: &[&str]| parts.iter().flat_map(|part| prose::wrap_plain(part, room)).collect::<Vec<_>>();
     let parts: Vec<&str> = note.split(", ").collect();

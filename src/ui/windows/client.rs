@@ -15,7 +15,6 @@ use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::scroll_up;
 use crate::ui::{figures, prose};
 
-/// The window.
 #[derive(Debug, Default)]
 pub struct ClientWindow {
     /// How many of the newest entries are scrolled away.

@@ -17,7 +17,6 @@ use completions::completions;
 
 mod completions;
 
-/// The window.
 #[derive(Debug, Default)]
 pub struct CommandWindow {
     /// The command so far.
@@ -27,7 +26,6 @@ pub struct CommandWindow {
 }
 
 impl CommandWindow {
-    /// With this text.
     pub fn with(text: impl Into<String>) -> Self {
         Self { input: InputLine::with(text), picked: None }
     }
@@ -41,7 +39,7 @@ impl CommandWindow {
             return Outcome::Close(Some(Intent::Share(address.to_owned())));
         }
         match self.input.text.parse::<Command>() {
-            // `admit` knows only the group shown: the model judges a command for another one, and the journal says why it can't run.
+            // `admit` knows only the group shown: the model validates a command for another one, and the journal says why it can't run.
             Ok(command) if command.is_for_another(model) => Outcome::Close(Some(Intent::Command(command))),
             Ok(command) => view.order(model, command).map_or(Outcome::Stay(None), Outcome::Close),
             Err(_) => Outcome::Stay(None),
@@ -56,7 +54,7 @@ impl Window for CommandWindow {
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
-        let foot = "Tab completes   ↑↓ choose   Enter runs   Esc closes";
+        let foot = "Tab completes   ↑↓ select   Enter runs   Esc closes";
         let inner = window(buf, (88, 18), "Command", foot, theme);
         self.input.draw(buf, inner, ": ", theme);
         let list = completions(model, &self.input.text);

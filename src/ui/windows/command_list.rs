@@ -1,4 +1,4 @@
-//! Commands to choose from, one a row, with what each does or why it can't run now. Tab goes on to the commands for the next partner.
+//! Commands to choose from, one a row, with what each does or why it can't run now. Tab switches to the commands for the next partner.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;

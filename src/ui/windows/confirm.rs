@@ -27,10 +27,8 @@ pub enum Question {
     Next(String),
 }
 
-/// The window.
 #[derive(Debug)]
 pub struct ConfirmWindow {
-    /// The question.
     pub question: Question,
     /// The answer under the cursor.
     pub choice: usize,
@@ -80,10 +78,10 @@ impl Window for ConfirmWindow {
         let (title, text) = match &self.question {
             Question::Run(command) => (format!("{command}?"), consequence(model, command)),
             Question::Next(next) => (format!("Lesson {next} now?"), "This lesson isn't over. Its lab is removed.".to_owned()),
-            Question::Quit if model.shared.stage != Stage::Live => ("Quit?".to_owned(), "The lab is not up. What was made of it so far is removed.".to_owned()),
-            Question::Quit => ("Quit?".to_owned(), "What should happen to the servers? Kept servers go on running without replab. Their links become direct. The last lines say how to connect to them and how to remove them.".to_owned()),
+            Question::Quit if model.shared.stage != Stage::Live => ("Quit?".to_owned(), "The lab is not up. Everything created so far is removed.".to_owned()),
+            Question::Quit => ("Quit?".to_owned(), "What should happen to the servers? Kept servers keep running without replab. Their links become direct. The last lines say how to connect to them and how to remove them.".to_owned()),
         };
-        let foot = "↑↓ choose   Enter does it   Esc goes back";
+        let foot = "↑↓ select   Enter confirms   Esc cancels";
         let lines = prose::wrap(&text, Style::new(), 60.min(usize::from(buf.area.width).saturating_sub(6)));
         let choices = self.choices(model);
         let inner = window(buf, (66, (lines.len() + choices.len()) as u16 + 5), &title, foot, theme);
@@ -117,7 +115,7 @@ fn asks_first(model: Model, command: &Command) -> bool {
 }
 
 impl View {
-    /// Orders a command or asks first, as the command needs it; else returns why it can't run now.
+    /// Submits a command, asking for confirmation if it needs one; else returns why it can't run now.
     pub(in crate::ui) fn order(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
         admit(model, &command)?;
         if !asks_first(model, &command) {

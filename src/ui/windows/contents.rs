@@ -39,7 +39,6 @@ impl State {
     }
 }
 
-/// The window.
 #[derive(Debug, Default)]
 pub struct ContentsWindow {
     /// The step under the cursor; None follows the present one.
@@ -48,7 +47,7 @@ pub struct ContentsWindow {
 
 impl ContentsWindow {
     pub(in crate::ui) fn open(model: Model, _: &View) -> Made<Box<dyn Window>> {
-        model.shared.script.as_ref().ok_or("no lesson plays")?;
+        model.shared.script.as_ref().ok_or("no lesson is running")?;
         Ok(Box::new(Self::default()))
     }
 }
@@ -61,7 +60,7 @@ impl Window for ContentsWindow {
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let Some(script) = &model.shared.script else { return };
-        let foot = "↑↓ choose   Enter goes there   Esc closes";
+        let foot = "↑↓ select   Enter goes there   Esc closes";
         let size = (100, buf.area.height.saturating_sub(4));
         let inner = window(buf, size, &format!("Steps of \"{}\"", script.title), foot, theme);
         widgets::line(buf, inner, summary(script, usize::from(inner.width), theme));
@@ -126,7 +125,7 @@ fn summary(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
         spans.push(Span::raw(format!(", {right} of {} right", figures::plural(answered, "answer"))));
     }
     if script.auto.is_some() && width >= 60 {
-        spans.push(span!(theme.key; "   ▶ auto-play ×{}", script.pace()));
+        spans.push(span!(theme.key; "   ▶ autoplay ×{}", script.pace()));
     }
     Line::from(spans)
 }
@@ -169,7 +168,7 @@ fn word_and_text(script: &Script, at: usize, step: &Step, state: State) -> (&'st
     let text = match &step.kind {
         StepKind::Reveal(of) if is_open => format!("to step {}", of + 1),
         StepKind::Reveal(_) => detail.to_owned(),
-        StepKind::Goal { .. } if is_open => "you are to reach it".to_owned(),
+        StepKind::Goal { .. } if is_open => "for you to reach".to_owned(),
         StepKind::Sql(query) if state == State::Coming => query.sql.to_string(),
         StepKind::Pause(ms) => figures::setting(*ms),
         _ if state == State::Failed && !detail.starts_with(&step.name) => format!("{}: {detail}", step.name),

@@ -1,4 +1,4 @@
-//! Where a key leads in a window: to another line of its text, to another node, or round a list of choices.
+//! Cursor movement in windows: scrolling, switching nodes, and cycling through choices.
 
 use crate::keys::Key;
 use crate::model::{Model, NodeName};

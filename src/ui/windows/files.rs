@@ -15,10 +15,8 @@ use crate::ui::view::{Made, Outcome, View, Window};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::{next_node, scroll};
 
-/// The window.
 #[derive(Debug)]
 pub struct FilesWindow {
-    /// The node.
     pub node: NodeName,
     /// First line shown.
     pub scroll: usize,
@@ -28,7 +26,7 @@ impl FilesWindow {
     /// The selected node is asked while the window opens.
     pub(in crate::ui) fn open(model: Model, view: &mut View) -> Made<Option<Intent>> {
         if view.past.is_some() {
-            return Err("only a server that runs can be asked for its files".to_owned());
+            return Err("only a running server can be asked for its files".to_owned());
         }
         let node = view.needs_node(model)?.name.clone();
         let command = NodeCommand::Files(node.clone()).into();
@@ -98,7 +96,7 @@ fn lines(files: &SqlResult, width: usize, theme: &Theme) -> Vec<Line<'static>> {
         }
     }
     if lines.is_empty() {
-        return vec!["Everything is as PostgreSQL has it by default.".into()];
+        return vec!["All settings have PostgreSQL's defaults.".into()];
     }
     lines.remove(0);
     lines

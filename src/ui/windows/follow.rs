@@ -10,10 +10,8 @@ use crate::ui::view::{Made, Outcome, View, Window};
 use crate::ui::widgets::{self, Cell, window};
 use crate::ui::windows::cursor::choose;
 
-/// The window.
 #[derive(Debug)]
 pub struct FollowWindow {
-    /// The standby.
     pub standby: NodeName,
     /// The upstream under the cursor.
     pub choice: usize,
@@ -41,14 +39,14 @@ impl FollowWindow {
 
 impl Window for FollowWindow {
     fn name(&self) -> &'static str {
-        "the window of upstreams"
+        "the upstream window"
     }
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let nodes = self.upstreams(model);
         let title = format!("{} follows", self.standby);
-        let inner = window(buf, (44, nodes.len() as u16 + 4), &title, "↑↓ choose   Enter does it   Esc", theme);
+        let inner = window(buf, (44, nodes.len() as u16 + 4), &title, "↑↓ select   Enter applies   Esc", theme);
         let upstream = model.node(&self.standby).and_then(|standby| standby.upstream.as_ref());
         for ((i, node), row) in nodes.into_iter().enumerate().zip(inner.rows().skip(1)) {
             let face = node_badge::of(model, node, theme);

@@ -1,4 +1,4 @@
-//! The keys by group, with the reason why one can't act now, or the glossary; a search covers both. In the past: the keys that work there.
+//! The keys by group, with the reason why one is unavailable, or the glossary; a search covers both. In the past: the keys that work there.
 
 use ratatui::buffer::Buffer;
 use ratatui::macros::span;
@@ -17,7 +17,7 @@ use crate::ui::windows::cursor::scroll;
 use crate::ui::windows::input_line::InputLine;
 use crate::ui::{markdown, prose};
 
-/// Keys that do the same, and why they can't act now.
+/// A binding, and why it is unavailable now.
 struct Entry {
     group: &'static str,
     keys: String,
@@ -39,7 +39,6 @@ impl Entry {
     }
 }
 
-/// The window.
 #[derive(Debug)]
 pub struct HelpWindow {
     /// The keys of the main screen.
@@ -65,7 +64,7 @@ impl HelpWindow {
             return self.rows.iter().map(|row| entry(row, row.listed(Key::to_string), why_not(row))).collect();
         };
         let moves = PAST.iter().map(|row| Entry {
-            group: "Moving in time",
+            group: "Time travel",
             keys: names(row.keys),
             label: row.label,
             help: row.help,
@@ -86,10 +85,10 @@ impl Window for HelpWindow {
         let (words, filter) = (self.words, &self.filter);
         let searching = !filter.text.is_empty();
         let (title, other) = match (searching, words) {
-            (true, _) => ("Keys and words", "keys or words"),
-            (false, true) => ("Words on the screen", "keys"),
-            (false, false) if view.past.is_some() => ("Keys in the past", "words"),
-            (false, false) => ("Keys", "words"),
+            (true, _) => ("Keys and glossary", "keys or terms"),
+            (false, true) => ("Glossary", "keys"),
+            (false, false) if view.past.is_some() => ("Keys in the past", "glossary"),
+            (false, false) => ("Keys", "glossary"),
         };
         let size = (104, buf.area.height.saturating_sub(2));
         let foot = format!("Tab {other}   type to search   ↑↓ scroll   Esc closes");
@@ -107,7 +106,7 @@ impl Window for HelpWindow {
             add_groups(&mut lines, terms.map(|term| (term.group, item(&term))), theme);
         }
         if lines.is_empty() {
-            lines.push(Line::styled("No key and no word has that. Try the command prompt: Esc, then :", theme.dim));
+            lines.push(Line::styled("No matching key or term. Try the command prompt: Esc, then :", theme.dim));
         }
         widgets::page(buf, widgets::below(inner, 2), lines, self.scroll);
     }

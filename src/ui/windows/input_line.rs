@@ -13,7 +13,6 @@ use crate::ui::{prose, widgets};
 /// A line of text being typed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InputLine {
-    /// The text.
     pub text: String,
     /// The cursor, as a byte offset at a character's boundary.
     pub cursor: usize,

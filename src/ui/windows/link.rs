@@ -22,10 +22,8 @@ const RATES: [u64; 5] = [10, 100, 1_024, 10_240, 102_400];
 /// How long connections live, in seconds.
 const LIVES: [u64; 5] = [1, 5, 30, 60, 300];
 
-/// The window.
 #[derive(Debug)]
 pub struct LinkWindow {
-    /// The node.
     pub node: NodeName,
     /// The cursor; each link of the node has a list of commands.
     pub list: CommandList,
@@ -65,28 +63,28 @@ impl LinkWindow {
         let toward = |a: &End, b: &End| Which::Toward(a.clone(), b.clone());
         let harm = |harm: Harm, which: Which| Command::from(LinkCommand::Harm(harm, which));
         vec![
-            (harm(Harm::Cut, both()), "silent, both ways"),
-            (harm(Harm::Cut, toward(other, me)), "silent, this way only"),
-            (harm(Harm::Cut, toward(me, other)), "silent, this way only"),
-            (harm(Harm::Refuse, both()), "open ones are reset, new ones refused"),
-            (harm(Harm::Slow(slow), both()), "later by so much, each way"),
-            (harm(Harm::Throttle(rate), both()), "no more than this, each way"),
+            (harm(Harm::Cut, both()), "silent, both directions"),
+            (harm(Harm::Cut, toward(other, me)), "silent, this direction only"),
+            (harm(Harm::Cut, toward(me, other)), "silent, this direction only"),
+            (harm(Harm::Refuse, both()), "resets connections, refuses new ones"),
+            (harm(Harm::Slow(slow), both()), "adds this delay in each direction"),
+            (harm(Harm::Throttle(rate), both()), "limits bandwidth in each direction"),
             (harm(Harm::Expire(life), both()), "each connection is reset after that time"),
-            (harm(Harm::Cut, Which::Of(me.clone())), "cut every link of it, its clients' too"),
-            (LinkCommand::Heal(both()).into(), "undo all faults of this link"),
+            (harm(Harm::Cut, Which::Of(me.clone())), "cut all its links, including clients'"),
+            (LinkCommand::Heal(both()).into(), "heal all faults of this link"),
         ]
     }
 }
 
 impl Window for LinkWindow {
     fn name(&self) -> &'static str {
-        "the window of a link"
+        "the link window"
     }
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let (me, other) = self.ends(model);
         let commands = self.commands(&me, &other);
-        let foot = "↑↓ choose   ←→ how much   Tab other link   Enter does it   Esc";
+        let foot = "↑↓ select   ←→ amount   Tab other link   Enter applies   Esc";
         let size = (78, commands.len() as u16 + 9);
         let inner = window(buf, size, &format!("Link {other} – {me}"), foot, &view.theme);
         widgets::line(buf, inner, state(model, &other, &me, &view.theme));
@@ -112,12 +110,12 @@ fn state(model: Model, a: &End, b: &End, theme: &Theme) -> Line<'static> {
     let here = |f: &&LinkFault| [(a, b), (b, a)].contains(&(&f.from, &f.to));
     let faults: Vec<String> =
         model.shared.links.faults().iter().filter(here).map(|f| format!("{} {f}", f.harm.sign())).collect();
-    let away = model.shared.places.away(a, b).map_or(String::new(), |away| format!("{b} is {away}: there and back. "));
+    let away = model.shared.places.away(a, b).map_or(String::new(), |away| format!("{b} is {away} (round trip). "));
     if faults.is_empty() {
         let beside =
             model.shared.platform.relays_beside.is_some() && away.is_empty() && *a != End::Client && *b != End::Client;
-        let carried = if beside { " A container beside the nodes carries it." } else { "" };
-        return Line::raw(format!("{away}Nothing is wrong with it.{carried}"));
+        let carried = if beside { " A sidecar container relays it." } else { "" };
+        return Line::raw(format!("{away}The link is healthy.{carried}"));
     }
     Line::styled(format!("{away}{}", faults.join("   ")), theme.bad)
 }

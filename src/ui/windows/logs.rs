@@ -14,12 +14,10 @@ use crate::ui::windows::cursor::{next_node, scroll_up};
 use crate::ui::windows::input_line::InputLine;
 use crate::ui::{figures, prose};
 
-/// The window.
 #[derive(Debug)]
 pub struct LogsWindow {
-    /// The node.
     pub node: NodeName,
-    /// Only lines that hold this are shown.
+    /// Only lines that contain this are shown.
     pub filter: InputLine,
     /// Whether the filter is being typed.
     pub typing: bool,
@@ -56,7 +54,7 @@ impl Window for LogsWindow {
         let holds = |l: &&Logged| has_it(&l.line.text) || has_it(&l.line.severity);
         let total = node.logs.iter().filter(holds).count();
         if total == 0 {
-            let text = if node.logs.is_empty() { "It has logged nothing yet." } else { "No line holds that." };
+            let text = if node.logs.is_empty() { "It has logged nothing yet." } else { "No line matches." };
             return widgets::placeholder(buf, body, text, theme);
         }
         // From the newest back until the window is full: a long line takes several rows.

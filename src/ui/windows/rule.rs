@@ -17,7 +17,7 @@ use crate::ui::windows::cursor::choose;
 use crate::ui::{prose, rule_text};
 
 const KINDS: [(&str, &str); 3] = [
-    ("off", "asynchronous: wait for nobody"),
+    ("off", "asynchronous: wait for no standby"),
     ("FIRST", "the first of the list that are connected"),
     ("ANY", "any of the list"),
 ];
@@ -88,7 +88,7 @@ impl Window for RuleWindow {
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
-        let foot = "↑↓ line   ←→ change   Space lists   [ ] moves   Enter applies   Esc closes";
+        let foot = "↑↓ line   ←→ change   Space ticks   [ and ] reorder   Enter applies   Esc";
         let whose = rule_text::server_to_name(model).map_or(String::new(), |server| format!(" of {server}"));
         let title = format!("Synchronous rule{whose}");
         let inner = window(buf, (84, self.names.len() as u16 + 12), &title, foot, theme);

@@ -1,4 +1,4 @@
-//! A shared lab: its address for the last row and as a QR code, and the teacher's list.
+//! A shared lab: its address in large type and as a QR code, and the teacher's list.
 
 use qrcode::render::unicode::Dense1x2;
 use qrcode::{EcLevel, QrCode};
@@ -20,7 +20,6 @@ use crate::ui::windows::cursor::scroll;
 /// Cameras want black on white, whatever the theme is.
 const PAPER: Style = Style::new().fg(Color::Indexed(16)).bg(Color::Indexed(231));
 
-/// The window.
 #[derive(Debug, Default)]
 pub struct ShareWindow {
     /// Whether it shows the teacher's list, and not the address.
@@ -62,7 +61,7 @@ fn list(room: &Room, width: usize) -> Vec<Line<'static>> {
     std::iter::once(how).chain(room.list()).flat_map(|text| prose::wrap(&text, Style::new(), width)).collect()
 }
 
-/// The host has the whole width. Port and word stand below it, beside the code. No part is drawn that would be cut.
+/// The host has the whole width. Port and word stand below it, next to the QR code. No part is drawn that would be cut.
 fn address(buf: &mut Buffer, area: Rect, url: &str, view: &View) {
     let short = url.trim_start_matches("http://");
     let (host, rest) = short.split_at(short.rfind(':').unwrap_or(0));

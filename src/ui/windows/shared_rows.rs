@@ -1,4 +1,4 @@
-//! The rows that the shown group shares with another one: compare them, make a conflict, settle it.
+//! The rows that the shown group shares with another one: compare them, create a conflict, set the conflict policy.
 
 use ratatui::buffer::Buffer;
 
@@ -21,10 +21,10 @@ const CLASHES: [(ConflictKind, &str); 6] = [
 ];
 
 const SETTLINGS: [(Settling, &str); 4] = [
-    (Settling::LastWriter, "the later write stays"),
-    (Settling::FirstWriter, "the earlier write stays"),
-    (Settling::Owners, "only the group that made a row changes it"),
-    (Settling::Off, "PostgreSQL's own way"),
+    (Settling::LastWriter, "the later write wins"),
+    (Settling::FirstWriter, "the earlier write wins"),
+    (Settling::Owners, "only the group that created a row changes it"),
+    (Settling::Off, "PostgreSQL's default behaviour"),
 ];
 
 /// The groups whose writes the shown one gets.
@@ -32,7 +32,6 @@ fn sharers(model: Model<'_>) -> Vec<&GroupName> {
     model.incoming().map(|subscription| &subscription.from).collect()
 }
 
-/// The window.
 #[derive(Debug, Default)]
 pub struct SharedRowsWindow {
     /// The cursor; each of the other groups has a list of commands.
@@ -42,7 +41,7 @@ pub struct SharedRowsWindow {
 impl SharedRowsWindow {
     pub(in crate::ui) fn open(model: Model, _: &View) -> Made<Box<dyn Window>> {
         let why =
-            "no other group's writes come to this one; `replab up --masters 2` opens a lab with two that share rows";
+            "this group subscribes to no other group; `replab up --masters 2` opens a lab with two that share rows";
         model.incoming().next().ok_or(why)?;
         Ok(Box::new(Self::default()))
     }
@@ -59,7 +58,7 @@ impl SharedRowsWindow {
             (SharedRowsCommand::Diff { sides: sides(), table: None }.into(), "compare all rows that both share"),
             (resolve(own), "where rows differ, keep this group's"),
             (resolve(other), "where rows differ, keep the other's"),
-            (skip.into(), "pass over what can't be applied"),
+            (skip.into(), "skip the change that can't be applied"),
         ];
         acts.extend(CLASHES.map(|(clash, what)| (SharedRowsCommand::Conflict(clash, sides()).into(), what)));
         acts.push((SharedRowsCommand::Contend(sides()).into(), "both change the same rows for two seconds"));
@@ -78,7 +77,7 @@ impl Window for SharedRowsWindow {
         let own = model.called.as_ref().map_or("", |name| name.as_str());
         let other = sharers(model).get(self.list.with).map_or("", |name| name.as_str());
         let title = format!("Rows that {own} and {other} share");
-        let foot = "↑↓ choose   Tab other group   Enter does it   Esc";
+        let foot = "↑↓ select   Tab other group   Enter runs   Esc";
         let inner = window(buf, (78, commands.len() as u16 + 2), &title, foot, &view.theme);
         self.list.draw(buf, inner, &commands, model, view);
     }

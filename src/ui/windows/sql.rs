@@ -19,10 +19,8 @@ use crate::ui::{figures, prose};
 
 const WIDEST: usize = 48;
 
-/// The window.
 #[derive(Debug)]
 pub struct SqlWindow {
-    /// The node.
     pub node: NodeName,
     /// The statement so far.
     pub input: InputLine,

@@ -12,7 +12,6 @@ use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::scroll;
 use crate::ui::{figures, prose};
 
-/// The window.
 #[derive(Debug)]
 pub struct StepsWindow {
     /// The entry's number.
@@ -22,7 +21,7 @@ pub struct StepsWindow {
 }
 
 impl StepsWindow {
-    /// Shows the chosen entry, or the last act.
+    /// Shows the selected entry, or the last action.
     pub fn new(model: Model, view: &View) -> Self {
         Self { entry: view.journal.unwrap_or_else(|| model.shared.journal.last_act()), scroll: 0 }
     }
@@ -43,7 +42,7 @@ impl StepsWindow {
 
 impl Window for StepsWindow {
     fn name(&self) -> &'static str {
-        "the steps of an act"
+        "the steps of an action"
     }
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
@@ -61,7 +60,7 @@ impl Window for StepsWindow {
         let steps = model.shared.journal.steps_behind(n);
         if steps.is_empty() {
             let goes_on = model.shared.ops.values().any(|op| op.entry == Some(n));
-            let none = "No SQL, file or engine call stands behind this.";
+            let none = "This involved no SQL, file change or engine call.";
             let later = "The steps are shown here when the command has ended.";
             lines.push(Line::styled(if goes_on { later } else { none }, theme.dim));
         } else {
@@ -88,13 +87,13 @@ impl Window for StepsWindow {
     }
 }
 
-/// How the steps compare with what a person would do.
+/// How the steps compare with what the user would do by hand.
 fn remark(steps: &[ExactStep], model: Model) -> &'static str {
     if steps.iter().any(|step| matches!(step, ExactStep::Elsewhere(_))) {
         "The lab's own relays did this. Between real servers, the commands in parentheses do the same."
     } else if model.shared.has_shell_commands() {
-        "The lab did just this. It asks the engine without the program `docker`. y copies SQL and engine calls as commands for a shell, and the rest as comments."
+        "These are the exact steps. The lab uses the Docker API. y copies SQL and engine calls as commands for a shell, and the rest as comments."
     } else {
-        "The lab did just this."
+        "These are the exact steps."
     }
 }

@@ -1,4 +1,4 @@
-//! The last verdict: in words the durability promises and what became of them, then the acknowledged writes on each node.
+//! The last verdict: whether the durability guarantees held, then the acknowledged writes on each node.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -17,11 +17,10 @@ use crate::ui::view::{Made, Outcome, View, Window};
 use crate::ui::widgets::{self, window};
 use crate::ui::{figures, prose};
 
-/// Columns of a node's name and of the numbers; the same where there is little room.
+/// Columns of a node's name and of the numbers; the same on a narrow screen.
 const WIDE: [u16; 4] = [18, 14, 14, 14];
 const NARROW: [u16; 4] = [12; 4];
 
-/// The window.
 #[derive(Debug)]
 pub struct VerdictWindow;
 

@@ -11,7 +11,6 @@ use crate::ui::view::{Outcome, View, Window};
 use crate::ui::widgets::{self, Cell, window};
 use crate::ui::windows::cursor::choose;
 
-/// The window.
 #[derive(Debug, Default)]
 pub struct WriterWindow {
     /// The row under the cursor.
@@ -41,7 +40,7 @@ impl WriterWindow {
     }
 }
 
-/// The command that pauses the writer, or lets it go on.
+/// The command that pauses or resumes the writer.
 pub(in crate::ui) fn pause(model: Model) -> Command {
     if model.writer.plan.paused { WorkloadCommand::Resume } else { WorkloadCommand::Pause }.into()
 }
@@ -61,7 +60,7 @@ impl Window for WriterWindow {
         let theme = &view.theme;
         let plan = &model.writer.plan;
         let rate = match plan.rate {
-            Rate::Max => "flat out".to_owned(),
+            Rate::Max => "max".to_owned(),
             Rate::PerSecond(n) => figures::per_second(n.into()),
         };
         let rows = [
@@ -70,7 +69,7 @@ impl Window for WriterWindow {
             ("synchronous_commit", plan.level.to_string(), "what a commit waits for"),
             ("state", if plan.paused { "paused" } else { "writing" }.to_owned(), "pause and resume"),
         ];
-        let inner = window(buf, (76, 8), "Writer", "↑↓ choose   ←→ change   Esc closes", theme);
+        let inner = window(buf, (76, 8), "Writer", "↑↓ select   ←→ change   Esc closes", theme);
         for ((i, (word, value, help)), row) in rows.into_iter().enumerate().zip(inner.rows().skip(1)) {
             let here = i == self.line;
             if here {

@@ -1,10 +1,10 @@
-//! A server is frozen, gone, or one too many.
+//! Failure scenarios: a frozen server, a dead one, or a second primary.
 
 #![allow(clippy::wildcard_imports, reason = "what the models are made of")]
 
 use super::*;
 
-/// The picture of the sketch: s1 frozen under FIRST 1, eight commits wait, the countdown runs.
+/// The reference screen: s1 frozen under FIRST 1, eight commits wait, the countdown runs.
 pub fn frozen() -> Lab {
     let mut model = loaded();
     let s1 = node(&mut model, "s1");
@@ -80,7 +80,7 @@ fn after_a_kill(mut model: Lab, s1: u64, s2: u64) -> Lab {
         has(sample, wal);
         (sample.receiver, sample.replay_age_us) = (None, Some(2_400_000));
         let timeline = sample.timeline;
-        // The look before found it there, too: nothing comes any more.
+        // The previous sample had the same position: no more WAL is arriving.
         let node = node(&mut model, name);
         node.before = node.seen.map(|at| (Stamp(at.0 - 250_000), timeline, Lsn(wal)));
     }
@@ -107,7 +107,7 @@ fn after_a_kill(mut model: Lab, s1: u64, s2: u64) -> Lab {
     model
 }
 
-/// p is dead, and who has what was acknowledged isn't known without s2, which is down. The lab's heart doesn't beat.
+/// p is dead, and which standby has the acknowledged writes is unknown while s2 is down. The lab's heartbeat is off.
 pub fn waiting_election() -> Lab {
     let mut model = loaded();
     goes_down(node(&mut model, "s2"), 150.0, 0);
@@ -187,7 +187,7 @@ fn not_on_s1() -> Ids {
     (1..=7).map(|client| (client, [(next(client) - 1, next(client) - 1)].into_iter().collect())).collect()
 }
 
-/// p runs again beside s1, where the writer is: the 7 writes are there.
+/// p runs again alongside s1, where the writer is: the 7 writes are there.
 pub fn split_brain() -> Lab {
     let mut model = promoted();
     let p = node(&mut model, "p");

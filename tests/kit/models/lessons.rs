@@ -48,7 +48,7 @@ pub fn lesson() -> Lab {
     model
 }
 
-/// The lesson while it waits by itself.
+/// The lesson waits for a condition.
 pub fn lesson_waits() -> Lab {
     let mut model = lesson();
     let script = model.shared.script.as_mut().unwrap();
@@ -79,7 +79,7 @@ pub fn lesson_asks() -> Lab {
     model
 }
 
-/// And tells: the answer was wrong.
+/// The lesson reveals that the answer was wrong.
 pub fn lesson_tells() -> Lab {
     let mut model = lesson_asks();
     let script = model.shared.script.as_mut().unwrap();
@@ -91,7 +91,7 @@ pub fn lesson_tells() -> Lab {
     model
 }
 
-/// The lesson goes on by itself, at twice the usual pace.
+/// The lesson autoplays at twice the usual pace.
 pub fn lesson_auto() -> Lab {
     let mut model = lesson();
     let now = model.shared.now;
@@ -100,7 +100,7 @@ pub fn lesson_auto() -> Lab {
     model
 }
 
-/// And is over.
+/// The lesson has finished.
 pub fn lesson_over() -> Lab {
     let mut model = lesson_tells();
     let script = model.shared.script.as_mut().unwrap();

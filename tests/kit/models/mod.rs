@@ -1,4 +1,4 @@
-//! Models made by hand, one per situation that the screen must show well. What they hold together could be seen together.
+//! Hand-built models, one per situation that the screen must render well. Each is a consistent state.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
@@ -92,7 +92,7 @@ fn receiver(timeline: i32) -> ReceiverRow {
     }
 }
 
-/// A standby as a primary at `WAL` lists it: so many bytes behind with each step.
+/// A standby as a primary at `WAL` lists it: this many bytes behind with each step.
 pub fn sender(name: &str, sync: &str, behind: [u64; 4]) -> SenderRow {
     let lsn = |bytes: u64| Some(Lsn(WAL - bytes));
     SenderRow {
@@ -203,7 +203,7 @@ fn timeline(id: u32, fork: Option<u64>, by: &str, when: f64) -> Timeline {
     Timeline { id, parent, fork: fork.map(Lsn), node: name(by), at: at(when), off: fork.map(|_| 0) }
 }
 
-/// Nobody can ask it since then.
+/// Marks a node unreachable since the given time.
 fn unreachable(node: &mut Node, since: f64, why: &str) {
     node.seen = Some(at(since - 0.1));
     node.unreachable = Some((at(since), why.into()));
@@ -230,7 +230,7 @@ pub fn tell(model: &mut Lab, when: f64, who: Who, tone: Tone, text: &str, steps:
     model.shared.journal.add(Entry { at: at(when), who, tone, text: text.into(), steps });
 }
 
-/// What became of the writes of eight clients. They are even: what doesn't divide is the first ones'.
+/// Fills the ledger for eight clients evenly; the remainder goes to the first ones.
 fn books(model: &mut Lab, acked: u64, unknown: u64, pending: u64) {
     model.groups[0].ledger = Ledger::default();
     for client in 1..=8 {
@@ -270,7 +270,7 @@ fn history(model: &mut Lab, stop: f64, waits: bool) {
     }
 }
 
-/// Eight clients flat out, FIRST 1, all well.
+/// Eight clients flat out, FIRST 1, all healthy.
 pub fn loaded() -> Lab {
     let mut model = live(2, "FIRST 1 (s1, s2)");
     let senders = vec![sender("s1", "sync", [0, 312, 624, 1_400]), sender("s2", "potential", [0, 700, 4_096, 9_200])];
@@ -301,7 +301,7 @@ pub fn loaded() -> Lab {
     model
 }
 
-/// The rule was taken away before what follows.
+/// The rule was removed before what follows.
 fn asynchronous(model: &mut Lab) {
     let p = seen(model, "p");
     p.settings.synchronous_standby_names.clear();
@@ -319,7 +319,7 @@ pub fn stale() -> Lab {
     model
 }
 
-/// s1 cut off for two seconds, s2's replay paused, s3 below s2, an add under way.
+/// s1 cut off for two seconds, s2's replay paused, s3 below s2, an add in progress.
 pub fn busy() -> Lab {
     let mut model = live(3, "ANY 1 (s1, s2, s3)");
     model.shared.links.harm(vec![(end("p"), end("s1")), (end("s1"), end("p"))], Harm::Cut);
@@ -376,7 +376,7 @@ pub fn links() -> Lab {
     model
 }
 
-/// s1 on its own, and a link refused that is a follower's of it no more.
+/// s1 is isolated, and a link to a former standby of it is refused.
 pub fn isolated() -> Lab {
     let mut model = live(3, "ANY 1 (s1, s2, s3)");
     let all = Which::Of(end("s1")).pairs(model.groups[0].names());
@@ -407,7 +407,7 @@ pub fn slots() -> Lab {
         pid: None,
         logical: false,
     };
-    // Nothing is told of how far a lost one was.
+    // The position of a lost slot is not reported.
     let lost = SlotRow {
         restart: None,
         kept_bytes: None,

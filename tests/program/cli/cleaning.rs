@@ -1,14 +1,14 @@
-//! What `clean` takes away, and what it says of what it did not see.
+//! What `clean` removes, and how it reports what it couldn't inspect.
 
 use super::replab;
 use std::os::unix::fs::PermissionsExt as _;
 
-/// What can't be looked at isn't called clean.
+/// An engine that can't be inspected isn't reported as clean.
 #[test]
 fn clean_says_when_the_engine_was_not_looked_at() {
     let folder = tempfile::tempdir().unwrap();
     let dead = folder.path().join("dead.sock");
-    // The file of a socket stays when nobody listens any more.
+    // A socket file remains after its listener exits.
     drop(std::os::unix::net::UnixListener::bind(&dead).unwrap());
     for (host, why) in [
         (format!("unix://{}", dead.display()), "refused"),
@@ -27,7 +27,7 @@ fn clean_says_when_the_engine_was_not_looked_at() {
     }
 }
 
-/// A build that was killed leaves its folder; what only looks like one isn't touched.
+/// A build that was killed leaves its directory; what only looks like one isn't touched.
 #[test]
 fn clean_removes_what_a_killed_image_build_left() {
     let place = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Files that people give: read, or refused with their place.
+//! User-supplied files: accepted, or rejected with the error position.
 
 use std::process::Stdio;
 
@@ -68,7 +68,7 @@ fn check_tells_everything_that_is_wrong_and_starts_nothing() {
     assert_eq!(schema["type"], "object");
 }
 
-/// One judge: the planted mistakes keep each file from being played, in the words of `check`, all at once, and nothing is started.
+/// `play` and `check` share one validator: invalid files are rejected with the same diagnostics, and nothing is started.
 #[test]
 fn play_refuses_what_check_calls_a_mistake() {
     let here = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mistakes");
@@ -84,7 +84,7 @@ fn play_refuses_what_check_calls_a_mistake() {
     assert!(doubtful.out.ends_with(": no mistakes, 2 warnings\n"), "{}", doubtful.out);
 }
 
-/// A pipe that nobody writes to would be waited for without an end.
+/// Reading a pipe without a writer would block forever.
 #[test]
 fn what_is_no_regular_file_is_refused() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! A machine that lacks something: disk, folders, limits, programs.
+//! A machine that lacks something: disk, directories, limits, programs.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
@@ -23,7 +23,7 @@ fn where_nothing_is_found_it_ends_with_4_and_a_hint() {
     }
 }
 
-/// A disk of this size, of the test's own, holds what the lab would make; what it said, and what was left.
+/// Runs a lab on a private disk of this size. Returns the output and the leftovers.
 fn on_a_disk_of(size: &str, words: &[&str]) -> (Said, String) {
     let folder = tempfile::tempdir().unwrap();
     let script = format!(
@@ -44,7 +44,7 @@ fn on_a_disk_of(size: &str, words: &[&str]) -> (Said, String) {
     (out, left)
 }
 
-/// Refused before anything is made: also where there is room for a lab, but not above the floor below which its writer is held.
+/// Rejected before anything is created, also when a lab fits but free space would be below the writer's floor.
 #[test]
 fn a_nearly_full_disk_is_refused_before_anything_is_made() {
     if !Ground::Process.is_there() || !may_mount() {
@@ -63,7 +63,7 @@ fn a_nearly_full_disk_is_refused_before_anything_is_made() {
     }
 }
 
-/// A folder that can't be written to is named, with the variable that names another; doctor has really tried.
+/// A directory that can't be written to is named, with the variable that names another; doctor has really tried.
 #[test]
 fn folders_that_cannot_be_written_to_are_named() {
     // Nothing can be made in /proc, not even by root.
@@ -84,7 +84,7 @@ fn folders_that_cannot_be_written_to_are_named() {
     assert!(line("state").starts_with("ok ") && line("state").contains("written to"), "{}", doctor.out);
 }
 
-/// Without `HOME` and the variables that name folders the account's home counts; where it has none either, what to set is named.
+/// Without `HOME` and the variables that name directories the account's home counts; where it has none either, what to set is named.
 #[test]
 fn without_a_home_the_variables_are_named() {
     if !may_mount() {
@@ -114,7 +114,7 @@ fn without_a_home_the_variables_are_named() {
     }
 }
 
-/// Servers start, stream and answer in a folder whose name has in it what PostgreSQL's lists and libpq's names set apart.
+/// Servers work in a directory whose name contains separators of PostgreSQL lists and libpq connection strings.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn the_state_folder_may_have_any_name() {
@@ -130,7 +130,7 @@ fn the_state_folder_may_have_any_name() {
     }
 }
 
-/// A limit that servers can't live with is named, and how to raise it.
+/// A resource limit that is too low is reported, with how to raise it.
 #[test]
 fn limits_that_are_too_low_are_named() {
     let Some(house) = House::on(Ground::Process) else { return };

@@ -1,4 +1,4 @@
-//! Where a lab is opened: engines, images, programs and topologies.
+//! Runtime selection: engines, images, binaries and topologies.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -13,7 +13,7 @@ use crate::kit::images::no_builds;
 use replab::runtime::docker::Engine;
 use rustix::process::{Pid, Signal, kill_process};
 
-/// What a lesson without an option more found as its place, and what was said on the way there.
+/// The runtime that a lesson selected, and the output during selection.
 fn place_found(house: &House, options: &[&str], env: &[(&str, &str)]) -> (String, String) {
     let lesson = short_lesson(house, "acked >= 20");
     let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
@@ -24,8 +24,8 @@ fn place_found(house: &House, options: &[&str], env: &[(&str, &str)]) -> (String
     (report["runtime"].as_str().unwrap().to_owned(), out.err)
 }
 
-/// An image that isn't here is pulled, and built where that fails; then the lab is in Docker. The registry is played, and so is the
-/// recipe, by a `bash` that only says it was run: what both bring is the image that is here.
+/// A missing image is pulled, or built if that fails. The registry is mocked, and so is the recipe, by a `bash` that only records its call;
+/// both yield the local image.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn an_image_that_is_not_here_is_pulled_or_built() {
@@ -54,7 +54,7 @@ fn an_image_that_is_not_here_is_pulled_or_built() {
     }
 }
 
-/// A registry that says nothing any more isn't waited for: what had come is told, and why that was all.
+/// A stalled pull is abandoned, with its progress and the reason.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn a_pull_that_stalls_is_given_up() {
@@ -71,7 +71,7 @@ fn a_pull_that_stalls_is_given_up() {
     in_order(&out.err, &told);
 }
 
-/// One older than the engines that are promised to do is refused with its reason; the oldest of those isn't.
+/// An engine older than the minimum supported version is rejected; the minimum itself is accepted.
 #[test]
 fn an_engine_that_is_too_old_is_refused() {
     for (api, refused) in [("1.40", true), ("1.41", false)] {
@@ -107,7 +107,7 @@ fn a_place_is_looked_for_in_one_order() {
     }
 }
 
-/// What a person names is had, or refused with what to do: another image, version or folder never takes its place, though it is here.
+/// An explicitly named image, version or directory is used or rejected with advice, never substituted.
 #[test]
 fn what_is_named_is_had_or_refused() {
     let engine = EmptyEngine::start();
@@ -143,7 +143,7 @@ fn what_is_named_is_had_or_refused() {
     }
 }
 
-/// Programs are found where their folder is named from here, though servers work in folders of their own.
+/// A relative binary directory works, although servers run in their own directories.
 #[test]
 fn a_folder_of_programs_may_be_named_from_here() {
     let Some(programs) = crate::kit::pgserver::programs_or_skip() else { return };
@@ -155,7 +155,7 @@ fn a_folder_of_programs_may_be_named_from_here() {
     assert_eq!(out.code, 0, "{}{}", out.out, out.err);
 }
 
-/// The cluster is what the file says, and the lab goes when it is told to end.
+/// The cluster matches the file, and the lab is removed on termination.
 #[test]
 fn a_topology_comes_from_a_file() {
     let Some(house) = House::on(Ground::Process) else { return };
@@ -177,7 +177,7 @@ fn a_topology_comes_from_a_file() {
     house.assert_gone(&labs);
 }
 
-/// Ctrl-C where there is no screen, while the lab comes up and while it lives: 130, and nothing is left.
+/// Ctrl-C in headless mode, during and after startup: exit code 130 and no leftovers.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn an_interrupted_lab_without_a_screen_leaves_nothing() {

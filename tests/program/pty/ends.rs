@@ -1,4 +1,4 @@
-//! However a lab is left: the terminal is given back, and nothing stays.
+//! However a lab exits, the terminal is restored and nothing is left.
 
 use super::{End, SMALL, acked, coming_up, end, leave, sandbox};
 use crate::kit::house::{Ground, House};
@@ -10,7 +10,7 @@ fn report(house: &House) -> serde_json::Value {
     serde_json::from_slice(&std::fs::read(house.path().join("report.json")).unwrap()).unwrap()
 }
 
-/// However a lab is left: its report is of nodes that were healed and read at the end, and the exit code is what the run deserves.
+/// On any exit, nodes are healed and read for the report, and the exit code reflects the result.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn a_lab_that_is_left_is_judged_for_its_report() {
@@ -44,7 +44,7 @@ fn a_lab_that_is_left_is_judged_for_its_report() {
 
 const ENDS: [End; 4] = [End::CtrlC, End::Signal(Signal::TERM, 143), End::Signal(Signal::HUP, 129), End::Window];
 
-/// Each way to end it, while it lives and while it comes up: one of the two here, both in the full set.
+/// Each exit method, during or after startup: one of the two here, both in the extended suite.
 fn however_it_ends(ground: Ground, both: bool) {
     for (number, how) in ENDS.into_iter().enumerate() {
         let Some(house) = House::on(ground) else { return };
@@ -63,8 +63,8 @@ fn however_it_ends(ground: Ground, both: bool) {
     }
 }
 
-/// Keys that are still being obeyed when the window closes: that there is no more to read mustn't be the end of all else. It takes
-/// the right moment: without a thread that reads, about one in thirty hung.
+/// The window closes while keys are still being handled: end of input must not block shutdown. This is a race: without a reader thread, about
+/// one run in thirty hung.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn a_window_that_closes_under_ones_hands_holds_nothing_up() {

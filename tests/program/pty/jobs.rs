@@ -1,4 +1,4 @@
-//! Ctrl-Z, and what goes on afterwards.
+//! Job control: Ctrl-Z and resume.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,8 @@ pub fn until_state(pid: u32, wanted: impl Fn(char) -> bool) {
     }
 }
 
-/// Stopped by Ctrl-Z or a signal it gives the terminal back, and takes it again; the gap is its own, and nobody fails over for it.
+/// Stopped by Ctrl-Z or a signal, replab releases the terminal and retakes it on resume. The pause is attributed to replab and triggers no
+/// failover.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn stopped_and_gone_on() {
@@ -33,7 +34,7 @@ fn stopped_and_gone_on() {
     terminal.until_text("● live");
     terminal.command("auto-failover on timeout 1s");
     terminal.until_text("auto-failover");
-    // Longer than every timeout of the servers and of the detector. What is told of one gap stays on the screen, so the next is longer.
+    // Longer than every timeout of the servers and of the detector. The message about one gap stays on the screen, so the next is longer.
     for (how, seconds) in [("Ctrl-Z", 3), ("TSTP", 5), ("STOP", 7)] {
         match how {
             "Ctrl-Z" => terminal.keys("\x1a"),
@@ -63,7 +64,7 @@ fn stopped_and_gone_on() {
     leave(&house, &mut terminal);
 }
 
-/// The start screen stops and goes on, too.
+/// The start screen stops and continues, too.
 #[test]
 fn the_start_screen_stops_and_goes_on() {
     let Some(house) = House::on(Ground::Process) else { return };
@@ -81,7 +82,7 @@ fn the_start_screen_stops_and_goes_on() {
     terminal.assert_restored();
 }
 
-/// As in `xterm -e replab`: no shell started it, and nobody would continue it.
+/// As in `xterm -e replab`: no shell started it, and nothing could resume it.
 #[test]
 fn where_nobody_could_continue_it_nothing_stops_it() {
     let Some(house) = House::on(Ground::Process) else { return };
@@ -92,7 +93,7 @@ fn where_nobody_could_continue_it_nothing_stops_it() {
     terminal.keys("\x1b[B\r");
     terminal.until_text("● live");
     terminal.until_no("can't be suspended");
-    // Neither by a signal: what comes after it is heard of after it, too.
+    // Nor does a signal stop it: later input is handled after the signal.
     terminal.signal(Signal::TSTP);
     terminal.keys("\x1a");
     terminal.until_text("replab can't be suspended here");

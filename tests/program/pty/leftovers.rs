@@ -1,4 +1,4 @@
-//! A replab that was killed, and what takes away what it left.
+//! Cleaning up after a killed replab.
 
 use std::time::Instant;
 
@@ -15,7 +15,7 @@ fn cleaned(house: &House) -> String {
     String::from_utf8_lossy(&cleaned.stdout).into_owned()
 }
 
-/// The start screen tells of what is left, last of all, and Enter takes it away.
+/// The start screen lists leftovers last, and Enter removes them.
 fn cleaned_from_the_menu(house: &House) -> String {
     let mut terminal = Terminal::start(house, &[], SMALL);
     terminal.until_text("Sandbox");
@@ -51,7 +51,7 @@ fn killed_and_cleaned(ground: Ground) {
     {
         let mut terminal = Terminal::start(&house, words, size);
         let pid = terminal.pid();
-        // The first thing of the lab is on its way when the screen says so, and there a moment later.
+        // The lab's first resource is still being created when the screen announces it.
         let reached = |s: &str| if moment == "bring-up" { coming_up(s) } else { s.contains("● live") };
         terminal.until(moment, |s| (reached(s) && !house.labs_of(pid).is_empty()).then_some(()));
         let labs = house.labs_of(pid);

@@ -1,4 +1,4 @@
-//! Lessons by hand.
+//! Lessons played interactively.
 
 use super::{LARGE, SMALL, leave};
 use crate::kit::house::{Ground, House};
@@ -10,7 +10,7 @@ use replab::model::lessons::script::StepKind;
 enum Stop {
     Reads,
     Asks,
-    /// The learner's own act, in the screen's words.
+    /// The learner's own action, in the screen's words.
     YourTurn(String),
     Over,
 }
@@ -31,7 +31,7 @@ fn stop(screen: &str) -> Option<Stop> {
     }
 }
 
-/// Does what the screen asks for, as it says, until it asks for something else.
+/// Follows the screen's instruction until it changes.
 fn obey(terminal: &mut Terminal, how: &str) {
     let marks = |s: &str| s.char_indices().filter(|(_, c)| "▸╔".contains(*c)).map(|(at, _)| at).collect::<Vec<_>>();
     let key = how.split_once("press ").and_then(|(_, rest)| rest.chars().next());
@@ -78,7 +78,7 @@ fn play(terminal: &mut Terminal, acts: bool) {
             Some(Stop::Reads | Stop::YourTurn(_)) => terminal.keys(" "),
         }
         // A frame may be seen half drawn, and the wrong key be pressed: then what is asked for differs, and the right one follows.
-        // Where the machine stood still between two keys, they came together and did nothing: the next one does.
+        // If the machine stalled between two keys, they arrived together and were ignored: the next one works.
         if !(acts && matches!(what, Some(Stop::YourTurn(_)))) {
             let is_new = |s: &str| place(s) != (text, more, what.clone()) || s.contains("pasted text does nothing");
             terminal.until("something new", |s| is_new(s).then_some(()));
@@ -132,7 +132,7 @@ fn every_word_of_a_lesson_is_read_at_80x24() {
             StepKind::Reveal(of) => (paragraphs(&script.question(*of).unwrap().why), " ".to_owned()),
             other => unreachable!("{other:?} is no text"),
         };
-        // An act of the learner may come before this text, or after it: then the text stays until it is done.
+        // An action of the learner may come before this text, or after it: then the text stays until it is done.
         loop {
             let (all, what) = terminal.until(&step.name, |screen| {
                 let read = in_a_row(screen).replace('*', "");
@@ -195,7 +195,7 @@ chapter = "Second"
 say = "Hello two"
 "#;
 
-/// A question is answered, with a hint and a look back; a chapter is jumped to on a cluster made anew.
+/// Answers a question with a hint and a step back, then jumps to a chapter on a rebuilt cluster.
 #[test]
 #[ignore = "long: the full set runs it"]
 fn a_question_a_look_back_and_a_chapter() {
@@ -218,7 +218,7 @@ fn a_question_a_look_back_and_a_chapter() {
     terminal.until_text("auto ×1 ");
     terminal.keys(">");
     terminal.until_text("auto ×1.5");
-    // No key: the text gives way by itself, and the question waits.
+    // No key: the text advances automatically, and the question waits.
     terminal.until_text("answers, H gives a hint");
     terminal.keys("A");
     terminal.until_no("auto ×1.5");
@@ -249,7 +249,7 @@ fn a_question_a_look_back_and_a_chapter() {
     stands_at(&mut terminal, "Hello two");
     terminal.keys("[[");
     stands_at(&mut terminal, "Hello one");
-    // The lesson is left, and come back to.
+    // Leave the lesson and return to it.
     terminal.keys("X");
     terminal.until_text("X comes back to the lesson");
     terminal.until_no("Hello one");

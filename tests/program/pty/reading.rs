@@ -1,4 +1,4 @@
-//! A terminal that doesn't read, as in screen's copy mode or behind a stalled ssh: the lab goes on without it.
+//! A terminal that doesn't read, as in screen's copy mode or behind a stalled ssh: the lab continues without it.
 
 use std::sync::mpsc;
 use std::time::Instant;
@@ -64,7 +64,7 @@ fn a_lab_goes_on_while_nobody_reads_its_lines() {
     assert_eq!(terminal.exit(), 143);
 }
 
-/// What the shell prints after a stop isn't mixed with the rest of a picture.
+/// Shell output after a suspend isn't mixed with the rest of a frame.
 #[test]
 fn a_screen_that_nobody_reads_can_be_stopped() {
     let Some(house) = House::on(Ground::Process) else { return };

@@ -1,4 +1,4 @@
-//! What exercises need was the learner's own act before.
+//! Exercises need only actions that the learner has performed before.
 
 use std::collections::BTreeSet;
 

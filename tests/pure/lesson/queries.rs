@@ -72,7 +72,7 @@ fn sql_is_asked_again_until_it_gives_what_it_must() {
     assert_eq!((lab.details(), lab.script().tally()), (vec!["7"], (1, 0)));
 }
 
-/// One reads the statement and what came of it, not each try.
+/// The journal shows the statement and its final result, not each attempt.
 #[test]
 fn the_journal_has_the_last_answer_of_sql_that_is_repeated() {
     let mut lab = Lab::live("[[step]]\nsql = \"SELECT 1\"\non = \"s1\"\nvalue = 7\nwithin = \"9s\"\n", false);
@@ -147,7 +147,7 @@ fn a_session_runs_in_the_background_and_is_kept() {
     assert_eq!(lab.model.shared.sessions[&name("a")].word(), "closed");
 }
 
-/// Nothing runs in it, so nobody else would notice. A statement that was begun meanwhile is answered by its own end.
+/// The session is idle, so nothing else would notice. A statement started meanwhile gets its own result.
 #[test]
 fn a_session_that_its_server_ends_is_closed_at_once() {
     let mut lab = Lab::live("[[step]]\npause = \"100s\"\n", false);
@@ -180,7 +180,7 @@ fn a_session_that_its_server_ends_is_closed_at_once() {
     assert_eq!((word(&lab), told(&lab)), ("closed", 1));
 }
 
-/// A server that ends a session says why; where a connection ends without a word, nobody knows more than that.
+/// A server that terminates a session gives a reason; when a connection just closes, the cause is unknown.
 #[test]
 fn a_session_that_ends_without_a_word_was_not_ended_by_its_server() {
     let gone = |command: Option<&str>, said: &str| {

@@ -1,4 +1,4 @@
-//! The SQL that a lesson has run stands below the text after it.
+//! The SQL that a lesson has run is shown below the text after it.
 
 use super::{Lab, rows};
 
@@ -54,7 +54,7 @@ fn y_copies_the_statements() {
     assert!(view.toast.as_ref().is_some_and(|toast| toast.text.ends_with("the lesson's SQL")), "{:?}", view.toast);
 }
 
-/// What was seen before a question may answer it. It comes with the answer.
+/// Results from before a question may reveal its answer, so they appear with the answer.
 #[test]
 fn a_question_hides_them_until_its_answer() {
     let ask = "[[step]]\nask = \"Who wrote it?\"\nchoices = [\"b\", \"a\"]\nanswer = 1\nwhy = \"So.\"\n";

@@ -136,7 +136,7 @@ fn a_text_of_what_is_so_comes_when_it_is_and_stays_until_it_was_read() {
     assert_eq!((reads(&lab), lab.script().looks_at().len()), (Some(1), 1));
     lab.wait(60_000);
     assert!(reads(&lab) == Some(1) && !lab.script().tells_of_the_past(lab.model.shared.now));
-    // It ends by itself: that is told, and the text stays.
+    // The condition ends on its own: that is reported, and the text stays.
     lab.msg(Msg::Observed(Observation::Node(name("s1"), Look::State(NodeState::Running))));
     lab.wait(5_000);
     assert!(reads(&lab) == Some(1) && lab.script().tells_of_the_past(lab.model.shared.now));
@@ -144,7 +144,7 @@ fn a_text_of_what_is_so_comes_when_it_is_and_stays_until_it_was_read() {
     assert_eq!(reads(&lab), Some(2));
 }
 
-/// Played by itself nobody waits, and what a text tells of is an expectation.
+/// In unattended play, a text's condition is an expectation.
 #[test]
 fn a_text_of_what_is_not_so_fails() {
     let lab = looks(false);

@@ -1,4 +1,4 @@
-//! Acts that the lesson leaves to the learner, and what happens when the learner does something else.
+//! Actions that the lesson leaves to the learner, and what happens when the learner does something else.
 
 use replab::model::commands::act::Act;
 use replab::model::commands::{Command, Origin, Power};
@@ -36,7 +36,7 @@ impl Lab {
         self.msg(Msg::Observed(Observation::Node(name(node), Look::State(state))));
     }
 
-    /// The last act is done, and its effect was seen.
+    /// The last action is done, and its effect was seen.
     fn is_frozen(&mut self) {
         let (id, _) = self.acts.pop().expect("an act under way");
         self.frozen("s1");
@@ -115,7 +115,7 @@ fn a_failed_act_of_the_learner_is_free_to_try_again() {
     assert_eq!(lab.script().at, 2);
 }
 
-/// A question from the room: the lesson stands by, and goes on as soon as its text is true again.
+/// After a detour, the lesson waits and continues as soon as its text is true again.
 #[test]
 fn who_leads_the_cluster_away_finds_the_lesson_again() {
     let mut lab = Lab::live(FREEZE, true);
@@ -148,7 +148,7 @@ fn space_brings_the_cluster_back_to_the_lesson() {
     assert_eq!((lab.script().at, lab.script().stands_by(lab.model.shared.now)), (2, None));
 }
 
-/// What the learner did instead may make the lesson's act do harm: a second promotion makes a second primary.
+/// What the learner did instead may make the lesson's action harmful: a second promotion creates a second primary.
 #[test]
 fn the_lab_acts_only_where_nothing_is_in_the_way() {
     let mut lab = Lab::live(FREEZE, true);
@@ -157,7 +157,7 @@ fn the_lab_acts_only_where_nothing_is_in_the_way() {
     lab.key(Playback::Next);
     assert!(!lab.is_yours());
     lab.is_reset();
-    // What is taken back is in nobody's way.
+    // An undone action blocks nothing.
     let mut lab = Lab::live(FREEZE, true);
     lab.asked("replay pause s1");
     lab.asked("replay resume s1");
@@ -166,7 +166,7 @@ fn the_lab_acts_only_where_nothing_is_in_the_way() {
     assert_eq!(lab.acts.last().map(|(_, act)| act.clone()), Some(Act::Power(Power::Freeze, name("s1"))));
 }
 
-/// The lesson's own act may be refused for what the learner did before: that doesn't end the lesson either.
+/// The lesson's own action may be refused for what the learner did before: that doesn't end the lesson either.
 #[test]
 fn an_act_that_the_learner_has_made_impossible_waits() {
     let mut lab = Lab::live("[[step]]\nsay = \"One\"\n[[step]]\ndo = \"freeze s1\"\n[[step]]\nsay = \"Two\"\n", true);
@@ -230,7 +230,7 @@ way = 1
 do = ["freeze s1", "freeze p"]
 "#;
 
-/// What the learner has done already is no error, and the rest of the way is still shown.
+/// Steps that the learner has already done are skipped, and the rest of the solution is still shown.
 #[test]
 fn the_labs_way_passes_over_what_is_done() {
     let mut lab = Lab::live(LOSES, true);

@@ -53,7 +53,7 @@ fn a_refused_primary_is_fenced_and_the_most_advanced_takes_over() {
     assert_eq!(lab.model.first().unsafe_election, None);
 }
 
-/// Nobody was to write, so no client has waited.
+/// The writer was paused, so no client waited.
 #[test]
 fn a_paused_writer_is_no_outage() {
     let mut lab = watched("FIRST 1 (s1, s2)", "auto-failover on timeout 3s");
@@ -96,7 +96,7 @@ fn notice(lab: &mut Lab, cause: Cause) {
     }
 }
 
-/// The command from whose moment the failover after this story is timed; None: from when p was last seen well. Between two commands
+/// The command from whose moment the failover after this story is timed; None: from when p was last seen healthy. Between two commands
 /// are 5 s. p may also die or run again outside the lab.
 fn timed_from(story: &[&str], noticed: Cause) -> Option<usize> {
     let mut lab = watched("", "auto-failover on timeout 3s");
@@ -135,14 +135,14 @@ fn a_failover_is_timed_from_the_fault_that_is_behind_it() {
         (&["kill p", "cut p s1", "heal p s1"], Refused, Some(0)),
         (&["freeze p", "kill p"], Refused, Some(0)),
         (&["cut client p", "kill p"], Refused, Some(0)),
-        // What p does without: it serves its clients still.
+        // Faults that p tolerates: it still serves its clients.
         (&["cut p s1", "kill p"], Refused, Some(1)),
         (&["cut p | s1 s2", "kill p"], Ordered, Some(1)),
         (&["cut p s2", "p dies"], Refused, None),
         (&["cut p s2", "p dies"], Ordered, None),
         (&["cut p | s1 s2", "p dies"], Refused, None),
         (&["cut p | s1 s2", "p dies"], Ordered, None),
-        // What only slows doesn't count.
+        // Slowdowns don't count.
         (&["slow p s1 80ms", "throttle client p 1MB/s"], Refused, None),
         // Cut off from its clients, or from all its standbys.
         (&["isolate p"], Silent, Some(0)),
@@ -152,7 +152,7 @@ fn a_failover_is_timed_from_the_fault_that_is_behind_it() {
         (&["cut p | s1 s2"], Ordered, Some(0)),
         (&["cut p s1", "refuse s2 -> p"], CutOff, Some(1)),
         (&["cut p | s1 s2", "heal p s1", "cut p -> s1"], CutOff, Some(2)),
-        // What is over.
+        // Faults that have ended.
         (&["cut client p", "heal"], Silent, None),
         (&["isolate p", "heal p"], Silent, None),
         (&["freeze p", "thaw p"], Silent, None),
@@ -186,7 +186,7 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
     lab.say("auto-failover off");
     lab.done(id, Ok(Happened::StandbysPolled(vec![answer("s2", 100)])));
     assert!(lab.said("failed: automatic failover was switched off") && lab.model.shared.ops.is_empty());
-    // By hand it isn't waited for; with a loss allowed it goes on, and the promise doesn't cover what is lost.
+    // By hand it isn't waited for; with a loss allowed it continues, and the guarantee doesn't cover what is lost.
     lab.say("kill p");
     lab.done(id + 1, Ok(Happened::Plain));
     lab.say("failover");
@@ -225,10 +225,10 @@ fn a_primary_that_may_run_is_fenced_once_enough_have_answered() {
     assert_eq!(fenced(&effects), Some(name("p")));
     assert!(matches!(acts(&effects)[..], [Act::PollStandbys { after_ms: 0, .. }]));
     assert!(lab.model.first().waiting_election().is_none() && lab.model.first().handovers[0].elected.is_none());
-    // What p wrote on until the fence counts.
+    // What p wrote until the fence counts.
     let effects = asked_both(&mut lab, id, 120);
     assert!(matches!(acts(&effects)[..], [Act::TakeOver { node, .. }] if *node == name("s1")), "{effects:?}");
-    // Where s1 falls silent just then, what it has cost is told.
+    // If s1 goes silent just then, the cost is reported.
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     refuses(&mut lab);
     assert_eq!(fenced(&asked_both(&mut lab, id, 90)), Some(name("p")));
@@ -323,7 +323,7 @@ fn a_loss_may_be_allowed_while_the_election_waits() {
         lab.msg(Msg::Reached(OpId(id), Reached::Open(name("s2"))));
         assert!(lab.model.first().unsafe_election.is_some(), "{allowed}: the promise doesn't cover what is lost");
     }
-    // Where nobody answers at all there is nothing to make do with.
+    // If no standby answers at all, there is no candidate.
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     refuses(&mut lab);
     lab.done(lab.model.shared.next_op - 1, Ok(Happened::StandbysPolled(vec![])));
@@ -344,7 +344,7 @@ fn a_primary_that_comes_back_while_the_election_waits_stays_the_primary() {
     assert_eq!(lab.last_words(), "p is back: no failover");
     lab.done(id + 1, Ok(Happened::Plain));
     assert!(lab.model.shared.ops.is_empty() && lab.model.first().primary == Some(name("p")));
-    // A last refusal on its way is nothing new; that it dies again is.
+    // A last refusal in flight is nothing new; that it dies again is.
     assert!(acts(&refuses(&mut lab)).is_empty());
     lab.msg(Msg::Probed(name("p"), Probe::Answered { role: Role::Primary, wal: Lsn(100), streams: true }));
     assert!(matches!(acts(&refuses(&mut lab))[..], [Act::PollStandbys { after_ms: 0, .. }]));
@@ -384,7 +384,7 @@ fn a_cut_off_primary_is_back_when_a_standby_hears_it() {
     assert_eq!(lab.last_words(), "p is back: no failover");
 }
 
-/// Standbys that get nothing make p cut off, but not where each could get nothing from a healthy p either.
+/// Standbys that receive nothing imply that p is cut off, unless they couldn't stream from a healthy p either.
 #[test]
 fn who_cannot_follow_says_nothing_about_the_primary() {
     for (forked, lost, fails_over) in [(false, false, true), (true, false, false), (false, true, false)] {

@@ -63,7 +63,7 @@ fn an_isolated_node_is_one_fault() {
     assert!(!lab.model.first().faults().iter().any(|f| matches!(f, Fault::Isolated(_))));
 }
 
-/// The lab knows its own delays: a reply that is late for them is not missing.
+/// The lab knows the delays it injected: a reply that is late because of them isn't missing.
 #[test]
 fn slow_is_not_silent() {
     for (command, silent) in [("slow p s1 500ms", false), ("slow p s1 100ms", true)] {

@@ -12,7 +12,7 @@ use replab::model::work::ledger::{Ack, IdRange};
 use replab::model::work::node_rows::{NodeReading, Reading};
 use replab::model::{Fault, Lsn};
 
-/// p is dead, s1 elected and promoted; `followed` are those that were told.
+/// p is dead, s1 elected and promoted; `followed` are those that were repointed.
 fn handed_to_s1(lab: &mut Lab, followed: &[&str]) {
     lab.say("kill p");
     let id = lab.model.shared.next_op;
@@ -52,7 +52,7 @@ fn a_standby_that_was_away_at_a_failover_is_told_when_it_is_back() {
     assert_eq!(follows(&lab.msg(Msg::Tick)), ["s2 s1"]);
     assert!(lab.said("s2 is back and still follows p, which is no primary any more"));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "once");
-    // What a person says meanwhile holds.
+    // A user's command in the meantime takes precedence.
     let mut lab = Lab::with(None);
     lab.say("kill s2");
     lab.done(1, Ok(Happened::Plain));
@@ -73,7 +73,7 @@ fn two_promotions_off_one_timeline_are_two_timelines() {
         lab.done(lab.model.shared.next_op - 1, Ok(promoted));
         lab.see(node, Sample { timeline: 2, ..primary("", &[], 0) });
     }
-    // A third one follows neither: it goes on from the first, whatever its number, and is promoted outside the lab.
+    // A third one follows neither: it continues from the first, whatever its number, and is promoted outside the lab.
     lab.see("p", standby(100));
     lab.see("p", Sample { timeline: 3, ..primary("", &[], 0) });
     let timelines = |t: &replab::model::failover::handover::Timeline| (t.id, t.parent, t.fork, t.node.to_string());
@@ -147,7 +147,7 @@ fn a_former_primary_is_no_rival_before_it_has_answered() {
     assert!(lab.model.first().fault_log.iter().filter(|f| f.kind == "second-primary").count() == 1);
 }
 
-/// The elected one went down while the others were being told: it is the primary, and nobody followed it.
+/// The elected one went down while the others were being repointed: it is the primary, and nobody followed it.
 #[test]
 fn a_failover_that_broke_off_tells_no_figures() {
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
@@ -162,7 +162,7 @@ fn a_failover_that_broke_off_tells_no_figures() {
     assert_eq!(lab.model.first().primary, Some(name("s1")));
 }
 
-/// Colours tell a person what happened to the cluster, not whether the call went well.
+/// Colours show what happened to the cluster, not whether the command succeeded.
 #[test]
 fn damage_is_no_good_news() {
     use replab::model::lab::journal::Tone;
@@ -189,7 +189,7 @@ fn damage_is_no_good_news() {
     }
 }
 
-/// What was promised, and what became of it, is said of a loss that nothing promised to prevent.
+/// A loss that no guarantee covered is reported with what was guaranteed and whether that held.
 #[test]
 fn a_loss_of_asynchronous_commits_is_told_in_the_words_of_promises() {
     use replab::model::lab::journal::Tone;
@@ -212,7 +212,7 @@ fn a_loss_of_asynchronous_commits_is_told_in_the_words_of_promises() {
     }
 }
 
-/// replab was stopped for 20 s, and all it carries stood still: that is told as its own, and blamed on nobody.
+/// replab and its relays were suspended for 20 s: the stall is attributed to replab, not to a node.
 #[test]
 fn when_replab_stood_still_no_node_is_to_blame() {
     let mut lab = Lab::with(None);
@@ -227,7 +227,7 @@ fn when_replab_stood_still_no_node_is_to_blame() {
     lab.see_both("FIRST 1 (s1)");
     lab.wait_ms(50);
     let told = lab.model.shared.journal.written();
-    // What p says at the first looks after it: nothing came for 20 s, and a commit waited all that time; then s2 is gone.
+    // What p says at the first samples after it: nothing came for 20 s, and a commit waited all that time; then s2 is gone.
     let silent = |age_us: i64, standbys: &[(&str, &str, u64)]| {
         let mut sample = primary("FIRST 1 (s1)", standbys, 1);
         sample.wal = Lsn(200);
@@ -255,7 +255,7 @@ fn when_replab_stood_still_no_node_is_to_blame() {
     let own = "replab stood still for 20 s. Meanwhile it looked at no node";
     assert!(said.len() == 1 && said[0].starts_with(own), "{said:#?}");
     assert!(lab.model.first().handovers.is_empty() && lab.model.first().countdowns().is_empty());
-    // What goes on being so is told.
+    // Problems that persist are reported.
     lab.wait_ms(2_000);
     lab.see("p", silent(24_300_000, &both[..1]));
     for part in ["s1 has not answered p", "s2 is not connected to p any more", "1 commit waits for"] {

@@ -1,4 +1,4 @@
-//! What becomes of promises and rows when another server takes over.
+//! What happens to guarantees and rows when another server takes over.
 
 use super::{BOTH, answer, present, primary, promised, taken_over, verdict};
 use crate::kit::by_hand::{Lab, name, standby};
@@ -16,8 +16,8 @@ fn writes(lab: &mut Lab, first: u64, last: u64) {
     lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
 }
 
-/// What was acknowledged after the last look at a primary that died stays a question for good, also when the next one has been
-/// looked at; but only where a rule was in force.
+/// Writes acknowledged after the last sample of a dead primary stay unknown, even after its successor is sampled, but only if a rule was in
+/// force.
 #[test]
 fn unconfirmed_acks_stay_unknown_after_the_handover() {
     for (rule, wanted) in [("ANY 2 (s1, s2)", "unknown"), ("", "sound")] {
@@ -35,7 +35,7 @@ fn unconfirmed_acks_stay_unknown_after_the_handover() {
     }
 }
 
-/// A second election right after the first asks those that the second rule lists; they need not have what the first promised.
+/// A second election right after the first asks those that the second rule lists; they need not have what the first guaranteed.
 #[test]
 fn a_promise_ends_where_a_second_primary_is_lost_at_once() {
     let rule = "ANY 1 (s1, s2)";
@@ -66,8 +66,7 @@ fn a_promise_ends_where_a_second_primary_is_lost_at_once() {
     }
 }
 
-/// How s1 becomes the primary though the rule promised nothing of it: s2 is ahead, s2 isn't asked, or p, which got the writes, is
-/// given up.
+/// Makes s1 primary although the rule guaranteed nothing about it: s2 is ahead, s2 isn't asked, or p, which has the writes, is abandoned.
 fn s1_takes_over_in_doubt(lab: &mut Lab, way: &str) {
     let names = || "ANY 1 (s2)".to_owned();
     if way != "fence p" {
@@ -97,14 +96,14 @@ fn s1_takes_over_in_doubt(lab: &mut Lab, way: &str) {
     assert_eq!(lab.model.first().primary, Some(name("s1")), "{way}\n{}", lab.last_words());
 }
 
-/// s1 is looked at twice, and has its own rule.
+/// s1 is sampled twice, and has its own rule.
 fn looked_at_s1(lab: &mut Lab) {
     for _ in 0..2 {
         lab.see("s1", primary("ANY 1 (s2)", &[("s2", "quorum", 100)], 0));
     }
 }
 
-/// What was promised before it is lost and no more; what is promised after it is judged like everything else.
+/// Earlier guaranteed writes count as plain losses; later ones are evaluated normally.
 #[test]
 fn an_unsafe_election_ends_the_promises_before_it_and_none_after_it() {
     for (way, why) in [
@@ -119,7 +118,7 @@ fn an_unsafe_election_ends_the_promises_before_it_and_none_after_it() {
         writes(&mut lab, 1, 10);
         lab.see("p", primary(rule, &BOTH, 0));
         assert_eq!(promised(&lab), 10);
-        // These are never confirmed: nobody may call them unknown either.
+        // These are never confirmed, and must not be reported as unknown either.
         writes(&mut lab, 11, 12);
         s1_takes_over_in_doubt(&mut lab, way);
         let sound = format!("no promise covered that election ({why})");
@@ -132,7 +131,7 @@ fn an_unsafe_election_ends_the_promises_before_it_and_none_after_it() {
             lab.last_words()
         );
         assert_eq!(verdict(&mut lab, "s1", &[(1, 10)]), "sound", "{way}: the open ones alone");
-        // A new rule, new promises, and an election that they cover.
+        // A new rule, new guarantees, and an election that they cover.
         lab.msg(Msg::FirstAck(name("s1")));
         looked_at_s1(&mut lab);
         writes(&mut lab, 13, 20);
@@ -151,13 +150,13 @@ fn an_unsafe_election_ends_the_promises_before_it_and_none_after_it() {
             Some(sound.replace("no promise", "none")),
             "{way}"
         );
-        // Whoever asks later still learns of it, until the next reset.
+        // It stays on record until the next reset.
         assert_eq!(lab.model.first().unsafe_election.as_deref(), Some(why));
     }
 }
 
-/// The new primary's rule promises nothing of what the old one acknowledges: on its way when the part moved, or because the writer
-/// was told to stay there.
+/// The new primary's rule doesn't cover writes acknowledged by the old one, whether in flight during the handover or because the writer is
+/// pinned there.
 #[test]
 fn what_an_old_primary_acknowledges_is_not_promised_by_the_new_ones_rule() {
     let mut lab = Lab::with(None);
@@ -243,7 +242,7 @@ fn what_a_rejoin_throws_away_is_stranded_no_more() {
     assert_eq!(lab.model.first().verification, None);
 }
 
-/// Each comes back on its own, to the same primary; what comes back isn't started beside that, nor a primary made meanwhile.
+/// Nodes rejoin the same primary independently. Meanwhile they can't be started, and no node can be promoted.
 #[test]
 fn several_come_back_at_once() {
     let mut lab = Lab::with(None);
@@ -301,11 +300,11 @@ fn chaos_heals_first_and_then_brings_back_who_does_not_come() {
     lab.say("thaw s1");
     lab.done(2, Ok(Happened::Plain));
     assert_eq!(next(&lab, 0), None);
-    // s2 is away, and doesn't come by itself.
+    // s2 is away, and doesn't come automatically.
     lab.see("p", primary("", &[("s1", "async", 100)], 0));
     assert_eq!((next(&lab, 0), next(&lab, mend::STUCK_MS).as_deref()), (None, Some("rejoin s2")));
     assert!(whole(&lab, 0).unwrap_err().contains("s2 doesn't stream from p: disconnected"));
-    // p is gone, s1 is the primary: p comes back by rejoin alone, and s2 must be told.
+    // p is gone, s1 is the primary: p comes back by rejoin alone, and s2 must be repointed.
     lab.say("kill p");
     lab.done(3, Ok(Happened::Plain));
     assert_eq!(next(&lab, 0).as_deref(), Some("heal"), "the lab's own primary is started");

@@ -1,4 +1,4 @@
-//! Whose history each node is on, where numbers of timelines don't tell.
+//! Which history each node is on, when timeline IDs are ambiguous.
 
 use super::*;
 use replab::model::failover::lineage::{Pair, Parting, Rejoined, Road};
@@ -96,11 +96,11 @@ fn a_cascade_goes_with_its_upstream_and_no_further() {
     lab.see("s1", on(2, primary("", &[("c", "async", 100)], 0)));
     assert!(diverged(&lab, "c"));
     assert!(histories(&lab.say("rejoin c")).parting(2, 2).is_err());
-    // Its place in another log says nothing.
+    // Its position in another history's WAL is meaningless.
     assert!(lab.model.first().ahead_of(&name("s2")).is_empty());
 }
 
-/// Told behind the lab's back to follow another primary it may stream for good, and is no copy.
+/// A standby repointed outside the lab to another primary may stream indefinitely without being a copy of ours.
 #[test]
 fn one_that_streams_from_another_history_is_called_diverged() {
     let mut lab = two_promoted();
@@ -137,7 +137,7 @@ fn nobody_of_another_history_is_elected() {
     assert_eq!(doubt.as_deref(), Some("c is on another history than s2"));
 }
 
-/// Each look may be late: what a handover itself proves counts.
+/// Any sample may be late, so what a handover itself proves counts.
 #[test]
 fn a_switchover_right_after_a_failover_is_one_line() {
     let mut lab = Lab::with(None);
@@ -160,7 +160,7 @@ fn a_switchover_right_after_a_failover_is_one_line() {
     lab.msg(Msg::Reached(OpId(3), Reached::Stopped));
     lab.msg(Msg::Reached(OpId(3), Reached::Chosen(name("s2"))));
     lab.msg(Msg::Reached(OpId(3), Reached::Open(name("s2"))));
-    // A look that comes before the end.
+    // A sample that comes before the end.
     lab.see("s2", on(3, primary("", &[], 0)));
     lab.done(3, Ok(Happened::HandedOver(taken(3, "s1"))));
     assert_eq!(
@@ -225,7 +225,7 @@ fn a_restart_and_a_reset_keep_and_forget() {
     assert_eq!((line(&lab, "s1"), line(&lab, "s2")), ("1 of p".to_owned(), "1 of p".to_owned()));
 }
 
-/// s1 is the primary on timeline 2, and s2 was just told to follow it: no look has shown it there yet.
+/// s1 is the primary on timeline 2, and s2 was just repointed to it but not yet sampled.
 fn told_to_follow_s1() -> Lab {
     let mut lab = Lab::with(None);
     lab.say("kill p");
@@ -241,7 +241,7 @@ fn told_to_follow_s1() -> Lab {
 #[test]
 fn one_that_is_promoted_right_after_it_followed_goes_on_from_there() {
     let all = "1 of p, 2 of s1, 3 of s2";
-    // By its end alone, and by a look that comes first.
+    // By its end alone, and by a sample that comes first.
     let mut lab = told_to_follow_s1();
     lab.say("promote s2");
     let promoted = || Happened::Promoted { timeline: 3, fork: Some(Lsn(200)), names: String::new() };
@@ -263,7 +263,7 @@ fn one_that_is_promoted_right_after_it_followed_goes_on_from_there() {
     assert_eq!(line(&lab, "s2"), "1 of p, 3 of s2");
 }
 
-/// Killed before anybody looked, it is on the timeline that its upstream led it to: nothing has to be made anew for that.
+/// Killed before being sampled, it is on its upstream's timeline and needs no rebuild.
 #[test]
 fn one_that_dies_right_after_it_followed_is_known() {
     let mut lab = told_to_follow_s1();

@@ -104,7 +104,7 @@ fn fed(rule: &str, senders: &[(&str, i32, &str, u64)], slots: &[(&str, Option<i3
 
 const SLOTS: &[(&str, Option<i32>, bool)] = &[("s1", Some(11), false), ("s2", Some(12), false)];
 
-/// Writes acknowledged between two looks at this primary; how many of them are promised.
+/// Acknowledges writes between two samples of this primary. Returns how many are guaranteed.
 fn promised_between(lab: &mut Lab, looks: [Sample; 2], first: u64) -> u64 {
     let [before, after] = looks;
     let promised = |lab: &Lab| replab::model::work::ledger::count(&lab.model.first().ledger.promised);
@@ -133,7 +133,7 @@ fn what_another_of_a_standbys_name_may_have_confirmed_is_promised_nothing() {
     assert_eq!(lab.model.shared.journal.entries().filter(|e| e.text == told).count(), 1);
     assert!(lab.said("only standbys of the lab count for the rule of p again"));
     assert_eq!(promised_between(&mut lab, [both(), both()], 31), 10);
-    // The figures of s1 are its own all the while.
+    // The metrics of s1 are its own all the while.
     lab.see("p", three());
     let rung = lab.model.first().rung(lab.model.first().node(&name("s1")).unwrap());
     assert_eq!(
@@ -142,7 +142,7 @@ fn what_another_of_a_standbys_name_may_have_confirmed_is_promised_nothing() {
     );
 }
 
-/// s1 is away, and its slot lies idle or is a subscription's: what bears its name is something else.
+/// s1 is away, and its slot lies idle or is a subscription's: the connection with its name is something else.
 #[test]
 fn a_sender_of_a_standbys_name_alone_is_not_the_standby() {
     let rule = "FIRST 1 (s1)";
@@ -213,13 +213,13 @@ fn all_frozen(rule: &str, senders: &[(&str, i32, &str)]) -> Lab {
     lab
 }
 
-/// What is said of commits: in words, whose answers they need, and whether somebody holds them up.
+/// The reported commit status: its text, the standbys needed, and whether commits are blocked.
 fn told(lab: &Lab) -> (String, String, bool) {
     let needs = lab.model.first().needs();
     (lab.model.first().rule_in_words(), needs.in_words(), needs.held)
 }
 
-/// PostgreSQL counts connections: what another of the name confirms lets commits return, however silent the standby is.
+/// PostgreSQL counts connections: a namesake's confirmation releases commits even if the standby is silent.
 #[test]
 fn commits_return_where_another_of_the_name_confirms() {
     let quorum = [("s1", 11, "quorum"), ("s1", 99, "quorum"), ("s2", 12, "quorum")];
@@ -303,7 +303,7 @@ fn another_that_does_not_count_is_not_told_and_voids_promises() {
     assert!(told(&lab).0.contains("A connection to p is called s1 and isn't the standby s1"), "{}", told(&lab).0);
 }
 
-/// PostgreSQL takes nobody twice.
+/// PostgreSQL never counts a connection twice.
 #[test]
 fn a_name_that_is_listed_twice_counts_once() {
     let mut lab = Lab::with(None);

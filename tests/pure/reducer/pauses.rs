@@ -1,4 +1,4 @@
-//! Who paused replay: somebody, or PostgreSQL because a setting is lower than on the primary.
+//! Who paused replay: the user, or PostgreSQL because a setting is lower than on the primary.
 
 use super::*;
 use replab::model::Fault;
@@ -39,7 +39,7 @@ fn a_pause_while_nothing_is_too_low_is_somebodys() {
     assert!(lab.model.first().faults().is_empty(), "PostgreSQL's own line in the log may be on its way");
     see(&mut lab, 150, 150, true);
     assert_eq!(lab.model.first().faults(), [Fault::ReplayPaused(name("s1"))]);
-    // p has more now; what s1 has not replayed stops nobody.
+    // p has more now; what s1 has not replayed pauses nothing.
     see(&mut lab, 300, 150, true);
     assert_eq!(lab.model.first().faults(), [Fault::ReplayPaused(name("s1"))]);
     assert!(raises(&lab.say("heal")), "resumed, it would stop again");
@@ -109,7 +109,7 @@ fn a_setting_that_is_too_low_is_told_with_the_server_that_had_more() {
     lab.see("s1", limited(Sample { timeline: 2, ..standby(100) }, 150, true));
     assert_eq!(lab.model.first().faults(), [Fault::Down(name("p")), stopped()]);
 
-    // Logged while p was the primary, and told on when it is no more.
+    // Logged while p was the primary, and still reported afterwards.
     let mut lab = Lab::with(None);
     see(&mut lab, 300, 150, true);
     logged(&mut lab, "WARNING", "hot standby is not possible because of insufficient parameter settings");
@@ -123,7 +123,7 @@ fn a_setting_that_is_too_low_is_told_with_the_server_that_had_more() {
     assert_eq!(lab.model.first().faults(), [Fault::Down(name("p")), stopped()]);
 }
 
-/// p comes up with more than s1 has, and its first look is late: nobody knows yet who paused.
+/// p starts with a higher value than s1, and its first sample is late, so the cause of the pause is still unknown.
 #[test]
 fn a_pause_while_the_primary_comes_up_is_not_yet_somebodys() {
     let mut lab = Lab::with(None);

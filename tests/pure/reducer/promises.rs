@@ -1,4 +1,4 @@
-//! What a synchronous rule has promised, and when a promise is broken.
+//! What a synchronous rule guarantees, and when a guarantee is violated.
 
 use super::primary;
 use crate::kit::by_hand::{Lab, name};
@@ -6,7 +6,7 @@ use replab::model::lab::messages::{Happened, Msg};
 use replab::model::work::ledger::{Ack, IdRange};
 use replab::model::work::node_rows::{NodeReading, Reading};
 
-/// Writes acked under a rule are promised only between two looks that found it in force.
+/// Writes acked under a rule are promised only between two samples that found it in force.
 #[test]
 fn a_promise_needs_the_rule_before_and_after() {
     let rule = "FIRST 1 (s1)";

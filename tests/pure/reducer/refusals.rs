@@ -1,4 +1,4 @@
-//! A refusal says which command helps: the one that it names is let through, or begins what leads there.
+//! A refusal suggests a command, which must be accepted or lead to the fix.
 
 use super::*;
 
@@ -34,7 +34,7 @@ fn a_refusal_names_what_helps() {
     }
 }
 
-/// One that is being made is neither down nor up: whatever else is asked of it waits for that.
+/// A node being created is neither down nor up; other commands for it must wait.
 #[test]
 fn a_node_that_is_being_made_is_left_alone() {
     for command in ["start s3", "kill s3", "stop s3", "freeze s3", "promote s3", "raise s3"] {

@@ -1,4 +1,4 @@
-//! What is told before a node comes back or another one is promoted.
+//! What is reported before a node rejoins or another one is promoted.
 
 use super::{brought_up, primary};
 use crate::kit::by_hand::{Lab, name, standby};
@@ -12,8 +12,8 @@ use replab::model::work::ledger::{Ack, IdRange, Ids};
 use replab::model::work::node_rows::{NodeReading, Reading};
 use replab::report::Report;
 
-/// A node of the lab that comes back as another cluster is told once, and the run is worth nothing from then on; a server that always
-/// was one of its own is no such node.
+/// A node that returns with another system identifier is reported once and invalidates the run. This doesn't apply to a server that was always
+/// separate.
 #[test]
 fn a_node_that_is_another_cluster_breaks_the_run_off() {
     let mut lab = Lab::with(None);
@@ -57,7 +57,7 @@ fn wal_without_a_row_of_the_writer_is_told() {
     }
 }
 
-/// The lab's books know nothing of what other programs wrote. The WAL that the new primary lacks is told, as far as it is known.
+/// The lab's ledger knows nothing of what other programs wrote. The WAL that the new primary lacks is reported, as far as it is known.
 #[test]
 fn wal_that_a_failover_leaves_behind_is_told_where_others_write() {
     let verified = |lab: &mut Lab| {
@@ -107,7 +107,7 @@ fn wal_that_a_failover_leaves_behind_is_told_where_others_write() {
     assert!(words.contains(&format!("{none}lacks 50 kB {others}")), "{words}");
 }
 
-/// What would be thrown away is told while it is there; where there is nothing, nothing is.
+/// Writes that would be discarded are reported while they still exist.
 #[test]
 fn what_only_a_returning_node_has_is_told_before_the_end() {
     let mut lab = Lab::with(None);
@@ -134,7 +134,7 @@ fn what_only_a_returning_node_has_is_told_before_the_end() {
         end.ends_with("; 1 row of the writer that only p had (1: 7) is thrown away, 1 of them acknowledged"),
         "{end}"
     );
-    // A late word of an operation that is over says nothing.
+    // A late message from a finished operation is ignored.
     lab.msg(Msg::Reached(OpId(3), Reached::Counted(one)));
     assert_eq!(lab.last_words(), end);
 }
@@ -182,7 +182,7 @@ fn promoting_a_laggard_names_who_is_ahead() {
     lab.see("s1", standby(60));
     lab.say("promote s1");
     assert!(lab.said("s2 has 40 bytes more WAL than s1. If s1 is promoted,"));
-    // Whichever was looked at last.
+    // Whichever was sampled last.
     let mut lab = Lab::with(None);
     lab.see("s1", standby(60));
     lab.see("s2", standby(100));

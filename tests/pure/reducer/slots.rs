@@ -56,7 +56,7 @@ fn slots_in_danger_are_told_once() {
     assert_eq!(lab.model.shared.journal.written(), told);
 }
 
-/// `rejoin` mends a standby's own slot. One that nobody's standby streams by, or that is on a server it left, is dropped by SQL.
+/// `rejoin` repairs a standby's own slot. An orphaned slot, or one on a server that the standby left, is dropped by SQL.
 #[test]
 fn a_slot_of_nobody_is_dropped_and_not_rejoined() {
     for (name, on, logical, nobodys) in

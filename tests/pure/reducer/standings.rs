@@ -15,8 +15,8 @@ fn idle_is_not_lagging_whatever_replay_lag_says() {
     assert_eq!(rung.link, Link::Connected("streaming".into()));
 }
 
-/// Who writes with psql, at the prompt or in a lesson's session isn't in the writer's pulse: the log tells. A single leap is what a
-/// checkpoint or autovacuum makes of a heartbeat.
+/// Writes from psql, the prompt or a lesson session aren't in the writer's pulse, but show in the WAL. A single jump may come from a checkpoint
+/// or autovacuum.
 #[test]
 fn what_anybody_writes_is_not_idle() {
     let mut lab = Lab::with(None);
@@ -144,7 +144,7 @@ fn what_is_known_of_a_dead_primary_stays_and_ages() {
     assert_eq!(links, [Link::Disconnected, Link::Disconnected], "two dead servers have no connection");
 }
 
-/// A throttle holds up what a standby is to confirm: that it still owes it says nothing.
+/// A throttle delays a standby's confirmations, so an outstanding one doesn't mean silence.
 #[test]
 fn throttled_is_not_silent() {
     let mut lab = Lab::with(None);

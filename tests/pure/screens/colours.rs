@@ -57,7 +57,7 @@ fn without_colours_nothing_has_one() {
     assert!(buffer.content.iter().any(|c| c.modifier.contains(Modifier::BOLD)));
 }
 
-/// How much two colours differ in light, as WCAG reckons it: 1 for the same, 21 for black and white.
+/// The WCAG contrast ratio of two colours: 1 if equal, 21 for black and white.
 fn contrast(one: [u8; 3], other: [u8; 3]) -> f64 {
     let light = |colour: [u8; 3]| {
         let [red, green, blue] = colour.map(|part| {
@@ -70,7 +70,7 @@ fn contrast(one: [u8; 3], other: [u8; 3]) -> f64 {
     one.max(other) / one.min(other)
 }
 
-/// On a light ground no text is light itself, whether replab sets the ground or the terminal has it.
+/// On a light background no text is light, whether replab or the terminal sets the background.
 #[test]
 fn light_can_be_read() {
     use ratatui::style::Color::{self, Blue, Magenta, Red, Reset};
@@ -106,7 +106,7 @@ fn style_of(buffer: &Buffer, text: &str) -> ratatui::style::Style {
     found.unwrap_or_else(|| panic!("no {text}"))
 }
 
-/// Without the engine whatever is shown is grey, in the cards, the ladder, the figures and the charts; with it none of that is.
+/// Without the engine, cards, replication status, metrics and charts are grey; with it none are.
 #[test]
 fn what_may_be_old_is_grey() {
     use ratatui::style::Modifier;

@@ -111,7 +111,7 @@ fn windows_take_keys() {
     assert_eq!(keys(&mut view, &[Key::Esc]), []);
     assert!(view.windows.is_empty());
 
-    // p and its second link, to s2; the fifth act is a delay, and the next longer one.
+    // p and its second link, to s2; the fifth action is a delay, and the next longer one.
     let mut link = vec![Key::Char('n'), Key::Tab];
     link.extend([Key::Down; 4]);
     link.extend([Key::Right, Key::Enter]);

@@ -29,7 +29,7 @@ use insta::assert_snapshot;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 
-/// The list of steps tells nothing that is still to be found out.
+/// The step list reveals no answers.
 #[test]
 fn the_list_of_steps_spoils_nothing() {
     let at = |model: &Lab| picture(model, &with(ContentsWindow { picked: None }), (160, 45));
@@ -191,7 +191,7 @@ fn the_start_screen() {
     assert_snapshot!("start_help_80x24", text(terminal.backend().buffer()));
 }
 
-/// However long it is and however narrow the screen: what one will see there can be read before one goes there.
+/// The selected entry's description is fully visible at any length and width.
 #[test]
 fn the_picked_entry_is_explained_in_full() {
     let mut menu = menu();

@@ -1,4 +1,4 @@
-//! What is told whole, and what covers nothing.
+//! Messages are shown in full and cover nothing.
 
 use super::{buffer, in_a_row, picture, press, view};
 use crate::kit::models::name;
@@ -11,7 +11,7 @@ use replab::ui::view::{Panel, View};
 use replab::ui::windows::command::CommandWindow;
 use replab::ui::windows::help::HelpWindow;
 
-/// `J` and `y` are about the last act, whatever was told since; an entry that is read stays, whatever comes.
+/// `J` and `y` refer to the last action, whatever was logged since; the entry being read stays in place.
 #[test]
 fn what_stands_behind_the_last_act() {
     let mut model = crate::kit::models::live(2, "");
@@ -163,8 +163,8 @@ fn words_on_the_screen_are_explained() {
     assert!(found.contains("read every node") && found.contains("• stranded: "), "{found}");
 }
 
-/// Figures that grow while two primaries write come with their time; what holds clients up is told in our words first, and nobody
-/// waits on a server that is down.
+/// Metrics that grow while two primaries write carry a timestamp. Our explanation of a stall comes first, and no commit waits on a server that
+/// is down.
 #[test]
 fn what_is_told_of_writes_is_told_of_its_time_and_server() {
     use replab::model::work::verdict::Side;
@@ -179,7 +179,7 @@ fn what_is_told_of_writes_is_told_of_its_time_and_server() {
     assert!(drawn.contains("p is down. The commits that waited there got no answer."), "{drawn}");
 }
 
-/// What the lesson's own act was refused, the lesson tells: the top of the screen stays as it is. Others' refusals are told whole.
+/// The lesson itself explains a refusal of its own action, so the top of the screen is unchanged. Other refusals are shown in full.
 #[test]
 fn a_lessons_own_refusal_covers_nothing() {
     let why = "s1 refused: cannot execute CREATE TABLE in a read-only transaction (SQLSTATE 25006), and so on to the end of it all, with words enough for another line";

@@ -1,4 +1,4 @@
-//! Commands right after others: they are judged by a look that is new enough.
+//! A command issued right after another one is validated against a sufficiently recent sample.
 
 use super::{row, two_primaries};
 use crate::kit::by_hand::{Lab, name, ruled, sender, standby};
@@ -12,7 +12,7 @@ use replab::model::work::ledger::Ids;
 use replab::model::work::node_rows::{NodeReading, Reading};
 use replab::model::{ExactStep, Lsn};
 
-/// p hands over to s1 and follows it, by what the operation itself tells; no look has come since.
+/// p has switched over to s1 and follows it, according to the operation's result; no sample has arrived since.
 fn handed_over() -> Lab {
     let mut lab = Lab::live(2);
     lab.say("switchover s1");
@@ -28,7 +28,7 @@ fn runs(effects: &[Effect], what: fn(&Act) -> bool) -> bool {
     effects.iter().any(|e| matches!(e, Effect::Run(_, act) if what(act)))
 }
 
-/// What was known of p and s1 is older than the handover: the way back waits for a look at both.
+/// The samples of p and s1 predate the handover, so switching back waits for new ones.
 #[test]
 fn a_switchover_back_at_once_waits_for_the_look() {
     let mut lab = handed_over();
@@ -50,7 +50,7 @@ fn a_switchover_back_at_once_waits_for_the_look() {
     assert!(!lab.said("is a primary already") && !lab.said("doesn't stream from"));
 }
 
-/// A look that doesn't come isn't waited for without end, and what it would have to show is said.
+/// Waiting for a sample times out, and the error says what it needed to show.
 #[test]
 fn a_look_that_does_not_come_is_waited_for_two_seconds() {
     let mut lab = handed_over();
@@ -68,7 +68,7 @@ fn a_look_that_does_not_come_is_waited_for_two_seconds() {
     assert!(lab.model.shared.ended[&OpId(begun)].is_some());
 }
 
-/// What a person's SQL did is seen by a look only.
+/// The effects of user SQL are only seen in a sample.
 #[test]
 fn what_sql_did_is_looked_at_before_anything_is_refused_for_it() {
     let mut lab = Lab::live(2);
@@ -113,7 +113,7 @@ fn a_failover_right_after_the_cut_is_not_refused_for_what_was_before() {
     assert!(runs(&lab.say("failover"), |act| matches!(act, Act::PollStandbys { .. })), "{}", lab.last_words());
 }
 
-/// `heal` right after the act that it undoes.
+/// `heal` right after the action that it undoes.
 #[test]
 fn what_was_just_paused_is_healed() {
     let mut lab = Lab::live(2);
@@ -144,7 +144,7 @@ fn nobody_follows_where_there_is_nobody_else() {
     }
 }
 
-/// A command that waits for a look has not begun: nothing that asks what goes on takes it for that.
+/// A command waiting for a sample hasn't started and doesn't count as in progress.
 #[test]
 fn what_is_put_off_has_not_begun() {
     let put_off = |command: &str| {
@@ -155,7 +155,7 @@ fn what_is_put_off_has_not_begun() {
         assert_eq!(lab.model.first().begun().count(), 0, "{command}");
         lab
     };
-    // Nobody is being promoted: what was read is judged.
+    // Nobody is being promoted: what was read is evaluated.
     let mut lab = put_off("promote s1");
     assert!(!lab.model.first().is_promoting());
     lab.say("verify");
@@ -165,13 +165,13 @@ fn what_is_put_off_has_not_begun() {
     };
     lab.ends(Happened::Verified(Reading { nodes: [rows("p"), rows("s1"), rows("s2")].into(), ..Reading::default() }));
     assert_eq!(lab.model.first().verification.as_ref().map(|v| v.verdict.word()), Some("sound"));
-    // A node that goes down does so by itself.
+    // A node that goes down is treated as having failed on its own.
     let mut lab = put_off("rejoin p");
     assert_eq!(lab.model.first().return_of(&name("p")), None);
     assert_eq!(replab::chaos::mend::next(lab.model.first(), 9_000), None, "and yet it isn't ordered twice");
     lab.state("p", NodeState::Exited(Some(1)));
     assert_eq!(lab.last_words(), "p went down by itself (exit code 1)");
-    // Others aren't refused for its sake; its own turn comes with the look.
+    // Others aren't refused for its sake; its own turn comes with the sample.
     let mut lab = put_off("switchover p");
     lab.see("s1", Sample { timeline: 2, senders: vec![row("s2", "async", 1)], ..ruled("") });
     lab.see("s2", Sample { timeline: 2, ..standby(100) });
@@ -180,7 +180,7 @@ fn what_is_put_off_has_not_begun() {
     assert!(lab.said("switchover p: `switchover s2` is under way"), "{}", lab.last_words());
 }
 
-/// Whoever brings the one that is down back keeps the other one.
+/// Rejoining the stopped primary keeps the running one.
 #[test]
 fn of_two_primaries_the_one_that_runs_is_followed() {
     let mut lab = two_primaries();

@@ -6,7 +6,7 @@ use crate::kit::by_hand::{Lab, ruled};
 use replab::model::lab::messages::Happened;
 use replab::model::nodes::sample::Sample;
 
-/// What the other side knows is claimed only where the news can reach it.
+/// A peer is said to know something only if the information can reach it.
 #[test]
 fn nobody_is_said_to_know_what_no_news_can_have_told() {
     let told = |acts: &[&str]| {
@@ -104,7 +104,7 @@ fn nobody_is_said_to_know_what_no_news_can_have_told() {
     }
 }
 
-/// The upstream gave up; the standby, behind the cut, goes on believing.
+/// The upstream gave up; the standby, behind the cut, continues believing.
 #[test]
 fn a_standby_that_was_given_up_behind_a_cut_is_not_said_to_know() {
     let mut lab = Lab::live(2);
@@ -121,7 +121,7 @@ fn a_primary_that_is_killed_beside_another_leaves_one_that_accepts_writes() {
     assert_eq!(lab.last_words(), "s1 is killed; p still accepts writes");
 }
 
-/// Who is left is told of those that run.
+/// Only running nodes are listed as remaining.
 #[test]
 fn a_fenced_primary_leaves_only_those_that_run() {
     let fenced = |acts: &[&str]| {

@@ -1,4 +1,4 @@
-//! An engine that goes and comes back.
+//! An engine that disconnects and reconnects.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use replab::model::nodes::sample::NodeState;
 use replab::runtime::docker::{self, Engine};
 use replab::runtime::{Power as _, Provision as _, RuntimeEvent};
 
-/// A lab whose p runs, and the way to its engine.
+/// A lab with p running, and the proxy to its engine.
 pub(super) async fn behind_a_way(engine: &Engine, image: &docker::Image) -> (Lab, Way, NodeName) {
     let mut way = Way::new(engine.socket());
     way.open(true);

@@ -1,4 +1,4 @@
-//! What a lab of containers tells of its nodes, and their files.
+//! Node states and files in a container lab.
 
 use super::job;
 use super::{Lab, PATIENCE, ask, name};

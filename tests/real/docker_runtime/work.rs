@@ -1,4 +1,4 @@
-//! A container that stays up while its server is worked on.
+//! A container that stays up during maintenance of its server.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ async fn a_server_is_worked_on_without_a_start_of_its_container() {
         lab.runtime.stop(&p, PATIENCE).await.expect("stopped");
         lab.until_state(&p, NodeState::Exited(Some(0))).await;
         assert!(!lab.runtime.is_up(&p).await.expect("a look"));
-        // Asked to stop once more, it isn't let go of.
+        // Asked to stop again, it stays held.
         let again = KillContainerOptionsBuilder::new().signal("INT").build();
         lab.bare.kill_container(&lab.container(&p), Some(again)).await.expect("signalled");
         assert!(job(&lab, &p, "pg_controldata", &["{data}"]).await.contains("shut down"));
@@ -76,7 +76,7 @@ async fn a_server_is_worked_on_without_a_start_of_its_container() {
     given_up(lab, &p, &image).await;
 }
 
-/// What a first process is to get is not lost with the connection that brought it: neither the first files nor the order to serve.
+/// Input for the init process (initial files and the start command) survives the closing of its connection.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: the full set runs it"]
 async fn nothing_is_lost_that_an_engine_forgets_when_a_connection_is_closed() {
@@ -97,7 +97,7 @@ async fn nothing_is_lost_that_an_engine_forgets_when_a_connection_is_closed() {
     assert_eq!(ask(lab.port(&p).await, "SELECT pg_is_in_recovery()").await, "f");
 }
 
-/// A server that refuses to start is told; a job that takes too long takes the container down; who is let go of half-way serves nothing.
+/// A server that fails to start is reported; a job timeout stops the container; a node released half-way serves nothing.
 async fn given_up(mut lab: Lab, p: &NodeName, image: &docker::Image) {
     let conf = |text: &str| NodeFile { place: NodePath::Data("postgresql.auto.conf".into()), text: text.into() };
     lab.runtime.start_to_rework(p, &[conf("nonsense = 1\n")]).await.expect("started");
@@ -111,7 +111,7 @@ async fn given_up(mut lab: Lab, p: &NodeName, image: &docker::Image) {
     lab.runtime.start_to_rework(p, &[conf("")]).await.expect("started");
     lab.runtime.kill(p).await.expect("killed");
     lab.until_state(p, NodeState::Exited(Some(137))).await;
-    // Somebody else ends it: it isn't held any more, and the next one is a server like any other.
+    // Stopped externally, it is no longer held, and the next start is a normal one.
     lab.runtime.start_to_rework(p, &[]).await.expect("started");
     lab.until_state(p, NodeState::Running).await;
     let container = lab.container(p);

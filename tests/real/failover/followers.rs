@@ -20,7 +20,7 @@ everywhere! { steady();
     a_standby_that_is_ahead_cannot_follow
 }
 
-/// p's log before the fork is gone: pg_rewind has nothing to go by, and p is made anew; its own rows are counted first.
+/// p's WAL before the fork is gone, so pg_rewind fails and p is rebuilt. Its own rows are counted first.
 async fn what_no_wal_leads_back_to_is_rebuilt<R: Runtime>(mut stage: Stage<R>) {
     // A sender that is stuck on a cut link holds its slot, and the checkpoint waits for it until its timeout.
     let settings = [
@@ -61,7 +61,7 @@ async fn what_no_wal_leads_back_to_is_rebuilt<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-/// A node that is killed while its rows are counted has them still: its end says nothing of them, and nothing is thrown away for it.
+/// A node killed while its rows are being counted keeps them: nothing is concluded or discarded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the full set runs it"]
 async fn a_node_that_is_killed_while_it_is_counted_keeps_its_rows() {
@@ -73,7 +73,7 @@ async fn a_node_that_is_killed_while_it_is_counted_keeps_its_rows() {
     writes_go_on(&mut stage, 100).await;
     rests(&mut stage).await;
     let all: u64 = stage.psql("p", ROWS).await.parse().unwrap();
-    // Whoever logs in waits so long from its next start on: there is a middle to be killed in.
+    // From its next start, logins are delayed, which leaves a window for the kill.
     stage.psql("p", "ALTER SYSTEM SET pre_auth_delay = 10").await;
     let first = fs::read_to_string(&lock).unwrap();
     for command in ["kill p", "promote s1", "follow all s1", "heal"] {
@@ -107,9 +107,9 @@ async fn a_node_that_is_killed_while_it_is_counted_keeps_its_rows() {
     stage.close().await;
 }
 
-/// Whoever was frozen or down at a failover follows the new primary by itself afterwards.
+/// A standby that was frozen or down during a failover is repointed automatically afterwards.
 async fn a_standby_that_was_away_is_called_in<R: Runtime>(mut stage: Stage<R>) {
-    // A beat between `level` and the kill could reach the one away and not the one elected.
+    // A heartbeat between catching up and the kill could reach the absent standby but not the elected one.
     stage.command("heartbeat off").await;
     for (old, new, fault, cure, back) in
         [("p", "s1", "freeze s2", "thaw s2", true), ("s1", "p", "stop s2", "start s2", false)]
@@ -137,8 +137,8 @@ async fn a_standby_that_was_away_is_called_in<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-/// A standby that has replayed more than the new primary had: its log says so again and again and it goes on answering reads;
-/// started a second time it doesn't come up any more (facts, "Rejoining the old primary"). `rejoin` mends either.
+/// A standby that has replayed more than the new primary had: its log says so again and again and it continues answering reads;
+/// started a second time it doesn't come up any more (facts, "Rejoining the old primary"). `rejoin` fixes either.
 async fn a_standby_that_is_ahead_cannot_follow<R: Runtime>(mut stage: Stage<R>) {
     stage.command("cut p s1").await;
     writes_go_on(&mut stage, 100).await;
@@ -172,7 +172,7 @@ async fn promotion_overrides_what_holds_replay_back<R: Runtime>(mut stage: Stage
         assert_ne!(stage.psql(standby, ROWS).await, all, "{standby} is behind in what it shows");
     }
     stage.command("kill p").await;
-    // Both: that makes two primaries, which is no matter here.
+    // Promoting both creates two primaries, which doesn't matter here.
     for standby in ["s1", "s2"] {
         stage.command(&format!("promote {standby}")).await;
         assert_eq!(stage.psql(standby, ROWS).await, all, "all that was received is there");
@@ -180,7 +180,7 @@ async fn promotion_overrides_what_holds_replay_back<R: Runtime>(mut stage: Stage
     stage.close().await;
 }
 
-/// Where the old primary can't be fenced, nobody takes over: it may still acknowledge writes.
+/// If the old primary can't be fenced, no standby is promoted: it may still acknowledge writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the full set runs it"]
 async fn nobody_follows_whom_nobody_can_fence() {

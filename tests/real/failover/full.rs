@@ -1,4 +1,4 @@
-//! A server that is full answers, so it lives; when it dies another takes over all the same.
+//! A server at its connection limit still answers, so it counts as alive; failover works when it dies.
 
 use std::time::Duration;
 

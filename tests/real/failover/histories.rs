@@ -35,7 +35,7 @@ async fn what_other_programs_wrote_is_in_the_missing_wal<R: Runtime>(mut stage: 
     let missing = stage.model().missing_wal().unwrap();
     assert_eq!((missing.by.as_str(), missing.bytes.to_string(), missing.is_all), ("p", lacks, false));
     assert!(missing.bytes >= wrote.parse().unwrap(), "{missing:?}, and {wrote} of the program");
-    // Its end is read before it is taken back.
+    // Its end position is read before it rejoins.
     stage.command("heal").await;
     stage.command("rejoin p").await;
     let all = stage.model().missing_wal().unwrap();
@@ -76,7 +76,7 @@ async fn two_primaries<R: Runtime>(mut stage: Stage<R>) {
 }
 
 /// A frozen primary is dead after the timeout, and so is one that all its standbys have lost; what it holds then is stranded.
-/// s1 and s2 are promoted at one place, each with a standby below it; the clients go on with s2. What is of s1's history is never taken
+/// s1 and s2 are promoted at one place, each with a standby below it; the clients continue with s2. What is of s1's history is never taken
 /// for a copy of s2, whatever the numbers say, and after a switchover neither.
 async fn two_histories_of_one_number<R: Runtime>(mut stage: Stage<R>) {
     writes_go_on(&mut stage, 50).await;
@@ -101,7 +101,7 @@ async fn two_histories_of_one_number<R: Runtime>(mut stage: Stage<R>) {
     refused(&mut stage, "follow c s2", "c has diverged from s2: their histories have parted").await;
     refused(&mut stage, "rejoin c rewind", "timeline 2 of s1 and timeline 2 of s2 are two histories with one number")
         .await;
-    // Told so behind the lab's back it may stream, and is called what it is.
+    // Repointed outside the lab, it may stream, and is reported as diverged.
     stage.command("fence s1").await;
     stage.command("rejoin s1").await;
     told(

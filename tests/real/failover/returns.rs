@@ -1,4 +1,4 @@
-//! How an old primary comes back.
+//! How an old primary rejoins.
 
 use super::{ROWS, back_as_a_copy, fork_in, how, lost, refused, rests, steady, writes_go_on};
 use crate::kit::stage::{Stage, name};
@@ -33,7 +33,7 @@ async fn diverged<R: Runtime>(stage: &mut Stage<R>) -> u64 {
     only
 }
 
-/// `rejoin p`; the finding is told while pg_rewind hasn't thrown away anything yet, or is just at it.
+/// Runs `rejoin p` and checks that stranded writes are reported before pg_rewind has discarded them.
 async fn rejoin_tells_first<R: Runtime>(stage: &mut Stage<R>, only: u64) {
     let finding = format!("{only} rows of the writer are only on p: stranded (");
     let at = |m: Model, part: &str| m.shared.journal.entries().find(|e| e.text.contains(part)).map(|e| e.at);
@@ -97,7 +97,7 @@ async fn what_a_rewind_cannot_mend_is_rebuilt<R: Runtime>(mut stage: Stage<R>) {
     let signal = NodePath::Data("standby.signal".to_owned());
     let there = stage.session.lab.runtime.read(&name("p"), &signal).await.unwrap();
     assert!(there.is_some(), "started as it is, it must not be a primary");
-    // Whatever a server can make of what is left: no second primary comes of it.
+    // Whatever state is left, it must not start as a second primary.
     stage.session.lab.runtime.start(&name("p")).await.unwrap();
     let log = |m: Model| m.node(&name("p")).unwrap().logs.iter().any(|l| l.line.text.contains("entering standby mode"));
     stage.until_so("p to enter standby mode", log).await;
@@ -110,7 +110,7 @@ async fn what_a_rewind_cannot_mend_is_rebuilt<R: Runtime>(mut stage: Stage<R>) {
     assert!(found.detour.unwrap().contains("pg_rewind broke off in it") && found.only.is_err());
     back_as_a_copy(&mut stage, "p").await;
     assert_eq!(stage.psql("p", "SHOW work_mem").await, "7MB", "a copy of s1, with its own settings");
-    // By order, with nothing of its own.
+    // A requested rebuild, with no writes of its own.
     stage.command("kill p").await;
     stage.command("rejoin p rebuild").await;
     let found = how(stage.model()).clone();
@@ -118,7 +118,7 @@ async fn what_a_rewind_cannot_mend_is_rebuilt<R: Runtime>(mut stage: Stage<R>) {
     back_as_a_copy(&mut stage, "p").await;
     assert_eq!(stage.psql("p", "SHOW work_mem").await, "7MB");
     assert_ne!(stage.psql("s1", "SHOW work_mem").await, "7MB", "which s1 hasn't");
-    // A data directory that no server can run in: nothing can be counted, and it is made anew.
+    // A data directory that no server can run in: nothing can be counted, and it is rebuilt.
     stage.command("stop p").await;
     stage.empty_data("p").await;
     refused(&mut stage, "rejoin p rewind", "there is no database in it").await;

@@ -1,4 +1,4 @@
-//! Planned handovers, and promotions by hand.
+//! Switchovers and manual promotions.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ async fn switchover_loses_nothing<R: Runtime>(mut stage: Stage<R>) {
 async fn falls_behind<R: Runtime>(stage: &mut Stage<R>, rate: &str) {
     writes_go_on(stage, 100).await;
     stage.command(&format!("throttle p -> s1 {rate}")).await;
-    // In small commits: a standby confirms whole messages, and one that is long on its way makes it look silent.
+    // In small commits: a standby confirms whole messages, and one that is long in flight makes it look silent.
     let message = "PERFORM pg_logical_emit_message(true, 'replab', repeat('x', 4000)); COMMIT";
     stage.psql("p", &format!("DO $$ BEGIN FOR n IN 1..100 LOOP {message}; END LOOP; END $$")).await;
     let switchover: Command = "switchover s1".parse().unwrap();
@@ -132,7 +132,7 @@ async fn a_laggard_is_promoted_with_a_warning<R: Runtime>(mut stage: Stage<R>) {
     stage.close().await;
 }
 
-/// s1's only follower gets nothing, for several timeouts of the detector: that is its own fault, not s1's.
+/// s1's only standby receives nothing for several detector timeouts, through its own fault rather than s1's.
 async fn nobody_takes_over_from_one_that_is_well<R: Runtime>(stage: &mut Stage<R>) {
     stage.command("auto-failover on timeout 1s no-fence").await;
     stage.command("resume").await;

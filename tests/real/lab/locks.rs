@@ -1,4 +1,4 @@
-//! A lock that clients wait for is told with its holder.
+//! A lock that clients wait for is reported with its holder.
 
 use crate::kit::stage::Stage;
 use replab::model::Model;

@@ -1,4 +1,4 @@
-//! A query that takes more memory than a node has is told as that, not only as a crash.
+//! A query that exceeds a node's memory is reported as out of memory, not only as a crash.
 
 use crate::kit::stage::Stage;
 use replab::model::lab::messages::WriterPlan;

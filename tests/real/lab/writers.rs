@@ -1,4 +1,4 @@
-//! Writers, heartbeat, settings and the SQL behind acts.
+//! Writers, heartbeat, settings and the SQL behind actions.
 
 use std::time::Instant;
 
@@ -34,7 +34,7 @@ async fn writers_and_settings<R: Runtime>(mut stage: Stage<R>) {
     nobody_waits(&mut stage).await;
     stage.command("clients 0").await;
     stage.until_psql("p", writers, "0").await;
-    // Their last answers are on their way when their connections are gone.
+    // Their last answers are in flight when their connections are gone.
     stage.books_are_up_to_date().await;
     stage.command("verify").await;
     let judged = stage.model().verification.clone().unwrap();
@@ -50,7 +50,7 @@ async fn writers_and_settings<R: Runtime>(mut stage: Stage<R>) {
 async fn the_heart_beats<R: Runtime>(stage: &mut Stage<R>) {
     let beat = "SELECT beat FROM replab.heartbeat WHERE id = 1";
     stage.command("heartbeat off").await;
-    // A beat or two may be on their way; then twenty looks, far longer than a beat, must find the same.
+    // A beat or two may be in flight; then twenty samples, far longer than a beat, must find the same.
     let (mut last, mut same, end) = (stage.psql("p", beat).await, 0, Instant::now() + DEADLINE);
     while same < 20 {
         let now = stage.psql("p", beat).await;
@@ -73,7 +73,7 @@ DO $$ BEGIN
     END LOOP;
 END $$";
 
-/// The lab's writer rests, and psql writes: level isn't idle then. Afterwards it is.
+/// The lab's writer is paused while psql writes: a caught-up standby is idle only afterwards.
 async fn idle_is_that_nobody_writes<R: Runtime>(stage: &mut Stage<R>) {
     let s1 = |m: Model| m.rung(m.node(&name("s1")).unwrap());
     stage.until_so("s1 to be idle", |m| s1(m).idle).await;
@@ -95,8 +95,7 @@ async fn idle_is_that_nobody_writes<R: Runtime>(stage: &mut Stage<R>) {
     stage.psql("p", "DROP TABLE others").await;
 }
 
-/// What `J` shows of an act is the SQL that ran: where the server logs statements it has that very text, and a person may run
-/// it again as it stands.
+/// `J` shows the SQL that an action ran: the server's statement log has the same text, and the user can run it verbatim.
 async fn shown_steps_are_what_ran<R: Runtime>(stage: &mut Stage<R>) {
     stage.command("set log_statement ddl").await;
     for node in ["p", "s1", "s2"] {

@@ -13,8 +13,8 @@ use replab::runtime::docker::Relays;
 
 use bollard::query_parameters::KillContainerOptionsBuilder;
 
-/// A firewall drops what containers send to this host: relays go beside the nodes, and the lab says so. Who ends them cuts all links until
-/// others have taken their place.
+/// A firewall drops traffic from containers to this host, so the lab uses sidecar relays and says so. Killing the sidecar cuts all links until
+/// it is replaced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the full set runs it"]
 async fn containers_that_cannot_reach_the_host_have_their_relays_beside_them() {
@@ -42,7 +42,7 @@ async fn containers_that_cannot_reach_the_host_have_their_relays_beside_them() {
     stage.close().await;
 }
 
-/// The same where relays must be here: the lab comes up with direct links, says why, and refuses their faults.
+/// The same where relays must be on the host: the lab comes up with direct links, says why, and refuses their faults.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the full set runs it"]
 async fn containers_that_cannot_reach_the_host_are_linked_directly() {
@@ -60,7 +60,7 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
         let refused = stage.try_command(fault).await.unwrap_err();
         assert!(refused.contains("they are direct: no connection of s"), "{refused}");
     }
-    // What leads from here to the containers goes on, so the clients' faults do too.
+    // Traffic from the host to containers still passes, so client link faults work.
     stage.command("slow client p 80ms").await;
     stage.until_so("slow writes", |m| m.writer.pulse.p50_us.is_some_and(|us| us > 160_000)).await;
     stage.command("heal").await;
@@ -75,7 +75,7 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
     stage.close().await;
 }
 
-/// One that comes while the lab lives is told as the reason why a standby doesn't come to its new upstream.
+/// A firewall that appears later is reported as the reason why a standby can't reach its new upstream.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the full set runs it"]
 async fn a_firewall_that_comes_later_is_told() {
@@ -93,7 +93,7 @@ async fn a_firewall_that_comes_later_is_told() {
     stage.close().await;
 }
 
-/// A standby that has given up on a frozen upstream connects anew and gets no answer: it has reached this host all the same.
+/// A standby that has given up on a frozen upstream connects again and gets no answer: it has reached this host all the same.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the full set runs it"]
 async fn a_frozen_upstream_is_no_firewall() {
@@ -106,7 +106,7 @@ async fn a_frozen_upstream_is_no_firewall() {
     stage.until_psql("s1", "SHOW wal_receiver_timeout", "2s").await;
     stage.command("freeze p").await;
     stage.until_so("s1 to give up", given_up).await;
-    // It connects anew, and is asked what it does some seconds later.
+    // It connects again, and is asked what it does some seconds later.
     stage.during(tokio::time::sleep(Duration::from_secs(9)), |_| ()).await;
     let connecting = "SELECT count(*) FROM pg_stat_activity WHERE lower(wait_event) = 'libpqwalreceiverconnect'";
     stage.until_psql("s1", connecting, "1").await;

@@ -1,4 +1,4 @@
-//! One fault in one mode, from a fresh lab to the verdict, with what must be so in each.
+//! One fault in one mode, from a fresh lab to the verdict, with the assertions for each.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -26,21 +26,20 @@ use super::page;
 const CLIENTS: u32 = 4;
 /// Sender and receiver timeouts of the lab: what a silent standby costs under FIRST.
 const TIMEOUT: &str = "3s";
-/// The clients are watched for so long, and where commits stand still though the primary is well, until they go on.
+/// Clients are observed for this long, or until commits resume if they stall while the primary is healthy.
 const WINDOW: Duration = Duration::from_millis(1_500);
 /// But no longer than this.
 const PATIENCE: Duration = Duration::from_secs(8);
-/// A silence of the acknowledgements that is more than a busy machine.
+/// A gap in acknowledgements that machine load doesn't explain.
 const GAP_MS: u64 = 1_200;
-/// After what mends it everything must be as before within this, a new base backup included; on a busy machine, that is: the full
-/// set has a machine to itself and allows [`MENDED_MS`].
+/// Recovery deadline on a busy machine, including a new base backup. The extended suite runs alone and allows [`MENDED_MS`].
 const MENDED: Duration = Duration::from_secs(30);
-/// What the full set allows.
+/// What the extended suite allows.
 pub const MENDED_MS: u64 = 10_000;
-/// Nothing may hang: a whole cell.
+/// Timeout for a whole cell.
 const WHOLE: Duration = Duration::from_secs(90);
 
-/// What came of it.
+/// The result of one fault in one mode.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Cell {
     pub fault: String,
@@ -55,11 +54,11 @@ pub struct Cell {
     pub unknown: u64,
     /// Acknowledged and not on the primary afterwards: as the lab says, and as `psql` counts.
     pub lost: u64,
-    /// What the lab said before it was mended, numbers left out.
+    /// The lab's messages before recovery, with numbers removed.
     pub said: Vec<String>,
     /// From the fault to its being shown.
     pub shown_ms: u64,
-    /// From the first mending command to streaming standbys and acknowledged writes.
+    /// From the first recovery command to streaming standbys and acknowledged writes.
     pub mended_ms: u64,
 }
 
@@ -70,7 +69,7 @@ pub fn ground_name(ground: Ground) -> String {
     }
 }
 
-/// Plays one, on a lab of its own; None where this ground hasn't what the fault needs.
+/// Plays one, on a lab of its own; None where this backend hasn't what the fault needs.
 pub async fn play(ground: Ground, fault_key: &str, mode_name: &str) -> Option<Cell> {
     let mode = mode(mode_name);
     let row = fault(fault_key, mode)?;
@@ -159,7 +158,7 @@ impl On {
         cell
     }
 
-    /// What had to be said was said; and of commits that wait, only where some can.
+    /// Asserts that the required messages appeared, and that waiting commits are reported only where possible.
     fn said_what_is_so(&self, cell: &Cell, mode: &Mode) {
         let said = |words: &str| cell.said.iter().any(|text| text.contains(words));
         for words in self.row.says {
@@ -174,7 +173,7 @@ impl On {
         assert!(waits || !must, "{}, {}: {:#?}", cell.fault, mode.name, cell.said);
     }
 
-    /// The mode is in force, and the lab is well.
+    /// Applies the mode and waits until the lab is healthy.
     async fn settle<R: Runtime>(&self, stage: &mut Stage<R>, mode: &Mode) {
         for command in mode.commands {
             stage.command(command).await;
@@ -184,7 +183,7 @@ impl On {
         self.all_is_well(stage, mode.promises || mode.name == "local").await;
     }
 
-    /// Where the clients write that are watched, and who gets it.
+    /// The node that the observed clients write to, and the node that receives those writes.
     fn nodes(&self) -> [&'static str; 2] {
         if self.mode.has_masters() { ["a", "b"] } else { ["p", "s1"] }
     }
@@ -203,7 +202,7 @@ impl On {
         stage.until_so("acknowledged writes", |m| m.ledger.counts().acked > before + 60).await;
     }
 
-    /// Brings the fault; how long it took from its last act to its being shown.
+    /// Injects the fault. Returns the time from its last action until it is shown.
     async fn strike<R: Runtime>(&mut self, stage: &mut Stage<R>) -> u64 {
         if matches!(self.row.strike, Strike::Slot) {
             self.fill_up(stage).await;
@@ -248,11 +247,11 @@ impl On {
         took.as_millis() as u64
     }
 
-    /// Looks at the clients for a while.
+    /// Observes the clients for a while.
     async fn watch<R: Runtime>(&self, stage: &mut Stage<R>) -> Sight {
         let look = |m: Model| self.client.borrow_mut().look(m);
         stage.during(tokio::time::sleep(WINDOW), look).await;
-        // Where the primary itself is well and a standby is left, PostgreSQL gives up on the silent one in the end.
+        // Where the primary itself is healthy and a standby is left, PostgreSQL gives up on the silent one in the end.
         let hopeless = self.row.mend.first() == Some(&"failover");
         let end = Instant::now() + PATIENCE;
         while !hopeless && !self.client.borrow().is_served() && Instant::now() < end {
@@ -285,7 +284,7 @@ impl On {
         took.as_millis() as u64
     }
 
-    /// Everything is read: the verdict is sound, and the lab's figure is the reader's.
+    /// Verifies the rows: the verdict is sound, and the lab's count matches the independent reader's.
     async fn judge<R: Runtime>(&self, stage: &mut Stage<R>, mode: &Mode) -> u64 {
         stage.rest().await;
         stage.command("verify").await;
@@ -302,8 +301,8 @@ impl On {
         judged.lost
     }
 
-    /// Each primary has what the clients of a were told is committed, as the lab and as `psql` count it. Only a lost slot takes writes
-    /// along; how many is given for the primary that lacks most.
+    /// Each primary has the writes acknowledged to a's clients, by the lab's count and by `psql`. Only a lost slot loses writes; returns the
+    /// largest number missing on a primary.
     async fn judge_copies<R: Runtime>(&self, stage: &mut Stage<R>) -> u64 {
         for name in ["a", "b", "c"] {
             stage.command(&format!("pause by {name}")).await;
@@ -385,7 +384,7 @@ async fn all_stream<R: Runtime>(stage: &mut Stage<R>, counts: bool) {
     stage.until_so("the primary to answer", is_primary).await;
 }
 
-/// What the lab said since then, that something is amiss: numbers left out, so that two runs say the same.
+/// The lab's warnings since then, with numbers removed so that runs are comparable.
 fn said(model: Model, since: Stamp) -> Vec<String> {
     let amiss = |e: &&replab::model::lab::journal::Entry| {
         e.at >= since && e.who == Who::Lab && matches!(e.tone, Tone::Warn | Tone::Bad | Tone::Good)
@@ -405,13 +404,13 @@ fn without_numbers(text: &str) -> String {
     text.split(' ').map(|word| if number(word) { "…" } else { word }).collect::<Vec<_>>().join(" ")
 }
 
-/// The clients' side of it.
+/// What the clients observed.
 struct Client {
     unknown_before: u64,
     acked: u64,
     at: Instant,
     silence_ms: u64,
-    /// Some write got no answer. When the lab takes the clients to another way, that alone is no end of a connection.
+    /// Some write got no answer. Rerouting the clients doesn't in itself count as a disconnect.
     unanswered: bool,
     /// A client can't connect.
     trouble: bool,

@@ -1,4 +1,4 @@
-//! The table: the faults with what brings and what mends them, the modes, and what a client must see in each pair.
+//! The fault matrix: how each fault is injected and healed, the commit modes, and what a client must observe in each pair.
 
 /// How commits are acknowledged.
 pub struct Mode {
@@ -35,7 +35,7 @@ impl Mode {
     }
 }
 
-/// What brings a fault.
+/// How a fault is injected.
 pub enum Strike {
     /// These commands of the lab.
     Commands(&'static [&'static str]),
@@ -43,7 +43,7 @@ pub enum Strike {
     Backend,
     /// s1 is stopped, WAL is written beyond max_slot_wal_keep_size, a checkpoint comes.
     Slot,
-    /// The way to the engine is cut.
+    /// The connection to the engine is cut.
     Engine,
 }
 
@@ -60,15 +60,15 @@ pub enum Shown {
 /// What the client sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Sight {
-    /// Commits go on.
+    /// Commits continue.
     GoesOn,
-    /// They stand still for a while, then go on by themselves.
+    /// Commits stall, then resume automatically.
     Pauses,
-    /// They wait until somebody does something.
+    /// Commits block until the user intervenes.
     Waits,
     /// Its connections end, and new ones are refused.
     Ends,
-    /// Its connections end; it comes back by itself.
+    /// Connections close, and the client reconnects automatically.
     ComesBack,
 }
 
@@ -88,7 +88,7 @@ impl Sight {
 pub struct Fault {
     /// For the command line and file names.
     pub key: &'static str,
-    /// For people.
+    /// The display name.
     pub name: &'static str,
     pub strike: Strike,
     pub shown: Shown,
@@ -115,7 +115,7 @@ const FAILOVER: &[&str] = &["failover", "rejoin p"];
 /// p answers still, but for its links.
 const FAILOVER_AND_HEAL: &[&str] = &["failover", "heal", "rejoin p"];
 const SILENT: &str = "s1 has not answered p for … s; PostgreSQL still calls it \"streaming\"";
-/// Undone by the verb that undoes every fault; the primary itself was well all the while.
+/// Undone by `heal`; the primary stayed healthy throughout.
 pub const HEAL: &[&str] = &["heal"];
 
 const fn of_links(

@@ -1,5 +1,5 @@
-//! Twelve faults by four ways of acknowledging, on a real lab: what a client saw, what was lost, what the lab said, and how long
-//! until it was on screen and until it was mended. docs/faults.md is written from it.
+//! Twelve faults by four commit modes on a real lab: what a client observed, what was lost, what the lab reported, and the time to detection
+//! and to recovery. docs/faults.md is generated from it.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 

@@ -1,4 +1,4 @@
-//! The cells as a page for people: docs/faults.md.
+//! Renders the cells as docs/faults.md.
 
 use std::fmt::Write as _;
 
@@ -25,7 +25,7 @@ times are those of one run: the words are what should stay.
 
 ";
 
-/// Whether the matrix has this cell on this ground. As processes a lab may have PostgreSQL 15, which several primaries can't use.
+/// Whether the matrix has this cell on this backend. As processes a lab may have PostgreSQL 15, which several primaries can't use.
 pub fn exists(ground: Ground, fault: &Fault, mode: &Mode) -> bool {
     ground != Ground::Process || !(mode.has_masters() || matches!(fault.strike, Strike::Engine))
 }
@@ -89,7 +89,7 @@ fn section(page: &mut String, fault: &Fault, cells: &[Cell]) -> Result<(), Strin
     Ok(())
 }
 
-/// What was done, and what mended it.
+/// How the fault was injected and healed.
 fn story(fault: &Fault) -> String {
     let commands = |list: &[&str]| list.iter().map(|c| format!("`{c}`")).collect::<Vec<_>>().join(", then ");
     let done = match &fault.strike {

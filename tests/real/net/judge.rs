@@ -1,5 +1,5 @@
-//! Where what the screen said contradicts both answers, the one before it and the one after. What only one of them contradicts may have
-//! been so in between; what no server answered about is nobody's to judge.
+//! Finds statements on the screen that contradict the server snapshots both before and after. A statement that only one contradicts may have
+//! been true in between; servers that didn't answer aren't evaluated.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,10 @@ use super::servers::{Answer, Answers, Sender};
 const SILENT_MS: f64 = 1_500.0;
 /// A reply younger than this comes from one that answers.
 const LIVELY_MS: f64 = 300.0;
-/// A backend that ends while it is looked at is still listed for a moment.
+/// A backend that ends while it is sampled is still listed for a moment.
 const SETTLED_MS: u64 = 200;
 
-/// One untrue statement: of what kind, and what both said.
+/// One mismatch: its kind, and what each side reported.
 #[derive(Clone, Debug)]
 pub struct Finding {
     pub kind: &'static str,
@@ -24,15 +24,15 @@ fn finding(kind: &'static str, text: String) -> Finding {
     Finding { kind, text }
 }
 
-/// Both answers of one server that lived on between them.
+/// Both snapshots of a server that didn't restart between them.
 #[derive(Clone, Copy)]
 struct Pair<'a> {
     before: &'a Answer,
     after: &'a Answer,
 }
 
-/// Everything that the answers before and after contradict. `since`: when the answers before were complete, in microseconds of the lab's
-/// life; what was looked at before that is not judged. `window_ms`: from then to the screen. `ordered`: where somebody paused replay.
+/// Everything that both snapshots contradict. `since`: when the first snapshot was complete, in microseconds of lab time; older samples aren't
+/// evaluated. `window_ms`: from then to the screen. `ordered`: nodes whose replay was paused by command.
 pub fn contradictions(
     before: &Answers,
     screen: &Screen,
@@ -58,7 +58,7 @@ struct Net<'a> {
 }
 
 impl<'a> Net<'a> {
-    /// Both answers of a node, of the same life of its server.
+    /// Both snapshots of a node, from the same server start.
     fn pair(&self, name: &str) -> Option<Pair<'a>> {
         let (before, after) = (self.before.get(name)?, self.after.get(name)?);
         #[expect(clippy::float_cmp, reason = "the same server says the same number")]
@@ -66,7 +66,7 @@ impl<'a> Net<'a> {
         same.then_some(Pair { before, after })
     }
 
-    /// Whether what the screen says of that node is of a look taken between the two answers.
+    /// Whether the screen's data for that node was sampled between the two snapshots.
     fn looked_between(&self, name: &str) -> bool {
         self.screen.nodes.iter().any(|n| n.name == name && n.answers && n.looked >= self.since)
     }
@@ -87,7 +87,7 @@ impl<'a> Net<'a> {
         all
     }
 
-    /// Whether replay stands still and by whose order: PostgreSQL pauses it itself where a limit is lower than the primary's.
+    /// Whether replay is paused, and by whom: PostgreSQL pauses it where a limit is lower than the primary's.
     fn paused(&self, node: &NodeSays, pair: Pair) -> Option<Finding> {
         let said = node.paused.as_deref()?;
         let pauses = [pair.before, pair.after].map(|a| a.pause.as_deref().is_some_and(|p| p != "not paused"));
@@ -116,7 +116,7 @@ impl<'a> Net<'a> {
             .then(|| finding("rule", format!("{server} is said to have `{said}`, and has `{}`", pair.before.rule)))
     }
 
-    /// A commit that is said to have waited since before the first answers stands in them.
+    /// A commit reported as waiting since before the first snapshot must appear in it.
     fn wait_is_there(&self, wait: &WaitSays) -> Option<Finding> {
         let pair = self.pair(&wait.server).filter(|_| self.looked_between(&wait.server))?;
         let old = wait.age_ms > self.window_ms + SETTLED_MS;
@@ -128,7 +128,7 @@ impl<'a> Net<'a> {
         })
     }
 
-    /// Nobody is waited for who isn't listed, or has confirmed all that the server had when the commit waited already.
+    /// A commit never waits for an unlisted standby, or one that had already confirmed all of the server's WAL.
     fn wait_is_for(&self, wait: &WaitSays) -> Option<Finding> {
         let pair = self.pair(&wait.server).filter(|_| self.looked_between(&wait.server))?;
         let (a, b) = pair.before.waits.get(&wait.pid).zip(pair.after.waits.get(&wait.pid))?;
@@ -152,7 +152,7 @@ impl<'a> Net<'a> {
         })
     }
 
-    /// Where enough who count confirm what was written since the first look, and nobody waits, commits don't stand still.
+    /// Commits aren't stalled if enough standbys confirm the WAL written since the first snapshot and none waits.
     fn stuck(&self) -> Option<Finding> {
         let (server, _) = self.screen.rule.as_ref()?;
         let says = self.screen.words.split_inclusive(['.', ';']).find(|sentence| holds_commits_up(sentence))?;
@@ -229,7 +229,7 @@ fn sync_state(node: &NodeSays, upper: Pair) -> Option<Finding> {
         .then(|| finding("sync_state", format!("{} is said to be {said}, and is {}", node.name, a.sync_state)))
 }
 
-/// The log only grows, and so does what is replayed of it: what was said lies between the least and the most that it can have been.
+/// WAL and replay positions only grow, so the reported lag must lie between the possible minimum and maximum.
 fn behind(node: &NodeSays, pair: Pair, upper: Pair) -> Option<Finding> {
     let said = node.behind?;
     // Without a sender its own word counts; with one, the sender's.

@@ -1,5 +1,5 @@
-//! What is said of servers that get each other's writes, against their answers to plain `psql`: copies, changes of tables, mended rows, and
-//! whether writes arrive. Nobody writes while both are asked, so each difference is an untruth.
+//! Compares the lab's reports on multi-primary groups with plain `psql`: copies, DDL, repaired rows, and whether writes arrive. There are no
+//! writes during a check, so every difference is a mismatch.
 
 use std::collections::BTreeMap;
 
@@ -51,11 +51,11 @@ enum Done {
     Kept(BTreeMap<String, String>),
 }
 
-/// What is said, and what is so on a and on b.
+/// The lab's report, and the actual state of a and b.
 #[derive(Clone, Debug)]
 struct Haul {
     done: Done,
-    /// The last comparison: its word, rows that are alike, rows that differ.
+    /// The last comparison: its verdict, identical rows, rows that differ.
     copies: (&'static str, u64, u64),
     /// Of each subscription: on which of the two, its state, its conflicts.
     flows: BTreeMap<String, (usize, &'static str, u64)>,
@@ -118,7 +118,7 @@ impl Mesh {
         Some(mesh)
     }
 
-    /// Compares, and asks everybody.
+    /// Runs a comparison and queries every server.
     async fn haul(&mut self, done: Done) -> Haul {
         let well = |m: replab::model::Model| m.shared.subscription_status.iter().all(|flow| flow.state.is_well());
         self.stage.until_so("both to get each other's writes", well).await;
@@ -158,7 +158,7 @@ impl Mesh {
         self.haul(Done::Changed).await
     }
 
-    /// Both change the same rows while neither hears of the other.
+    /// Changes the same rows on both servers during a cut.
     async fn part(&mut self) {
         self.stage.command("cut a b").await;
         for (node, last) in [("a", self.dice.u32(1..20)), ("b", self.dice.u32(1..20))] {
@@ -201,7 +201,7 @@ impl Mesh {
     }
 }
 
-/// Any acts in any order, and nothing untrue after each.
+/// Runs random actions and checks for mismatches after each.
 pub async fn nothing_untrue(seed: u64, acts: u32) {
     let Some(mut mesh) = Mesh::new(seed).await else { return };
     for act in 1..=acts {
@@ -219,7 +219,7 @@ fn caught(haul: &Haul, kind: &str, plant: impl FnOnce(&mut Haul)) {
     assert!(found.iter().any(|f| f.kind == kind), "{kind} was not caught: {found:?}");
 }
 
-/// Untruths planted into what was said, or into what is so.
+/// Checks that mismatches injected into the report or the server state are detected.
 pub async fn all_are_caught() {
     let Some(mut mesh) = Mesh::new(1).await else { return };
     let subscription = "a_to_b";

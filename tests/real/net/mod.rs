@@ -1,5 +1,5 @@
-//! A net for untrue statements: what the screen says, taken as values at random moments of chaos, against what each server answers to
-//! plain `psql` right before and right after. What both answers contradict is a finding, told with the seed.
+//! A test oracle for the screen: its values at random moments of chaos are compared with each server's answers to plain `psql` just before and
+//! after. Whatever both answers contradict is a finding, reported with the seed.
 
 #![allow(dead_code, reason = "each test program uses its part")]
 

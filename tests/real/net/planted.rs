@@ -1,5 +1,5 @@
-//! Untruths planted into what the screen said on a real lab: each must be found, and nothing before it was planted. Those of hands-on use
-//! come first: a copy that isn't one, waits of the wrong server, a wait for nobody, a rule that is said to hold commits up, whose pause it is.
+//! Mismatches injected into the screen values of a real lab: each must be detected, and none before injection. Those seen in practice come
+//! first: a false copy, waits on the wrong server, a wait for no standby, a rule wrongly said to block commits, a misattributed pause.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const SYNC_WAITS: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event
 const SILENT: &str =
     "SELECT bool_and(clock_timestamp() - reply_time > '1.6 s' AND sent_lsn > write_lsn) FROM pg_stat_replication";
 
-/// A haul in which nothing is untrue; moments at which a node could not be judged are passed over.
+/// A capture without mismatches; moments at which a node couldn't be evaluated are skipped.
 async fn true_haul<R: Runtime>(stage: &mut Stage<R>) -> Haul {
     for _ in 0..20 {
         let haul = cast(stage, &BTreeSet::new()).await;
@@ -67,7 +67,7 @@ async fn in_peace<R: Runtime>(stage: &mut Stage<R>) {
     caught(&haul, "slot", |s| s.node("p").slots.push(invented));
     caught(&haul, "session", |s| "idle".clone_into(&mut s.sessions[0].word));
     a_copy_that_is_none(stage).await;
-    // Ended by the server, behind the lab's back.
+    // Ended by the server, outside the lab.
     stage.psql("p", &format!("SELECT pg_terminate_backend({pid})")).await;
     stage.until_psql("p", &format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {pid}"), "0").await;
     stage.until_so("the session's end", |m| m.shared.sessions.values().all(|s| s.word() == "closed")).await;
@@ -75,7 +75,7 @@ async fn in_peace<R: Runtime>(stage: &mut Stage<R>) {
     caught(&haul, "session", |s| "in_transaction".clone_into(&mut s.sessions[0].word));
 }
 
-/// The lab makes none any more, and a real standby can't be made to differ: here the server's answers are changed instead.
+/// A real standby can't be made to differ, so the server's answers are altered instead.
 async fn a_copy_that_is_none<R: Runtime>(stage: &mut Stage<R>) {
     stage.command("pause").await;
     stage.command("heartbeat off").await;
@@ -101,7 +101,7 @@ async fn behind_a_cut<R: Runtime>(stage: &mut Stage<R>) {
         .await;
     let haul = true_haul(stage).await;
     assert_eq!(haul.screen.waits.len(), 2, "{:?}", haul.screen);
-    // Told of another server; for somebody who isn't listed.
+    // Attributed to another server; waiting for an unlisted standby.
     caught(&haul, "wait", |s| s.waits.iter_mut().for_each(|w| "s1".clone_into(&mut w.server)));
     caught(&haul, "wait", |s| s.waits[0].on = vec!["s3".to_owned()]);
     caught(&haul, "rule", |s| s.rule = Some(("s1".to_owned(), "ANY 1 (p, s1, s2)".to_owned())));
@@ -112,7 +112,7 @@ async fn behind_a_cut<R: Runtime>(stage: &mut Stage<R>) {
     stage.until_so("commits", |m| m.waiting().is_empty() || std::time::Instant::now() > end).await;
 }
 
-/// A setting that is raised on the primary first: PostgreSQL itself stops replaying, and nobody paused anything.
+/// Raising a setting on the primary first makes PostgreSQL itself pause replay.
 async fn paused_by_postgresql<R: Runtime>(stage: &mut Stage<R>) {
     let old: u64 = stage.psql("p", "SHOW max_connections").await.parse().expect("a number");
     stage.psql("p", &format!("ALTER SYSTEM SET max_connections = {}", old + 5)).await;
@@ -126,7 +126,7 @@ async fn paused_by_postgresql<R: Runtime>(stage: &mut Stage<R>) {
     assert!(by_postgresql(&haul.screen), "{:?}", haul.screen);
     caught(&haul, "pause", |s| s.node("s1").paused = Some("nobody".to_owned()));
     caught(&haul, "pause", |s| s.node("s1").paused = Some("person".to_owned()));
-    // Where somebody paused it before, both may be so.
+    // If it was already paused manually, both causes may apply.
     haul.screen.node("s1").paused = Some("person".to_owned());
     haul.ordered.insert("s1".to_owned());
     assert!(haul.findings().is_empty(), "{:?}", haul.findings());

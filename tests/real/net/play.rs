@@ -1,5 +1,5 @@
-//! Chaos of a seed on a real lab, with the net cast at moments that the seed decides: between the faults, while they are in force, while the
-//! lab is mended. Plays what `chaos` plans; what must hold after a round is chaos' own business and not asked here.
+//! Runs a chaos seed on a real lab and consults the oracle at seeded moments: between faults, during them, and during recovery. The invariants
+//! of a round are checked by `chaos` itself, not here.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -23,29 +23,29 @@ use super::screen::{Screen, WHO};
 use super::servers::{self, Answers};
 
 const STANDBYS: u32 = 3;
-/// Looks come twice a second and more; a busy machine may need longer.
+/// Samples arrive at least twice a second; a busy machine may need longer.
 const FRESH_WITHIN: Duration = Duration::from_secs(2);
 /// A server that doesn't answer is left alone.
 const PSQL_WITHIN: Duration = Duration::from_secs(3);
-/// A round that isn't whole by then is left to chaos itself to complain of.
+/// A round that hasn't recovered by then is left for chaos to report.
 const MENDED_WITHIN: Duration = Duration::from_secs(30);
 
-/// What was asked and what came of it.
+/// Counts of the checks made, and their findings.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// How often the net was cast.
+    /// Number of captures.
     pub casts: usize,
-    /// Of how many nodes what was said was compared with two answers of theirs.
+    /// Number of node reports compared with two snapshots.
     pub judged: usize,
-    /// Of how many servers what was said of reads was compared with theirs.
+    /// Number of servers whose read metrics were compared.
     pub read: usize,
-    /// How often what was said of a program of one's own was.
+    /// Number of application reports compared.
     pub programs: usize,
     /// What both answers contradict, with the moment.
     pub findings: Vec<String>,
 }
 
-/// Plays so many rounds; None where the ground is not there.
+/// Plays this many rounds; None where the backend is not there.
 pub async fn play(ground: Ground, seed: u64, rounds: u32) -> Option<Tally> {
     let shape = (replab::app::chaos::topology(STANDBYS), replab::app::chaos::writer());
     Some(match ground {
@@ -67,7 +67,7 @@ async fn on<R: Runtime>(mut stage: Stage<R>, seed: u64, rounds: u32) -> Tally {
     net.tally
 }
 
-/// The answers before, what the screen said, the answers after.
+/// Server snapshots before and after, with the screen values in between.
 #[derive(Clone, Debug)]
 pub struct Haul {
     pub before: Answers,
@@ -75,7 +75,7 @@ pub struct Haul {
     pub after: Answers,
     pub since: u64,
     pub window_ms: u64,
-    /// Where replay was paused by order. A pause anywhere else is PostgreSQL's.
+    /// Where replay was paused by command. A pause anywhere else is PostgreSQL's.
     pub ordered: BTreeSet<String>,
 }
 
@@ -86,7 +86,7 @@ impl Haul {
     }
 }
 
-/// Asks the servers, reads the screen once all who answered were looked at again, asks the servers.
+/// Queries the servers, reads the screen once all responding nodes have been sampled again, then queries them again.
 pub async fn cast<R: Runtime>(stage: &mut Stage<R>, ordered: &BTreeSet<String>) -> Haul {
     let began = Instant::now();
     let before = servers::ask(stage).await;
@@ -101,7 +101,7 @@ pub async fn cast<R: Runtime>(stage: &mut Stage<R>, ordered: &BTreeSet<String>) 
 
 fn looked(model: Model, name: &str, since: Stamp) -> bool {
     let node = model.nodes.iter().find(|n| n.name.as_str() == name);
-    // One that was taken away meanwhile isn't waited for.
+    // A node that was removed meanwhile isn't waited for.
     node.is_none_or(|n| {
         let took = n.sample.as_ref().map_or(0, |s| s.took_us);
         n.answers() && n.seen.is_some_and(|seen| seen.0.saturating_sub(took) >= since.0)
@@ -115,7 +115,7 @@ struct Net<R: Runtime> {
     dice: XorShiftRng,
     tally: Tally,
     seed: u64,
-    /// Where replay was paused by order, since the lab was whole the last time.
+    /// Nodes whose replay was paused by command since the last full recovery.
     ordered: BTreeSet<String>,
 }
 
@@ -266,7 +266,7 @@ impl<R: Runtime> Net<R> {
         self.tell(haul.findings(), &haul);
     }
 
-    /// Keeps what was found, and prints all that led to it.
+    /// Records the findings and prints their evidence.
     fn tell(&mut self, findings: Vec<Finding>, haul: &impl Debug) {
         let at = self.stage.session.now().0 as f64 / 1e6;
         for finding in findings {
@@ -276,7 +276,7 @@ impl<R: Runtime> Net<R> {
         }
     }
 
-    /// As chaos mends, with a look after each command; whether the lab is whole again.
+    /// Recovers as chaos does, with a check after each command. Returns whether the lab is healthy again.
     async fn mend(&mut self) -> bool {
         let end = Instant::now() + MENDED_WITHIN;
         let mut last = Instant::now();

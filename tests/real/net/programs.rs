@@ -1,5 +1,5 @@
-//! What is said of a program of one's own, and of the lab's clients beside it, against what the program itself got and what each server answers to
-//! plain `psql`. The program writes rows of its own by the lab's address that leads to the primary, and reads by the one that leads to a standby.
+//! Compares the lab's reports on an application and on its own clients with the application's results and plain `psql`. The application writes
+//! through the lab's primary endpoint and reads through its standby endpoint.
 
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt as _;
@@ -21,7 +21,7 @@ use super::judge::Finding;
 use super::servers::ask_for;
 use crate::kit::stage::Stage;
 
-/// A program that writes by one address and reads by another one, and tries again when it is thrown out.
+/// A program that writes by one address and reads by another one, and retries after a disconnect.
 const SCRIPT: &str = r#"
 unset PGTARGETSESSIONATTRS
 export PGAPPNAME=mine
@@ -67,7 +67,7 @@ impl Program {
         Self { child: command.process_group(0).spawn().unwrap(), out }
     }
 
-    /// What it got, the oldest first.
+    /// Its results, oldest first.
     fn got(&self) -> Got {
         let text = std::fs::read_to_string(self.out.path()).unwrap();
         let whole = text.rsplit_once('\n').map_or("", |(whole, _)| whole);
@@ -77,7 +77,7 @@ impl Program {
         Got { rows, reads }
     }
 
-    /// Waits until it got some more answers of both kinds.
+    /// Waits for more results of both kinds.
     async fn goes_on<R: Runtime>(&self, stage: &mut Stage<R>) {
         let before = self.got();
         let more = |now: &Got| now.rows.len() >= before.rows.len() + 5 && now.reads.len() >= before.reads.len() + 5;
@@ -124,7 +124,7 @@ pub struct Haul {
     read_from: String,
 }
 
-/// The figures after "your programs:", as they stand on the screen.
+/// The application metrics as shown on the screen.
 fn programs<R: Runtime>(stage: &Stage<R>) -> Option<[u64; 3]> {
     let mut view = View { size: (160, 45), zoom: true, ..View::new(ColourMode::None, Shade::Dark) };
     view.focus_on(Panel::Writes);
@@ -136,13 +136,13 @@ fn programs<R: Runtime>(stage: &Stage<R>) -> Option<[u64; 3]> {
     Some(figures.try_into().unwrap_or_else(|figures| panic!("{figures:?} of {told}")))
 }
 
-/// Lets the lab's own clients rest while the program goes on, verifies, and asks the servers before and after.
+/// Pauses the lab's clients while the application continues, verifies, and queries the servers before and after.
 pub async fn cast<R: Runtime>(stage: &mut Stage<R>, program: &Program) -> Haul {
     program.goes_on(stage).await;
     stage.rest().await;
     let before = ask_for(stage, QUERY).await;
     stage.command("verify").await;
-    // What is told next may have been counted before.
+    // The next report may have been counted earlier.
     for _ in 0..2 {
         let (last, end) = (stage.model().shared.traffic.clone(), Instant::now() + TOLD_WITHIN);
         stage.until_so("new counts", |m| m.shared.traffic != last || Instant::now() > end).await;
@@ -192,7 +192,7 @@ impl Haul {
             );
         }
 
-        // One that was thrown out meanwhile has another backend now.
+        // A connection that was dropped meanwhile has another backend now.
         let sessions =
             |answers: &BTreeMap<String, Server>| answers.values().flat_map(|s| s.sessions.clone()).collect::<Vec<_>>();
         let (before, after) = (sessions(&self.before), sessions(&self.after));
@@ -214,7 +214,7 @@ fn caught(haul: &Haul, kind: &str, plant: impl FnOnce(&mut Says)) {
     assert!(found.iter().any(|f| f.kind == kind), "{kind} was not caught: {found:?}");
 }
 
-/// A failover while the program writes; untruths planted into what the screen said before and after it.
+/// A failover while the application writes, with mismatches injected before and after it.
 pub async fn all_are_caught() {
     let writer = WriterPlan { clients: 2, rate: Rate::PerSecond(100), ..WriterPlan::default() };
     let Some(mut stage) = Stage::of_processes(Topology::primary_with(2), writer).await else { return };
@@ -238,7 +238,7 @@ pub async fn all_are_caught() {
             stage.command("failover").await;
         }
     }
-    // A standby had each of them before the program was told.
+    // A standby had each of them before it was acknowledged.
     let primary = stage.model().primary.clone().expect("a new one");
     let told = program.got().rows;
     let there = stage.psql(primary.as_str(), "SELECT id FROM mine").await;

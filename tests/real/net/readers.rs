@@ -1,5 +1,5 @@
-//! What is said of clients that read, against the rows that each server shows to plain `psql` before the first read and after the last one: which
-//! servers answer them, in which role, and what their reads lack.
+//! Compares the lab's read metrics with the rows that plain `psql` sees before the first read and after the last: which servers answer, in
+//! which role, and what their reads miss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -19,10 +19,10 @@ use crate::kit::stage::Stage;
 
 /// All routes but that to one node.
 pub const ROUTES: [&str; 6] = ["primary", "standbys", "nearest", "freshest", "sticky", "token"];
-/// So many reads are waited for, and no longer than this: under some faults nobody answers.
+/// This many reads are waited for, and no longer than this: under some faults nobody answers.
 const ENOUGH: u64 = 100;
 const READ_WITHIN: Duration = Duration::from_secs(2);
-/// A few rows are there whose client never heard of it. Of more than these one was acknowledged.
+/// A few rows may exist without an acknowledgement. Among more than this many, at least one was acknowledged.
 const UNHEARD: u64 = 10;
 
 /// The second is that of PostgreSQL's clock for files.
@@ -105,7 +105,7 @@ fn answering(model: Model) -> BTreeSet<String> {
 pub async fn cast<R: Runtime>(stage: &mut Stage<R>, route: &str) -> Haul {
     let before = ask_for(stage, QUERY).await;
     let answered = answering(stage.model());
-    // What was counted before is another question's.
+    // Earlier counts belong to another check.
     let readers = format!("readers 4 at 400/s from {route}").parse().expect("a command");
     stage.session.ask(readers, Origin::You);
     let end = Instant::now() + READ_WITHIN;
@@ -138,7 +138,7 @@ impl Haul {
         read.flat_map(of_node).collect()
     }
 
-    /// Of how many servers all figures were compared.
+    /// Of how many servers all metrics were compared.
     pub fn judged(&self) -> usize {
         let read = self.says.nodes.iter().filter(|(name, tally)| tally.reads > 0 && self.pair(name).is_some());
         if self.primary().is_some() { read.count() } else { 0 }
@@ -217,10 +217,10 @@ impl Haul {
     }
 }
 
-/// An untruth, and the kind of finding that it must be.
+/// A mismatch to inject, and the kind of finding it must cause.
 type Plant = (&'static str, fn(&mut Says));
 
-/// Makes hauls in which nothing is untrue, until all these untruths are found when they are planted into one.
+/// Takes clean captures until all these injected mismatches are detected.
 async fn caught<R: Runtime>(stage: &mut Stage<R>, route: &str, plants: &[Plant]) {
     let mut missed = Vec::new();
     for _ in 0..20 {
@@ -239,7 +239,7 @@ async fn caught<R: Runtime>(stage: &mut Stage<R>, route: &str, plants: &[Plant])
     panic!("from {route}: {missed:?} was not caught\n{}", stage.journal());
 }
 
-/// Untruths planted into what the screen said of readers.
+/// Checks that mismatches injected into the read metrics are detected.
 pub async fn all_are_caught() {
     let writer = WriterPlan { clients: 2, rate: Rate::PerSecond(100), ..WriterPlan::default() };
     let Some(mut stage) = Stage::of_processes(Topology::primary_with(2), writer).await else { return };

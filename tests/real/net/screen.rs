@@ -1,4 +1,4 @@
-//! What the screen says, as values: taken from the same derivations that panels, badges and conditions show. Judges nothing.
+//! What the screen says, as values: taken from the same derivations that panels, badges and conditions show. Evaluates nothing.
 
 use replab::model::lessons::condition::{QUANTITIES, Value};
 use replab::model::network::links::Harm;
@@ -17,29 +17,27 @@ pub struct Screen {
     pub sessions: Vec<SessionSays>,
 }
 
-/// What is said of a node.
 #[derive(Clone, Debug)]
 pub struct NodeSays {
     pub name: String,
-    /// Whether it answers; when not, all the rest is said to be old, and isn't judged.
+    /// Whether it answers; if not, the rest is marked stale and isn't evaluated.
     pub answers: bool,
-    /// When the look began that it was said by, in microseconds of the lab's life.
+    /// When the underlying sample started, in microseconds of lab time.
     pub looked: u64,
     pub role: Option<String>,
     pub timeline: Option<u32>,
     pub upstream: Option<String>,
-    /// Its link to its upstream, and whether that is told of a fresh look.
+    /// Its link to its upstream, and whether that comes from a fresh sample.
     pub link: Option<String>,
     pub sync_state: Option<String>,
     pub behind: Option<u64>,
-    /// Replay stands still, and by whose order: `nobody`, `person` or `postgresql`.
+    /// Who paused replay: `nobody`, `person` or `postgresql`.
     pub paused: Option<String>,
     pub slots: Vec<SlotSays>,
-    /// What it has to confirm may be on its way for any time.
+    /// Its confirmations may be delayed indefinitely.
     pub throttled: bool,
 }
 
-/// What is said of a slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotSays {
     pub name: String,
@@ -47,7 +45,6 @@ pub struct SlotSays {
     pub active: bool,
 }
 
-/// What is said of a commit that waits.
 #[derive(Clone, Debug)]
 pub struct WaitSays {
     /// The server that it waits on.
@@ -59,15 +56,14 @@ pub struct WaitSays {
     pub on: Vec<String>,
 }
 
-/// What is said of a kept session.
 #[derive(Clone, Debug)]
 pub struct SessionSays {
     pub name: String,
     pub node: String,
     pub word: String,
-    /// Its backend, by its own word: the sessions of a net begin with [`WHO`].
+    /// Its backend, as it reports it: oracle sessions start with [`WHO`].
     pub pid: Option<i32>,
-    /// When that began, in the server's words.
+    /// The backend's start time, as the server formats it.
     pub born: Option<String>,
 }
 

@@ -1,5 +1,5 @@
 //! What the servers answer to plain `psql`: a query or two that share no code with the lab, and their answers as values. The five
-//! settings that a standby must not have lower than its primary stand here by their names in the manual (26.4.3, "Administrator's Overview").
+//! settings that a standby must not have lower than its primary are named as in the manual ("Hot Standby", "Administrator's Overview").
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use crate::kit::stage::Stage;
 
-/// A server that takes longer says nothing.
+/// A server that takes longer is left out.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// All answers of one moment, by node; a server that did not answer in time is not in it.
@@ -19,7 +19,7 @@ pub type Answers = BTreeMap<String, Answer>;
 #[derive(Clone, Debug, Deserialize)]
 pub struct Answer {
     pub recovery: bool,
-    /// When the server started: another life, another server.
+    /// The server's start time, which identifies restarts.
     pub started: f64,
     pub rule: String,
     /// The end of what is there: written (primary), or the later of received and replayed.
@@ -65,7 +65,7 @@ pub struct Sender {
 
 #[derive(Clone, Debug, Deserialize)]
 pub struct Wait {
-    /// When its statement began: what tells one commit of a backend from the next.
+    /// When its statement started; distinguishes successive commits of a backend.
     pub began: f64,
     /// How long ago that is, in ms.
     pub age: f64,
@@ -80,7 +80,7 @@ pub struct Slot {
     pub pid: Option<i32>,
 }
 
-/// A client backend. Process numbers are given again, the sooner in a container.
+/// A client backend. Process ids are reused, sooner in a container.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Backend {
     pub state: String,
@@ -114,7 +114,7 @@ SELECT json_build_object(
   'rows', (SELECT json_build_array(count(*), coalesce(sum(hashtextextended(client || ':' || seq, 0)), 0)::text) FROM replab.writes))
 FROM (SELECT pg_is_in_recovery() AS r) here";
 
-/// Asks all nodes at once, while the lab goes on.
+/// Asks all nodes at once, while the lab continues.
 pub async fn ask<R: Runtime>(stage: &mut Stage<R>) -> Answers {
     ask_for(stage, QUERY).await
 }

@@ -11,7 +11,7 @@ use replab::runtime::process::Programs;
 use replab::runtime::{NodeFile, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent, owner};
 use tokio::time::sleep;
 
-/// Another program may take the port of a node that is down: the node comes back on another one, and that is told.
+/// If another program takes a stopped node's port, the node restarts on a new one and reports it.
 #[tokio::test]
 async fn a_port_that_was_taken_meanwhile_gives_way_to_another_and_is_told() {
     let Some(lab) = lab().await else { return };
@@ -61,7 +61,7 @@ async fn an_end_that_nobody_asked_for_is_noticed_and_explained() {
     lab.all_gone().await;
 }
 
-/// Between a look at the port and the server's own binding another program may take it. Here a `postgres` sees to that, once.
+/// Another program may take the port between the check and the server's bind. A mock `postgres` does that once.
 #[tokio::test]
 async fn a_port_that_is_taken_while_the_server_starts_gives_way_to_another() {
     let Some(real) = programs() else { return };

@@ -45,7 +45,7 @@ async fn an_end_that_dies_during_a_cut_is_not_heard_of_before_the_heal() {
     assert_eq!(near.read(&mut buffer).await.unwrap_or(0), 0);
 }
 
-/// Behind a throttle or a cut, a server that was killed would go on sending from the relay.
+/// Behind a throttle or a cut, a server that was killed would continue sending from the relay.
 #[tokio::test]
 async fn what_is_on_its_way_is_lost_when_the_relay_hangs_up() {
     for lane in [Lane { rate: Some(1_000), ..Lane::default() }, Lane { cut: true, ..Lane::default() }] {
@@ -83,7 +83,7 @@ async fn one_way_is_cut_and_the_other_carries() {
     }
 }
 
-/// The end that breaks is heard of where news still gets through, and only there.
+/// A close is only noticed in a direction that isn't cut.
 #[tokio::test]
 async fn news_of_an_end_travels_the_way_that_is_open() {
     let (relay, mut near, far) = connection().await;
@@ -111,7 +111,7 @@ async fn refused_connections_are_reset() {
         late.read(&mut buffer).await
     };
     assert!(is_reset(&late.await), "a new one");
-    // Behind a cut nobody hears of it.
+    // Behind a cut it isn't noticed.
     relay.set(Faults { up: Lane { cut: true, ..refuse }, down: Lane::default() });
     let mut silent = TcpStream::connect(relay.address()).await.unwrap();
     assert!(timeout(QUIET, silent.read(&mut buffer)).await.is_err());
@@ -139,7 +139,7 @@ async fn a_connection_expires_so_long_after_it_was_opened() {
     let (mut near, mut far) = connect().await;
     let opened = Instant::now();
     let expire = Lane { expires_us: Some(LIFE.as_micros() as u64), ..Lane::default() };
-    // The way back belongs to connections that the other side opens.
+    // The reverse direction belongs to connections that the other side opens.
     relay.set(Faults { up: Lane::default(), down: expire });
     assert!(timeout(LIFE + QUIET, near.read(&mut [0; 8])).await.is_err());
     relay.set(Faults { up: Lane { cut: true, ..expire }, down: Lane::default() });

@@ -1,6 +1,6 @@
 //! Commits a change on all servers together, so that no row reaches a server where it doesn't fit. Each server
-//! runs the change in a transaction, and none commits before all have run it. Older rows may still be on their
-//! way: where they would no longer fit, clients can't write to those tables until the change is done.
+//! runs the change in a transaction, and none commits before all have run it. Older rows may still be in
+//! transit: where they would no longer fit, clients can't write to those tables until the change is done.
 
 use std::fmt::Display;
 

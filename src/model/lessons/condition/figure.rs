@@ -1,4 +1,4 @@
-//! A quantity and what it is asked of, as it is written: `waiting`, `lsn(p)`, `acked(a)`.
+//! A quantity and its argument, as written in a lesson: `waiting`, `lsn(p)`, `acked(a)`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,7 +17,7 @@ use crate::model::{Model, NodeName, Stamp};
 #[serde(try_from = "String", into = "String")]
 pub struct Figure {
     pub(super) quantity: &'static Quantity,
-    /// The node, session or case that it is asked of.
+    /// The node, session or case argument.
     pub(super) of: Option<NodeName>,
     /// The group that it names, where the lab has several.
     pub(super) group: Option<GroupName>,
@@ -39,7 +39,7 @@ impl Figure {
         if let Some(group) = &self.group { format!("{group}: {sentence}") } else { sentence }
     }
 
-    /// Its value now, in words; one that isn't live comes with its time. A group doesn't know the figures of another one.
+    /// Its value now, in words; one that isn't live comes with its time. A group doesn't know the metrics of another one.
     pub fn value_in_words(&self, model: Model) -> String {
         let words = self.in_words(&if self.is_of(model) { self.now(model) } else { Value::Unknown });
         match self.read_at(model) {
@@ -60,7 +60,7 @@ impl Figure {
         }
     }
 
-    /// Whether it is a figure of this group.
+    /// Whether it is a metric of this group.
     pub fn is_of(&self, model: Model) -> bool {
         let of_another = self.group.is_some() && self.group != model.called;
         let not_here = model.called.is_some() && self.node().is_some_and(|name| model.node(name).is_none());
@@ -72,7 +72,7 @@ impl Figure {
         self.quantity.name
     }
 
-    /// The node that it is asked of.
+    /// The node argument.
     pub fn node(&self) -> Option<&NodeName> {
         self.of.as_ref().filter(|_| self.quantity.of == Of::Node)
     }
@@ -115,11 +115,11 @@ impl FromStr for Figure {
             (Of::Node, Some(node)) => Some(named(node)?),
             (Of::Case, Some(case)) => Some(named(case)?),
             (Of::Session, Some(session)) => Some(words::session(session).map_err(BadCondition)?),
-            (Of::Node, None) => return Err(BadCondition(format!("`{name}` is asked of a node: {name}(s1)"))),
+            (Of::Node, None) => return Err(BadCondition(format!("`{name}` needs a node: {name}(s1)"))),
             (Of::Case, None) => {
-                return Err(BadCondition(format!("`{name}` is asked of a way that `compare` measures: {name}(copy)")));
+                return Err(BadCondition(format!("`{name}` needs a case that `compare` measures: {name}(copy)")));
             }
-            (Of::Session, None) => return Err(BadCondition(format!("`{name}` is asked of a session: {name}(a)"))),
+            (Of::Session, None) => return Err(BadCondition(format!("`{name}` needs a session: {name}(a)"))),
         };
         Ok(Self { quantity, of, group })
     }

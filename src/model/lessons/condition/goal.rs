@@ -1,4 +1,4 @@
-//! A condition as a goal: what is to be reached, in words, and how it stands.
+//! Describes a condition as a goal, with its current value.
 
 use crate::model::lessons::condition::{Cmp, Condition, Value};
 use crate::model::{Model, Stamp};
@@ -25,9 +25,9 @@ impl Condition {
         let words = match (self.quantity(), self.cmp, value.as_str()) {
             ("rule", Cmp::Ne, "off") => return "a rule is set".to_owned(),
             ("rule", Cmp::Eq, "off") => return "no rule is set".to_owned(),
-            ("verdict", Cmp::Eq, "sound") => return "no promise is broken".to_owned(),
+            ("verdict", Cmp::Eq, "sound") => return "no guaranteed write is lost".to_owned(),
             ("exam", Cmp::Lacks, "running") => return "the exam is over".to_owned(),
-            ("primary", Cmp::Ne, name) => return format!("another primary than {name}"),
+            ("primary", Cmp::Ne, name) => return format!("a primary other than {name}"),
             (_, Cmp::Eq, value) => value.to_owned(),
             (_, Cmp::Ne, value) => format!("not {value}"),
             (_, Cmp::Lt, value) => format!("less than {value}"),
@@ -54,9 +54,9 @@ mod tests {
         model.groups[0].verification =
             Some(Verification { at: Stamp(72_000_000), lost: 81, ..Verification::default() });
         for (condition, told) in [
-            ("primary != p", "another primary than p (now: p)"),
+            ("primary != p", "a primary other than p (now: p)"),
             ("primary = p", "primary: p"),
-            ("verdict(a) = sound", "a: no promise is broken"),
+            ("verdict(a) = sound", "a: no guaranteed write is lost"),
             ("rule != off", "a rule is set"),
             ("rule(a) = off", "a: no rule is set"),
             ("state(s1) = frozen", "s1 is frozen (now: created)"),

@@ -48,7 +48,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// What a quantity is asked of.
+/// The kind of argument that a quantity takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Of {
     /// The lab, or a group: `name` or `name(group)`.
@@ -84,9 +84,7 @@ enum Read {
 /// A quantity that conditions can use.
 #[derive(Debug)]
 pub struct Quantity {
-    /// Its name.
     pub name: &'static str,
-    /// What it is asked of.
     pub of: Of,
     /// What it is measured in.
     pub dimension: Dimension,
@@ -140,7 +138,7 @@ impl Quantity {
         self.sentence.replace('@', &of).replace('#', value)
     }
 
-    /// Its value now; `of` is the node, session or case that it is asked of.
+    /// Its value now; `of` is the node, session or case argument.
     pub fn now(&self, model: Model, of: Option<&NodeName>) -> Value {
         match self.read {
             Read::Lab(read) => read(model),
@@ -183,7 +181,7 @@ quantities! {
     "replay_paused_by" Node Text "replay on @ is paused by: #" "nobody, person (`replay pause`, or its function) or postgresql (a setting is lower than on the primary)" => |m, n| text(sample(n).and_then(|_| paused_by(m, n)));
     "idle" Node Text "@ is idle: #" "yes when nothing but the heartbeat is written and nothing is behind" => |m, n| yes_no(m.rung(n).idle);
     "reachable" Node Text "@ answers SQL: #" "whether SQL answers" => |_, n| yes_no(n.answers());
-    "streaming" Lab Count "standbys that stream: #" "standbys that stream from the server that the clients write to" => |m| standbys(m, |r| r.link == Link::Connected(Stream::Streaming));
+    "streaming" Lab Count "streaming standbys: #" "standbys that stream from the server that the clients write to" => |m| standbys(m, |r| r.link == Link::Connected(Stream::Streaming));
     "lagging" Lab Count "standbys that are behind: #" "standbys of that server that have not replayed all that it has written" => |m| standbys(m, |r| r.behind != Some(0));
     "rule" Lab Text "rule: #" "synchronous_standby_names of the server that the clients write to, or off" => |m| text(m.serving_rule_text().map(|rule| if rule.is_empty() { "off" } else { rule }));
     "level" Lab Text "synchronous_commit: #" "synchronous_commit of the writer" => |m| text(m.writer.plan.level.word());
@@ -193,14 +191,14 @@ quantities! {
     "warned" Lab Count "writes acknowledged with a warning: #" "writes acknowledged with a warning" => |m| count(m.ledger.counts().acked_with_warning);
     "failed" Lab Count "writes refused: #" "writes refused" => |m| count(m.ledger.counts().failed);
     "unknown" Lab Count "writes without an answer: #" "writes without an answer" => |m| count(m.ledger.counts().unknown);
-    "pending" Lab Count "writes under way: #" "writes under way" => |m| count(m.ledger.counts().pending);
+    "pending" Lab Count "writes in progress: #" "writes in progress" => |m| count(m.ledger.counts().pending);
     "commits_per_s" Lab Count "commits per second: #" "commits that return per second, over the last pulse" => |m| Value::Number(commits_per_second(m));
     "p50" Lab Time "median commit latency: #" "median commit latency, over the last pulse" => |m| micros(m.writer.pulse.p50_us);
     "p99" Lab Time "99th percentile of commit latency: #" "99th percentile of commit latency, over the last pulse" => |m| micros(m.writer.pulse.p99_us);
     "lost" Lab Count "acknowledged writes that are lost: #" "acknowledged writes that the primary lacked at the last verify" => |m| count(m.verification.as_ref().map(|v| v.lost));
     "acked_lost" Lab Count "acknowledged writes that are lost: #" "the same as `lost`" => |m| count(m.verification.as_ref().map(|v| v.lost));
     "stranded" Lab Count "lost writes that another node still has: #" "lost ones that another node still holds" => |m| count(m.verification.as_ref().map(|v| v.stranded));
-    "verdict" Lab Text "promises: #" "sound, unknown or broken, at the last verify" => |m| text(m.verification.as_ref().map(|v| v.verdict.word()));
+    "verdict" Lab Text "guarantees: #" "sound, unknown or broken, at the last verify" => |m| text(m.verification.as_ref().map(|v| v.verdict.word()));
     "present" Node Count "acknowledged writes on @: #" "acknowledged writes that the node had at the last verify" => |m, n| count(tally(m, n).map(|t| t.present));
     "missing" Node Count "acknowledged writes that @ lacks: #" "acknowledged writes that the node lacked at the last verify" => |m, n| count(tally(m, n).map(|t| t.missing));
     "only_on" Node Count "rows that only @ has: #" "rows of the writer that no other primary had, at the last verify with two primaries" => |m, n| count(side(m, n).map(|s| ledger::count(&s.only)));
@@ -212,15 +210,15 @@ quantities! {
     "repoint" Lab Time "time until the others followed: #" "from the promotion until the others followed" => |m| split(m, |s| s.repoint_ms);
     "handover" Lab Text "last handover: #" "none, waiting (for standbys), running, done or failed: the last failover or switchover" => |m| text(handover_word(m));
     "waits_for" Lab Text "the election waits for: #" "the standbys that the election waits for" => |m| text(m.handover().map(|h| h.waits_for.join(" ")).as_deref());
-    "primaries" Lab Count "primaries that run: #" "running nodes of the cluster that call themselves primary" => |m| count(primaries(m) as u64);
-    "thrown_away" Node Count "rows thrown away when @ came back: #" "rows of the writer that only this node had when it came back last" => |m, n| count(rejoin(m, n).and_then(|r| r.only.as_ref().ok()).map(ledger::count));
-    "came_back" Node Text "@ came back: #" "straight, rewound or rebuilt: how it came back last" => |m, n| text(rejoin(m, n).map(|r| r.road.word()));
-    "sql_value" Lab Text "the query gives: #" "the first column of the first row that the last `sql` gave" => |m| text(last_sql(m).and_then(first_value));
-    "sql_rows" Lab Count "rows that the query gives: #" "how many rows the last `sql` gave" => |m| count(last_sql(m).map(row_count));
+    "primaries" Lab Count "running primaries: #" "running nodes of the cluster that call themselves primary" => |m| count(primaries(m) as u64);
+    "thrown_away" Node Count "rows discarded when @ rejoined: #" "rows of the writer that only this node had when it last rejoined" => |m, n| count(rejoin(m, n).and_then(|r| r.only.as_ref().ok()).map(ledger::count));
+    "came_back" Node Text "@ rejoined: #" "straight, rewound or rebuilt: how it last rejoined" => |m, n| text(rejoin(m, n).map(|r| r.road.word()));
+    "sql_value" Lab Text "the query returns: #" "the first column of the first row that the last `sql` gave" => |m| text(last_sql(m).and_then(first_value));
+    "sql_rows" Lab Count "rows that the query returns: #" "how many rows the last `sql` gave" => |m| count(last_sql(m).map(row_count));
     "sqlstate" Lab Text "SQLSTATE: #" "the error code of the last `sql`, or ok" => |m| text(last_sql(m).map(sqlstate));
     "exam" Lab Text "exam: #" "none, or the last trial of `exam` with running, passed, failed or skipped: `exam = cut passed`" => |m| m.shared.exam.as_ref().map_or(text("none"), |(trial, grade, _)| Value::Text(format!("{trial} {}", grade.word())));
     "exam_reason" Lab Text "the exam says: #" "why that trial ended so" => |m| text(m.shared.exam.as_ref().map(|(.., why)| why.as_str()));
-    "faults" Lab Count "faults: #" "faults in force: of links and nodes" => |m| count(m.faults().len() as u64);
+    "faults" Lab Count "faults: #" "active link and node faults" => |m| count(m.faults().len() as u64);
     "client_bytes" Node Bytes "between the clients and @: #" "what went to the node and back over the clients' link, while a relay carries it" => |m, n| count(clients(m, n).map(|t| t.up.bytes + t.down.bytes));
     "client_messages" Node Count "messages between the clients and @: #" "protocol messages over the clients' link, while a relay carries it" => |m, n| count(clients(m, n).and_then(|t| Some(t.up.messages? + t.down.messages?)));
     "round_trips" Node Count "round trips between the clients and @: #" "round trips over the clients' link, while a relay carries it" => |m, n| count(clients(m, n).map(|t| t.round_trips));
@@ -230,10 +228,10 @@ quantities! {
     "slowest" Lab Time "slowest commit: #" "the longest commit latency, over the last pulse" => |m| micros(m.writer.pulse.max_us);
     "rows" Node Count "rows of the writer on @: #" "rows of the writer that the node had at the last verify" => |m, n| count(tally(m, n).map(|t| t.rows));
     "differing" Lab Count "rows that differ: #" "writer rows present on only one of the two: a node or the primary; over all nodes, at the last verify" => |m| count(differing(m));
-    "strays" Lab Count "rows that nobody tried to write: #" "rows of the writer on the primary that nobody tried to write, at the last verify" => |m| count(m.verification.as_ref().filter(|v| v.judged).map(|v| v.strays));
+    "strays" Lab Count "rows that no client tried to write: #" "rows of the writer on the primary that no client tried to write, at the last verify" => |m| count(m.verification.as_ref().filter(|v| v.judged).map(|v| v.strays));
     "elections_safe" Lab Text "elections safe: #" "no once an election was not covered by enough answers, or a laggard was promoted" => |m| yes_no(m.unsafe_election.is_none());
     "only_here" Node Count "rows that only @ has: #" "rows that this one of two primaries has to itself, at the last verify" => |m, n| count(side(m, n).map(|s| ledger::count(&s.only)));
-    "log" Node Lines "@ logged: #" "the lines it has logged since the lesson's last act began; compare with ~ (one has it) or !~ (none has)" => words::log_lines;
+    "log" Node Lines "@ logged: #" "the lines it has logged since the lesson's last action started; compare with ~ (one has it) or !~ (none has)" => words::log_lines;
     "session" Session Text "session @: #" "running, idle, in_transaction, failed (a transaction that can only be rolled back) or closed" => |s| text(s.word());
     "session_value" Session Text "session @ got: #" "the first column of the first row of its last statement" => |s| text(s.result.as_ref().and_then(first_value));
     "session_rows" Session Count "rows that session @ got: #" "how many rows its last statement gave" => |s| count(s.result.as_ref().map(row_count));
@@ -242,7 +240,7 @@ quantities! {
     "inflows" Lab Count "groups whose writes arrive: #" "other groups whose writes arrive here" => |m| count(m.incoming().filter(|subscription| subscription.state == SubscriptionState::Flows).count() as u64);
     "inflow_age" Lab Time "the newest write from elsewhere is # old" "how old the newest is that has arrived, of the group whose writes come latest" => |m| micros(m.incoming().map(|subscription| subscription.age_us).max_by_key(|age| age.unwrap_or(u64::MAX)).flatten());
     "not_arrived" Lab Count "writes not arrived: #" "acknowledged writes of other groups that had not arrived here at the last verify" => |m| incoming(m, |subscription| subscription.missing.map(|(_, n)| n));
-    "copies" Lab Text "copies of two groups: #" "converged, diverged or unknown (something is on its way), at the last conflict, diff or resolve" => |m| text(m.shared.copies.as_ref().map(|(_, copies)| copies.word()));
+    "copies" Lab Text "copies of two groups: #" "converged, diverged or unknown (changes are in transit), at the last conflict, diff or resolve" => |m| text(m.shared.copies.as_ref().map(|(_, copies)| copies.word()));
     "overwritten" Lab Count "changes to shared rows that lost a conflict here: #" "changes to shared rows that lost a conflict here, at the last verify" => |m| count(m.verification.as_ref().and_then(|v| v.written.as_ref()).map(|all| all.iter().map(|of| of.lost).sum::<u64>()));
     "apply_errors" Lab Count "errors while applying: #" "errors that PostgreSQL counted while it applied what other groups write, a lost connection among them" => |m| incoming(m, |subscription| Some(subscription.errors));
     "conflicts" Lab Count "conflicts that PostgreSQL counted: #" "all that PostgreSQL 18 and later counts as conflicts with changes from other groups: each attempt at a duplicate key, `no_row` and `origin_differs`" => |m| incoming(m, |subscription| subscription.conflicts);
@@ -256,22 +254,22 @@ quantities! {
     "reads_of" Node Count "reads of @: #" "reads that the node answered, since the readers were asked last" => |m, n| count(m.readers.nodes.get(&n.name).map(|t| t.reads));
     "stale_of" Node Count "stale reads of @: #" "those of them that lacked an acknowledged write" => |m, n| count(m.readers.nodes.get(&n.name).map(|t| t.stale));
     "seen_after" Node Time "99 of 100 reads of @ show all writes after #" "the age from which writes are visible: 99 of 100 reads on the node show every write at least this old" => |m, n| micros(m.readers.nodes.get(&n.name).and_then(|t| t.shown_after(99)));
-    "far" Case Time "@, 80 ms a round trip: #" "time that this way of `compare statements` took with a round trip of 80 ms" => Column::Far;
+    "far" Case Time "@, 80 ms a round trip: #" "time that this case of `compare statements` took with a round trip of 80 ms" => Column::Far;
     "expected" Case Time "@, expected time: #" "expected time: its round trips times 80 ms, plus its time on a link without delay" => Column::Expected;
     "trips" Case Count "round trips of @: #" "its round trips" => Column::Trips;
-    "rate_of" Case Count "@: # per second" "reads or commits a second of this way of `compare reads` or `compare rules`" => Column::Rate;
-    "times_of" Case Count "reads with @, compared with one server: # times as many" "reads a second of this way of `compare reads`, divided by those of one server" => Column::Times;
-    "writes_of" Case Count "after reads from @: # writes per second" "writes a second on the primary, measured after the reads of this way" => Column::Writes;
+    "rate_of" Case Count "@: # per second" "reads or commits a second of this case of `compare reads` or `compare rules`" => Column::Rate;
+    "times_of" Case Count "reads with @, compared with one server: # times as many" "reads a second of this case of `compare reads`, divided by those of one server" => Column::Times;
+    "writes_of" Case Count "after reads from @: # writes per second" "writes a second on the primary, measured after the reads of this case" => Column::Writes;
     "median" Case Time "median commit, @: #" "median commit latency under this rule of `compare rules`" => Column::Median;
     "would_lose" Case Count "@: # acknowledged writes on no other server" "acknowledged writes that no standby had when the primary was cut off under this rule" => Column::Lost;
-    "without_one" Case Count "commits per second with a standby away, @: #" "commits a second under this rule while one standby is away" => Column::WithoutOne;
+    "without_one" Case Count "commits per second with a standby down, @: #" "commits a second under this rule while one standby is down" => Column::WithoutOne;
     "unseen" Case Count "of 100 own writes not yet seen, @: #" "of 100 writes, those that a standby did not show right after the commit under this rule" => Column::Unseen;
-    "wal_of" Case Bytes "@: # for each changed row" "bytes for each changed row of this way of `compare wal`" => Column::PerRow;
+    "wal_of" Case Bytes "@: # for each changed row" "bytes for each changed row of this case of `compare wal`" => Column::PerRow;
     "write_of" Case Time "a write from @ takes #" "time that a client of this region waits for a write, by `compare regions`" => Column::Write;
     "read_of" Case Time "a read from @ takes #" "time that a client of this region waits for a read from the nearest server" => Column::Read;
     "at_risk" Case Time "@: writes younger than # are in no other region yet" "writes of this region that have not reached any other region are younger than this" => Column::AtRisk;
     "clients_at" Lab Text "the clients write to: #" "the node that the clients write to, or the group to which they went because their own has no server left" => |m| text(m.writer.away.as_ref().or(m.writer.plan.target.as_ref()).map(NodeName::as_str));
-    "primary" Lab Text "primary: #" "the node the lab takes for the primary" => |m| text(m.primary.as_ref().map(NodeName::as_str));
+    "primary" Lab Text "primary: #" "the node that the lab considers the primary" => |m| text(m.primary.as_ref().map(NodeName::as_str));
 }
 
 fn number(known: Option<f64>) -> Value {

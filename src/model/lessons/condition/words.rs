@@ -1,4 +1,4 @@
-//! Texts in conditions: the words that a quantity can have, and the search in lines.
+//! Text values in conditions: the allowed words of each quantity, and substring search.
 
 use crate::model::basics::terms::{CommitLevel, SyncState, WalStatus};
 use crate::model::commands::nearest;
@@ -42,7 +42,7 @@ pub(super) fn check_word(quantity: &str, word: &str) -> Result<(), String> {
     })
 }
 
-/// Whether a quantity can be compared in this way.
+/// Whether a quantity supports this comparison.
 pub(super) fn check_comparison(quantity: &Quantity, cmp: Cmp) -> Result<(), String> {
     match quantity.dimension {
         Dimension::Lines if !cmp.searches() => {
@@ -60,7 +60,7 @@ pub const BAD_SESSION: &str = "a session's name is 1 to 32 of a-z, 0-9 and _, be
 
 /// A session's name has the form of a node's name.
 pub(super) fn session(text: &str) -> Result<NodeName, String> {
-    text.parse().map_err(|_| format!("`{text:.40}` can't be one: {BAD_SESSION}"))
+    text.parse().map_err(|_| format!("`{text:.40}` is not valid: {BAD_SESSION}"))
 }
 
 /// Whether the text or a line contains `part` (or none does), and the value that shows it.
@@ -77,7 +77,7 @@ pub(super) fn search(now: Value, has: bool, part: &str) -> (bool, Value) {
     }
 }
 
-/// What a node has logged since the lesson's last act began; all lines that are kept if no lesson plays.
+/// What a node has logged since the lesson's last action started; all lines that are kept if no lesson plays.
 pub(super) fn log_lines(model: Model, node: &Node) -> Value {
     let since = model.shared.script.as_ref().map(|s| s.acted).unwrap_or_default();
     Value::Lines(node.logs.iter().filter(|logged| logged.at >= since).map(log_line).collect())

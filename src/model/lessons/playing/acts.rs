@@ -1,4 +1,4 @@
-//! Steps that give commands, and what follows when a command fails, is refused or hangs.
+//! Steps that run commands, and what happens when a command fails, is refused or hangs.
 
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
@@ -7,18 +7,18 @@ use crate::model::lessons::playing::Playing;
 use crate::model::lessons::script::Progress;
 use crate::model::{Op, OpId};
 
-/// A command that takes longer hangs, unless its step sets another limit. The longest in good order is a statement in a kept session: 10 minutes.
+/// Default time limit of a command. The slowest legitimate one is a statement in an open session: 10 minutes.
 const COMMAND_WITHIN_MS: u64 = 15 * 60 * 1_000;
 
 impl Playing<'_> {
-    /// An act of the lesson begins: `log` conditions see only later lines.
+    /// Starts a lesson action: `log` conditions see only later lines.
     pub(super) fn begin_act(&mut self) {
         let now = self.now();
         let script = self.script_mut();
         (script.acted, script.meddled) = (now, None);
     }
 
-    /// Gives a command of the lesson, and returns its operations; the error says why it is refused.
+    /// Submits a lesson command, and returns its operations; the error says why it is refused.
     pub(super) fn request(&mut self, command: &Command) -> Result<Vec<OpId>, String> {
         let (ops, effects) = routing::request(self.lab, command.clone(), Origin::Script)?;
         self.script_mut().note_sql(command, &ops);
@@ -26,18 +26,18 @@ impl Playing<'_> {
         Ok(ops)
     }
 
-    /// The step goes on to this command or attempt; `ops` is None until it was asked for.
+    /// Moves the step to this command or attempt; `ops` is None until it is submitted.
     pub(super) fn go_on_with(&mut self, index: usize, ops: Option<Vec<OpId>>) -> bool {
         let since = self.step_began();
         self.script_mut().progress = Progress::Doing { index, ops, since };
         true
     }
 
-    /// Begins these commands, all at once, and waits until they are done.
+    /// Starts these commands, all at once, and waits until they are done.
     pub(super) fn run_commands(&mut self, commands: &[Command]) -> bool {
         let Some(ops) = self.script().progress.ops() else { return self.begin_commands(commands) };
         if self.is_under_way(ops) {
-            // Even if the step may fail: nobody knows what a command that hangs does to the next steps.
+            // Even if the step may fail: a hung command has unknown effects on later steps.
             return self.overdue_command(ops).is_some_and(|why| self.fail(why));
         }
         if let Some(why) = self.first_error(ops).or_else(|| self.sql_error(ops)) {
@@ -69,7 +69,7 @@ impl Playing<'_> {
     fn overdue_command(&self, ops: &[OpId]) -> Option<String> {
         let shared = &self.lab.shared;
         let within_ms = self.step().within_ms.unwrap_or(COMMAND_WITHIN_MS);
-        // While replab itself stood still nothing could end.
+        // No command could finish while replab itself was stalled.
         let since = |op: &Op| op.since.max(shared.stood_still.unwrap_or_default());
         let is_late = |op: &&Op| shared.now.ms_since(since(op)) >= within_ms;
         let op = ops.iter().filter_map(|id| shared.ops.get(id)).find(is_late)?;
@@ -85,27 +85,27 @@ impl Playing<'_> {
         ops.iter().find_map(|id| self.lab.shared.ended.get(id).cloned().flatten())
     }
 
-    /// PostgreSQL's error. Where a later step asks for what the statement gave, the error is an answer like any other.
+    /// PostgreSQL's error. Where a later step checks the statement's result, the error is an answer like any other.
     fn sql_error(&self, ops: &[OpId]) -> Option<String> {
         let (state, text) = ops.iter().find_map(|id| self.lab.shared.answers.get(id)?.error.as_ref())?;
         let is_answer = self.step().refused.is_none() && self.script().asks_for_sql_result();
         (!is_answer).then(|| format!("{text} (SQLSTATE {state})"))
     }
 
-    /// Whether the lesson goes on where a command fails or is refused. The learner may have done already what the lab's solution does.
+    /// Whether the lesson continues when a command fails or is refused. The learner may have done already what the lab's solution does.
     fn may_fail(&self) -> bool {
         self.shows_solution() || self.step().may_fail
     }
 
     /// This is no alarm: a real failure has its own journal entry.
     fn go_on_without(&mut self, command: &str, why: &str) {
-        self.say(Tone::Plain, format!("the lesson goes on without `{command}`: {why}"));
+        self.say(Tone::Plain, format!("the lesson continues without `{command}`: {why}"));
     }
 
     /// The commands succeeded. A step that expects a refusal has failed by that.
     pub(super) fn act_succeeded(&mut self, detail: String) -> bool {
         match &self.step().refused {
-            Some(part) => self.fail(format!("nothing was refused; \"{part}\" was to be the reason")),
+            Some(part) => self.fail(format!("nothing was refused; \"{part}\" was the expected reason")),
             None => self.finish(true, detail),
         }
     }
@@ -118,9 +118,9 @@ impl Playing<'_> {
         }
         match self.step().refused.clone() {
             Some(part) if why.contains(&part) => self.finish(true, format!("refused, as expected: {why}")),
-            Some(part) => self.fail(format!("{why}; \"{part}\" was to be the reason")),
+            Some(part) => self.fail(format!("{why}; \"{part}\" was the expected reason")),
             None if self.step().you && self.script().is_read() => {
-                self.say(Tone::Warn, format!("{why}; try again, or `[` begins the chapter anew"));
+                self.say(Tone::Warn, format!("{why}; try again, or `[` restarts the chapter"));
                 self.wait(Progress::Yours(self.now()))
             }
             None if self.stand_by() => self.wait(Progress::Yours(self.now())),

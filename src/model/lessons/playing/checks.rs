@@ -6,7 +6,7 @@ use crate::model::lessons::script::{Progress, StepKind};
 use crate::model::work::verdict::Verification;
 use crate::model::{Node, NodeName, Stamp};
 
-/// How many log lines of a node are shown when a step has waited for it in vain.
+/// How many log lines of a node are shown when a wait times out.
 const LAST_LINES: usize = 3;
 
 pub(super) enum Watched {
@@ -15,7 +15,7 @@ pub(super) enum Watched {
     Waits,
 }
 
-/// What was seen: `detail` for reports, `told` for a person.
+/// What was observed: `detail` for reports, `wording` for the user.
 pub(super) struct Seen {
     pub detail: String,
     pub wording: String,
@@ -30,7 +30,7 @@ impl Playing<'_> {
         }
     }
 
-    /// A lesson that is read stops: its next texts would be wrong. Without a reader only a failed `wait` stops it: other checks are still worth having.
+    /// An interactive lesson stops, as its next texts would be wrong. A headless one stops only at a failed `wait`: other checks are still useful.
     pub(super) fn check_failed(&mut self, seen: Seen) -> bool {
         if self.stand_by() {
             return false;
@@ -61,7 +61,7 @@ impl Playing<'_> {
             return Watched::Held(self.seen(&shown, waited, ""));
         }
         if !holds && waited >= within_ms {
-            // A check without a time limit says enough by its value. For a wait in vain the log may have the reason.
+            // A check without a time limit says enough by its value. After a timeout the log may have the reason.
             let node = shown.first().and_then(|(condition, _)| condition.node());
             let logged = if within_ms > 0 { self.last_logged(node) } else { String::new() };
             return Watched::Missed(self.seen(&shown, waited, &logged));
@@ -92,7 +92,7 @@ impl Playing<'_> {
         }
     }
 
-    /// The last lines that this node has logged since the lesson's last act; without a node, the last line of each.
+    /// The last lines that this node has logged since the lesson's last action; without a node, the last line of each.
     pub(super) fn last_logged(&self, name: Option<&NodeName>) -> String {
         let most = if name.is_some() { LAST_LINES } else { 1 };
         let of_node = |node: &Node| {
@@ -103,7 +103,7 @@ impl Playing<'_> {
         self.nodes().filter(|node| name.is_none_or(|name| node.name == *name)).filter_map(of_node).collect()
     }
 
-    /// Whether every node that answers was sampled after `since`: what was seen before an act must not meet an expectation after it.
+    /// Whether every node that answers was sampled after `since`: what was seen before an action must not meet an expectation after it.
     /// A node that stops answering is waited for two seconds at most.
     fn all_sampled_since(&self, since: Stamp) -> bool {
         let is_sampled = |node: &Node| node.look_began().is_some_and(|began| began >= since);

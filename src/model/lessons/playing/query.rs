@@ -1,4 +1,4 @@
-//! A step that runs SQL: once, or again and again until it gives the expected result.
+//! A step that runs SQL: once, or repeatedly until it returns the expected result.
 
 use crate::model::lessons::playing::Playing;
 use crate::model::lessons::script::{Query, in_a_line};
@@ -7,7 +7,7 @@ use crate::model::lessons::script::{Query, in_a_line};
 const AGAIN_MS: u64 = 250;
 
 impl Playing<'_> {
-    /// Runs the query, or goes on waiting for it.
+    /// Runs the query, or keeps waiting for it.
     pub(super) fn run_query(&mut self, query: &Query) -> bool {
         let sql = &query.sql;
         let waited = self.now().ms_since(self.step_began());
@@ -33,7 +33,7 @@ impl Playing<'_> {
             return self.finish(false, format!("{sql}: no answer"));
         };
         let Some(why) = query.wanted.mismatch(got) else { return self.act_succeeded(in_a_line(got)) };
-        // Without a reader a wrong result doesn't stop the lesson. An error that nobody expected does: it has changed the lesson's course.
+        // Without a reader a wrong result doesn't stop the lesson. An unexpected error does: it has changed the lesson's course.
         let is_only_wrong = got.error.is_none() || query.wanted.error.is_some();
         if query.within_ms.is_some() && !is_overdue {
             self.script_mut().amiss = is_only_wrong.then_some(why);

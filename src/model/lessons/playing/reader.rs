@@ -1,4 +1,4 @@
-//! What a person does with a lesson: read on and back, answer, take a hint, jump to a chapter.
+//! The user's lesson controls: next and previous text, answers, hints, and jumps to a chapter.
 
 use crate::model::Lab;
 use crate::model::commands::Command;
@@ -7,7 +7,7 @@ use crate::model::lab::messages::{Effect, Playback};
 use crate::model::lessons::playing::Playing;
 use crate::model::lessons::script::{Jump, Progress, Step};
 
-/// Handles a key of the person.
+/// Handles a playback key.
 pub fn key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
     match Playing::of(lab) {
         Some(playing) => playing.key(key),
@@ -18,22 +18,22 @@ pub fn key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
     Vec::new()
 }
 
-/// The lesson's sessions stay open, so that it can go on.
+/// The lesson's sessions stay open, so that it can be resumed.
 fn leave(lab: &mut Lab) {
     lab.shared.set_aside = lab.shared.script.take();
     if let Some(script) = &lab.shared.set_aside {
-        let text = format!("left the lesson \"{}\"; X comes back to it", script.title);
+        let text = format!("left the lesson \"{}\"; X resumes it", script.title);
         lab.say(Who::You, Tone::Plain, text);
     }
 }
 
-/// The lesson goes on where it was left. What it waited for gets its whole time again.
+/// Resumes the lesson where it was left. Its time limits restart.
 fn come_back(lab: &mut Lab) {
     let Some(mut script) = lab.shared.set_aside.take() else { return };
     let now = lab.shared.now;
     let is_sql = script.step().and_then(Step::query).is_some();
     match &mut script.progress {
-        // Repeated SQL begins again.
+        // Repeated SQL restarts.
         Progress::Doing { ops: None, .. } if is_sql => script.progress = Progress::Fresh,
         Progress::Watching { since, held } => (*since, *held) = (now, None),
         Progress::Doing { since, .. } | Progress::Reading(since) | Progress::Asking(since) | Progress::Yours(since) => {
@@ -42,7 +42,7 @@ fn come_back(lab: &mut Lab) {
         Progress::Fresh => {}
     }
     script.auto = script.auto.map(|_| now);
-    let anew = if script.over() { "" } else { "; it knows the cluster as it left it: [ makes it anew" };
+    let anew = if script.over() { "" } else { "; it expects the cluster as it left it: [ rebuilds it" };
     lab.say(Who::You, Tone::Plain, format!("back at the lesson \"{}\"{anew}", script.title));
     lab.shared.script = Some(script);
 }
@@ -71,12 +71,12 @@ impl Playing<'_> {
         if let Some(at) = script.reread {
             let next = (at + 1..script.stands_at()).find(|i| script.steps[*i].is_text());
             script.reread = next.filter(|_| next != script.present_text());
-            // The reading time begins again: the person comes from an earlier text.
+            // The reading time restarts: the user comes from an earlier text.
             script.auto = script.auto.map(|_| now);
         } else if (is_learners_turn && script.meddled.is_some()) || script.stands_by(now).is_some() {
             self.jump(self.script().stands_at());
         } else if is_learners_turn {
-            // The lab gives the command.
+            // The lab runs the command.
             script.progress = Progress::Doing { index: 0, ops: None, since: now };
         } else if let (Progress::Reading(_), Some(step)) = (&script.progress, script.step()) {
             let detail = step.reveals().map(|of| script.revealed(of)).unwrap_or_default();
@@ -124,10 +124,10 @@ impl Playing<'_> {
         }
     }
 
-    /// Takes the lesson to a step. If a jump is under way, its reset serves this one too.
+    /// Takes the lesson to a step. If a jump is in progress, its reset serves this one too.
     fn jump(&mut self, to: usize) {
         let before = self.script().jump.clone();
-        let what = if before.is_some() { "rather" } else { "the cluster is made anew and taken" };
+        let what = if before.is_some() { "going instead" } else { "rebuilding the cluster and going" };
         // `reset_for_jump` waits for a reset that isn't this lesson's own, and resets again.
         let reset = before.and_then(|jump| jump.reset).filter(|ops| self.is_under_way(ops));
         let script = self.script_mut();
@@ -145,11 +145,11 @@ impl Playing<'_> {
         self.say(Tone::Plain, format!("{what} to {name}"));
     }
 
-    /// On the way to another step the cluster is reset first. Returns whether the lesson may play on.
+    /// A jump resets the cluster first. Returns whether the lesson may continue.
     pub(super) fn reset_for_jump(&mut self) -> bool {
         let Some(Jump { to, reset }) = self.script().jump.clone() else { return true };
         match reset {
-            // Another reset is under way: this lesson waits for its end, and then resets once more.
+            // Another reset is in progress: this lesson waits for its end, and then resets once more.
             None if self.lab.shared.is_resetting() => {}
             None => {
                 self.begin_act();
@@ -173,6 +173,6 @@ impl Playing<'_> {
     fn give_up_jump(&mut self, why: &str) {
         let script = self.script_mut();
         (script.at, script.jump) = (script.at.max(script.steps.len()), None);
-        self.say(Tone::Bad, format!("the lesson can't be taken there: {why}"));
+        self.say(Tone::Bad, format!("the lesson can't jump there: {why}"));
     }
 }

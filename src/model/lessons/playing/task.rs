@@ -1,4 +1,4 @@
-//! Tasks: learners reach the goal in their own way. Without a reader, or if the learner asks for it, the lab runs its own solution.
+//! Tasks: learners reach the goal with their own solution. Without a reader, or if the learner asks for it, the lab runs its own solution.
 
 use crate::model::lab::journal::Tone;
 use crate::model::lessons::condition::Condition;
@@ -7,12 +7,12 @@ use crate::model::lessons::playing::checks::Watched;
 use crate::model::lessons::script::Progress;
 
 impl Playing<'_> {
-    /// Whether the present step belongs to the lab's solution, and is left to the learner.
+    /// Whether the current step belongs to the lab's solution, and is left to the learner.
     pub(super) fn is_left_to_the_learner(&self) -> bool {
         self.step().solves && self.script().is_read() && !self.script().shows_way
     }
 
-    /// Whether the present step belongs to a solution that the learner is shown. If it fails, the goal may still be reached.
+    /// Whether the current step belongs to a solution that the learner is shown. If it fails, the goal may still be reached.
     pub(super) fn shows_solution(&self) -> bool {
         self.step().solves && self.script().shows_way
     }
@@ -26,7 +26,7 @@ impl Playing<'_> {
             Watched::Held(seen) => self.finish_in_words(true, seen.detail, seen.wording),
             // The lab's solution began from the cluster as the learner had left it. The goal can still be reached.
             Watched::Missed(_) if self.script().is_read() => {
-                self.say(Tone::Warn, "the lab's way has not reached the goal from here; `[` begins the chapter anew");
+                self.say(Tone::Warn, "the lab's solution didn't reach the goal from here; `[` restarts the chapter");
                 self.script_mut().shows_way = false;
                 return self.wait(Progress::Watching { since: self.now(), held: None });
             }
@@ -38,35 +38,35 @@ impl Playing<'_> {
         moved
     }
 
-    /// Why no way leads from here to the goal, if so: writes were lost since the task began, and the goal counts them.
+    /// Why the goal is unreachable from here, if so: writes were lost since the task began, and the goal counts them.
     fn why_out_of_reach(&self, task: usize) -> Option<&'static str> {
         let began = self.lab.shared.journal.numbered(self.script().results.get(task)?.after)?.1.at;
         let losses = self.script().goal().iter().find(|goal| ["lost", "acked_lost"].contains(&goal.quantity()))?;
         let group = self.lab.first();
         let promoted = group.timelines.iter().any(|timeline| timeline.at > began);
         match group.verification.as_ref().filter(|read| read.at > began) {
-            // What another server still has can come back, unless clients have written to a new primary meanwhile.
+            // What another server still has can be recovered, unless clients have written to a new primary meanwhile.
             Some(read) if (promoted || read.lost > read.stranded) && !self.lab.check(losses).0 => {
-                Some("acknowledged writes are lost, and no way from here brings them back")
+                Some("acknowledged writes are lost, and they can't be recovered from here")
             }
             None if promoted && group.unsafe_election.is_some() => Some(
-                "the new primary may lack acknowledged writes (`verify` counts them), and no way from here brings them back",
+                "the new primary may lack acknowledged writes (`verify` counts them), and they can't be recovered from here",
             ),
             _ => None,
         }
     }
 
-    /// Shows the lab's solution for the present goal.
+    /// Shows the lab's solution for the current goal.
     pub(super) fn show_solution(&mut self) {
         let Some(begins) = self.script().solution_begins() else { return };
         if let Some(why) = self.why_out_of_reach(begins.saturating_sub(1)) {
-            return self.say(Tone::Warn, format!("{why}: `[` begins the chapter anew"));
+            return self.say(Tone::Warn, format!("{why}: `[` restarts the chapter"));
         }
         let script = self.script_mut();
         script.results.truncate(begins);
         script.statements.retain(|one| one.step < begins);
         (script.at, script.progress, script.shows_way) = (begins, Progress::Fresh, true);
         script.hints_taken += 1;
-        self.say(Tone::Plain, "the lab shows one way to the goal");
+        self.say(Tone::Plain, "the lab shows one solution");
     }
 }

@@ -5,7 +5,7 @@ use crate::model::lessons::playing::Playing;
 use crate::model::lessons::playing::checks::Watched;
 use crate::model::lessons::script::{Progress, Question};
 
-/// The effect of an act must show within this time.
+/// The effect of an action must show within this time.
 const EFFECT_WITHIN_MS: u64 = 10_000;
 
 impl Playing<'_> {
@@ -28,7 +28,7 @@ impl Playing<'_> {
         self.finish_in_words(true, detail, wording)
     }
 
-    /// Follows the condition while its text is read. If a command of the person ended it, the lesson stands by until it holds again.
+    /// Tracks the condition while its text is shown. If a user's command broke it, the lesson is suspended until it holds again.
     fn stands_by_for(&mut self, condition: &Condition) -> bool {
         let (holds, _) = self.lab.check(condition);
         let now = self.now();
@@ -41,12 +41,12 @@ impl Playing<'_> {
         script.stands_by(now).is_some()
     }
 
-    /// Whether auto-play has shown the text for long enough.
+    /// Whether autoplay has shown the text for long enough.
     pub(super) fn is_reading_time_over(&self) -> bool {
         self.script().goes_on_in(self.now()).is_some_and(|(left, _)| left == 0)
     }
 
-    /// Asks a question. It waits for the answer only if a person reads along.
+    /// Asks a question. It waits for the answer only if the lesson is interactive.
     pub(super) fn ask(&mut self, question: &Question) -> bool {
         if self.script().asks() {
             return false;

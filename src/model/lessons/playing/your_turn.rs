@@ -1,5 +1,5 @@
-//! Acts that the lesson leaves to the learner: it goes on when the learner has given the command, and `Space` lets the lab give it.
-//! A learner may also do something else. Then the lesson stands by, until the cluster is again as it tells.
+//! Actions left to the learner: the lesson continues once the learner runs the command, or `Space` lets the lab run it.
+//! If the learner does something else, the lesson is suspended until the cluster matches it again.
 
 use crate::model::commands::Command;
 use crate::model::lab::journal::Tone;
@@ -7,8 +7,8 @@ use crate::model::lessons::playing::Playing;
 use crate::model::lessons::script::Progress;
 use crate::model::{Group, Lab, OpId};
 
-/// Hears a person's command, which has begun these operations. If the lesson has asked for it, it is the lesson's own act. Otherwise it may
-/// lead the cluster away from what the lesson tells, and the journal says what was asked and which command undoes this one.
+/// Handles a user's command, which started these operations. If the lesson asked for it, it counts as the lesson's action. Otherwise
+/// the cluster may no longer match the lesson, and the journal says what was expected and how to undo the command.
 pub fn heard(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Option<Command>) {
     let Some(mut playing) = Playing::of(lab).filter(|playing| !playing.script().over()) else { return };
     let names = playing.lab.groups.iter().flat_map(Group::names);
@@ -17,7 +17,7 @@ pub fn heard(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Option<Comman
         playing.script_mut().note_sql(command, ops);
         playing.script_mut().progress = Progress::Doing { index: 0, ops: Some(ops.to_vec()), since: playing.now() };
     } else if !command.facts().only_looks && command.sql().is_none() {
-        // A command that only looks doesn't disturb the lesson.
+        // A read-only command doesn't disturb the lesson.
         playing.stray(command, undo);
     }
 }
@@ -26,7 +26,7 @@ impl Playing<'_> {
     fn stray(&mut self, command: &Command, undo: Option<Command>) {
         let script = self.script_mut();
         if undo.as_ref().is_some_and(|undo| script.strayed == Some(undo.to_string())) {
-            // The learner has taken back what led away.
+            // The learner undid the deviating command.
             (script.strayed, script.meddled) = (None, None);
             return;
         }
@@ -37,23 +37,23 @@ impl Playing<'_> {
         if let Some(wanted) = script.wanted() {
             let back = undo.map_or(String::new(), |undo| format!("`{undo}` undoes yours, and "));
             let text =
-                format!("the lesson asks for `{wanted}`, not for `{command}`: {back}`[` begins the chapter anew");
+                format!("the lesson asks for `{wanted}`, not for `{command}`: {back}`[` restarts the chapter");
             self.say(Tone::Plain, text);
         }
     }
 
-    /// Whether the learner gives the command of this step. With auto-play the lab gives it.
+    /// Whether the learner runs this step's command. With autoplay the lab runs it.
     fn is_learners_act(&self, at: usize) -> bool {
         let script = self.script();
         script.steps.get(at).is_some_and(|step| step.you) && script.auto.is_none() && script.is_read()
     }
 
-    /// Whether the next step is the learner's act: the text before it stays on the screen meanwhile.
+    /// Whether the next step is the learner's action: the text before it stays on the screen meanwhile.
     pub(super) fn is_learner_next(&self) -> bool {
         self.is_learners_act(self.script().at + 1)
     }
 
-    /// Whether the lesson waits for the learner's act. Auto-play gives the command itself after the reading time.
+    /// Whether the lesson waits for the learner's action. Autoplay runs the command itself after the reading time.
     pub(super) fn waits_for_learner(&mut self) -> bool {
         if self.script().progress == Progress::Fresh && self.is_learners_act(self.script().at) {
             self.script_mut().progress = Progress::Yours(self.now());
@@ -62,13 +62,13 @@ impl Playing<'_> {
         matches!(self.script().progress, Progress::Yours(_)) && !self.is_reading_time_over()
     }
 
-    /// A check or an act failed. If a learner reads along and has led the cluster another way, the lesson stands by instead of ending.
+    /// A check or an action failed. If the learner has deviated from the lesson, it is suspended instead of ending.
     /// Returns whether it does.
     pub(super) fn stand_by(&mut self) -> bool {
         let is_learners = self.script().is_read() && !self.shows_solution();
         let Some(command) = self.script().strayed.clone().filter(|_| is_learners) else { return false };
         if self.script().gone.is_none() {
-            let text = "was not part of the lesson. The lesson stands by: Space brings the cluster back to it.";
+            let text = "was not part of the lesson. The lesson is paused: Space resets the cluster and resumes it.";
             self.say(Tone::Plain, format!("`{command}` {text}"));
         }
         self.script_mut().gone = Some(self.now());

@@ -1,4 +1,4 @@
-//! What a text of a lesson points at, and which figures it shows.
+//! What a lesson text highlights, and which metrics it shows.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,12 +9,12 @@ use crate::model::commands::{Command, nearest};
 use crate::model::lessons::script::{Progress, Script, Step};
 use crate::model::{NodeName, Stamp};
 
-/// A condition counts as ended only after this time: figures flicker.
+/// A condition counts as ended only after this time: metrics flicker.
 const GONE_MS: u64 = 1_000;
 
-/// A part of the screen that a lesson can point at.
+/// A part of the screen that a lesson can highlight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each is the word of PARTS beside it")]
+#[expect(missing_docs, reason = "each is named by its word in the table below")]
 pub enum Part {
     Cluster,
     Replication,
@@ -29,7 +29,7 @@ pub enum Part {
     Journal,
 }
 
-/// The words that lessons have for the parts.
+/// The keyword of each part in lesson files.
 pub const PARTS: [(&str, Part); 11] = [
     ("cluster", Part::Cluster),
     ("replication", Part::Replication),
@@ -44,7 +44,7 @@ pub const PARTS: [(&str, Part); 11] = [
     ("journal", Part::Journal),
 ];
 
-/// What to look at.
+/// What a text highlights.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Spot {
@@ -63,7 +63,7 @@ impl FromStr for Spot {
         }
         let words = || PARTS.iter().map(|(word, _)| *word);
         let near = || nearest(text, words()).map_or(String::new(), |near| format!("; did you mean `{near}`?"));
-        let wrong = |_| format!("one looks at a node, or at {}{}", words().collect::<Vec<_>>().join(", "), near());
+        let wrong = |_| format!("expected a node name or one of {}{}", words().collect::<Vec<_>>().join(", "), near());
         text.parse().map(Self::Node).map_err(wrong)
     }
 }
@@ -92,12 +92,12 @@ impl TryFrom<String> for Spot {
 }
 
 impl Script {
-    /// The step whose text is on the screen: its figures are shown.
+    /// The step whose text is on the screen: its metrics are shown.
     pub fn text_step(&self) -> Option<&Step> {
         self.steps.get(self.text_at()?)
     }
 
-    /// What the person is to look at, from one text to the next.
+    /// The highlights of the current text.
     pub fn looks_at(&self) -> &[Spot] {
         // Before the first hint, a mark would give away the cause of an incident.
         let gives_away = !self.goal().is_empty() && self.hints == 0;
@@ -105,7 +105,7 @@ impl Script {
         step.map_or(&[], |step| &step.at)
     }
 
-    /// The number of the present text, from 1, and how many texts there are. Checks and acts don't count.
+    /// The number of the current text, from 1, and how many texts there are. Checks and actions don't count.
     pub fn page(&self) -> (usize, usize) {
         (self.text_at().map_or(0, |at| self.page_of(at)), self.page_of(self.steps.len()))
     }
@@ -120,13 +120,13 @@ impl Script {
         if let (Progress::Yours(_), [wanted]) = (&self.progress, self.step()?.commands()) { Some(wanted) } else { None }
     }
 
-    /// Whether the condition of the present text has ended while it is read.
+    /// Whether the condition of the current text has ended while it is read.
     pub fn tells_of_the_past(&self, now: Stamp) -> bool {
         let reads = matches!(self.progress, Progress::Reading(_));
         reads && self.gone.is_some_and(|since| now.ms_since(since) >= GONE_MS)
     }
 
-    /// The person's command that led the cluster away from what the lesson tells, while the lesson stands by for that.
+    /// The user's command that broke the lesson's condition, while the lesson is suspended for it.
     pub fn stands_by(&self, now: Stamp) -> Option<&str> {
         let reads = matches!(self.progress, Progress::Reading(_));
         let is_away = if reads { self.tells_of_the_past(now) } else { self.gone.is_some() };

@@ -1,4 +1,4 @@
-//! Auto-play: how long a text stays. Counted in model time, so that a recording shows the same.
+//! Autoplay: how long a text stays. Counted in model time, so that a recording shows the same.
 
 use crate::model::Stamp;
 use crate::model::lessons::script::{Progress, Script, StepKind};
@@ -13,7 +13,7 @@ const LOOK_MS: usize = 3_000;
 const WORD_MS: usize = 320;
 
 impl Script {
-    /// The present speed of reading, as a multiple of the usual pace.
+    /// The current reading speed, as a multiple of the usual pace.
     pub fn pace(&self) -> f64 {
         let last = SPEEDS.len() - 1;
         SPEEDS[usize::try_from(self.speed.saturating_add(USUAL)).unwrap_or(0).min(last)]
@@ -26,7 +26,7 @@ impl Script {
         self.speed = wanted.clamp(-USUAL, most);
     }
 
-    /// With auto-play: how many milliseconds the text still stays, and how many in all. None if the lesson waits for the person or for a
+    /// With autoplay: how many milliseconds the text still stays, and how many in all. None if the lesson waits for the user or for a
     /// condition, or if an earlier text is read again.
     pub fn goes_on_in(&self, now: Stamp) -> Option<(u64, u64)> {
         let (Progress::Reading(since) | Progress::Yours(since), Some(auto), None) =

@@ -12,11 +12,10 @@ use crate::model::{OpId, Stamp};
 pub struct Query {
     /// The statements, and where they run.
     pub sql: Sql,
-    /// Whether the lesson goes on while it runs.
+    /// Whether the lesson continues while it runs.
     pub background: bool,
     /// How long it is repeated until the result is right; None: it runs once.
     pub within_ms: Option<u64>,
-    /// The expected result.
     pub wanted: Wanted,
 }
 
@@ -57,12 +56,12 @@ impl Wanted {
 }
 
 impl Script {
-    /// Whether the present step gives its statement once more.
+    /// Whether the current step is retrying its statement.
     pub fn asks_again(&self) -> bool {
         self.step().and_then(Step::query).is_some() && self.progress.index() > 0
     }
 
-    /// Whether this is not the answer that the present step waits for, and there is time for another try.
+    /// Whether this is not the answer that the current step waits for, and there is time for another try.
     pub fn is_to_ask_again(&self, op: OpId, got: &SqlResult, now: Stamp) -> bool {
         let Some(query) = self.step().and_then(Step::query) else { return false };
         let Progress::Doing { ops: Some(ops), since, .. } = &self.progress else { return false };

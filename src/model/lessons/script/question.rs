@@ -58,7 +58,7 @@ impl Script {
         Some(*self.answers.get(&step)? == self.question(step)?.answer)
     }
 
-    /// The right answer to the question of a step, and whether the person's was right.
+    /// The right answer to the question of a step, and whether the user's was right.
     pub(in crate::model) fn revealed(&self, step: usize) -> String {
         let judged = match self.is_answered_rightly(step) {
             Some(true) => "Right. ",
@@ -92,7 +92,7 @@ impl Script {
     }
 }
 
-/// A text without its sentences on what would happen: a question asks for that.
+/// Removes the sentences that predict what would happen, since a question asks for that.
 pub fn without_outlook(text: &str) -> String {
     text.split_inclusive(". ").filter(|sentence| !sentence.starts_with("If ")).collect::<String>().trim_end().to_owned()
 }

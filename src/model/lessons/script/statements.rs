@@ -18,7 +18,7 @@ pub struct Statement {
 }
 
 impl Script {
-    /// Notes the SQL of a command of the present step, for the text after it. Another attempt takes the place of the one before.
+    /// Records the SQL of a command of the current step, for the text after it. A retry replaces the earlier attempt.
     pub(in crate::model) fn note_sql(&mut self, command: &Command, ops: &[OpId]) {
         let (Some(sql), Some(&op)) = (command.sql(), ops.first()) else { return };
         let step = self.at;

@@ -11,13 +11,13 @@ use crate::model::lessons::script::{Query, Question, Spot, Wanted};
 pub enum StepKind {
     /// Narration (markdown).
     Say(String),
-    /// What an act has done to the cluster (markdown). It stays until it was read.
+    /// What an action has done to the cluster (markdown). It stays until it was read.
     Look(String),
     /// Commands, one after another.
     Do(Vec<Command>),
     /// Commands, all at once; the step is over when the last of them is done.
     Together(Vec<Command>),
-    /// Goes on when the condition holds; fails when the time is up.
+    /// Continues when the condition holds; fails when the time is up.
     Wait {
         /// What must come to hold.
         condition: Condition,
@@ -39,7 +39,7 @@ pub enum StepKind {
     Sql(Query),
     /// A question about what will happen, put before the fault.
     Ask(Question),
-    /// The answer to the question of that step, after everybody has seen what happened.
+    /// The answer to the question of that step, after the learner has seen what happened.
     Reveal(usize),
     /// What the learner is to reach (markdown). The steps of the lab's own solution follow, then the goal.
     Task(String),
@@ -47,7 +47,7 @@ pub enum StepKind {
     Goal {
         /// What must hold.
         conditions: Vec<Condition>,
-        /// If nobody reads: how long it may take until they hold.
+        /// In a headless run: how long it may take until they hold.
         within_ms: u64,
         /// How long they must then hold.
         during_ms: u64,
@@ -61,7 +61,7 @@ impl Default for StepKind {
     }
 }
 
-/// One step.
+/// One step of a lesson.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Step {
     /// Its name in reports: given, or made from what it does.
@@ -70,12 +70,12 @@ pub struct Step {
     pub kind: StepKind,
     /// For a `do` that must fail or be refused: a part of the expected message.
     pub refused: Option<String>,
-    /// For a `do`: whether the lesson goes on if a command fails or is refused.
+    /// For a `do`: whether the lesson continues if a command fails or is refused.
     #[serde(default)]
     pub may_fail: bool,
     /// For a `do`: the time limit of each command, if the file sets one.
     pub within_ms: Option<u64>,
-    /// For a `do` with one command: whether the learner gives it, if one reads along.
+    /// For a `do` with one command: whether the learner runs it in an interactive lesson.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub you: bool,
     /// For a text: the label of the key that it introduces.
@@ -88,10 +88,10 @@ pub struct Step {
     pub hints: Vec<String>,
     /// A note that only the presenter sees.
     pub note: Option<String>,
-    /// For a text: what to look at.
+    /// For a text: what to highlight.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub at: Vec<Spot>,
-    /// For a text: the figures that it mentions.
+    /// For a text: the metrics that it mentions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub show: Vec<Figure>,
     /// Whether it belongs to the lab's own solution of a task.
@@ -191,15 +191,15 @@ pub struct StepResult {
     pub ms: u64,
     /// The value seen, or why it failed.
     pub detail: String,
-    /// `detail` in words for a person; empty if there are none.
+    /// `detail` worded for the user; empty if there are none.
     #[serde(rename = "told", default, skip_serializing_if = "String::is_empty")]
     pub wording: String,
-    /// How many journal entries there were when it ended: its place among them.
+    /// How many journal entries there were when it ended: its position among them.
     pub after: usize,
 }
 
 impl StepResult {
-    /// The result of a check for a person, such as "acknowledged writes: 21, after 250 ms". If the check has a name of its own, that comes first.
+    /// The result of a check for the user, such as "acknowledged writes: 21, after 250 ms". If the check has a name of its own, that comes first.
     pub fn in_words(&self, step: &Step) -> String {
         let condition = if let [condition] = step.conditions() { condition.text.as_str() } else { "" };
         let named = if step.name == condition { "" } else { step.name.as_str() };

@@ -6,12 +6,12 @@ use crate::model::lessons::condition::Condition;
 use crate::model::lessons::script::{Script, Step, StepKind};
 
 impl Script {
-    /// The conditions of the present goal; empty if the learner has no task now.
+    /// The conditions of the current goal; empty if the learner has no task now.
     pub fn goal(&self) -> &[Condition] {
         self.step().filter(|step| is_goal(step)).map_or(&[], Step::conditions)
     }
 
-    /// The first step of the lab's solution for the present goal, if it has one.
+    /// The first step of the lab's solution for the current goal, if it has one.
     pub fn solution_begins(&self) -> Option<usize> {
         let before = self.steps.get(..self.at).filter(|_| !self.goal().is_empty())?;
         let steps = before.iter().rev().take_while(|step| step.solves).count();
@@ -44,11 +44,11 @@ impl Script {
         task + self.steps[task..].iter().position(is_goal).unwrap_or(0)
     }
 
-    /// The acts that prepare each task: until its goal is reached, they would give the cause away.
+    /// The actions that prepare each task: until its goal is reached, they would give the cause away.
     fn preparations(&self) -> Vec<Range<usize>> {
         let is_task = |at: &usize| matches!(self.steps[*at].kind, StepKind::Task(_)) && self.at <= self.goal_of(*at);
         let from = |task: usize| match self.steps[..task].iter().rposition(Step::is_text) {
-            // What was told with the texts before is known, unless the task hides that, too.
+            // What earlier texts described is known, unless the task hides that, too.
             Some(text) if !self.steps[task].hides_journal => text,
             _ => self.prepared_from(task),
         };

@@ -85,7 +85,7 @@ impl Which {
     pub fn in_words(&self) -> String {
         match self {
             Self::Between(a, b) => format!("the link between {a} and {b}"),
-            Self::Toward(a, b) => format!("the way from {a} to {b}"),
+            Self::Toward(a, b) => format!("the link from {a} to {b}"),
             Self::Across(left, right) => {
                 format!("every link between {} and {}", joined(left, ", "), joined(right, ", "))
             }

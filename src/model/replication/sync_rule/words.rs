@@ -34,7 +34,7 @@ pub struct SyncCandidate {
     pub follows: Option<String>,
 }
 
-/// What `words` must know besides the rule.
+/// The context needed to explain a rule.
 #[derive(Clone, Copy, Debug)]
 pub struct Scene<'a> {
     /// The server with the rule.
@@ -143,7 +143,7 @@ fn held_up(counting: &[(&str, Standing)], wait: &str, server: &str) -> Option<St
     })
 }
 
-/// With `*` several standbys may have one priority: PostgreSQL chooses which of them counts, and the manual promises no order.
+/// With `*` several standbys may have one priority: PostgreSQL chooses which of them counts, and the manual guarantees no order.
 fn first_of_anybody(k: u32, all: &[SyncCandidate], done: &str, server: &str) -> String {
     let here = connected(all);
     let who = match k {
@@ -240,7 +240,7 @@ mod tests {
 
     use Standing::{Away, Behind, Mute, Paused, Silent, Well};
 
-    /// A rule, the writer's level, how s1 and s2 stand, and what is said then, or a part of it.
+    /// A rule, the writer's level, the states of s1 and s2, and part of the expected text.
     const WORDS: &[(&str, &str, Standing, Standing, &str)] = &[
         (
             "off",

@@ -67,13 +67,13 @@ impl Client {
         }
     }
 
-    /// Fetches PostgreSQL into this folder, and returns the subfolder with the programs. `lock` is the client's standard input.
+    /// Fetches PostgreSQL into this directory, and returns the subdirectory with the programs. `lock` is the client's standard input.
     pub(super) async fn fetch(&self, lock: &File, folder: &Path, wanted: Wanted) -> Result<PathBuf> {
         match self.kind {
             Kind::Conda => conda(self, lock, folder, wanted).await,
             Kind::Pixi => pixi(self, lock, folder, wanted).await,
             Kind::Apt => apt(self, lock, folder, wanted).await,
-            Kind::Brew => Err(failed(WHAT, "Homebrew installs into no folder of replab's")),
+            Kind::Brew => Err(failed(WHAT, "Homebrew can't install into replab's directory")),
         }
     }
 
@@ -146,7 +146,7 @@ fn reason(said: &str) -> Option<String> {
     Some(format!("{}{more}", lines[at]))
 }
 
-/// An environment with PostgreSQL alone. The client writes the folder's path into the programs, so they can't be moved later.
+/// An environment with PostgreSQL alone. The client writes the directory's path into the programs, so they can't be moved later.
 async fn conda(client: &Client, lock: &File, folder: &Path, wanted: Wanted) -> Result<PathBuf> {
     let (packages, root) = (folder.join("packages"), folder.join("root"));
     let mut command = client.command();
@@ -183,7 +183,7 @@ async fn remove_caches(folders: [PathBuf; 2]) -> Result<()> {
     Ok(())
 }
 
-/// Unpacks the packages of this system's own release. apt gets its own state and cache folders, so nothing of the system changes.
+/// Unpacks the packages of this system's own release. apt gets its own state and cache directories, so nothing of the system changes.
 async fn apt(client: &Client, lock: &File, folder: &Path, wanted: Wanted) -> Result<PathBuf> {
     let work = folder.join("apt");
     let (archives, root) = (work.join("archives"), folder.join("pg"));

@@ -10,22 +10,22 @@ use crate::model::commands::{Command, Spelling, spellings};
 const OTHERS: [(&str, &str, &str); 2] = [
     (
         EJECT,
-        "FOLDER: write this cluster as plain files for Docker Compose",
-        "Enter writes this cluster as files for Docker Compose into that new folder",
+        "DIR: write this cluster as plain files for Docker Compose",
+        "Enter writes this cluster as files for Docker Compose into that new directory",
     ),
-    (SHARE, "ADDRESS | off: let browsers in the room see the lab", "Enter lets browsers see the lab at this address"),
+    (SHARE, "ADDRESS | off: share the lab with browsers", "Enter shares the lab at this address"),
 ];
 
 const SETTINGS: &[(&str, &str)] = &[
     ("wal_sender_timeout", "how long a primary waits for a silent standby (default 60 s)"),
     ("wal_receiver_timeout", "how long a standby waits for a silent upstream (default 60 s)"),
     ("wal_receiver_status_interval", "how often a standby reports (default 10 s)"),
-    ("recovery_min_apply_delay", "replay so much later, on a standby"),
+    ("recovery_min_apply_delay", "how long a standby delays replay"),
     ("hot_standby_feedback", "tell the primary what queries on the standby still need"),
     ("max_standby_streaming_delay", "how long replay waits for queries on the standby"),
     ("max_slot_wal_keep_size", "how much WAL a slot may hold back"),
-    ("wal_keep_size", "how much WAL is kept in any case"),
-    ("log_replication_commands", "log what walsenders are asked"),
+    ("wal_keep_size", "how much WAL is always kept"),
+    ("log_replication_commands", "log the commands that walsenders receive"),
 ];
 
 pub(super) struct Completion {
@@ -85,7 +85,7 @@ fn rules(model: Model, typed: &str) -> Vec<Completion> {
     let follows = model.nodes.iter().filter(|n| n.upstream.is_some() && n.upstream == model.primary);
     let names: Vec<&str> = follows.map(|n| n.name.as_str()).collect();
     let list = names.join(", ");
-    let mut rules = vec![("off".to_owned(), "asynchronous: wait for nobody")];
+    let mut rules = vec![("off".to_owned(), "asynchronous: wait for no standby")];
     for (kind, help) in [("first", "the first connected ones of the list"), ("any", "any of the list")] {
         rules.extend((1..=names.len()).map(|k| (format!("{kind} {k} ({list})"), help)));
     }
@@ -131,7 +131,7 @@ fn words<'a>(model: Model<'a>, spelling: &Spelling, at: usize, typed: &str) -> V
     found
 }
 
-/// Whether the argument at this place may name a node, by the command's usage; and whether it may be the clients, as the end of a link.
+/// Whether the argument at this position may name a node, by the command's usage; and whether it may be the clients, as the end of a link.
 fn names_node_or_clients(usage: &str, at: usize) -> (bool, bool) {
     if usage.contains("A -> B") {
         return (at < 4, at < 4);
