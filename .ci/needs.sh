@@ -11,7 +11,7 @@ ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || has initdb || missing+=(p
 has ip || missing+=(iproute2)
 # Runs the clusters that `replab eject` writes.
 docker compose version >/dev/null 2>&1 || has docker-compose || missing+=(docker-compose)
-# Plays the pages, in the full set.
+# Plays the pages, in the extended suite.
 has chromium || missing+=(chromium fonts-dejavu-core)
 
 if [ ${#missing[@]} -gt 0 ]; then

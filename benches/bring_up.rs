@@ -8,8 +8,8 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use crate::common::lab::{Took, drive};
-use crate::common::{Bench, Goal, Oops, Run, Spread, docker, processes};
+use crate::common::lab::{StartupTimes, drive};
+use crate::common::{Bench, Goal, BenchError, Run, Spread, docker, processes};
 use futures_util::future::join_all;
 use replab::model::nodes::topology::Topology;
 use replab::pg::TemplateKey;
@@ -22,7 +22,7 @@ const SIZES: [(u32, usize, f64); 3] = [(2, 12, 1.2), (8, 5, 1.2), (16, 5, 1.25)]
 /// At this standby count the slowest startup is compared with the fastest.
 const STEADY: u32 = 2;
 /// Number of undisturbed rounds to evaluate, unless `--rounds` overrides it.
-const CALM: usize = 10;
+const UNDISTURBED_ROUNDS: usize = 10;
 
 /// Sizes of the multi-primary meshes; `MESH_LIMIT` is the maximum ratio against bare ones.
 const MESHES: [usize; 3] = [2, 3, 4];
@@ -67,18 +67,18 @@ async fn bring_up(bench: &mut Bench) -> Run<()> {
 
 /// Times startup until all primaries have joined and every node has been sampled once.
 async fn mesh(bench: &mut Bench, case: &str, count: usize) -> Run<()> {
-    let folder = processes::folder()?;
-    let ground = Containers::new(folder.path()).await?;
+    let dir = processes::work_dir()?;
+    let backend = Containers::new(dir.path()).await?;
     let topology = Topology::with_primaries(count, 0);
     // The groups' templates are made before.
-    ground.lab(&topology).await?;
+    backend.lab(&topology).await?;
     docker::sweep().await;
     let rounds = bench.rounds(MESH_ROUNDS);
     let [bare, ours] = bench
-        .turns::<2>(rounds, async |side| {
+        .alternate::<2>(rounds, async |side| {
             let took = match side {
-                0 => docker::mesh(&ground.engine, &ground.template, count).await?,
-                _ => ground.lab(&topology).await?.0.whole,
+                0 => docker::mesh(&backend.engine, &backend.template, count).await?,
+                _ => backend.lab(&topology).await?.0.total,
             };
             docker::sweep().await;
             Ok(took)
@@ -89,52 +89,52 @@ async fn mesh(bench: &mut Bench, case: &str, count: usize) -> Run<()> {
 }
 
 async fn as_processes(bench: &mut Bench, case: &str, standbys: u32, rounds: usize) -> Run<()> {
-    let folder = processes::folder()?;
-    let ground = Processes::new(folder.path()).await?;
+    let dir = processes::work_dir()?;
+    let backend = Processes::new(dir.path()).await?;
     let count = standbys as usize;
-    let (mut turn, mut looks) = (0, Vec::new());
-    let figures = measured(bench, standbys, rounds, async |side| {
+    let (mut turn, mut samples) = (0, Vec::new());
+    let values = measured(bench, standbys, rounds, async |side| {
         turn += 1;
-        let below = folder.path().join(format!("{turn}"));
+        let below = dir.path().join(format!("{turn}"));
         // The servers end with `_servers`; their files stay until the end.
         let (took, _servers) = match side {
-            0 => processes::limit(ground.programs.folder(), &ground.template, &below, count).await?,
+            0 => processes::lower_bound(backend.programs.dir(), &backend.template, &below, count).await?,
             1 => {
-                let took = ground.ours(standbys).await?;
-                looks.push(took.whole - took.streaming);
+                let took = backend.ours(standbys).await?;
+                samples.push(took.total - took.streaming);
                 (took.streaming, Vec::new())
             }
-            _ => processes::by_hand(ground.programs.folder(), &below, count).await?,
+            _ => processes::manual_setup(backend.programs.dir(), &below, count).await?,
         };
         Ok(took)
     })
     .await?;
-    judge(bench, case, &PROCESS, &figures, standbys == STEADY);
-    bench.tell(case, &format!("a first answer of and look at every node took {:.0} ms more", Spread::of(&looks)));
+    evaluate(bench, case, &PROCESS, &values, standbys == STEADY);
+    bench.report(case, &format!("a first answer of and look at every node took {:.0} ms more", Spread::of(&samples)));
     Ok(())
 }
 
 async fn in_docker(bench: &mut Bench, case: &str, standbys: u32, rounds: usize, goals: &Goals) -> Run<()> {
-    let folder = processes::folder()?;
-    let ground = Containers::new(folder.path()).await?;
+    let dir = processes::work_dir()?;
+    let backend = Containers::new(dir.path()).await?;
     let count = standbys as usize;
-    let mut looks = Vec::new();
-    let figures = measured(bench, standbys, rounds, async |side| {
+    let mut samples = Vec::new();
+    let values = measured(bench, standbys, rounds, async |side| {
         let took = match side {
-            0 => docker::bare(&ground.engine, &ground.template, count + 1).await?,
+            0 => docker::bare(&backend.engine, &backend.template, count + 1).await?,
             1 => {
-                let took = ground.ours(standbys).await?.0;
-                looks.push(took.whole - took.streaming);
+                let took = backend.ours(standbys).await?.0;
+                samples.push(took.total - took.streaming);
                 took.streaming
             }
-            _ => docker::by_hand(&ground.engine, &ground.image.id, count).await?,
+            _ => docker::manual_setup(&backend.engine, &backend.image.id, count).await?,
         };
         docker::sweep().await;
         Ok(took)
     })
     .await?;
-    judge(bench, case, goals, &figures, standbys == STEADY);
-    bench.tell(case, &format!("a first answer of and look at every node took {:.0} ms more", Spread::of(&looks)));
+    evaluate(bench, case, goals, &values, standbys == STEADY);
+    bench.report(case, &format!("a first answer of and look at every node took {:.0} ms more", Spread::of(&samples)));
     Ok(())
 }
 
@@ -145,42 +145,42 @@ async fn measured(
     rounds: usize,
     mut measure: impl AsyncFnMut(usize) -> Run<f64>,
 ) -> Run<[Vec<f64>; 3]> {
-    let (rounds, wanted) = (bench.rounds(rounds), bench.rounds(CALM));
-    let mut figures = bench.turns::<3>(rounds, &mut measure).await?;
+    let (rounds, wanted) = (bench.rounds(rounds), bench.rounds(UNDISTURBED_ROUNDS));
+    let mut values = bench.alternate::<3>(rounds, &mut measure).await?;
     if standbys != STEADY {
-        return Ok(figures);
+        return Ok(values);
     }
     loop {
-        let [limit, ours, _] = &figures;
+        let [limit, ours, _] = &values;
         let left = (2 * rounds).saturating_sub(ours.len());
-        let missing = wanted.saturating_sub(calm(limit, ours).len()).min(left);
+        let missing = wanted.saturating_sub(undisturbed(limit, ours).len()).min(left);
         if missing == 0 {
-            return Ok(figures);
+            return Ok(values);
         }
-        let more = bench.turns::<3>(missing, &mut measure).await?;
-        for (side, more) in figures.iter_mut().zip(more) {
+        let more = bench.alternate::<3>(missing, &mut measure).await?;
+        for (side, more) in values.iter_mut().zip(more) {
             side.extend(more);
         }
     }
 }
 
-fn judge(bench: &mut Bench, case: &str, goals: &Goals, figures: &[Vec<f64>; 3], steady: bool) {
-    let [limit, ours, by_hand] = figures;
+fn evaluate(bench: &mut Bench, case: &str, goals: &Goals, values: &[Vec<f64>; 3], steady: bool) {
+    let [limit, ours, by_hand] = values;
     let case_of = |what: &str| format!("{case} / {what}");
     bench.compare(&case_of(goals.against), "ms", (goals.against, limit), ours, Goal::AtMost(goals.limit));
     bench.compare(&case_of("by hand"), "ms", ("by hand", by_hand), ours, Goal::AtMost(goals.by_hand));
     if steady && ours.len() > 1 {
-        let calm = calm(limit, ours);
+        let calm = undisturbed(limit, ours);
         let (all, kept) = (Spread::of(ours), Spread::of(&calm));
-        bench.tell(case, &format!("in {} of {} rounds the machine itself was calm", calm.len(), ours.len()));
+        bench.report(case, &format!("in {} of {} rounds the machine itself was calm", calm.len(), ours.len()));
         bench.goal(&case_of("slowest to fastest"), kept.max / kept.min, Goal::AtMost(1.5));
-        bench.tell(case, &format!("slowest to fastest of all {} rounds: {:.2}", ours.len(), all.max / all.min));
+        bench.report(case, &format!("slowest to fastest of all {} rounds: {:.2}", ours.len(), all.max / all.min));
     }
 }
 
 /// Keeps replab's times from the rounds in which the baseline was within 25% of its median, to exclude machine stalls. At least half of the
 /// rounds are kept.
-fn calm(limit: &[f64], ours: &[f64]) -> Vec<f64> {
+fn undisturbed(limit: &[f64], ours: &[f64]) -> Vec<f64> {
     let usual = 1.25 * Spread::of(limit).median;
     ours.iter().zip(limit).filter(|(_, limit)| **limit <= usual).map(|(ours, _)| *ours).collect()
 }
@@ -195,23 +195,23 @@ struct Processes {
 
 impl Processes {
     /// Makes the template by a first startup.
-    async fn new(folder: &Path) -> Run<Self> {
+    async fn new(dir: &Path) -> Run<Self> {
         let programs = Programs::find(None, None)?;
-        let dirs = Dirs { cache: folder.join("cache"), state: folder.join("state") };
+        let dirs = Dirs { cache: dir.join("cache"), state: dir.join("state") };
         let key = TemplateKey::load_or_create(&dirs.cache)?;
-        let mut ground = Self { programs, dirs, key, template: PathBuf::new() };
-        ground.ours(1).await?;
-        let template = clean::leftovers(&ground.dirs).into_iter().find(|one| one.kind == "template");
-        ground.template = Path::new(&template.ok_or_else(|| Oops::from("no template was made"))?.id).join("data");
-        Ok(ground)
+        let mut backend = Self { programs, dirs, key, template: PathBuf::new() };
+        backend.ours(1).await?;
+        let template = clean::leftovers(&backend.dirs).into_iter().find(|one| one.kind == "template");
+        backend.template = Path::new(&template.ok_or_else(|| BenchError::from("no template was made"))?.id).join("data");
+        Ok(backend)
     }
 
     /// One startup; its servers are killed, its files stay.
-    async fn ours(&self, standbys: u32) -> Run<Took> {
+    async fn ours(&self, standbys: u32) -> Run<StartupTimes> {
         let runtime = ProcessRuntime::new(owner::current(owner::new_lab_id()), &self.dirs, self.programs.clone())?;
         let topology = Topology::primary_with(standbys);
         let (took, lab) = drive(runtime, &self.key, &topology).await?;
-        lab.end.cancel();
+        lab.shutdown.cancel();
         let gone = join_all(topology.nodes.iter().map(|node| lab.runtime.kill(&node.name))).await;
         gone.into_iter().collect::<Result<Vec<()>, _>>()?;
         Ok(took)
@@ -228,29 +228,29 @@ struct Containers {
 
 impl Containers {
     /// Makes the template by a first startup, if this user hasn't one.
-    async fn new(folder: &Path) -> Run<Self> {
-        let (engine, image) = docker::ground().await?;
-        let key = match replab::app::places::dirs() {
+    async fn new(dir: &Path) -> Run<Self> {
+        let (engine, image) = docker::engine_and_image().await?;
+        let key = match replab::app::paths::dirs() {
             Ok(dirs) => TemplateKey::load_or_create(&dirs.cache)?,
-            Err(_) => TemplateKey::load_or_create(folder)?,
+            Err(_) => TemplateKey::load_or_create(dir)?,
         };
-        let mut ground = Self { engine, image, key, template: String::new() };
-        ground.template = ground.ours(0).await?.1;
+        let mut backend = Self { engine, image, key, template: String::new() };
+        backend.template = backend.ours(0).await?.1;
         docker::sweep().await;
-        Ok(ground)
+        Ok(backend)
     }
 
     /// One startup, and the template's image.
-    async fn ours(&self, standbys: u32) -> Run<(Took, String)> {
+    async fn ours(&self, standbys: u32) -> Run<(StartupTimes, String)> {
         self.lab(&Topology::primary_with(standbys)).await
     }
 
-    async fn lab(&self, topology: &Topology) -> Run<(Took, String)> {
+    async fn lab(&self, topology: &Topology) -> Run<(StartupTimes, String)> {
         let owner = owner::current(owner::new_lab_id());
         let runtime = DockerRuntime::new(owner, self.engine.clone(), self.image.clone());
         let (took, lab) = drive(runtime, &self.key, topology).await?;
-        let template = lab.runtime.template_image().ok_or_else(|| Oops::from("no template was made"))?;
-        replab::drive::close(&lab).await.map_err(|why| Oops::from(why.to_string()))?;
+        let template = lab.runtime.template_image().ok_or_else(|| BenchError::from("no template was made"))?;
+        replab::drive::close(&lab).await.map_err(|why| BenchError::from(why.to_string()))?;
         Ok((took, template))
     }
 }

@@ -15,13 +15,13 @@ pub fn run() -> ExitCode {
 }
 
 async fn files(bench: &mut Bench) -> Run<()> {
-    let mut chance = fastrand::Rng::with_seed(4);
-    let planted = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/mistakes");
+    let mut rng = fastrand::Rng::with_seed(4);
+    let planted = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/diagnostics");
     let paths = fs::read_dir(planted)?.flatten().map(|entry| entry.path());
     let mut bases: Vec<String> = paths.filter_map(|path| fs::read_to_string(path).ok()).collect();
     bases.push(crate::damage::FULL.to_owned());
     let count = bench.rounds(FILES);
-    slowest(bench, "damaged files", (0..count).map(|_| crate::damage::damaged(&bases, &mut chance)));
+    slowest(bench, "damaged files", (0..count).map(|_| crate::damage::damaged(&bases, &mut rng)));
     let lessons = SHIPPED.iter().map(|(_, text)| (*text).to_owned());
     slowest(bench, "shipped lessons", lessons);
     let head = "title = \"T\"\nsummary = \"S\"\n";
@@ -67,6 +67,6 @@ fn slowest(bench: &mut Bench, case: &str, texts: impl Iterator<Item = String>) {
         ms(began)
     };
     let spread = Spread::of(&texts.map(time).collect::<Vec<f64>>());
-    bench.tell(&case, &format!("{spread:.2} ms"));
+    bench.report(&case, &format!("{spread:.2} ms"));
     bench.goal(&case, spread.max, Goal::AtMost(100.0));
 }

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, Goal, Oops, Run, docker, ms, processes};
+use crate::common::{Bench, Goal, BenchError, Run, docker, ms, processes};
 use futures_util::future::try_join_all;
-use replab::app::session::{Session, TICK};
+use replab::app::session::{LabSession, TICK};
 use replab::model::commands::{Command, Origin, Rate};
-use replab::model::lab::messages::{Msg, Opening, WriterPlan};
+use replab::model::lab::messages::{Msg, LabConfig, WriterPlan};
 use replab::model::nodes::topology::Topology;
-use replab::model::{Model, Stage};
+use replab::model::{Model, LabStage};
 use replab::pg::TemplateKey;
 use replab::pg::sql::{CONTROL_ROLE, DATABASE};
 use replab::runtime::docker::DockerRuntime;
@@ -23,7 +23,7 @@ const ROUNDS: usize = 7;
 /// How long writers are watched at a time.
 const WINDOW: Duration = Duration::from_secs(4);
 /// Time to drain earlier messages.
-const SETTLED: Duration = Duration::from_millis(500);
+const DRAIN_TIME: Duration = Duration::from_millis(500);
 /// What they write in a second, on each side.
 const RATE: u32 = 300;
 const LIMIT: Duration = Duration::from_mins(2);
@@ -31,18 +31,18 @@ const ROWS: u32 = 1_000_000;
 /// What `diff` asks of every row (pg/sql/fingerprints.rs).
 const BARE: &str = "SELECT sum(hashtextextended(ROW(at, id, note)::text, 0)) FROM big";
 
-type Lab = Session<DockerRuntime>;
+type Lab = LabSession<DockerRuntime>;
 
 pub fn run() -> ExitCode {
     crate::common::run("diff", diff, docker::sweep)
 }
 
 async fn diff(bench: &mut Bench) -> Run<()> {
-    let folder = processes::folder()?;
-    let (engine, image) = docker::ground().await?;
+    let dir = processes::work_dir()?;
+    let (engine, image) = docker::engine_and_image().await?;
     let lab = owner::new_lab_id();
     let runtime = DockerRuntime::new(owner::current(lab.clone()), engine, image);
-    let opening = Opening {
+    let opening = LabConfig {
         runtime: "docker".to_owned(),
         lab,
         source: String::new(),
@@ -52,16 +52,16 @@ async fn diff(bench: &mut Bench) -> Run<()> {
         writer: WriterPlan { paused: true, rate: Rate::PerSecond(RATE), ..WriterPlan::default() },
         disk_floor: 0,
     };
-    let key = TemplateKey::load_or_create(folder.path())?;
-    let mut lab = Session::open(runtime, key, opening, None).map_err(|why| Oops::from(why.to_string()))?;
-    until(&mut lab, "the lab to live", |m| m.shared.stage == Stage::Live).await?;
+    let key = TemplateKey::load_or_create(dir.path())?;
+    let mut lab = LabSession::open(runtime, key, opening, None).map_err(|why| BenchError::from(why.to_string()))?;
+    until(&mut lab, "the lab to live", |m| m.shared.stage == LabStage::Live).await?;
     let clients = try_join_all(["a", "b"].map(|node| client(&lab, node))).await?;
     try_join_all(clients.iter().map(fill)).await?;
     clients[1].batch_execute("UPDATE big SET note = 'other' WHERE id IN (7, 500000, 999999)").await?;
-    let peer = Comparator::new(&lab, folder.path(), &clients).await?;
+    let peer = Comparator::new(&lab, dir.path(), &clients).await?;
     let rounds = bench.rounds(ROUNDS);
     let [bare, ours, theirs] = bench
-        .turns::<3>(rounds, async |side| {
+        .alternate::<3>(rounds, async |side| {
             let began = Instant::now();
             match side {
                 0 => drop(try_join_all(clients.iter().map(|client| client.query(BARE, &[]))).await?),
@@ -74,21 +74,21 @@ async fn diff(bench: &mut Bench) -> Run<()> {
     let case = "2 x 1,000,000 rows, 3 differ";
     bench.compare(case, "ms", ("one bare pass", &bare), &ours, Goal::AtMost(2.0));
     bench.compare(case, "ms", ("pg_comparator", &theirs), &ours, Goal::AtMost(0.7));
-    beside_writers(bench, &mut lab).await?;
-    lab.close().await.map_err(|why| Oops::from(why.to_string()))
+    with_writers(bench, &mut lab).await?;
+    lab.close().await.map_err(|why| BenchError::from(why.to_string()))
 }
 
 /// Writes that are acknowledged on both sides in a second, without comparisons and with one after another.
-async fn beside_writers(bench: &mut Bench, lab: &mut Lab) -> Run<()> {
+async fn with_writers(bench: &mut Bench, lab: &mut Lab) -> Run<()> {
     for group in ["a", "b"] {
-        order(lab, &format!("resume by {group}")).await?;
+        command(lab, &format!("resume by {group}")).await?;
     }
     let rounds = bench.rounds(ROUNDS);
-    let acked = |lab: &Lab| lab.model.iter().map(|group| group.ledger.counts().acked).sum::<u64>();
+    let acked = |lab: &Lab| lab.lab.iter().map(|group| group.ledger.counts().acked).sum::<u64>();
     let [alone, beside] = bench
-        .turns::<2>(rounds, async |side| {
+        .alternate::<2>(rounds, async |side| {
             // Discard messages queued before the measurement.
-            let soon = Instant::now() + SETTLED;
+            let soon = Instant::now() + DRAIN_TIME;
             until(lab, "the news", |_| Instant::now() >= soon).await?;
             let (began, before) = (Instant::now(), acked(lab));
             while began.elapsed() < WINDOW {
@@ -112,24 +112,24 @@ struct Comparator {
 }
 
 impl Comparator {
-    async fn new(lab: &Lab, folder: &Path, clients: &[Client]) -> Run<Self> {
-        let folder = folder.join("pg_comparator");
-        std::fs::create_dir_all(&folder)?;
+    async fn new(lab: &Lab, dir: &Path, clients: &[Client]) -> Run<Self> {
+        let dir = dir.join("pg_comparator");
+        std::fs::create_dir_all(&dir)?;
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/pg_comparator.sh");
-        let containers = ["a", "b"].map(|node| format!("replab-{}-{node}", lab.model.shared.lab));
-        call(tokio::process::Command::new("sh").arg(script).arg(&folder).args(containers)).await?;
+        let containers = ["a", "b"].map(|node| format!("replab-{}-{node}", lab.lab.shared.lab));
+        call(tokio::process::Command::new("sh").arg(script).arg(&dir).args(containers)).await?;
         for client in clients {
             client.batch_execute("CREATE EXTENSION pgcmp").await?;
         }
         let mut sides = Vec::new();
         for node in ["a", "b"] {
-            let address = lab.lab.runtime.control_address(&node.parse()?).await?;
+            let address = lab.context.runtime.control_address(&node.parse()?).await?;
             let (host, port) = (address.ip(), address.port());
             sides.push(format!("pgsql://{CONTROL_ROLE}@{host}:{port}/{DATABASE}/replab.big?id:note,at"));
         }
         let sides = sides.try_into().map_err(|_| "two sides")?;
-        let password = lab.lab.passwords.control.reveal().to_owned();
-        Ok(Self { program: folder.join("usr/bin/pg_comparator"), sides, password })
+        let password = lab.context.passwords.control.reveal().to_owned();
+        Ok(Self { program: dir.join("usr/bin/pg_comparator"), sides, password })
     }
 
     /// With its own defaults; it must find the three rows.
@@ -141,24 +141,24 @@ impl Comparator {
 
 async fn call(command: &mut tokio::process::Command) -> Run<()> {
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await?;
-    let said = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
-    if output.status.success() { Ok(()) } else { Err(format!("{}: {said}", output.status).into()) }
+    let printed = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
+    if output.status.success() { Ok(()) } else { Err(format!("{}: {printed}", output.status).into()) }
 }
 
 /// Drains pending messages first, because the lab's state is stale otherwise.
-async fn order(lab: &mut Lab, text: &str) -> Run<()> {
-    until(lab, "both sides to be heard", |m| m.shared.subscription_status.iter().all(|flow| flow.state.is_well()))
+async fn command(lab: &mut Lab, text: &str) -> Run<()> {
+    until(lab, "both sides to be heard", |m| m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy()))
         .await?;
     let command: Command = text.parse().map_err(|_| "no command")?;
-    lab.ask(command, Origin::You);
+    lab.submit(command, Origin::User);
     until(lab, text, |m| m.shared.ops.is_empty()).await
 }
 
 async fn client(lab: &Lab, node: &str) -> Run<Client> {
-    let address = lab.lab.runtime.control_address(&node.parse()?).await?;
+    let address = lab.context.runtime.control_address(&node.parse()?).await?;
     let mut config = tokio_postgres::Config::new();
     config.host(address.ip().to_string()).port(address.port()).user(CONTROL_ROLE).dbname(DATABASE);
-    config.password(lab.lab.passwords.control.reveal());
+    config.password(lab.context.passwords.control.reveal());
     let (client, connection) = config.connect(NoTls).await?;
     tokio::spawn(connection);
     Ok(client)
@@ -177,22 +177,22 @@ async fn fill(client: &Client) -> Run<()> {
 
 /// Our own, and what it must find.
 async fn compare(lab: &mut Lab) -> Run<()> {
-    order(lab, "diff a b big").await?;
-    let found = lab.model.shared.copies.as_ref().map(|(_, copies)| (copies.alike, copies.differing));
-    let said = || lab.model.shared.journal.entries().last().map_or(String::new(), |entry| entry.text.clone());
-    if found == Some((u64::from(ROWS) - 3, 3)) { Ok(()) } else { Err(format!("it found {found:?}: {}", said()).into()) }
+    command(lab, "diff a b big").await?;
+    let found = lab.lab.shared.copies.as_ref().map(|(_, copies)| (copies.identical, copies.differing));
+    let printed = || lab.lab.shared.journal.entries().last().map_or(String::new(), |entry| entry.text.clone());
+    if found == Some((u64::from(ROWS) - 3, 3)) { Ok(()) } else { Err(format!("it found {found:?}: {}", printed()).into()) }
 }
 
 /// Processes messages until the condition holds.
 async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()> {
     let (end, mut clock) = (Instant::now() + LIMIT, interval(TICK));
-    while !so(lab.model.first()) {
+    while !so(lab.lab.first()) {
         if Instant::now() >= end {
             return Err(format!("waited in vain for {what}").into());
         }
         tokio::select! {
             _ = lab.next() => {}
-            _ = clock.tick() => lab.take(Msg::Tick),
+            _ = clock.tick() => lab.handle(Msg::Tick),
         }
     }
     Ok(())

@@ -11,12 +11,12 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, Goal, Oops, Run, ms, processes};
-use replab::app::session::{Session, TICK};
+use crate::common::{Bench, Goal, BenchError, Run, ms, processes};
+use replab::app::session::{LabSession, TICK};
 use replab::model::commands::{Command, LabCommand, Origin, Rate, WorkloadCommand};
-use replab::model::lab::messages::{Msg, Opening, WriterPlan};
+use replab::model::lab::messages::{Msg, LabConfig, WriterPlan};
 use replab::model::nodes::topology::Topology;
-use replab::model::{Model, NodeName, Stage};
+use replab::model::{Model, NodeName, LabStage};
 use replab::pg::TemplateKey;
 use replab::pg::sql::{CONTROL_ROLE, DATABASE, INSERT};
 use replab::runtime::process::{ProcessRuntime, Programs};
@@ -29,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// What detection may take beyond the timeout, with all that follows until the first acknowledged write.
 const ABOVE_TIMEOUT_MS: f64 = 250.0;
 const LIMIT: Duration = Duration::from_secs(30);
-const ASK_EVERY: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// As ours (drive/handover/promotion.rs).
 const WAKE_AFTER: Duration = Duration::from_millis(25);
 
@@ -38,23 +38,23 @@ pub fn run() -> ExitCode {
 }
 
 async fn failover(bench: &mut Bench) -> Run<()> {
-    let folder = processes::folder()?;
-    let ground = Ground::new(folder.path())?;
+    let dir = processes::work_dir()?;
+    let backend = Fixture::new(dir.path())?;
     if bench.wants("kill") {
         let (mut repointed, mut turn) = ([Vec::new(), Vec::new()], 0);
-        ground.splits.borrow_mut().clear();
+        backend.splits.borrow_mut().clear();
         let rounds = bench.rounds(ROUNDS);
         let [script, ours] = bench
-            .turns::<2>(rounds, async |side| {
+            .alternate::<2>(rounds, async |side| {
                 turn += 1;
                 let (acked, all) =
-                    if side == 0 { ground.script(turn).await? } else { ground.ours(&["kill p"]).await? };
+                    if side == 0 { backend.script(turn).await? } else { backend.ours(&["kill p"]).await? };
                 repointed[side].push(all);
                 Ok(acked)
             })
             .await?;
         bench.compare("kill / first acked write", "ms", ("script", &script), &ours, Goal::AtMost(1.2));
-        bench.tell("kill / parts", &ground.parts());
+        bench.report("kill / parts", &backend.parts());
         let [script, ours] = repointed;
         bench.compare("kill / all repointed", "ms", ("script", &script), &ours, Goal::AtMost(1.2));
     }
@@ -63,16 +63,16 @@ async fn failover(bench: &mut Bench) -> Run<()> {
             continue;
         }
         let rounds = bench.rounds(3);
-        let [ours] = bench.turns::<1>(rounds, async |_| Ok(ground.ours(faults).await?.0)).await?;
-        let figures = ours.iter().map(|n| format!("{n:.0}")).collect::<Vec<_>>().join(" ");
-        bench.tell(case, &format!("first acked write after {figures} ms, timeout {} ms", TIMEOUT.as_millis()));
+        let [ours] = bench.alternate::<1>(rounds, async |_| Ok(backend.ours(faults).await?.0)).await?;
+        let values = ours.iter().map(|n| format!("{n:.0}")).collect::<Vec<_>>().join(" ");
+        bench.report(case, &format!("first acked write after {values} ms, timeout {} ms", TIMEOUT.as_millis()));
         let above = crate::common::Spread::of(&ours).median - TIMEOUT.as_secs_f64() * 1e3;
         bench.goal(&format!("{case} / ms above the timeout"), above, Goal::AtMost(ABOVE_TIMEOUT_MS));
     }
     Ok(())
 }
 
-struct Ground {
+struct Fixture {
     /// Of each failover of ours, in milliseconds: until it was known, chosen, promoted, acknowledged.
     splits: RefCell<Vec<[f64; 4]>>,
     programs: Programs,
@@ -80,7 +80,7 @@ struct Ground {
     key: TemplateKey,
 }
 
-type Lab = Session<ProcessRuntime>;
+type Lab = LabSession<ProcessRuntime>;
 
 fn name(text: &str) -> NodeName {
     text.parse().unwrap_or_else(|_| unreachable!("{text} is a name"))
@@ -89,26 +89,26 @@ fn name(text: &str) -> NodeName {
 /// Processes messages until the condition holds.
 async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()> {
     let (end, mut clock) = (Instant::now() + LIMIT, interval(TICK));
-    while !so(lab.model.first()) {
+    while !so(lab.lab.first()) {
         if Instant::now() >= end {
-            let last = lab.model.shared.journal.entries().next_back().map(|e| e.text.clone()).unwrap_or_default();
+            let last = lab.lab.shared.journal.entries().next_back().map(|e| e.text.clone()).unwrap_or_default();
             return Err(format!("waited in vain for {what}; last: {last}").into());
         }
         tokio::select! {
             _ = lab.next() => {}
-            _ = clock.tick() => lab.take(Msg::Tick),
+            _ = clock.tick() => lab.handle(Msg::Tick),
         }
     }
     Ok(())
 }
 
 async fn close(lab: Lab) -> Run<()> {
-    lab.close().await.map_err(|why| Oops::from(why.to_string()))
+    lab.close().await.map_err(|why| BenchError::from(why.to_string()))
 }
 
-impl Ground {
-    fn new(folder: &Path) -> Run<Self> {
-        let dirs = Dirs { cache: folder.join("cache"), state: folder.join("state") };
+impl Fixture {
+    fn new(dir: &Path) -> Run<Self> {
+        let dirs = Dirs { cache: dir.join("cache"), state: dir.join("state") };
         Ok(Self {
             splits: RefCell::default(),
             programs: Programs::find(None, None)?,
@@ -121,7 +121,7 @@ impl Ground {
     async fn lab(&self) -> Run<Lab> {
         let lab = owner::new_lab_id();
         let runtime = ProcessRuntime::new(owner::current(lab.clone()), &self.dirs, self.programs.clone())?;
-        let opening = Opening {
+        let opening = LabConfig {
             runtime: "process".to_owned(),
             lab,
             source: String::new(),
@@ -132,35 +132,35 @@ impl Ground {
             writer: WriterPlan { clients: 4, rate: Rate::PerSecond(400), ..WriterPlan::default() },
         };
         let mut lab =
-            Session::open(runtime, self.key.clone(), opening, None).map_err(|why| Oops::from(why.to_string()))?;
-        until(&mut lab, "the lab", |m| m.shared.stage == Stage::Live && m.ledger.counts().acked >= 100).await?;
+            LabSession::open(runtime, self.key.clone(), opening, None).map_err(|why| BenchError::from(why.to_string()))?;
+        until(&mut lab, "the lab", |m| m.shared.stage == LabStage::Live && m.ledger.counts().acked >= 100).await?;
         Ok(lab)
     }
 
     /// From the fault to the first acknowledged write, and to all standbys following.
     async fn ours(&self, faults: &[&str]) -> Run<(f64, f64)> {
         let mut lab = self.lab().await?;
-        let command = |text: &str| text.parse::<Command>().map_err(|why| Oops::from(why.to_string()));
-        lab.ask(command(&format!("auto-failover on timeout {}s", TIMEOUT.as_secs()))?, Origin::You);
+        let command = |text: &str| text.parse::<Command>().map_err(|why| BenchError::from(why.to_string()));
+        lab.submit(command(&format!("auto-failover on timeout {}s", TIMEOUT.as_secs()))?, Origin::User);
         let probed = |m: Model| m.nodes.iter().all(|n| m.detector.last_good(&n.name).is_some());
         until(&mut lab, "the first probes", probed).await?;
         let began = Instant::now();
         for fault in faults {
-            lab.ask(command(fault)?, Origin::You);
+            lab.submit(command(fault)?, Origin::User);
         }
         until(&mut lab, "the first write", |m| m.handovers.last().is_some_and(|h| h.acked.is_some())).await?;
         let acked = ms(began);
         until(&mut lab, "all to follow", |m| m.handovers.last().is_some_and(|h| h.repointed.is_some())).await?;
         let all = ms(began).max(acked);
         let all = lab
-            .model
+            .lab
             .first()
             .handovers
             .last()
-            .and_then(|h| h.repointed.zip(Some(h.began)))
+            .and_then(|h| h.repointed.zip(Some(h.started_at)))
             .map_or(all, |(to, from)| to.0.saturating_sub(from.0) as f64 / 1e3);
-        if let Some(h) = lab.model.first().handovers.last() {
-            let moments = [Some(h.began), h.detected, h.elected, h.promoted, h.acked].map(Option::unwrap_or_default);
+        if let Some(h) = lab.lab.first().handovers.last() {
+            let moments = [Some(h.started_at), h.detected, h.elected, h.promoted, h.acked].map(Option::unwrap_or_default);
             let part = |n: usize| moments[n + 1].0.saturating_sub(moments[n].0) as f64 / 1e3;
             self.splits.borrow_mut().push([0, 1, 2, 3].map(part));
         }
@@ -185,19 +185,19 @@ impl Ground {
     /// The lower bound.
     async fn script(&self, turn: u32) -> Run<(f64, f64)> {
         let mut lab = self.lab().await?;
-        lab.ask(WorkloadCommand::Pause.into(), Origin::You);
-        lab.ask(LabCommand::Heartbeat(false).into(), Origin::You);
+        lab.submit(WorkloadCommand::Pause.into(), Origin::User);
+        lab.submit(LabCommand::Heartbeat(false).into(), Origin::User);
         until(&mut lab, "no write under way", |m| m.ledger.counts().pending == 0).await?;
         let (s1, s2) = (Standby::of(&lab, "s1").await?, Standby::of(&lab, "s2").await?);
         s1.client.execute("SELECT pg_create_physical_replication_slot('s2', true)", &[]).await?;
         s2.client.execute("SELECT pg_create_physical_replication_slot('s1', true)", &[]).await?;
         let began = Instant::now();
         let killer = {
-            let lab = std::sync::Arc::clone(&lab.lab);
+            let lab = std::sync::Arc::clone(&lab.context);
             tokio::spawn(async move { lab.runtime.kill(&name("p")).await })
         };
         tokio::try_join!(s1.end_of_stream(), s2.end_of_stream())?;
-        let (a, b) = tokio::try_join!(s1.place(), s2.place())?;
+        let (a, b) = tokio::try_join!(s1.position(), s2.position())?;
         let (new, other) = if a >= b { (&s1, &s2) } else { (&s2, &s1) };
         new.client.execute("SELECT pg_promote(wait => false)", &[]).await?;
         let acked = new.first_commit(began, 1_000_000 + turn.cast_signed()).await?;
@@ -220,10 +220,10 @@ struct Standby {
 
 impl Standby {
     async fn of(lab: &Lab, node: &'static str) -> Run<Self> {
-        let address = lab.lab.runtime.control_address(&name(node)).await?;
+        let address = lab.context.runtime.control_address(&name(node)).await?;
         let mut config = tokio_postgres::Config::new();
         config.host("127.0.0.1").port(address.port()).user(CONTROL_ROLE).dbname(DATABASE);
-        let (client, connection) = config.password(lab.lab.passwords.control.reveal()).connect(NoTls).await?;
+        let (client, connection) = config.password(lab.context.passwords.control.reveal()).connect(NoTls).await?;
         tokio::spawn(connection);
         let insert = client.prepare(INSERT).await?;
         Ok(Self { name: node, port: address.port(), client, insert })
@@ -232,12 +232,12 @@ impl Standby {
     async fn end_of_stream(&self) -> Run<()> {
         let sql = "SELECT count(*) FROM pg_stat_wal_receiver";
         while self.client.query_one(sql, &[]).await?.try_get::<_, i64>(0)? > 0 {
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    async fn place(&self) -> Run<u64> {
+    async fn position(&self) -> Run<u64> {
         let sql = "SELECT (greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0')::bigint";
         Ok(self.client.query_one(sql, &[]).await?.try_get::<_, i64>(0)?.cast_unsigned())
     }
@@ -254,7 +254,7 @@ impl Standby {
                 self.client.batch_execute("SELECT pg_reload_conf()").await?;
                 woken = true;
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(ms(began))
     }

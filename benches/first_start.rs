@@ -33,17 +33,17 @@ async fn first_start(bench: &mut Bench) -> Run<()> {
         let rounds = bench.rounds(ROUNDS);
         let (mut first, mut second) = (Vec::new(), Vec::new());
         for _ in 0..rounds {
-            let folder = on_disk()?;
+            let dir = on_disk()?;
             for took in [&mut first, &mut second] {
                 bench.quiet().await;
-                took.push(start(folder.path(), path).await? / 1e3);
+                took.push(start(dir.path(), path).await? / 1e3);
             }
         }
-        for (case, figures, limit) in [("first, s", first, FIRST), ("second, s", second, SECOND)] {
-            bench.goal(&format!("{client} / {case}"), Spread::of(&figures).median, Goal::AtMost(limit));
+        for (case, values, limit) in [("first, s", first, FIRST), ("second, s", second, SECOND)] {
+            bench.goal(&format!("{client} / {case}"), Spread::of(&values).median, Goal::AtMost(limit));
         }
         if client == "micromamba" {
-            bench.tell(client, &format!("alone it takes {:.1} s", alone(path).await? / 1e3));
+            bench.report(client, &format!("alone it takes {:.1} s", alone(path).await? / 1e3));
         }
     }
     Ok(())
@@ -51,18 +51,18 @@ async fn first_start(bench: &mut Bench) -> Run<()> {
 
 /// A directory from which programs may be run; in memory that is often forbidden.
 fn on_disk() -> Run<tempfile::TempDir> {
-    let folder = tempfile::Builder::new().prefix("replab-bench-").tempdir()?;
-    std::fs::set_permissions(folder.path(), std::fs::Permissions::from_mode(0o711))?;
-    Ok(folder)
+    let dir = tempfile::Builder::new().prefix("replab-bench-").tempdir()?;
+    std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o711))?;
+    Ok(dir)
 }
 
 /// From the program's start until its nodes are up, in milliseconds.
-async fn start(folder: &Path, path: &str) -> Run<f64> {
+async fn start(dir: &Path, path: &str) -> Run<f64> {
     let program = program()?;
-    let words = bare(folder, &[&program.to_string_lossy(), "up", "--headless"]);
+    let words = bare(dir, &[&program.to_string_lossy(), "up", "--headless"]);
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]).env("PATH", path).env_remove("DOCKER_HOST").stdin(Stdio::null()).stdout(Stdio::piped());
-    command.env("XDG_CACHE_HOME", folder.join("cache")).env("XDG_STATE_HOME", folder.join("state"));
+    command.env("XDG_CACHE_HOME", dir.join("cache")).env("XDG_STATE_HOME", dir.join("state"));
     let began = Instant::now();
     let mut child = command.spawn()?;
     let mut lines = BufReader::new(child.stdout.take().ok_or("no output")?).lines();
@@ -83,8 +83,8 @@ async fn start(folder: &Path, path: &str) -> Run<f64> {
 
 /// The client's own time for the same packages, with nothing in its cache.
 async fn alone(path: &str) -> Run<f64> {
-    let folder = on_disk()?;
-    let [packages, root, pg] = ["packages", "root", "pg"].map(|name| folder.path().join(name));
+    let dir = on_disk()?;
+    let [packages, root, pg] = ["packages", "root", "pg"].map(|name| dir.path().join(name));
     let mut command = Command::new("micromamba");
     command.args(["create", "--yes", "--override-channels", "--channel", "conda-forge", "postgresql=18", "--prefix"]);
     command.arg(pg).env("PATH", path).env("CONDA_PKGS_DIRS", packages).env("MAMBA_ROOT_PREFIX", root);

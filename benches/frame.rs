@@ -8,7 +8,7 @@ use crate::common::{Bench, Goal, Run, Spread, ms};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use replab::model::lab::messages::Msg;
-use replab::model::nodes::sample::{Look, Observation};
+use replab::model::nodes::sample::{NodeObservation, Observation};
 use replab::model::work::ledger::{Ack, IdRange};
 use replab::model::{Lab, Lsn, Model, Stamp, update};
 use replab::ui::{self, ColourMode, Shade, View};
@@ -34,7 +34,7 @@ async fn frames(bench: &mut Bench) -> Run<()> {
         let [updates, draws] = measure(bench, model)?;
         let all: Vec<f64> = updates.iter().zip(&draws).map(|(a, b)| a + b).collect();
         let (update, draw, all) = (Spread::of(&updates), Spread::of(&draws), Spread::of(&all));
-        bench.tell(&case, &format!("update {update:.3} ms, draw {draw:.3} ms, both {all:.3} ms"));
+        bench.report(&case, &format!("update {update:.3} ms, draw {draw:.3} ms, both {all:.3} ms"));
         bench.goal(&case, all.median, Goal::AtMost(1.0));
     }
     Ok(())
@@ -54,7 +54,7 @@ fn loaded() -> Lab {
 fn measure(bench: &Bench, mut model: Lab) -> Run<[Vec<f64>; 2]> {
     let mut terminal = Terminal::new(TestBackend::new(SIZE.0, SIZE.1))?;
     let view = View { size: SIZE, ..View::new(ColourMode::Full, Shade::Dark) };
-    let mut figures = [Vec::new(), Vec::new()];
+    let mut values = [Vec::new(), Vec::new()];
     for frame in 0..WARM + bench.rounds(FRAMES) {
         let messages = messages(model.first(), frame as u64);
         let began = Instant::now();
@@ -66,26 +66,26 @@ fn measure(bench: &Bench, mut model: Lab) -> Run<[Vec<f64>; 2]> {
         let began = Instant::now();
         terminal.draw(|frame| ui::render(frame, &model, &view))?;
         if frame >= WARM {
-            figures[0].push(updated);
-            figures[1].push(ms(began));
+            values[0].push(updated);
+            values[1].push(ms(began));
         }
     }
-    Ok(figures)
+    Ok(values)
 }
 
 /// What comes in before a frame: more than a real one, where a node is sampled four times a second.
 fn messages(model: Model, frame: u64) -> Vec<Msg> {
-    let looks = model.nodes.iter().filter_map(|node| {
+    let samples = model.nodes.iter().filter_map(|node| {
         let mut sample = node.sample.clone()?;
         sample.wal = Lsn(sample.wal.0 + 4_096);
         for sender in &mut sample.senders {
             sender.replay = sender.replay.map(|lsn| Lsn(lsn.0 + 4_000));
         }
-        Some(Msg::Observed(Observation::Node(node.name.clone(), Look::Sample(Box::new(sample)))))
+        Some(Msg::Observed(Observation::Node(node.name.clone(), NodeObservation::Sample(Box::new(sample)))))
     });
     let ranges: Vec<IdRange> =
         (11..19).map(|client| IdRange { client, first: 1 + frame * 40, last: 40 + frame * 40 }).collect();
     let wrote = ranges.iter().map(|range| (*range, Ack::Acked)).collect();
     let news = [Msg::Tried(ranges), Msg::Wrote(wrote), Msg::Pulse(model.writer.pulse.clone()), Msg::Tick];
-    looks.chain(news).collect()
+    samples.chain(news).collect()
 }

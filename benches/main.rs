@@ -1,20 +1,20 @@
 //! All benches, in one program, so that they are built once: `cargo bench -p replab-benches -- NAME [WORD...] [--rounds N]`. docs/testing.md says what each
 //! measures. `--profile dist` builds them with all optimisation.
 
-#[path = "../tests/kit/bare.rs"]
+#[path = "../tests/support/bare.rs"]
 mod bare;
 mod bring_up;
 mod check;
 mod common;
-#[path = "../tests/kit/damage.rs"]
+#[path = "../tests/support/mutate.rs"]
 mod damage;
 mod diff;
 mod failover;
 mod first_start;
 mod frame;
-#[path = "../tests/kit/models/mod.rs"]
+#[path = "../tests/support/models/mod.rs"]
 mod models;
-#[path = "../tests/kit/pgserver.rs"]
+#[path = "../tests/support/pgserver.rs"]
 mod pgserver;
 mod readers;
 mod relay;

@@ -4,10 +4,10 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, Goal, Oops, Run};
+use crate::common::{Bench, Goal, BenchError, Run};
 use crate::pgserver::{Lab, Server};
 use replab::model::lab::messages::Msg;
-use replab::workload::{ReadPlan, Readers, WriterPlan, Writers, forward, pass_on_reads};
+use replab::workload::{ReadPlan, ReaderPool, WriterConfig, Writers, forward, forward_reads};
 use tokio::sync::mpsc;
 
 const ROUNDS: usize = 11;
@@ -17,7 +17,7 @@ const CLIENTS: [u32; 3] = [1, 8, 32];
 /// As the lab has it.
 const INBOX: usize = 4_096;
 /// What must be reached of pgbench's rate.
-const LEAST: f64 = 0.9;
+const MIN_RATIO: f64 = 0.9;
 /// Writes a second, on both sides.
 const WRITES: f64 = 100.0;
 
@@ -32,7 +32,7 @@ async fn readers(bench: &mut Bench) -> Run<()> {
     let (out, mut inbox) = mpsc::channel(INBOX);
     let (events, _) = forward(out.clone(), 0);
     let writers = Writers::spawn(lab.passwords.writer.clone(), 1, events)?;
-    writers.set(WriterPlan { target: Some(p.address), clients: 4, rate: Some(WRITES), ..WriterPlan::default() });
+    writers.set(WriterConfig { target: Some(p.address), clients: 4, rate: Some(WRITES), ..WriterConfig::default() });
     for clients in CLIENTS {
         let case = format!("x{clients}");
         if !bench.wants(&case) {
@@ -40,24 +40,24 @@ async fn readers(bench: &mut Bench) -> Run<()> {
         }
         let rounds = bench.rounds(ROUNDS);
         let [theirs, ours] = bench
-            .turns::<2>(rounds, async |side| {
+            .alternate::<2>(rounds, async |side| {
                 if side == 0 {
                     let (clients, span) = (clients.to_string(), SPAN.as_secs().to_string());
-                    let said =
+                    let printed =
                         pgbench(&p, &["-S", "-n", "-M", "prepared", "-j", "1", "-c", &clients, "-T", &span]).await?;
                     let rate =
-                        said.lines().find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse().ok());
-                    return rate.ok_or_else(|| Oops::from(format!("pgbench: {said}")));
+                        printed.lines().find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse().ok());
+                    return rate.ok_or_else(|| BenchError::from(format!("pgbench: {printed}")));
                 }
-                let (figures, _) = pass_on_reads(out.clone(), 0);
-                let readers = Readers::spawn(lab.passwords.writer.clone(), writers.acked(), figures)?;
+                let (values, _) = forward_reads(out.clone(), 0);
+                let readers = ReaderPool::spawn(lab.passwords.writer.clone(), writers.acked(), values)?;
                 readers.set(ReadPlan { clients, servers: vec![("p".parse()?, p.address)], ..ReadPlan::default() });
                 let rate = counted(&mut inbox).await;
                 readers.stop().await;
                 rate
             })
             .await?;
-        bench.compare(&case, "reads/s", ("pgbench -S", &theirs), &ours, Goal::AtLeast(LEAST));
+        bench.compare(&case, "reads/s", ("pgbench -S", &theirs), &ours, Goal::AtLeast(MIN_RATIO));
     }
     writers.stop().await;
     Ok(())

@@ -4,19 +4,19 @@
 //! do nothing else. What that one costs, any proxy costs (docs/decisions, speed limits).
 
 use crate::common::lab::drive;
-use crate::common::{Bench, Goal, Oops, Run, Spread, beside, docker, processes};
-use replab::drive::{Context, Endpoint, Parts};
+use crate::common::{Bench, Goal, BenchError, Run, Spread, sidecar, docker, processes};
+use replab::drive::{Context, Endpoint, RoleHolders};
 use replab::model::NodeName;
 use replab::model::basics::terms::Stream;
 use replab::model::nodes::topology::Topology;
 use replab::model::work::ledger::Ack;
 use replab::pg::TemplateKey;
 use replab::pg::conf::{self, PASSFILE, Upstream};
-use replab::relay::Dialled;
-use replab::runtime::docker::{DockerRuntime, Engine, Image, Relays};
+use replab::relay::DialTarget;
+use replab::runtime::docker::{DockerRuntime, Engine, Image, RelayMode};
 use replab::runtime::process::{ProcessRuntime, Programs};
 use replab::runtime::{Dirs, NodePath, Nodes as _, Runtime, owner};
-use replab::workload::{WriterEvent, WriterPlan, Writers};
+use replab::workload::{WriterEvent, WriterConfig, Writers};
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::process::ExitCode;
@@ -41,7 +41,7 @@ const UP_LIMIT: f64 = 300.0;
 /// What an address for other programs may cost a commit.
 const ENDPOINT_LIMIT: f64 = 1.15;
 /// How long a repointed standby may take to stream again.
-const AGAIN: Duration = Duration::from_secs(30);
+const RESTREAM_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn run() -> ExitCode {
     crate::common::run("relay", relay, docker::sweep)
@@ -49,8 +49,8 @@ pub fn run() -> ExitCode {
 
 async fn relay(bench: &mut Bench) -> Run<()> {
     let topology = Topology::primary_with(3);
-    let folder = processes::folder()?;
-    let dirs = Dirs { cache: folder.path().join("cache"), state: folder.path().join("state") };
+    let dir = processes::work_dir()?;
+    let dirs = Dirs { cache: dir.path().join("cache"), state: dir.path().join("state") };
     if wanted(bench, "process") {
         let key = TemplateKey::load_or_create(&dirs.cache)?;
         let programs = Programs::find(None, None)?;
@@ -62,24 +62,24 @@ async fn relay(bench: &mut Bench) -> Run<()> {
     if !wanted(bench, "docker") && !wanted(bench, "beside") {
         return Ok(());
     }
-    let (engine, image) = docker::ground().await?;
-    let key = match replab::app::places::dirs() {
+    let (engine, image) = docker::engine_and_image().await?;
+    let key = match replab::app::paths::dirs() {
         Ok(dirs) => TemplateKey::load_or_create(&dirs.cache)?,
-        Err(_) => TemplateKey::load_or_create(folder.path())?,
+        Err(_) => TemplateKey::load_or_create(dir.path())?,
     };
     if wanted(bench, "docker") {
-        let runtime = beside::runtime(&engine, &image, Relays::Here).await?;
+        let runtime = sidecar::runtime(&engine, &image, RelayMode::Host).await?;
         let lab = drive(runtime, &key, &topology).await?.1;
         let target = lab.runtime.control_address(&name("p")).await?;
         measure(bench, "docker", lab, target).await?;
     }
     if wanted(bench, "beside") {
-        let runtime = beside::runtime(&engine, &image, Relays::Beside).await?;
+        let runtime = sidecar::runtime(&engine, &image, RelayMode::Sidecar).await?;
         let lab = drive(runtime, &key, &topology).await?.1;
         stream(bench, &engine, &image, &lab).await?;
         // The writers bypass the sidecar: only the path between the nodes is measured.
-        let Dialled::Beside(_, target) = lab.runtime.peer_address(&name("p")).await? else {
-            return Err(Oops::from("the relays aren't beside the nodes"));
+        let DialTarget::Sidecar(_, target) = lab.runtime.peer_address(&name("p")).await? else {
+            return Err(BenchError::from("the relays aren't beside the nodes"));
         };
         measure(bench, "beside", lab, target).await?;
     }
@@ -91,7 +91,7 @@ async fn relay(bench: &mut Bench) -> Run<()> {
 
 /// Sidecar stream latency: an empty query against an echoed message of the same size.
 async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context<DockerRuntime>) -> Run<()> {
-    let mut echo = beside::Echo::begin(engine, image).await?;
+    let mut echo = sidecar::Echo::start(engine, image).await?;
     let port = lab.runtime.control_address(&name("p")).await?.port();
     for clients in CLIENTS {
         let case = format!("beside stream x{clients}");
@@ -99,22 +99,22 @@ async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context
             continue;
         }
         let rounds = bench.rounds(ROUNDS);
-        let turns = bench.turns::<2>(rounds, async |side| {
-            let took = if side == 0 { echo.turn(clients).await? } else { beside::queries(lab, port, clients).await? };
+        let turns = bench.alternate::<2>(rounds, async |side| {
+            let took = if side == 0 { echo.message_interval(clients).await? } else { sidecar::queries(lab, port, clients).await? };
             Ok(1e6 / took)
         });
         let [bare, ours] = turns.await?;
         // A query does more than an echo: it passes three more connections and a server. So no goal is set.
         let (bare, ours) = (Spread::of(&bare).median, Spread::of(&ours).median);
-        bench.tell(&case, &format!("{ours:.0} empty queries a second, {bare:.0} echoes"));
+        bench.report(&case, &format!("{ours:.0} empty queries a second, {bare:.0} echoes"));
     }
     if bench.wants("beside stream volume") {
         let rounds = bench.rounds(ROUNDS);
         let turns =
-            bench.turns::<2>(
+            bench.alternate::<2>(
                 rounds,
                 async |side| {
-                    if side == 0 { echo.volume().await } else { beside::answer(lab, port).await }
+                    if side == 0 { echo.throughput().await } else { sidecar::result_throughput(lab, port).await }
                 },
             );
         let [bare, ours] = turns.await?;
@@ -127,9 +127,9 @@ async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context
 async fn up(bench: &mut Bench, engine: &Engine, image: &Image, key: &TemplateKey) -> Run<()> {
     let (rounds, topology) = (bench.rounds(ROUNDS), Topology::primary_with(2));
     let [here, aside] = bench
-        .turns::<2>(rounds, async |side| {
+        .alternate::<2>(rounds, async |side| {
             let began = Instant::now();
-            let runtime = beside::runtime(engine, image, [Relays::Auto, Relays::Beside][side]).await?;
+            let runtime = sidecar::runtime(engine, image, [RelayMode::Auto, RelayMode::Sidecar][side]).await?;
             let lab = drive(runtime, key, &topology).await?.1;
             let took = began.elapsed().as_secs_f64() * 1e3;
             replab::drive::close(&lab).await?;
@@ -138,56 +138,56 @@ async fn up(bench: &mut Bench, engine: &Engine, image: &Image, key: &TemplateKey
         .await?;
     let longer: Vec<f64> = aside.iter().zip(&here).map(|(aside, here)| aside - here).collect();
     let each = |figures: &[f64]| figures.iter().map(|ms| format!("{ms:.0}")).collect::<Vec<_>>().join(" ");
-    bench.tell("beside up", &format!("in turn: beside {} ms | here {} ms", each(&aside), each(&here)));
+    bench.report("beside up", &format!("in turn: beside {} ms | here {} ms", each(&aside), each(&here)));
     bench.goal("beside up, ms longer", Spread::of(&longer).median, Goal::AtMost(UP_LIMIT));
     Ok(())
 }
 
-fn case(ground: &str, clients: u32) -> String {
-    format!("{ground} x{clients}")
+fn case(backend: &str, clients: u32) -> String {
+    format!("{backend} x{clients}")
 }
 
-fn wanted(bench: &Bench, ground: &str) -> bool {
-    let more = match ground {
+fn wanted(bench: &Bench, backend: &str) -> bool {
+    let more = match backend {
         "docker" => "docker endpoint",
         "beside" => "beside stream",
-        _ => ground,
+        _ => backend,
     };
-    let volume = ground == "beside" && bench.wants("beside stream volume");
-    volume || CLIENTS.iter().any(|clients| bench.wants(&case(ground, *clients)) || bench.wants(&case(more, *clients)))
+    let volume = backend == "beside" && bench.wants("beside stream volume");
+    volume || CLIENTS.iter().any(|clients| bench.wants(&case(backend, *clients)) || bench.wants(&case(more, *clients)))
 }
 
 fn name(text: &str) -> NodeName {
     text.parse().expect("a name")
 }
 
-async fn measure<R: Runtime>(bench: &mut Bench, ground: &str, lab: Arc<Context<R>>, target: SocketAddr) -> Run<()> {
+async fn measure<R: Runtime>(bench: &mut Bench, backend: &str, lab: Arc<Context<R>>, target: SocketAddr) -> Run<()> {
     let p = name("p");
     let direct = lab.runtime.direct_address(&p).await?;
-    straighten(&lab, &name("s1"), &direct).await?;
+    bypass_relay(&lab, &name("s1"), &direct).await?;
     let control = lab.control(&p)?;
     // A standby in a container would have to reach this host: the bare forwarder serves processes only.
-    let bare = ground == "process";
+    let bare = backend == "process";
     if bare {
-        straighten(&lab, &name("s3"), &("127.0.0.1".to_owned(), forward_bare(target)?)).await?;
+        bypass_relay(&lab, &name("s3"), &("127.0.0.1".to_owned(), forward_bare(target)?)).await?;
     }
     let mut first_client = 1;
     for clients in CLIENTS {
-        let case = case(ground, clients);
+        let case = case(backend, clients);
         if !bench.wants(&case) {
             continue;
         }
         let rounds = bench.rounds(ROUNDS);
-        let (_, over_direct, over_bare) = LIMITS.into_iter().find(|(of, ..)| *of == ground).expect("a ground");
+        let (_, over_direct, over_bare) = LIMITS.into_iter().find(|(of, ..)| *of == backend).expect("a ground");
         let [direct, relayed, forwarded] = bench
-            .turns::<3>(rounds, async |side| {
+            .alternate::<3>(rounds, async |side| {
                 if side == 2 && !bare {
                     return Ok(f64::NAN);
                 }
                 control.set_rule(["FIRST 1 (s1)", "FIRST 1 (s2)", "FIRST 1 (s3)"][side]).await?;
                 control.checkpoint().await?;
                 first_client += 100;
-                let plan = WriterPlan { target: Some(target), clients, ..WriterPlan::default() };
+                let plan = WriterConfig { target: Some(target), clients, ..WriterConfig::default() };
                 commit_time(&lab, plan, first_client).await
             })
             .await?;
@@ -198,7 +198,7 @@ async fn measure<R: Runtime>(bench: &mut Bench, ground: &str, lab: Arc<Context<R
         }
     }
     // As processes a local commit takes less than a millisecond, and any hop shows: containers are what the goal is about.
-    if ground == "docker" {
+    if backend == "docker" {
         endpoints(bench, &lab, target).await?;
     }
     Ok(replab::drive::close(&lab).await?)
@@ -206,7 +206,7 @@ async fn measure<R: Runtime>(bench: &mut Bench, ground: &str, lab: Arc<Context<R
 
 /// The same for programs that aren't the lab's own: by the address that follows the primary, against the server's own address.
 async fn endpoints<R: Runtime>(bench: &mut Bench, lab: &Context<R>, target: SocketAddr) -> Run<()> {
-    let parts = Parts { primary: Some(name("p")), standby: None };
+    let parts = RoleHolders { primary: Some(name("p")), standby: None };
     let all = lab.addresses(&parts).await?;
     let (_, follows) = all.iter().find(|(endpoint, _)| *endpoint == Endpoint::Primary).expect("the primary's address");
     let control = lab.control(&name("p"))?;
@@ -219,10 +219,10 @@ async fn endpoints<R: Runtime>(bench: &mut Bench, lab: &Context<R>, target: Sock
         }
         let rounds = bench.rounds(ROUNDS);
         let [direct, relayed] = bench
-            .turns::<2>(rounds, async |side| {
+            .alternate::<2>(rounds, async |side| {
                 control.checkpoint().await?;
                 first_client += 100;
-                let plan = WriterPlan { target: Some([target, *follows][side]), clients, ..WriterPlan::default() };
+                let plan = WriterConfig { target: Some([target, *follows][side]), clients, ..WriterConfig::default() };
                 commit_time(lab, plan, first_client).await
             })
             .await?;
@@ -241,15 +241,15 @@ fn forward_bare(to: SocketAddr) -> io::Result<u16> {
             from.set_nodelay(true)?;
             to.set_nodelay(true)?;
             let (back_from, back_to) = (to.try_clone()?, from.try_clone()?);
-            thread::spawn(move || hand_on(from, to));
-            thread::spawn(move || hand_on(back_from, back_to));
+            thread::spawn(move || forward(from, to));
+            thread::spawn(move || forward(back_from, back_to));
         }
         Ok::<_, io::Error>(())
     });
     Ok(port)
 }
 
-fn hand_on(mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
+fn forward(mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
     let mut room = vec![0; 64 * 1024];
     loop {
         match from.read(&mut room)? {
@@ -260,33 +260,33 @@ fn hand_on(mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
 }
 
 /// Makes a standby bypass its relay and stream from this address.
-async fn straighten<R: Runtime>(lab: &Context<R>, standby: &NodeName, (host, port): &(String, u16)) -> Run<()> {
+async fn bypass_relay<R: Runtime>(lab: &Context<R>, standby: &NodeName, (host, port): &(String, u16)) -> Run<()> {
     let passfile = lab.runtime.path(standby, &NodePath::Private(PASSFILE.to_owned()));
     let from = Upstream::with_slot(host.clone(), *port, standby);
     let conninfo = conf::primary_conninfo(standby, &from, &passfile);
     let control = lab.control(standby)?;
     control.alter_system("primary_conninfo", Some(&conninfo)).await?;
-    let (wanted, end) = (format!("{host}:{port}"), Instant::now() + AGAIN);
+    let (wanted, end) = (format!("{host}:{port}"), Instant::now() + RESTREAM_TIMEOUT);
     loop {
         let receiver = control.sample().await?.receiver;
         if receiver.as_ref().is_some_and(|r| r.status == Stream::Streaming && r.sender == wanted) {
             return Ok(());
         }
         if Instant::now() >= end {
-            return Err(Oops::from(format!("{standby} should stream from {wanted}: {receiver:?}")));
+            return Err(BenchError::from(format!("{standby} should stream from {wanted}: {receiver:?}")));
         }
         sleep(Duration::from_millis(20)).await;
     }
 }
 
 /// Microseconds that a commit takes, each client writing one after another as fast as they return.
-async fn commit_time<R: Runtime>(lab: &Context<R>, plan: WriterPlan, first_client: u32) -> Run<f64> {
-    let (tell, events) = mpsc::channel(64);
+async fn commit_time<R: Runtime>(lab: &Context<R>, plan: WriterConfig, first_client: u32) -> Run<f64> {
+    let (tx, events) = mpsc::channel(64);
     let clients = f64::from(plan.clients);
-    let writers = Writers::spawn(lab.passwords.writer.clone(), first_client, tell)?;
+    let writers = Writers::spawn(lab.passwords.writer.clone(), first_client, tx)?;
     writers.set(plan);
-    let (told, mut acked) = watch::channel(0_u64);
-    let counting = tokio::spawn(count(events, told));
+    let (text, mut acked) = watch::channel(0_u64);
+    let counting = tokio::spawn(count(events, text));
     acked.wait_for(|count| *count > 0).await?;
     sleep(WARM).await;
     acked.changed().await?;
@@ -299,11 +299,11 @@ async fn commit_time<R: Runtime>(lab: &Context<R>, plan: WriterPlan, first_clien
     Ok(clients * span.as_secs_f64() * 1e6 / commits as f64)
 }
 
-async fn count(mut events: mpsc::Receiver<WriterEvent>, told: watch::Sender<u64>) {
+async fn count(mut events: mpsc::Receiver<WriterEvent>, total: watch::Sender<u64>) {
     while let Some(event) = events.recv().await {
-        if let WriterEvent::PendingWrites { settled, .. } = event {
+        if let WriterEvent::PendingWrites { completed: settled, .. } = event {
             let new: u64 = settled.iter().filter(|(_, ack)| *ack == Ack::Acked).map(|(range, _)| range.count()).sum();
-            told.send_modify(|count| *count += new);
+            total.send_modify(|count| *count += new);
         }
     }
 }

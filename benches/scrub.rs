@@ -9,11 +9,11 @@ use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
-use crate::common::long::Long;
+use crate::common::long::LoopedRecording;
 use crate::common::{Bench, Goal, Run, Spread, ms, processes, program};
-use replab::app::recorder::{Recorder, Shelf};
+use replab::app::recorder::{Recorder, RecordingTarget};
 use replab::model::{Lab, Stamp, update};
-use replab::recording::{Header, Player, messages};
+use replab::recording::{Header, RecordingPlayer, messages};
 
 const HOUR_US: u64 = 3_600_000_000;
 const DAY_US: u64 = 24 * HOUR_US;
@@ -25,25 +25,25 @@ pub fn run() -> ExitCode {
 }
 
 async fn scrub(bench: &mut Bench) -> Run<()> {
-    let folder = processes::folder()?;
+    let dir = processes::work_dir()?;
     let [size, jump, day] = ["an hour on disk, MB", "a jump in an hour, ms, slowest", "a day in memory, MB"];
     if [size, jump].iter().any(|case| bench.wants(case)) {
-        let long = real(bench, folder.path(), "1000")?;
-        let (recorder, took) = record(&long, HOUR_US, &folder.path().join("hour.replab"))?;
+        let long = real(bench, dir.path(), "1000")?;
+        let (recorder, took) = record(&long, HOUR_US, &dir.path().join("hour.replab"))?;
         let bytes = fs::metadata(&recorder.path)?.len();
-        bench.tell(size, &format!("made in {took:.0} ms, keyframes {:.1} MB", recorder.reel.kept_bytes() as f64 / MB));
+        bench.report(size, &format!("made in {took:.0} ms, keyframes {:.1} MB", recorder.index.keyframe_bytes() as f64 / MB));
         bench.goal(size, bytes as f64 / MB, Goal::AtMost(20.0));
         let slowest = jumps(bench, jump, &recorder)?;
         bench.goal(jump, slowest, Goal::AtMost(100.0));
     }
     if bench.wants(day) {
-        let long = real(bench, folder.path(), "20")?;
+        let long = real(bench, dir.path(), "20")?;
         let before = resident()?;
-        let (recorder, took) = record(&long, DAY_US, &folder.path().join("day.replab"))?;
+        let (recorder, took) = record(&long, DAY_US, &dir.path().join("day.replab"))?;
         let grown = resident()?.saturating_sub(before);
-        let kept = recorder.reel.kept_bytes();
+        let kept = recorder.index.keyframe_bytes();
         let file = fs::metadata(&recorder.path)?.len();
-        bench.tell(
+        bench.report(
             day,
             &format!("keyframes {:.1} MB, file {:.1} MB, made in {took:.0} ms", kept as f64 / MB, file as f64 / MB),
         );
@@ -55,28 +55,28 @@ async fn scrub(bench: &mut Bench) -> Run<()> {
 
 /// Jumps to moments all over a recording, from one to the next in no order; the slowest, in milliseconds.
 fn jumps(bench: &Bench, case: &str, recorder: &Recorder) -> Run<f64> {
-    let (end, mut player) = (recorder.reel.end().0, Player::default());
-    let mut figures = Vec::new();
+    let (end, mut player) = (recorder.index.end().0, RecordingPlayer::default());
+    let mut values = Vec::new();
     for turn in 0..bench.rounds(JUMPS) as u64 {
         // The golden ratio's multiples lie everywhere.
         let share = (turn as f64 * 0.618_034).fract();
         let began = Instant::now();
-        player.seek(&recorder.reel, &recorder.film, Stamp((end as f64 * share) as u64))?;
-        figures.push(ms(began));
+        player.seek(&recorder.index, &recorder.file, Stamp((end as f64 * share) as u64))?;
+        values.push(ms(began));
     }
-    let spread = Spread::of(&figures);
-    bench.tell(case, &format!("{spread:.1} ms"));
+    let spread = Spread::of(&values);
+    bench.report(case, &format!("{spread:.1} ms"));
     Ok(spread.max)
 }
 
 /// Records a looped lab up to `until_us`, as a running lab would.
-fn record(long: &Long, until_us: u64, path: &Path) -> Run<(Recorder, f64)> {
+fn record(long: &LoopedRecording, until_us: u64, path: &Path) -> Run<(Recorder, f64)> {
     let began = Instant::now();
     let header = Header { replab_recording: 1, lab: "long".into(), ..Header::default() };
-    let mut recorder = Recorder::begin(&Shelf::File(path.to_owned()), header)?;
+    let mut recorder = Recorder::start(&RecordingTarget::File(path.to_owned()), header)?;
     let mut model = Lab::default();
     for (at, msg) in long.until(until_us) {
-        recorder.take(&model, at, &msg);
+        recorder.record(&model, at, &msg);
         update(&mut model, at, msg);
     }
     recorder.flush();
@@ -87,9 +87,9 @@ fn record(long: &Long, until_us: u64, path: &Path) -> Run<(Recorder, f64)> {
 }
 
 /// A real lab of a primary and two standbys that writes at this rate, recorded.
-fn real(bench: &Bench, folder: &Path, rate: &str) -> Run<Long> {
+fn real(bench: &Bench, dir: &Path, rate: &str) -> Run<LoopedRecording> {
     let seconds = if bench.rounds(JUMPS) < JUMPS { 10 } else { 40 };
-    let (lesson, film) = (folder.join("busy.toml"), folder.join(format!("{rate}.replab")));
+    let (lesson, recording) = (dir.join("busy.toml"), dir.join(format!("{rate}.replab")));
     let text = format!(
         "title = 'Busy'\nsummary = 'Three nodes, and a busy writer.'\n[writer]\nclients = 8\nrate = {rate}\n\
          [[step]]\npause = '{seconds}s'\n[[step]]\nexpect = 'acked > {}'\n",
@@ -97,15 +97,15 @@ fn real(bench: &Bench, folder: &Path, rate: &str) -> Run<Long> {
     );
     fs::write(&lesson, text)?;
     let mut command = Command::new(program()?);
-    command.args(["play", "--headless", "--runtime", "process", "--record"]).args([&film, &lesson]);
-    command.env("XDG_CACHE_HOME", folder.join("cache")).env("XDG_STATE_HOME", folder.join("state"));
+    command.args(["play", "--headless", "--runtime", "process", "--record"]).args([&recording, &lesson]);
+    command.env("XDG_CACHE_HOME", dir.join("cache")).env("XDG_STATE_HOME", dir.join("state"));
     let output = command.stdin(Stdio::null()).output()?;
     if !output.status.success() {
         return Err(format!("the lab failed: {}", String::from_utf8_lossy(&output.stderr)).into());
     }
-    let bytes = fs::read(&film)?;
-    bench.tell(&format!("{rate} writes/s"), &format!("{seconds} s recorded, {} bytes", bytes.len()));
-    Long::of(messages(&bytes).collect())
+    let bytes = fs::read(&recording)?;
+    bench.report(&format!("{rate} writes/s"), &format!("{seconds} s recorded, {} bytes", bytes.len()));
+    LoopedRecording::of(messages(&bytes).collect())
 }
 
 /// Bytes of memory this process has.

@@ -22,48 +22,48 @@ pub fn run() -> ExitCode {
     crate::common::run("share", share, async || {})
 }
 
-fn replab(folder: &Path, words: &[&str]) -> Run<Command> {
+fn replab(dir: &Path, words: &[&str]) -> Run<Command> {
     let mut command = Command::new(program()?);
-    command.args(words).env("XDG_STATE_HOME", folder).stdin(Stdio::null());
+    command.args(words).env("XDG_STATE_HOME", dir).stdin(Stdio::null());
     Ok(command)
 }
 
-async fn ask(folder: &Path, words: &[&str]) -> Run<String> {
-    let out = replab(folder, words)?.output().await?;
+async fn ask(dir: &Path, words: &[&str]) -> Run<String> {
+    let out = replab(dir, words)?.output().await?;
     if out.status.success() { Ok(String::from_utf8(out.stdout)?) } else { Err(String::from_utf8(out.stderr)?.into()) }
 }
 
 async fn share(bench: &mut Bench) -> Run<()> {
-    let folder = processes::folder()?;
-    let mut lab = replab(folder.path(), &["up", "--headless", "--quiet", "--runtime", "process"])?.spawn()?;
+    let dir = processes::work_dir()?;
+    let mut lab = replab(dir.path(), &["up", "--headless", "--quiet", "--runtime", "process"])?.spawn()?;
     let pid = lab.id().ok_or("the lab has ended")?;
-    while ask(folder.path(), &["env"]).await.is_err() && lab.try_wait()?.is_none() {
+    while ask(dir.path(), &["env"]).await.is_err() && lab.try_wait()?.is_none() {
         sleep(Duration::from_millis(100)).await;
     }
-    let measured = turns(bench, folder.path(), pid).await;
+    let measured = turns(bench, dir.path(), pid).await;
     Pid::from_raw(pid.cast_signed()).map(|pid| kill_process(pid, Signal::TERM)).transpose()?;
     lab.wait().await?;
     measured
 }
 
-async fn turns(bench: &mut Bench, folder: &Path, pid: u32) -> Run<()> {
+async fn turns(bench: &mut Bench, dir: &Path, pid: u32) -> Run<()> {
     bench.quiet().await;
     let [mut cost, mut pictures, mut alone, mut watched] = [const { Vec::new() }; 4];
     let before = peak_mb(pid)?;
     for _ in 0..bench.rounds(5) {
         let idle = percent(pid).await?;
-        alone.push(commits(folder).await?);
-        let told = ask(folder, &["share", "127.0.0.1:0"]).await?;
-        let url = told.trim().split_once("http://").ok_or("no address")?.1;
+        alone.push(commits(dir).await?);
+        let text = ask(dir, &["share", "127.0.0.1:0"]).await?;
+        let url = text.trim().split_once("http://").ok_or("no address")?.1;
         let (events, mut viewers, began) = (Arc::new(AtomicUsize::new(0)), JoinSet::new(), Instant::now());
         (0..VIEWERS).for_each(|_| drop(viewers.spawn(view(url.to_owned(), Arc::clone(&events)))));
         cost.push(percent(pid).await? - idle);
-        watched.push(commits(folder).await?);
+        watched.push(commits(dir).await?);
         pictures.push(events.load(Ordering::Relaxed) as f64 / VIEWERS as f64 / began.elapsed().as_secs_f64());
         if let Some(ended) = viewers.try_join_next() {
             return Err(format!("a viewer was dropped: {ended:?}").into());
         }
-        ask(folder, &["share", "off"]).await?;
+        ask(dir, &["share", "off"]).await?;
     }
     bench.goal("200 viewers, pictures a second for each", Spread::of(&pictures).median, Goal::AtLeast(4.5));
     bench.goal("200 viewers, more percent of a core", Spread::of(&cost).median, Goal::AtMost(20.0));
@@ -91,16 +91,16 @@ async fn percent(pid: u32) -> Run<f64> {
 }
 
 /// Commits a second of the lab's writers, by the server's transaction ids.
-async fn commits(folder: &Path) -> Run<f64> {
+async fn commits(dir: &Path) -> Run<f64> {
     let now = async || -> Run<(f64, Instant)> {
-        let rows = ask(folder, &["do", "--quiet", "sql p SELECT txid_current()"]).await?;
+        let rows = ask(dir, &["do", "--quiet", "sql p SELECT txid_current()"]).await?;
         Ok((rows.lines().last().unwrap_or_default().parse()?, Instant::now()))
     };
-    ask(folder, &["do", "rate max"]).await?;
+    ask(dir, &["do", "rate max"]).await?;
     let first = now().await?;
     sleep(SPAN).await;
     let last = now().await?;
-    ask(folder, &["do", "rate 20"]).await?;
+    ask(dir, &["do", "rate 20"]).await?;
     Ok((last.0 - first.0) / (last.1 - first.1).as_secs_f64())
 }
 

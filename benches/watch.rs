@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, Goal, Oops, Run, Spread, cpu, processes, program};
+use crate::common::{Bench, Goal, BenchError, Run, Spread, cpu, processes, program};
 use crate::pgserver::{Lab, Server};
 use replab::observe::every;
 use replab::pg::Control;
-use replab::workload::{WriterEvent, WriterPlan, Writers};
+use replab::workload::{WriterEvent, WriterConfig, Writers};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -43,7 +43,7 @@ async fn watch(bench: &mut Bench) -> Run<()> {
             let p = lab.primary("p", &[]).await;
             let (s1, s2) = (lab.standby("s1", p.address.port()).await, lab.standby("s2", p.address.port()).await);
             match what {
-                0 => cpu_of_looks(bench, case, &p).await?,
+                0 => sampling_cpu(bench, case, &p).await?,
                 _ => throughput(bench, case, &lab, &[p, s1, s2]).await?,
             }
         }
@@ -61,18 +61,18 @@ async fn watch(bench: &mut Bench) -> Run<()> {
     Ok(())
 }
 
-async fn cpu_of_looks(bench: &mut Bench, case: &str, p: &Server) -> Run<()> {
+async fn sampling_cpu(bench: &mut Bench, case: &str, p: &Server) -> Run<()> {
     let rounds = bench.rounds(WATCH_ROUNDS);
     let [theirs, ours] =
-        bench.turns::<2>(rounds, async |side| if side == 0 { psql(p).await } else { look(p).await }).await?;
+        bench.alternate::<2>(rounds, async |side| if side == 0 { psql(p).await } else { sample(p).await }).await?;
     bench.compare(case, "us of CPU a second", ("psql", &theirs), &ours, Goal::AtMost(0.45));
     Ok(())
 }
 
 /// A child process that is killed when dropped.
-struct Kept(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Kept {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // Gone already is fine.
         let _ = self.0.kill();
@@ -84,7 +84,7 @@ async fn psql(p: &Server) -> Run<f64> {
     let mut psql = p.program("psql");
     psql.args(["-X", "-U", "replab", "-d", "lab", "-h", "127.0.0.1", "-p"]).arg(p.address.port().to_string());
     psql.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-    let mut psql = Kept(psql.spawn()?);
+    let mut psql = KillOnDrop(psql.spawn()?);
     let mut input = psql.0.stdin.take().ok_or("psql takes no input")?;
     input.write_all(b"SELECT * FROM pg_stat_replication \\watch 0.1\n")?;
     share(psql.0.id(), p, "psql").await
@@ -104,17 +104,17 @@ async fn share(client: u32, p: &Server, application: &str) -> Run<f64> {
 }
 
 /// Our sampler, on its own thread and runtime, so that the thread's CPU time is the client's.
-async fn look(p: &Server) -> Run<f64> {
+async fn sample(p: &Server) -> Run<f64> {
     let control = p.fresh_control();
     let (stop, looks) = (CancellationToken::new(), Arc::new(AtomicU64::new(0)));
-    let (told, used) = std::sync::mpsc::channel();
+    let (text, used) = std::sync::mpsc::channel();
     let end = stop.clone().drop_guard();
     let counted = Arc::clone(&looks);
     let thread = std::thread::spawn(move || -> std::io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         // Nobody asks any more when the bench was ended.
-        drop(told.send(fs::read_link("/proc/thread-self")?));
-        runtime.block_on(keep_looking(control, stop, counted));
+        drop(text.send(fs::read_link("/proc/thread-self")?));
+        runtime.block_on(keep_sampling(control, stop, counted));
         Ok(())
     });
     let task = used.recv_timeout(START)?;
@@ -137,7 +137,7 @@ async fn look(p: &Server) -> Run<f64> {
     }
 }
 
-async fn keep_looking(control: Control, stop: CancellationToken, looks: Arc<AtomicU64>) {
+async fn keep_sampling(control: Control, stop: CancellationToken, samples: Arc<AtomicU64>) {
     let mut clock = every(EVERY);
     loop {
         tokio::select! {
@@ -145,21 +145,21 @@ async fn keep_looking(control: Control, stop: CancellationToken, looks: Arc<Atom
             _ = clock.tick() => {}
         }
         if control.sample().await.is_ok() {
-            looks.fetch_add(1, Ordering::Relaxed);
+            samples.fetch_add(1, Ordering::Relaxed);
         }
     }
 }
 
 /// Eight writers run continuously; windows with and without sampling every node at 10 Hz alternate.
 async fn throughput(bench: &mut Bench, case: &str, lab: &Lab, nodes: &[Server; 3]) -> Run<()> {
-    let (tell, mut events) = mpsc::channel(16);
-    let writers = Writers::spawn(lab.passwords.writer.clone(), 1, tell)?;
-    writers.set(WriterPlan { target: Some(nodes[0].address), clients: WRITERS, ..WriterPlan::default() });
+    let (tx, mut events) = mpsc::channel(16);
+    let writers = Writers::spawn(lab.passwords.writer.clone(), 1, tx)?;
+    writers.set(WriterConfig { target: Some(nodes[0].address), clients: WRITERS, ..WriterConfig::default() });
     let acked = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&acked);
     let counting = tokio::spawn(async move {
         while let Some(event) = events.recv().await {
-            if let WriterEvent::PendingWrites { settled, .. } = event {
+            if let WriterEvent::PendingWrites { completed: settled, .. } = event {
                 counted.fetch_add(settled.iter().map(|(range, _)| range.count()).sum(), Ordering::Relaxed);
             }
         }
@@ -171,7 +171,7 @@ async fn throughput(bench: &mut Bench, case: &str, lab: &Lab, nodes: &[Server; 3
             let stop = CancellationToken::new();
             let _end = stop.clone().drop_guard();
             for node in nodes.iter().filter(|_| with) {
-                tokio::spawn(keep_looking(node.control.clone(), stop.clone(), Arc::default()));
+                tokio::spawn(keep_sampling(node.control.clone(), stop.clone(), Arc::default()));
             }
             let (began, before) = (Instant::now(), acked.load(Ordering::Relaxed));
             sleep(WRITE_SPAN).await;
@@ -199,24 +199,24 @@ within = "10m"
 /// The program itself, a lab of three nodes, sampled four times a second, nobody writing; its own CPU in percent of a core.
 async fn idle(bench: &mut Bench, case: &str, runtime: &str, screen: bool) -> Run<()> {
     if runtime == "docker" {
-        drop(crate::common::docker::ground().await?);
+        drop(crate::common::docker::engine_and_image().await?);
     }
-    let folder = processes::folder()?;
-    let lesson = folder.path().join("idle.toml");
+    let dir = processes::work_dir()?;
+    let lesson = dir.path().join("idle.toml");
     fs::write(&lesson, IDLE)?;
-    let program = Program::start(folder.path(), &lesson, runtime, screen)?;
+    let program = Program::start(dir.path(), &lesson, runtime, screen)?;
     program.until_live().await?;
     bench.quiet().await;
-    let mut figures = Vec::new();
+    let mut values = Vec::new();
     for _ in 0..bench.rounds(3) {
-        let used = || program.pid().and_then(cpu::of_all_threads).ok_or_else(|| Oops::from("the lab has ended"));
+        let used = || program.pid().and_then(cpu::of_all_threads).ok_or_else(|| BenchError::from("the lab has ended"));
         let (began, before) = (Instant::now(), used()?);
         sleep(IDLE_SPAN).await;
         let used = used()?.saturating_sub(before);
-        figures.push(100.0 * used.as_secs_f64() / began.elapsed().as_secs_f64());
+        values.push(100.0 * used.as_secs_f64() / began.elapsed().as_secs_f64());
     }
-    let spread = Spread::of(&figures);
-    bench.tell(case, &format!("{spread:.2} percent of a core"));
+    let spread = Spread::of(&values);
+    bench.report(case, &format!("{spread:.2} percent of a core"));
     bench.goal(&format!("{case}, percent of a core"), spread.median, Goal::AtMost(2.0));
     Ok(())
 }
@@ -232,17 +232,17 @@ const IN_TERMINAL: &str =
     r#"stty rows 50 cols 200; echo $$ >"$PID"; exec "$REPLAB" play "$LESSON" --runtime "$RUNTIME" $HEADLESS"#;
 
 impl Program {
-    fn start(folder: &Path, lesson: &Path, runtime: &str, screen: bool) -> Run<Self> {
-        let pid = folder.join("pid");
+    fn start(dir: &Path, lesson: &Path, runtime: &str, screen: bool) -> Run<Self> {
+        let pid = dir.join("pid");
         let mut command = Command::new("script");
         command.args(["-qefc", IN_TERMINAL, "/dev/null"]).env("TERM", "xterm-256color");
         command.env("PID", &pid).env("REPLAB", program()?).env("LESSON", lesson).env("RUNTIME", runtime);
         command.env("HEADLESS", if screen { "" } else { "--headless" });
         // Its templates and labs go with the bench's directory; containers' templates stay on the engine, under the user's key.
         if runtime == "process" {
-            command.env("XDG_CACHE_HOME", folder.join("cache"));
+            command.env("XDG_CACHE_HOME", dir.join("cache"));
         }
-        command.env("XDG_STATE_HOME", folder.join("state"));
+        command.env("XDG_STATE_HOME", dir.join("state"));
         // Its input stays open as long as it lives.
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let mut output = child.stdout.take().ok_or("no output")?;

@@ -7,12 +7,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, Goal, Oops, Run};
+use crate::common::{Bench, Goal, BenchError, Run};
 use crate::pgserver::{Lab, Server};
-use replab::model::lab::messages::{Msg, Opening, WriterPlan as Wanted};
+use replab::model::lab::messages::{Msg, LabConfig, WriterPlan as Wanted};
 use replab::model::nodes::topology::Topology;
 use replab::model::{self, Stamp, update};
-use replab::workload::{WriterPlan, Writers, forward};
+use replab::workload::{WriterConfig, Writers, forward};
 use tokio::sync::{mpsc, watch};
 
 const ROUNDS: usize = 11;
@@ -31,7 +31,7 @@ const LEVELS: [(&str, &str, &str); 4] = [
     ("remote_apply", "FIRST 1 (s1)", "remote_apply"),
 ];
 /// What must be reached of pgbench's rate.
-const LEAST: f64 = 0.97;
+const MIN_RATIO: f64 = 0.97;
 
 pub fn run() -> ExitCode {
     crate::common::run("writer", writer, async || {})
@@ -51,7 +51,7 @@ async fn writer(bench: &mut Bench) -> Run<()> {
             }
             let rounds = bench.rounds(ROUNDS);
             let [theirs, ours] = bench
-                .turns::<2>(rounds, async |side| {
+                .alternate::<2>(rounds, async |side| {
                     p.psql("truncate replab.writes");
                     p.control.checkpoint().await?;
                     if side == 0 {
@@ -61,7 +61,7 @@ async fn writer(bench: &mut Bench) -> Run<()> {
                     ours(&lab, &p, clients, level, first_client).await
                 })
                 .await?;
-            bench.compare(&case, "writes/s", ("pgbench", &theirs), &ours, Goal::AtLeast(LEAST));
+            bench.compare(&case, "writes/s", ("pgbench", &theirs), &ours, Goal::AtLeast(MIN_RATIO));
         }
     }
     Ok(())
@@ -83,19 +83,19 @@ async fn pgbench(p: &Server, clients: u32, level: &str) -> Run<f64> {
     let output = tokio::process::Command::from(pgbench).kill_on_drop(true).output().await?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let rate = text.lines().find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse().ok());
-    rate.ok_or_else(|| Oops::from(format!("pgbench: {}", String::from_utf8_lossy(&output.stderr))))
+    rate.ok_or_else(|| BenchError::from(format!("pgbench: {}", String::from_utf8_lossy(&output.stderr))))
 }
 
 /// Acknowledged writes a second, by the model's ledger.
 async fn ours(lab: &Lab, p: &Server, clients: u32, level: &str, first_client: u32) -> Run<f64> {
     let (out, inbox) = mpsc::channel(INBOX);
     let (tell, mut acked) = watch::channel(0);
-    let desk = tokio::spawn(keep_books(inbox, tell));
+    let desk = tokio::spawn(update_ledger(inbox, tell));
     let (events, _) = forward(out, 0);
     let writers = Writers::spawn(lab.passwords.writer.clone(), first_client, events)?;
     let payload_bytes = PAYLOAD_BYTES;
     let (target, level) = (Some(p.address), level.parse().map_err(|()| "no commit level")?);
-    writers.set(WriterPlan { target, clients, level, payload_bytes, ..WriterPlan::default() });
+    writers.set(WriterConfig { target, clients, level, payload_bytes, ..WriterConfig::default() });
     acked.wait_for(|count| *count > 0).await?;
     let (began, before) = (Instant::now(), *acked.borrow());
     tokio::time::sleep(SPAN).await;
@@ -106,17 +106,17 @@ async fn ours(lab: &Lab, p: &Server, clients: u32, level: &str, first_client: u3
     let model = desk.await?;
     let ledger = &model.first().ledger;
     let counts = ledger.counts();
-    if !ledger.adds_up() || counts.acked + counts.unknown != counts.tried {
+    if !ledger.is_consistent() || counts.acked + counts.unknown != counts.tried {
         return Err(format!("the books don't add up: {counts:?}").into());
     }
     Ok(count as f64 / span.as_secs_f64())
 }
 
 /// Processes messages as the lab does and publishes the number of acknowledged writes.
-async fn keep_books(mut inbox: mpsc::Receiver<Msg>, tell: watch::Sender<u64>) -> model::Lab {
+async fn update_ledger(mut inbox: mpsc::Receiver<Msg>, acked_tx: watch::Sender<u64>) -> model::Lab {
     let began = Instant::now();
     let mut model = model::Lab::default();
-    let opening = Opening {
+    let opening = LabConfig {
         disk_floor: 0,
         lab: "00000000".to_owned(),
         runtime: "process".to_owned(),
@@ -130,7 +130,7 @@ async fn keep_books(mut inbox: mpsc::Receiver<Msg>, tell: watch::Sender<u64>) ->
     while let Some(msg) = inbox.recv().await {
         update(&mut model, Stamp(u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX)), msg);
         let acked = model.first().ledger.counts().acked;
-        tell.send_if_modified(|told| std::mem::replace(told, acked) != acked);
+        acked_tx.send_if_modified(|text| std::mem::replace(text, acked) != acked);
     }
     model
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-use crate::chaos::kinds::Kind;
+use crate::chaos::kinds::ChaosFaultKind;
 use crate::model::Stamp;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::ui::Shade;
@@ -16,7 +16,7 @@ mod values;
 
 pub use exam::{ExamArgs, ExamLimits};
 pub use help::{definition, lab_commands};
-use values::{columns_and_rows, kinds, length, moment, report_file, setting, size, writable};
+use values::{columns_and_rows, fault_kinds, duration, timestamp, report_file, setting, size, writable};
 
 /// Exit codes, as documented in docs/commands.md.
 pub mod exit {
@@ -55,14 +55,14 @@ pub struct EarlyExit(pub u8);
 pub struct Cli {
     /// None opens the start screen.
     #[command(subcommand)]
-    pub verb: Option<Verb>,
+    pub command: Option<CliCommand>,
     #[command(flatten)]
-    pub common: Common,
+    pub common: GlobalOptions,
 }
 
 /// Options that every subcommand accepts. `help` lists which of them affect which subcommand.
 #[derive(Args, Clone, Debug, Default)]
-pub struct Common {
+pub struct GlobalOptions {
     /// Where nodes run.
     #[arg(long, global = true, value_enum, default_value_t)]
     pub runtime: RuntimeChoice,
@@ -136,10 +136,10 @@ pub enum RelaysChoice {
     Auto,
     /// In the replab process; if the nodes can't reach it, links can't be cut.
     #[value(alias = "here")]
-    Here,
+    Host,
     /// In a container on the nodes' network.
     #[value(alias = "beside")]
-    Beside,
+    Sidecar,
 }
 
 /// The colour theme.
@@ -173,7 +173,7 @@ impl ThemeChoice {
 
 /// A subcommand. The first line of its comment must fit the overview of `replab --help` at 80 columns.
 #[derive(Clone, Debug, Subcommand)]
-pub enum Verb {
+pub enum CliCommand {
     /// Open the sandbox: a cluster to experiment with.
     Up {
         /// Number of standbys (0 to 16).
@@ -184,7 +184,7 @@ pub enum Verb {
         masters: Option<u8>,
         /// Number of standbys of each primary (0 to 3).
         #[arg(long, value_name = "N", alias = "followers", requires = "masters", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=3))]
-        followers: u8,
+        standbys_each: u8,
         /// A topology file, or one of: abroad (standbys in other regions), regions (a primary in each), zones (three zones of one region).
         #[arg(long, value_name = "FILE", conflicts_with_all = ["standbys", "masters"])]
         topology: Option<PathBuf>,
@@ -204,7 +204,7 @@ pub enum Verb {
         lesson: String,
         /// Which solution replab plays or shows, if the exercise has several.
         #[arg(long, alias = "way", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=9))]
-        way: u32,
+        solution: u32,
         /// Print plain lines, without the screen.
         #[arg(long)]
         headless: bool,
@@ -223,7 +223,7 @@ pub enum Verb {
         #[arg(value_name = "LESSON", default_values = ["01", "07", "08", "10", "20", "41", "51"])]
         lessons: Vec<String>,
         /// The length of the class, e.g. 90m; default: the sum of the lessons' lengths.
-        #[arg(long = "for", value_name = "TIME", value_parser = length)]
+        #[arg(long = "for", value_name = "TIME", value_parser = duration)]
         length: Option<Duration>,
         /// Print plain lines, to test the lessons before the class.
         #[arg(long)]
@@ -241,7 +241,7 @@ pub enum Verb {
     Course {
         /// The output directory. A lesson whose recording is already there isn't played again.
         #[arg(value_name = "DIR")]
-        folder: PathBuf,
+        dir: PathBuf,
         /// Only these lessons: numbers, names or files.
         #[arg(value_name = "LESSON")]
         lessons: Vec<String>,
@@ -281,7 +281,7 @@ pub enum Verb {
     Eject {
         /// A new directory.
         #[arg(value_name = "DIR")]
-        folder: PathBuf,
+        dir: PathBuf,
         /// Number of standbys (0 to 16).
         #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(0..=16))]
         standbys: u32,
@@ -296,7 +296,7 @@ pub enum Verb {
     Do {
         /// A command of the `:` prompt, e.g. "kill p". `replab do help` lists them.
         #[arg(required = true, value_name = "COMMAND")]
-        words: Vec<String>,
+        argv: Vec<String>,
         /// The lab's ID, if several are running.
         #[arg(long, value_name = "ID")]
         lab: Option<String>,
@@ -327,7 +327,7 @@ pub enum Verb {
         lab: Option<String>,
         /// The program and its arguments, e.g. -- pgbench -T 10.
         #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "PROGRAM")]
-        words: Vec<String>,
+        argv: Vec<String>,
     },
     /// Open psql on a node of the running lab.
     Psql {
@@ -367,7 +367,7 @@ pub enum Verb {
     /// Build or list PostgreSQL images.
     Image {
         #[command(subcommand)]
-        verb: ImageVerb,
+        command: ImageCommand,
     },
     /// Print completions for a shell.
     Completions {
@@ -388,13 +388,13 @@ pub struct ChaosArgs {
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
     /// Start new rounds for this long, e.g. 30s or 2m.
-    #[arg(long = "for", value_name = "TIME", default_value = "1m", value_parser = length)]
+    #[arg(long = "for", value_name = "TIME", default_value = "1m", value_parser = duration)]
     pub length: Duration,
     /// Only these kinds of faults, separated by commas.
-    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = kinds())]
-    pub faults: Vec<&'static Kind>,
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = fault_kinds())]
+    pub faults: Vec<&'static ChaosFaultKind>,
     /// All standbys must stream within this time after the heal, or twice that after a rebuild. Raise it on a busy machine.
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = length)]
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
     pub within: Duration,
     /// Print the journal of each round, too.
     #[arg(long)]
@@ -429,7 +429,7 @@ pub struct ExportArgs {
     #[arg(long, value_name = "OUT.html", num_args = 0..=1)]
     pub page: Option<Option<PathBuf>>,
     /// The screen at this moment as SVG, e.g. 12.5s or 1m3s; repeatable.
-    #[arg(long, value_name = "AT", value_parser = moment)]
+    #[arg(long, value_name = "AT", value_parser = timestamp)]
     pub svg: Vec<Stamp>,
     /// Combine all --svg moments into one animation; needs --out.
     #[arg(long, requires = "svg", requires = "out")]
@@ -461,7 +461,7 @@ pub struct CleanArgs {
 
 /// A subcommand of `replab image`.
 #[derive(Clone, Debug, Subcommand)]
-pub enum ImageVerb {
+pub enum ImageCommand {
     /// Build an image from Debian's packages, without a registry (--postgres 17, 18 or 19).
     Build,
     /// List the local PostgreSQL images.
@@ -479,8 +479,8 @@ mod tests {
 
     #[test]
     fn theme_defaults_to_the_terminal_background() {
-        let shade = |words: &[&str], auto| {
-            let cli = Cli::try_parse_from([&["replab", "list"][..], words].concat());
+        let shade = |argv: &[&str], auto| {
+            let cli = Cli::try_parse_from([&["replab", "list"][..], argv].concat());
             cli.map(|cli| cli.common.theme.shade(auto)).ok()
         };
         for auto in [Shade::Dark, Shade::Light] {
@@ -493,8 +493,8 @@ mod tests {
 
     #[test]
     fn unknown_fault_kinds_are_rejected() {
-        let faults = |words: &str| match Cli::try_parse_from(["replab", "chaos", "--faults", words]).map(|c| c.verb) {
-            Ok(Some(Verb::Chaos(chaos))) => chaos.faults.iter().map(|k| k.name).collect(),
+        let faults = |argv: &str| match Cli::try_parse_from(["replab", "chaos", "--faults", argv]).map(|c| c.command) {
+            Ok(Some(CliCommand::Chaos(chaos))) => chaos.faults.iter().map(|k| k.name).collect(),
             _ => vec!["refused"],
         };
         assert_eq!((faults("kill,cut"), faults("kill,fire")), (vec!["kill", "cut"], vec!["refused"]));

@@ -4,22 +4,22 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::chaos::dice::Dice;
+use crate::chaos::rng::SeededRng;
 use crate::model::work::exam::{Grade, TRIALS, Trial};
 
-pub mod judge;
+pub mod evidence;
 
 /// The trials of a seed in their order, each with the pause before it in milliseconds. A non-empty `only` selects a subset.
 pub fn plan(seed: u64, only: &[Trial]) -> Vec<(Trial, u64)> {
-    let mut dice = Dice::new(seed, 0);
-    let mut all = TRIALS.map(|(trial, ..)| (trial, dice.between(500, 1_500)));
-    all.sort_by_cached_key(|_| dice.below(u64::MAX));
+    let mut rng = SeededRng::new(seed, 0);
+    let mut all = TRIALS.map(|(trial, ..)| (trial, rng.between(500, 1_500)));
+    all.sort_by_cached_key(|_| rng.below(u64::MAX));
     all.into_iter().filter(|(trial, _)| only.is_empty() || only.contains(trial)).collect()
 }
 
 /// The writes of one transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Writes {
+pub struct TransactionWrites {
     /// A hash of their statements and parameters.
     pub fingerprint: u64,
     /// Whether one of them added a row, and would add another if it ran again.
@@ -28,11 +28,11 @@ pub struct Writes {
 
 /// An event on one of the program's connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Seen {
+pub enum WireEvent {
     /// The program has connected.
     Opened,
     /// It has sent a statement, or its login, and waits.
-    Asked,
+    RequestSent,
     /// The server has answered all of that.
     Answered,
     /// A query of a table succeeded. The number is a hash of its text without the values.
@@ -42,11 +42,11 @@ pub enum Seen {
     /// A write succeeded, and its transaction is still open.
     InTransaction,
     /// The commit of these writes was acknowledged to the program.
-    Committed(Writes),
+    Committed(TransactionWrites),
     /// The server committed these writes, and the exam withholds the response.
-    Withheld(Writes),
+    Withheld(TransactionWrites),
     /// The connection ended after the commit of these writes was sent, and before its answer.
-    Unknown(Writes),
+    Unknown(TransactionWrites),
     /// An error with this SQLSTATE.
     Error(String),
     /// The program wanted encryption, and gave up without it.
@@ -84,12 +84,12 @@ pub struct TrialReport {
     /// What usually helps; empty unless it failed.
     pub advice: String,
     #[serde(flatten)]
-    pub figures: Figures,
+    pub metrics: TrialMetrics,
 }
 
 /// The metrics measured on the wire during a trial.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Figures {
+pub struct TrialMetrics {
     /// Milliseconds from the fault until the cluster accepted writes again, at the address of the primary too.
     pub outage_ms: u64,
     /// Milliseconds from then until the program's next commit; None: never.
@@ -116,6 +116,6 @@ impl ExamReport {
 impl TrialReport {
     /// A trial that was not run.
     pub fn skipped(trial: Trial, why: String) -> Self {
-        Self { trial, grade: Grade::Skipped, why, advice: String::new(), figures: Figures::default() }
+        Self { trial, grade: Grade::Skipped, why, advice: String::new(), metrics: TrialMetrics::default() }
     }
 }

@@ -12,15 +12,15 @@ use crate::model::lab::messages::Playback;
 pub const EJECT: &str = "eject";
 
 /// The directory in `eject FOLDER`; None for any other text.
-pub fn ejected(text: &str) -> Option<&str> {
-    argument_of(EJECT, text).filter(|folder| !folder.is_empty())
+pub fn eject_argument(text: &str) -> Option<&str> {
+    argument_of(EJECT, text).filter(|dir| !dir.is_empty())
 }
 
 /// The prompt keyword that shares the lab with browsers. Not a [`Command`]: lessons never open a port.
 pub const SHARE: &str = "share";
 
 /// What follows `share`, which may be nothing; None for any other text.
-pub fn shared(text: &str) -> Option<&str> {
+pub fn share_argument(text: &str) -> Option<&str> {
     argument_of(SHARE, text)
 }
 
@@ -30,7 +30,6 @@ fn argument_of<'a>(word: &str, text: &'a str) -> Option<&'a str> {
 
 /// A terminal-independent key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[expect(missing_docs, reason = "key names are self-explanatory")]
 pub enum Key {
     Char(char),
     Ctrl(char),
@@ -53,7 +52,7 @@ pub enum Key {
 }
 
 /// The keys that print nothing, each with its name and its code in the terminal.
-const NAMED: [(Key, &str, KeyCode); 15] = [
+const NAMED_KEYS: [(Key, &str, KeyCode); 15] = [
     (Key::Char(' '), "Space", KeyCode::Char(' ')),
     (Key::Enter, "Enter", KeyCode::Enter),
     (Key::Esc, "Esc", KeyCode::Esc),
@@ -74,7 +73,7 @@ const NAMED: [(Key, &str, KeyCode); 15] = [
 impl fmt::Display for Key {
     /// Writes it as the screen and docs/keys.md do.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (NAMED.iter().find(|(key, ..)| key == self), self) {
+        match (NAMED_KEYS.iter().find(|(key, ..)| key == self), self) {
             (Some((_, name, _)), _) => f.write_str(name),
             (None, Self::Char(c)) => write!(f, "{c}"),
             (None, Self::Ctrl(c)) => write!(f, "Ctrl-{}", c.to_ascii_uppercase()),
@@ -89,7 +88,7 @@ impl FromStr for Key {
     /// Reads what [`Key`] writes, but no key with Ctrl.
     fn from_str(text: &str) -> Result<Self, String> {
         let mut letters = text.chars();
-        match (NAMED.iter().find(|(_, name, _)| *name == text), letters.next(), letters.next()) {
+        match (NAMED_KEYS.iter().find(|(_, name, _)| *name == text), letters.next(), letters.next()) {
             (Some((key, ..)), ..) => Ok(*key),
             (None, Some(letter), None) if !letter.is_control() => Ok(Self::Char(letter)),
             _ => Err(format!("there is no key {text:?}")),
@@ -115,7 +114,7 @@ pub enum KeyInput {
 
 /// What happens to the lab on quitting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum QuitHow {
+pub enum QuitMode {
     /// It is removed.
     Destroy,
     /// Its servers stay.
@@ -128,7 +127,7 @@ pub enum QuitHow {
 
 /// A seek or speed change in the time-travel view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wind {
+pub enum Seek {
     /// Play or pause.
     Play,
     /// Seek by this many seconds; negative is backwards.
@@ -158,11 +157,11 @@ pub enum Intent {
     Command(Command),
     /// Move the lesson.
     Play(Playback),
-    Quit(QuitHow),
+    Quit(QuitMode),
     /// Show the past.
     Past,
     /// Move in the past.
-    Wind(Wind),
+    Seek(Seek),
     /// Redraw the whole screen.
     Redraw,
     /// Copy this to the clipboard.
@@ -182,15 +181,15 @@ pub enum Intent {
 /// The terminal's event as an input; None for key releases, focus and mouse moves, which mean nothing here.
 pub fn from_event(event: &Event) -> Option<KeyInput> {
     match event {
-        Event::Key(key) if key.kind != KeyEventKind::Release => of_key(key).map(KeyInput::Key),
+        Event::Key(key) if key.kind != KeyEventKind::Release => from_key_event(key).map(KeyInput::Key),
         Event::Paste(text) => Some(KeyInput::Paste(text.clone())),
         Event::Resize(w, h) => Some(KeyInput::Resized(*w, *h)),
-        Event::Mouse(mouse) => of_mouse(*mouse),
+        Event::Mouse(mouse) => from_mouse_event(*mouse),
         _ => None,
     }
 }
 
-fn of_key(event: &KeyEvent) -> Option<Key> {
+fn from_key_event(event: &KeyEvent) -> Option<Key> {
     let ctrl = event.modifiers.contains(KeyModifiers::CONTROL);
     let shift = event.modifiers.contains(KeyModifiers::SHIFT);
     let other = KeyModifiers::ALT | KeyModifiers::SUPER | KeyModifiers::HYPER | KeyModifiers::META;
@@ -201,11 +200,11 @@ fn of_key(event: &KeyEvent) -> Option<Key> {
         KeyCode::Char(c) if shift => Key::Char(c.to_ascii_uppercase()),
         KeyCode::Char(c) => Key::Char(c),
         KeyCode::Tab if shift => Key::BackTab,
-        code => NAMED.iter().find(|(.., named)| *named == code)?.0,
+        code => NAMED_KEYS.iter().find(|(.., named)| *named == code)?.0,
     })
 }
 
-fn of_mouse(event: MouseEvent) -> Option<KeyInput> {
+fn from_mouse_event(event: MouseEvent) -> Option<KeyInput> {
     match event.kind {
         MouseEventKind::Down(MouseButton::Left) => Some(KeyInput::Click(event.column, event.row)),
         MouseEventKind::ScrollUp => Some(KeyInput::Wheel(true, event.column, event.row)),

@@ -3,7 +3,7 @@
 //! This library is not a public API. Its items are `pub` for the tests and benches, and change without notice. The stable interfaces are the
 //! command line, the socket, lesson files, reports and recordings.
 //!
-//! # Layout (imports only run downward; `tests/pure/tidy.rs` checks that)
+//! # Layout (imports only run downward; `tests/model/architecture.rs` checks that)
 //!
 //! - `main`, [`cli`], [`app`]: read the arguments, connect the tasks, one event loop for the screen and for plain lines
 //! - [`observe`], [`workload`], [`drive`]: sample the servers, write and read, execute effects

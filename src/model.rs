@@ -13,14 +13,14 @@ use failover::detector::Detector;
 use failover::handover::{Handover, Timeline};
 use failover::{downtime, lineage};
 use lab::fault_log::FaultSpan;
-use network::links::{self, End};
+use network::links::{self, LinkEnd};
 use nodes::sample::NodeState;
 use nodes::topology::GroupName;
 use replication::sync_rule::SyncRule;
-use work::history::History;
+use work::history::ChartHistory;
 use work::ledger::Ledger;
 use work::verdict::Verification;
-use work::{durability_promise, readers};
+use work::{durability_guarantee, readers};
 
 pub mod basics;
 pub mod commands;
@@ -43,12 +43,12 @@ pub use lab::faults::Fault;
 pub use lab::groups::{Lab, Model, ModelMut};
 pub use lab::shared::Shared;
 pub use lab::update::update;
-pub use nodes::node::{Logged, Node, Reported};
-pub use work::writer::{Guests, Writer};
+pub use nodes::node::{LogEntry, Node, ReportedState};
+pub use work::writer::{GuestClients, Writer};
 
 /// Whether the lab starts, runs, or has failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Stage {
+pub enum LabStage {
     /// The nodes are being created.
     #[default]
     Starting,
@@ -66,7 +66,8 @@ pub struct Group {
     /// Its index among the groups.
     pub number: usize,
     /// Its name; None if the lab has one group.
-    pub called: Option<GroupName>,
+    #[serde(rename = "called")]
+pub group_name: Option<GroupName>,
     /// The nodes, in the order they are shown.
     pub nodes: Vec<Node>,
     /// The node that the lab treats as the primary: the one created or promoted last.
@@ -82,13 +83,15 @@ pub struct Group {
     /// Whether the heartbeat is on.
     pub heartbeat: bool,
     /// Since when the heartbeat has run on the present primary without a break.
-    pub heart_since: Stamp,
+    #[serde(rename = "heart_since")]
+pub heartbeat_since: Stamp,
     /// The tried and acknowledged writes.
     pub ledger: Ledger,
     /// The rule at the last sample of the primary, for the durability guarantee; None while it may be changing.
-    pub rule_seen: Option<String>,
+    #[serde(rename = "rule_seen")]
+pub sampled_rule: Option<String>,
     /// Whether the rule now in force covers what earlier rules guaranteed.
-    pub rule_coverage: durability_promise::RuleCoverage,
+    pub rule_coverage: durability_guarantee::RuleCoverage,
     /// Why a standby promoted since the last reset may not have been the most advanced; the first such reason. Which guarantees ended with
     /// that is in the ledger.
     pub unsafe_election: Option<String>,
@@ -115,7 +118,7 @@ pub struct Group {
     /// How many waiting commits the journal last reported.
     pub reported_waiting: usize,
     /// The points of the charts.
-    pub history: History,
+    pub history: ChartHistory,
 }
 
 impl Group {
@@ -128,7 +131,7 @@ impl Group {
     }
 
     /// The standbys that follow `node` directly.
-    pub fn followers_of<'a>(&'a self, node: &'a NodeName) -> impl Iterator<Item = &'a Node> {
+    pub fn standbys_of<'a>(&'a self, node: &'a NodeName) -> impl Iterator<Item = &'a Node> {
         self.nodes.iter().filter(move |n| n.is_standby() && n.follows(node))
     }
 
@@ -161,23 +164,23 @@ impl Group {
 
 impl<'a> Model<'a> {
     /// Why the results of this run are invalid, if they are: the lab did not start, or lost its cluster.
-    pub fn broken_off(self) -> Option<&'a str> {
+    pub fn abort_reason(self) -> Option<&'a str> {
         match &self.shared.stage {
-            Stage::Failed(why) => Some(why),
-            Stage::Starting | Stage::Live => self.group.foreign_node.as_deref(),
+            LabStage::Failed(why) => Some(why),
+            LabStage::Starting | LabStage::Live => self.group.foreign_node.as_deref(),
         }
     }
 
     /// Whether the link between two nodes is cut, in one direction at least.
     pub fn is_cut(self, a: &NodeName, b: &NodeName) -> bool {
-        self.shared.links.is_cut(&End::Node(a.clone()), &End::Node(b.clone()))
+        self.shared.links.is_cut(&LinkEnd::Node(a.clone()), &LinkEnd::Node(b.clone()))
     }
 
     /// Whether `from` connects to `to`, or would if it ran: clients to every node, a standby to its upstream, a subscriber to its publisher.
-    pub fn connects(self, from: &End, to: &End) -> bool {
+    pub fn connects(self, from: &LinkEnd, to: &LinkEnd) -> bool {
         match (from, to) {
-            (End::Client, End::Node(_)) => true,
-            (End::Node(from), End::Node(to)) => {
+            (LinkEnd::Client, LinkEnd::Node(_)) => true,
+            (LinkEnd::Node(from), LinkEnd::Node(to)) => {
                 self.node(from).is_some_and(|n| n.follows(to))
                     || self
                         .shared
@@ -185,12 +188,12 @@ impl<'a> Model<'a> {
                         .iter()
                         .any(|subscription| subscription.subscriber == *from && subscription.publisher == *to)
             }
-            (_, End::Client) => false,
+            (_, LinkEnd::Client) => false,
         }
     }
 
     /// Whether one of these links exists, or would if its ends ran.
-    pub fn has_link(self, which: &links::Which) -> bool {
+    pub fn has_link(self, which: &links::LinkSelector) -> bool {
         which.pairs(self.linked().into_iter()).iter().any(|(a, b)| self.connects(a, b) || self.connects(b, a))
     }
 }

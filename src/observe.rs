@@ -11,16 +11,16 @@ use tokio_util::sync::CancellationToken;
 
 use crate::model::NodeName;
 use crate::model::lab::messages::Msg;
-use crate::model::nodes::sample::{Look, Observation};
+use crate::model::nodes::sample::{NodeObservation, Observation};
 use crate::pg::control::Control;
 
-const EVERY: Duration = Duration::from_millis(250);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// Every Nth sample also checks for sessions waiting on a lock.
 const LOCKS_EVERY: u32 = 8;
 /// A sample that takes longer has failed: so a frozen server shows within a second.
-const LIMIT: Duration = Duration::from_millis(600);
+const SAMPLE_TIMEOUT: Duration = Duration::from_millis(600);
 /// Time between two heartbeats (facts, "Lag and detection").
-const BEAT: Duration = Duration::from_millis(100);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Ticks immediately, then once per period. Missed ticks are skipped.
 pub fn every(period: Duration) -> Interval {
@@ -37,12 +37,12 @@ pub async fn tick(clock: &mut Interval, stop: &CancellationToken) -> bool {
 /// Samples a node until `stop`; with `subscribes` also its subscriptions to other groups.
 pub fn watch(node: NodeName, control: Control, subscribes: bool, out: mpsc::Sender<Msg>, stop: CancellationToken) {
     tokio::spawn(async move {
-        let (mut clock, mut turn) = (every(EVERY), 0_u32);
+        let (mut clock, mut turn) = (every(SAMPLE_INTERVAL), 0_u32);
         while tick(&mut clock, &stop).await {
             turn += 1;
-            let looks = stop.run_until_cancelled(look(&control, subscribes, turn % LOCKS_EVERY == 0)).await;
-            for look in looks.filter(|_| !stop.is_cancelled()).into_iter().flatten() {
-                if out.send(Msg::Observed(Observation::Node(node.clone(), look))).await.is_err() {
+            let observations = stop.run_until_cancelled(sample_node(&control, subscribes, turn % LOCKS_EVERY == 0)).await;
+            for observation in observations.filter(|_| !stop.is_cancelled()).into_iter().flatten() {
+                if out.send(Msg::Observed(Observation::Node(node.clone(), observation))).await.is_err() {
                     return;
                 }
             }
@@ -51,28 +51,28 @@ pub fn watch(node: NodeName, control: Control, subscribes: bool, out: mpsc::Send
 }
 
 /// Takes a sample and runs the optional queries. Their failures are ignored: the sample already reports the server's state.
-async fn look(control: &Control, subscriptions: bool, with_locks: bool) -> Vec<Look> {
-    let mut looks = match timeout(LIMIT, control.sample()).await {
-        Ok(Ok(sample)) => vec![Look::Sample(Box::new(sample))],
-        Ok(Err(why)) => return vec![Look::Unreachable(why.to_string())],
-        Err(_) => return vec![Look::Unreachable(format!("no answer within {} ms", LIMIT.as_millis()))],
+async fn sample_node(control: &Control, subscriptions: bool, with_locks: bool) -> Vec<NodeObservation> {
+    let mut observations = match timeout(SAMPLE_TIMEOUT, control.sample()).await {
+        Ok(Ok(sample)) => vec![NodeObservation::Sample(Box::new(sample))],
+        Ok(Err(why)) => return vec![NodeObservation::Unreachable(why.to_string())],
+        Err(_) => return vec![NodeObservation::Unreachable(format!("no answer within {} ms", SAMPLE_TIMEOUT.as_millis()))],
     };
-    if subscriptions && let Ok(Ok(found)) = timeout(LIMIT, control.subscribed()).await {
-        looks.push(Look::Subscriptions(found));
+    if subscriptions && let Ok(Ok(found)) = timeout(SAMPLE_TIMEOUT, control.subscribed()).await {
+        observations.push(NodeObservation::Subscriptions(found));
     }
-    if with_locks && let Ok(Ok(found)) = timeout(LIMIT, control.locked()).await {
-        looks.push(Look::Locked(found));
+    if with_locks && let Ok(Ok(found)) = timeout(SAMPLE_TIMEOUT, control.locked()).await {
+        observations.push(NodeObservation::Locked(found));
     }
-    looks
+    observations
 }
 
 /// Writes a group's heartbeat until `stop`. A failed beat needs no message: the samples show why.
-pub fn beat(control: Control, group: usize, stop: CancellationToken) {
+pub fn spawn_heartbeat(control: Control, group: usize, stop: CancellationToken) {
     tokio::spawn(async move {
-        let (mut clock, mut count) = (every(BEAT), 0);
+        let (mut clock, mut count) = (every(HEARTBEAT_INTERVAL), 0);
         while tick(&mut clock, &stop).await {
             count += 1;
-            if let Err(why) = control.beat(group, count).await {
+            if let Err(why) = control.write_heartbeat(group, count).await {
                 tracing::debug!(%why, "no heartbeat");
             }
         }

@@ -14,8 +14,8 @@ pub mod secret;
 pub mod sql;
 pub mod wire;
 
-pub use classify::{Classifier, Outcome};
-pub use console::{Answer, Console, Limits, Rights, Said};
+pub use classify::{Classifier, WriteOutcome};
+pub use console::{QueryResponse, Console, QueryLimits, Privileges, ServerMessage};
 pub use control::{Control, ControlError, ServerError};
 pub use secret::{Passwords, Secret, TemplateKey};
 pub use wire::{Insert, Login, Wire, WireError};

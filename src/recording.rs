@@ -1,7 +1,7 @@
 //! A lab's whole history in a file: the stream of messages from which `update` rebuilds the same model.
 //!
 //! The file is a sequence of gzip members, so `zcat FILE` shows it. The first member has the [`Header`]. Each other one is a chunk: a few seconds of
-//! messages, one `[microseconds, message]` per line; an empty chunk marks the end. Each chunk starts with a [`Chain`] to the previous member,
+//! messages, one `[microseconds, message]` per line; an empty chunk marks the end. Each chunk starts with a [`ChainLink`] to the previous member,
 //! so that a missing, duplicated or swapped chunk is detected. Each has its own checksum, so everything before a corrupt chunk can be read.
 
 use std::io::{Read as _, Write as _};
@@ -20,15 +20,15 @@ pub mod format_1;
 pub mod keyframes;
 pub mod shipped;
 
-pub use keyframes::{Player, Reel};
+pub use keyframes::{RecordingPlayer, RecordingIndex};
 
 /// The version of the format. It is incremented when an older replab could not read what a newer one writes.
 pub const FORMAT: u32 = 2;
-/// A chunk is closed after this many milliseconds, or at [`PART_BYTES`]: a crash of replab loses no more than that.
-const PART_MS: u64 = 2_000;
-const PART_BYTES: usize = 1 << 20;
+/// A chunk is closed after this many milliseconds, or at [`CHUNK_BYTES`]: a crash of replab loses no more than that.
+const CHUNK_MS: u64 = 2_000;
+const CHUNK_BYTES: usize = 1 << 20;
 /// replab never writes a chunk that is larger uncompressed, so a file with one comes from another program.
-const UNPACKED_MAX: u64 = 64 << 20;
+const MAX_UNCOMPRESSED_BYTES: u64 = 64 << 20;
 
 /// The metadata that precedes the first message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,21 +45,22 @@ pub struct Header {
     /// The lesson's title, if one was played.
     pub title: Option<String>,
     /// When it started, in RFC 3339.
-    pub began: String,
+    #[serde(rename = "began")]
+pub started: String,
     /// The seed of a chaos run.
     pub seed: Option<u64>,
 }
 
 /// Links a member to the previous one: the first line of every member but the first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Chain {
+pub struct ChainLink {
     /// This member's number; the first one has 0.
     member: u64,
     /// The first half of the SHA-256 of the member before it, over its bytes in the file.
     after: String,
 }
 
-impl Chain {
+impl ChainLink {
     /// The link of the member after the first.
     pub fn of(head: &[u8]) -> Self {
         Self { member: 1, after: digest(head) }
@@ -71,13 +72,13 @@ impl Chain {
     }
 
     fn check(&self, found: &Self) -> Result<(), String> {
-        let (wanted, part) = (self.member, found.member);
-        if part != wanted {
+        let (expected, chunk) = (self.member, found.member);
+        if chunk != expected {
             Err(format!(
-                "found part {part} where part {wanted} belongs: one is missing, duplicated or out of order"
+                "found part {chunk} where part {expected} belongs: one is missing, duplicated or out of order"
             ))
         } else if found.after != self.after {
-            Err(format!("the data before part {part} is not what was written there"))
+            Err(format!("the data before part {chunk} is not what was written there"))
         } else {
             Ok(())
         }
@@ -85,7 +86,7 @@ impl Chain {
 
     /// The last member of a complete recording, without messages. If it is missing, the lab is still running, replab was killed, or the file is truncated.
     pub fn tail(&self) -> Vec<u8> {
-        pack(&json_line(self), Compression::default())
+        compress(&json_line(self), Compression::default())
     }
 }
 
@@ -105,7 +106,7 @@ fn digest(member: &[u8]) -> String {
 
 /// Where a chunk is in the file, and what time it covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PartIndex {
+pub struct ChunkLocation {
     /// The time of its first message.
     pub from: Stamp,
     /// The time of its last message.
@@ -118,12 +119,12 @@ pub struct PartIndex {
 
 /// Messages that are not in the file yet.
 #[derive(Debug, Default)]
-pub struct Part {
+pub struct RecordingChunk {
     text: Vec<u8>,
     span: Option<(Stamp, Stamp)>,
 }
 
-impl Part {
+impl RecordingChunk {
     pub fn is_empty(&self) -> bool {
         self.span.is_none()
     }
@@ -138,27 +139,27 @@ impl Part {
         self.text.push(b'\n');
         let from = self.span.map_or(at, |(from, _)| from);
         self.span = Some((from, at));
-        Ok(at.ms_since(from) >= PART_MS || self.text.len() >= PART_BYTES)
+        Ok(at.ms_since(from) >= CHUNK_MS || self.text.len() >= CHUNK_BYTES)
     }
 
     /// Compresses the chunk, to be written at `offset` as the next member of `chain`; None where it is empty.
-    pub fn seal(&mut self, offset: u64, chain: &Chain) -> Option<(PartIndex, Vec<u8>)> {
+    pub fn seal(&mut self, offset: u64, chain: &ChainLink) -> Option<(ChunkLocation, Vec<u8>)> {
         let (from, to) = self.span.take()?;
         let mut text = json_line(chain);
         text.append(&mut self.text);
-        let bytes = pack(&text, Compression::default());
-        Some((PartIndex { from, to, offset, len: bytes.len() }, bytes))
+        let bytes = compress(&text, Compression::default());
+        Some((ChunkLocation { from, to, offset, len: bytes.len() }, bytes))
     }
 }
 
 /// The first member of a file.
-pub fn head(header: &Header) -> Vec<u8> {
-    pack(&json_line(header), Compression::default())
+pub fn encode_header(header: &Header) -> Vec<u8> {
+    compress(&json_line(header), Compression::default())
 }
 
 /// Why a file can't be replayed at all.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotReadable {
+pub enum RecordingError {
     #[error("it is not a replab recording")]
     Foreign,
     /// A newer replab wrote it.
@@ -167,20 +168,20 @@ pub enum NotReadable {
 }
 
 /// Reads the first member: the header, and where the next member starts. Headers of older formats can be read, too.
-pub fn read_head(bytes: &[u8]) -> Result<(Header, usize), NotReadable> {
-    let (text, len) = unpack(bytes).map_err(|_| NotReadable::Foreign)?;
-    let header: Header = serde_json::from_slice(&text).map_err(|_| NotReadable::Foreign)?;
+pub fn read_header(bytes: &[u8]) -> Result<(Header, usize), RecordingError> {
+    let (text, len) = decompress(bytes).map_err(|_| RecordingError::Foreign)?;
+    let header: Header = serde_json::from_slice(&text).map_err(|_| RecordingError::Foreign)?;
     if header.replab_recording > FORMAT {
-        return Err(NotReadable::Newer(header.replab_recording));
+        return Err(RecordingError::Newer(header.replab_recording));
     }
     Ok((header, len))
 }
 
 /// A decoded chunk.
 #[derive(Debug)]
-pub struct Read {
+pub struct DecodedChunk {
     /// Its link to the previous member.
-    pub tie: Chain,
+    pub link: ChainLink,
     /// Its messages; none in the last chunk.
     pub messages: Vec<(Stamp, Msg)>,
     /// How many bytes it has in the file.
@@ -188,42 +189,42 @@ pub struct Read {
 }
 
 /// Reads the chunk at the start of `bytes`. The error says what is wrong with it.
-pub fn read_part(bytes: &[u8]) -> Result<Read, String> {
-    let in_words = |error: serde_json::Error| error.to_string();
-    let (text, len) = unpack(bytes).map_err(|error| error.to_string())?;
+pub fn read_chunk(bytes: &[u8]) -> Result<DecodedChunk, String> {
+    let to_message = |error: serde_json::Error| error.to_string();
+    let (text, len) = decompress(bytes).map_err(|error| error.to_string())?;
     let mut lines = lines(&text);
-    let tie = serde_json::from_slice(lines.next().unwrap_or_default()).map_err(in_words)?;
-    let messages = lines.map(serde_json::from_slice).collect::<Result<_, _>>().map_err(in_words)?;
-    Ok(Read { tie, messages, len })
+    let link = serde_json::from_slice(lines.next().unwrap_or_default()).map_err(to_message)?;
+    let messages = lines.map(serde_json::from_slice).collect::<Result<_, _>>().map_err(to_message)?;
+    Ok(DecodedChunk { link, messages, len })
 }
 
 /// All messages of a recording, up to where it is damaged.
 pub fn messages(bytes: &[u8]) -> impl Iterator<Item = (Stamp, Msg)> {
-    let mut rest = read_head(bytes).map_or(&[][..], |(_, len)| &bytes[len..]);
-    let parts = std::iter::from_fn(move || {
-        let part = read_part(rest).ok()?;
-        rest = &rest[part.len..];
-        Some(part.messages)
+    let mut rest = read_header(bytes).map_or(&[][..], |(_, len)| &bytes[len..]);
+    let chunks = std::iter::from_fn(move || {
+        let chunk = read_chunk(rest).ok()?;
+        rest = &rest[chunk.len..];
+        Some(chunk.messages)
     });
-    parts.flatten()
+    chunks.flatten()
 }
 
 /// Compresses one member.
-fn pack(text: &[u8], how: Compression) -> Vec<u8> {
-    let mut packer = GzEncoder::new(Vec::new(), how);
-    let done = packer.write_all(text).and_then(|()| packer.finish());
+fn compress(text: &[u8], level: Compression) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), level);
+    let done = encoder.write_all(text).and_then(|()| encoder.finish());
     done.unwrap_or_else(|e| unreachable!("writing to memory can't fail: {e}"))
 }
 
 /// Decompresses the member at the start of `bytes`, and also returns its compressed length.
-fn unpack(bytes: &[u8]) -> std::io::Result<(Vec<u8>, usize)> {
-    let mut unpacker = GzDecoder::new(bytes).take(UNPACKED_MAX);
+fn decompress(bytes: &[u8]) -> std::io::Result<(Vec<u8>, usize)> {
+    let mut decoder = GzDecoder::new(bytes).take(MAX_UNCOMPRESSED_BYTES);
     let mut text = Vec::new();
-    unpacker.read_to_end(&mut text)?;
-    if unpacker.limit() == 0 {
+    decoder.read_to_end(&mut text)?;
+    if decoder.limit() == 0 {
         return Err(std::io::Error::other("a part exceeds the size limit"));
     }
-    Ok((text, bytes.len() - unpacker.into_inner().into_inner().len()))
+    Ok((text, bytes.len() - decoder.into_inner().into_inner().len()))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! A link between two servers as a relay with faults: one TCP listener for each directed pair.
 //!
-//! A relay outlives restarts of both ends: it dials its upstream again for each connection, at the newest address. Changed [`Faults`] apply immediately:
+//! A relay outlives restarts of both ends: it dials its upstream again for each connection, at the newest address. Changed [`RelayFaults`] apply immediately:
 //!
 //! - `cut`: silence in a direction. Nothing is read or written, open connections stay open, and the end of a connection isn't passed on either. New
 //!   connections are accepted and left unanswered while either direction is cut. After the heal traffic resumes: no byte of a live connection
@@ -24,7 +24,7 @@ mod listener;
 mod pump;
 pub mod sockets;
 mod streams;
-mod talk;
+mod protocol;
 pub mod tap;
 mod throttle;
 
@@ -37,34 +37,34 @@ use tokio::runtime::{self, Handle};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use count::Counts;
-use dial::Far;
-use helper::Helper;
+use count::TrafficCounters;
+use dial::UpstreamStream;
+use helper::RelayHelper;
 use listener::Listener;
-use throttle::Bucket;
+use throttle::TokenBucket;
 
 use crate::model::locked;
 
-pub use count::Reading;
-pub use dial::Dialled;
-pub use faults::Faults;
-pub use listener::{Door, Subnet};
+pub use count::RelayStats;
+pub use dial::DialTarget;
+pub use faults::RelayFaults;
+pub use listener::{ListenAddress, Subnet};
 
 /// Size in bytes of the socket buffer for each direction of a connection on each side. Linux doubles it.
 const SOCKET_BUFFER: u32 = 128 * 1024;
 
 /// Where a relay runs.
 #[derive(Clone, Debug)]
-pub enum Site {
+pub enum RelaySite {
     /// In this process, at this listen address.
-    Here(Door),
+    Host(ListenAddress),
     /// In the sidecar (the helper) on the nodes' network, on a port that the whole network can reach.
-    Beside(Helper),
+    Sidecar(RelayHelper),
 }
 
-impl From<Door> for Site {
-    fn from(door: Door) -> Self {
-        Self::Here(door)
+impl From<ListenAddress> for RelaySite {
+    fn from(listen_address: ListenAddress) -> Self {
+        Self::Host(listen_address)
     }
 }
 
@@ -72,37 +72,37 @@ impl From<Door> for Site {
 #[derive(Debug)]
 pub struct Relay {
     address: SocketAddr,
-    link: Arc<Link>,
-    helper: Option<Helper>,
+    link: Arc<LinkState>,
+    helper: Option<RelayHelper>,
     /// Accepts connections and owns their tasks, or sends the relay's changes to the helper.
     _work: AbortOnDropHandle<()>,
 }
 
 /// What a relay shares with its connections.
 #[derive(Debug)]
-struct Link {
-    upstream: watch::Receiver<Option<Dialled>>,
-    faults: watch::Sender<Faults>,
-    /// How often [`Relay::upstream_answers`] and [`Relay::hang_up`] were called.
+struct LinkState {
+    upstream: watch::Receiver<Option<DialTarget>>,
+    faults: watch::Sender<RelayFaults>,
+    /// How often [`Relay::notify_upstream_ready`] and [`Relay::hang_up`] were called.
     answers: watch::Sender<u64>,
     hung_up: watch::Sender<u64>,
-    counts: Counts,
+    counts: TrafficCounters,
     /// One for each direction.
-    buckets: [Bucket; 2],
+    buckets: [TokenBucket; 2],
 }
 
 impl Relay {
     /// Forwards each connection to the current `upstream`. A connection waits while that is None, and is closed if nothing listens there.
-    pub fn at(site: impl Into<Site>, upstream: watch::Receiver<Option<Dialled>>) -> io::Result<Self> {
+    pub fn at(site: impl Into<RelaySite>, upstream: watch::Receiver<Option<DialTarget>>) -> io::Result<Self> {
         let _here = thread()?.enter();
         let (faults, answers, hung_up, counts, buckets) = Default::default();
-        let link = Arc::new(Link { upstream, faults, answers, hung_up, counts, buckets });
+        let link = Arc::new(LinkState { upstream, faults, answers, hung_up, counts, buckets });
         let (address, helper, work) = match site.into() {
-            Site::Here(door) => {
-                let listener = Listener::bind(door)?;
+            RelaySite::Host(listen_address) => {
+                let listener = Listener::bind(listen_address)?;
                 (listener.address(), None, tokio::spawn(serve(listener, Arc::clone(&link))))
             }
-            Site::Beside(helper) => {
+            RelaySite::Sidecar(helper) => {
                 let (port, work) = helper.add_relay(&link)?;
                 (SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), Some(helper), work)
             }
@@ -119,18 +119,18 @@ impl Relay {
     }
 
     /// The helper that it runs in; None: it runs in this process.
-    pub fn helper(&self) -> Option<Helper> {
+    pub fn helper(&self) -> Option<RelayHelper> {
         self.helper.clone()
     }
 
     /// Sets the faults of this link. Setting the same ones again changes nothing.
-    pub fn set(&self, faults: Faults) {
+    pub fn set(&self, faults: RelayFaults) {
         self.link.faults.send_if_modified(|now| std::mem::replace(now, faults) != faults);
     }
 
     /// Signals that the upstream has started and responds. Connections that it never answered are closed: Podman holds a published
     /// port itself before the port leads to the container, and a connection made then never gets an answer (seen with Podman 5.8).
-    pub fn upstream_answers(&self) {
+    pub fn notify_upstream_ready(&self) {
         self.link.answers.send_modify(|times| *times += 1);
     }
 
@@ -141,25 +141,25 @@ impl Relay {
     }
 
     /// The faults in force.
-    pub fn faults(&self) -> Faults {
+    pub fn faults(&self) -> RelayFaults {
         *self.link.faults.borrow()
     }
 
     /// The traffic counters so far.
-    pub fn reading(&self) -> Reading {
-        self.link.counts.reading()
+    pub fn stats(&self) -> RelayStats {
+        self.link.counts.snapshot()
     }
 
     /// The counters, including everything either end has received: the relay thread counts bytes just after forwarding them.
-    pub async fn whole_reading(&self) -> Reading {
-        self.obeys().await;
-        self.reading()
+    pub async fn synced_stats(&self) -> RelayStats {
+        self.sync().await;
+        self.stats()
     }
 
     /// Waits until the latest faults are in force. Times out after a second if the helper is down, since it then has no relays.
-    pub async fn obeys(&self) {
+    pub async fn sync(&self) {
         match (&self.helper, thread()) {
-            (Some(helper), _) => drop(helper.heard().await),
+            (Some(helper), _) => drop(helper.sync().await),
             (None, Ok(relays)) => drop(relays.spawn(async {}).await),
             (None, Err(_)) => {}
         }
@@ -180,24 +180,24 @@ fn thread() -> io::Result<&'static Handle> {
 }
 
 /// Accepts connections. If so configured, the listener closes while the upstream is known to be down; open connections are unaffected.
-async fn serve(mut listener: Listener, link: Arc<Link>) {
-    let shuts = listener.shuts();
+async fn serve(mut listener: Listener, link: Arc<LinkState>) {
+    let closes_when_down = listener.closes_when_down();
     loop {
         tokio::select! {
-            () = listener.accept(|near| Arc::clone(&link).carry(near)) => {}
-            () = link.until_down(true), if shuts => {}
+            () = listener.accept(|downstream| Arc::clone(&link).forward(downstream)) => {}
+            () = link.until_down(true), if closes_when_down => {}
         }
-        listener.shut();
+        listener.close();
         link.until_down(false).await;
     }
 }
 
-impl Link {
+impl LinkState {
     /// Returns when the upstream is known to be down, or no longer is. A cut hides that it is down.
     async fn until_down(&self, down: bool) {
         let (mut upstream, mut faults) = (self.upstream.clone(), self.faults.subscribe());
         loop {
-            let nowhere = *upstream.borrow_and_update() == Some(Dialled::Nowhere);
+            let nowhere = *upstream.borrow_and_update() == Some(DialTarget::Down);
             if (nowhere && !faults.borrow_and_update().is_cut()) == down {
                 return;
             }
@@ -208,14 +208,14 @@ impl Link {
         }
     }
 
-    async fn carry(self: Arc<Self>, mut near: TcpStream) {
+    async fn forward(self: Arc<Self>, mut downstream: TcpStream) {
         let _counted = self.counts.open();
         let mut far = None;
         tokio::select! {
             biased;
-            () = faults::until(&self.faults, Faults::refuses) => {}
+            () = faults::until(&self.faults, RelayFaults::refuses) => {}
             () = faults::expiry(&self.faults) => {}
-            done = self.dial_and_pump(&mut near, &mut far) => {
+            done = self.dial_and_pump(&mut downstream, &mut far) => {
                 if let Err(error) = done {
                     tracing::debug!(%error, "relayed connection ended");
                 }
@@ -225,19 +225,19 @@ impl Link {
                 }
             }
         }
-        faults::reset(near);
-        if let Some(Far::Left(far)) = far {
+        faults::reset(downstream);
+        if let Some(UpstreamStream::Left(far)) = far {
             faults::reset(far);
         }
     }
 
-    async fn dial_and_pump(&self, near: &mut TcpStream, far: &mut Option<Far>) -> io::Result<()> {
-        near.set_nodelay(true)?;
+    async fn dial_and_pump(&self, downstream: &mut TcpStream, far: &mut Option<UpstreamStream>) -> io::Result<()> {
+        downstream.set_nodelay(true)?;
         faults::handshake(&self.faults).await;
         // From here on the connection belongs to this upstream.
         let hung_up = self.hung_up.subscribe();
-        let Some(reached) = dial::reach(self.upstream.clone()).await? else { return Ok(()) };
-        pump::both_ways(near, far.insert(reached), self, hung_up).await
+        let Some(reached) = dial::connect_upstream(self.upstream.clone()).await? else { return Ok(()) };
+        pump::copy_bidirectional(downstream, far.insert(reached), self, hung_up).await
     }
 }
 

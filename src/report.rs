@@ -4,22 +4,22 @@ pub mod chaos;
 mod chart;
 pub mod eject;
 pub mod exam;
-mod form;
+mod format;
 pub mod handbook;
 pub(crate) mod html;
 mod junit;
 mod markdown;
 pub(crate) mod markup;
-mod of_lab;
+mod from_lab;
 mod sections;
 
-pub use form::{ENDINGS, Form, file};
+pub use format::{EXTENSIONS, ReportFormat, parse_path};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::failover::handover::Split;
-use crate::model::work::comparison::Comparison;
-use crate::model::work::ledger::Ids;
+use crate::model::failover::handover::PhaseTimes;
+use crate::model::work::comparison::ComparisonTable;
+use crate::model::work::ledger::WriteIds;
 
 /// The version of the JSON report. It is incremented if a field is removed or changes its meaning, which should not happen.
 pub const VERSION: u32 = 1;
@@ -38,9 +38,9 @@ pub struct Report {
     /// The sentences that explain the verdict.
     pub findings: Vec<String>,
     /// Counts of writes.
-    pub writes: Writes,
+    pub writes: WriteTotals,
     /// Counts of expectations.
-    pub expectations: Expectations,
+    pub expectations: ExpectationTotals,
     /// From the first request to all standbys streaming, in milliseconds; none when it failed.
     pub bring_up_ms: Option<u64>,
     /// The server's version.
@@ -50,16 +50,16 @@ pub struct Report {
     /// The result of each step.
     pub steps: Vec<StepReport>,
     /// Ids of acknowledged writes as ranges, per client: {"1": [[1, 500]]}.
-    pub acked_ids: Ids,
+    pub acked_ids: WriteIds,
     /// Ids of acknowledged writes that the primary lacked at the last reading, as `acked_ids`.
     #[serde(default)]
-    pub lost_ids: Ids,
+    pub lost_ids: WriteIds,
     /// Those of `lost_ids` that another node had.
     #[serde(default)]
-    pub stranded_ids: Ids,
+    pub stranded_ids: WriteIds,
     /// Ids of the writes without an answer.
     #[serde(default)]
-    pub unknown_ids: Ids,
+    pub unknown_ids: WriteIds,
     /// The losses at the last reading, in words.
     #[serde(default)]
     pub losses: String,
@@ -85,7 +85,7 @@ pub struct Report {
     pub sides: Vec<SideReport>,
     /// The tables of `compare`: times in milliseconds, sizes in bytes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub measured: Vec<Comparison>,
+    pub measured: Vec<ComparisonTable>,
     /// Only of `replab chaos`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub chaos: Option<chaos::ChaosReport>,
@@ -144,7 +144,7 @@ pub struct HandoverReport {
     pub from: String,
     /// Its parts, in milliseconds.
     #[serde(flatten)]
-    pub split: Split,
+    pub split: PhaseTimes,
     /// Why it failed.
     pub failed: Option<String>,
 }
@@ -156,15 +156,18 @@ pub struct RejoinReport {
     /// Milliseconds since the lab began.
     pub at_ms: u64,
     /// "straight", "rewound" or "rebuilt".
-    pub road: String,
+    #[serde(rename = "road")]
+pub method: String,
     /// Why a quicker method failed, if one was tried.
-    pub detour: Option<String>,
+    #[serde(rename = "detour")]
+pub fallback_reason: Option<String>,
     /// The LSN where its WAL diverged.
     pub fork: Option<String>,
     /// The LSN where its own WAL ended.
     pub end: Option<String>,
     /// Rows of the writer that only this node had, and that were discarded; none if they could not be counted.
-    pub thrown_away: Option<Ids>,
+    #[serde(rename = "thrown_away")]
+pub discarded: Option<WriteIds>,
 }
 
 /// The writer's rows on a node.
@@ -187,14 +190,14 @@ pub struct SideReport {
     /// The primary.
     pub node: String,
     /// Rows of the writer that only it has.
-    pub only: Ids,
+    pub only: WriteIds,
     /// The acknowledged ones among them: lost if another side wins.
     pub lost_if_it_loses: u64,
 }
 
 /// Counts of writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Writes {
+pub struct WriteTotals {
     /// Attempts.
     pub tried: u64,
     /// Acknowledged without a warning.
@@ -211,9 +214,9 @@ pub struct Writes {
     pub stranded: u64,
 }
 
-impl Writes {
+impl WriteTotals {
     /// All attempts and their results, as a sum that adds up even while commits wait.
-    pub fn in_words(&self) -> String {
+    pub fn summary(&self) -> String {
         let Self { tried, acked, acked_with_warning, failed, unknown, .. } = self;
         let open = tried.saturating_sub(acked + acked_with_warning + failed + unknown);
         let open = if open > 0 { format!(" + {open} in progress") } else { String::new() };
@@ -225,7 +228,7 @@ impl Writes {
 
 /// Counts of expectations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Expectations {
+pub struct ExpectationTotals {
     /// That held.
     pub passed: usize,
     /// That didn't.
@@ -249,7 +252,7 @@ pub struct StepReport {
 
 impl Report {
     /// The reports of the groups; this one if there is only one group.
-    pub fn each(&self) -> &[Self] {
+    pub fn group_reports(&self) -> &[Self] {
         if self.groups.is_empty() { std::slice::from_ref(self) } else { &self.groups }
     }
 
@@ -264,13 +267,13 @@ impl Report {
     }
 
     /// The error as a sentence.
-    pub fn broke_off(&self) -> Option<String> {
+    pub fn error_message(&self) -> Option<String> {
         let what = if self.bring_up_ms.is_some() { "the run was aborted" } else { "the lab did not start" };
         self.error.as_ref().map(|why| format!("{what}: {why}"))
     }
 
     /// Whether nothing failed and no durability guarantee was broken.
-    pub fn good(&self) -> bool {
+    pub fn is_success(&self) -> bool {
         self.error.is_none() && self.steps.iter().all(|s| s.ok) && self.verdict != "broken"
     }
 }
@@ -285,9 +288,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sum_of_writes_adds_up() {
-        let writes = Writes { tried: 9, acked: 5, unknown: 1, ..Writes::default() };
-        assert_eq!(writes.in_words(), "9 tried = 5 acked + 0 acked with warning + 0 failed + 1 unknown + 3 in progress");
-        assert!(Writes { acked: 8, ..writes }.in_words().ends_with("1 unknown"));
+    fn write_totals_add_up() {
+        let writes = WriteTotals { tried: 9, acked: 5, unknown: 1, ..WriteTotals::default() };
+        assert_eq!(writes.summary(), "9 tried = 5 acked + 0 acked with warning + 0 failed + 1 unknown + 3 in progress");
+        assert!(WriteTotals { acked: 8, ..writes }.summary().ends_with("1 unknown"));
     }
 }

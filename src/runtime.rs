@@ -36,7 +36,7 @@ pub mod versions;
 
 pub use nodes::{Nodes, RuntimeEvent};
 pub use power::Power;
-pub use provision::{Job, JobOutput, NodeFile, NodePath, Origin, Provision, Template};
+pub use provision::{NodeJob, JobOutput, NodeFile, NodePath, DataOrigin, Provision, TemplateSpec};
 
 /// An error of a runtime: the operation and its node, the cause, and the next step for the user.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -58,7 +58,7 @@ impl RuntimeError {
 
     /// Adds the next step.
     #[must_use]
-    pub fn hinted(self, hint: impl Into<String>) -> Self {
+    pub fn with_hint(self, hint: impl Into<String>) -> Self {
         Self { hint: Some(hint.into()), ..self }
     }
 }
@@ -71,12 +71,12 @@ pub fn free_bytes(path: &Path) -> std::io::Result<u64> {
 }
 
 /// The paths in a directory; none if it can't be read.
-fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
+fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
 /// Whether this is a real directory that belongs to this user and that no other user may write to.
-fn is_own_folder(path: &Path) -> bool {
+fn is_own_dir(path: &Path) -> bool {
     fs::symlink_metadata(path)
         .is_ok_and(|meta| meta.is_dir() && meta.uid() == geteuid().as_raw() && meta.mode() & 0o022 == 0)
 }
@@ -92,7 +92,7 @@ fn account_ids(passwd: &str, name: &str) -> Option<(u32, u32)> {
 pub type Result<T> = std::result::Result<T, RuntimeError>;
 
 /// Reports the phases of slow work: "building the template: initdb".
-pub type Progress = mpsc::UnboundedSender<String>;
+pub type ProgressSender = mpsc::UnboundedSender<String>;
 
 /// Creates and runs a lab's nodes: all three parts. Methods are idempotent where that makes sense (destroying what is gone is fine) and touch only
 /// what has this lab's id.
@@ -150,8 +150,8 @@ impl Leftover {
     }
 
     /// A directory of this user that no program uses any more.
-    fn abandoned(kind: &str, folder: &Path) -> Self {
-        let path = folder.to_string_lossy().into_owned();
+    fn abandoned(kind: &str, dir: &Path) -> Self {
+        let path = dir.to_string_lossy().into_owned();
         Self { owner: Some(Owner::of_user(geteuid().as_raw())), ..Self::cached(kind, path.clone(), path) }
     }
 }

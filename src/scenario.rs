@@ -12,13 +12,13 @@ use crate::model::lessons::script::Script;
 use crate::model::nodes::topology::Topology;
 
 mod cluster;
-mod complaint;
+mod diagnostic;
 pub mod draft;
 mod edition;
 pub mod fields;
 mod file;
 mod flow;
-mod placed;
+mod spanned;
 pub mod regular_file;
 mod schema;
 mod settings;
@@ -27,7 +27,7 @@ mod table;
 mod tree;
 mod vars;
 
-pub use complaint::{Complaint, Complaints, Weight};
+pub use diagnostic::{Diagnostic, Diagnostics, Severity};
 pub use edition::Edition;
 pub use schema::schema;
 
@@ -48,7 +48,7 @@ pub struct Scenario {
     /// If the steps depend on the version of PostgreSQL: the script from each of these major versions on.
     pub by_version: BTreeMap<u32, Script>,
     /// How many built-in solutions its tasks have.
-    pub ways: u32,
+    pub solutions: u32,
 }
 
 macro_rules! shipped {
@@ -119,22 +119,22 @@ pub fn after(name: &str) -> Option<&'static str> {
 }
 
 /// Reads a lesson from its text; `name` is for messages and becomes the script's name. The error has all diagnostics.
-pub fn parse(name: &str, text: &str) -> Result<Scenario, Complaints> {
+pub fn parse(name: &str, text: &str) -> Result<Scenario, Diagnostics> {
     parse_for(name, text, Edition::default())
 }
 
-fn parse_for(name: &str, text: &str, edition: Edition) -> Result<Scenario, Complaints> {
-    let (lesson, complaints) = file::scenario(name, text, edition);
-    lesson.ok_or(complaints)
+fn parse_for(name: &str, text: &str, edition: Edition) -> Result<Scenario, Diagnostics> {
+    let (lesson, diagnostics) = file::scenario(name, text, edition);
+    lesson.ok_or(diagnostics)
 }
 
 /// All diagnostics for a lesson, in file order. [`parse`] rejects the errors; the rest are warnings.
-pub fn check(name: &str, text: &str) -> Complaints {
+pub fn check(name: &str, text: &str) -> Diagnostics {
     file::scenario(name, text, Edition::default()).1
 }
 
 /// Like [`check`], for a lesson that is found as by [`load`].
-pub fn check_named(name: &str) -> Result<Complaints, LoadError> {
+pub fn check_named(name: &str) -> Result<Diagnostics, LoadError> {
     let (name, text) = find(name)?;
     Ok(check(&name, &text))
 }
@@ -151,11 +151,11 @@ pub enum LoadError {
         near: Option<String>,
     },
     /// The lesson has no built-in solution of that number.
-    #[error("{name} {}", if *.ways == 0 { "has no task: omit --solution".to_owned() } else { format!("has solutions 1 to {ways}: name one of them") })]
-    NoWay {
+    #[error("{name} {}", if *.solutions == 0 { "has no task: omit --solution".to_owned() } else { format!("has solutions 1 to {solutions}: name one of them") })]
+    NoSuchSolution {
         name: String,
         /// How many solutions it has.
-        ways: u32,
+        solutions: u32,
     },
     /// The file can't be read.
     #[error("{path}: {why}")]
@@ -172,7 +172,7 @@ pub enum LoadError {
     ReadOnly(String),
     /// The file has errors.
     #[error(transparent)]
-    Invalid(#[from] Complaints),
+    Invalid(#[from] Diagnostics),
 }
 
 /// Finds a lesson by number ("8", "08"), by name ("08-sync-blocks", "sync-blocks") or by path.
@@ -187,17 +187,17 @@ pub fn load_for(name: &str, edition: Edition) -> Result<Scenario, LoadError> {
 }
 
 /// Former names of lessons, with the current ones: scripts and progress files may have the former.
-const FORMER: [(&str, &str); 1] = [("16-a-crash-commits-it", "16-a-crash-ends-the-wait")];
+const RENAMED: [(&str, &str); 1] = [("16-a-crash-commits-it", "16-a-crash-ends-the-wait")];
 
 /// The current name of a lesson.
-pub fn present_name(name: &str) -> &str {
-    FORMER.iter().find(|(former, _)| is_called(former, name)).map_or(name, |(_, now)| now)
+pub fn current_name(name: &str) -> &str {
+    RENAMED.iter().find(|(former, _)| matches_name(former, name)).map_or(name, |(_, now)| now)
 }
 
 /// The name for messages, and the text.
 fn find(name: &str) -> Result<(String, String), LoadError> {
-    let name = present_name(name);
-    if let Some((file, text)) = SHIPPED.iter().find(|(file, _)| is_called(file, name)) {
+    let name = current_name(name);
+    if let Some((file, text)) = SHIPPED.iter().find(|(file, _)| matches_name(file, name)) {
         return Ok(((*file).to_owned(), (*text).to_owned()));
     }
     let path = Path::new(name);
@@ -210,7 +210,7 @@ fn find(name: &str) -> Result<(String, String), LoadError> {
 }
 
 /// The shipped topologies by name. The first line of each describes it.
-const SHAPES: [(&str, &str); 3] = [
+const TOPOLOGIES: [(&str, &str); 3] = [
     ("abroad", include_str!("../assets/topologies/abroad.toml")),
     ("regions", include_str!("../assets/topologies/regions.toml")),
     ("zones", include_str!("../assets/topologies/zones.toml")),
@@ -218,7 +218,7 @@ const SHAPES: [(&str, &str); 3] = [
 
 /// Reads a topology from a path, or the shipped one of that name.
 pub fn load_topology(path: &Path) -> Result<Topology, LoadError> {
-    if let Some((name, text)) = SHAPES.iter().find(|(name, _)| path.as_os_str() == *name) {
+    if let Some((name, text)) = TOPOLOGIES.iter().find(|(name, _)| path.as_os_str() == *name) {
         return Ok(file::topology(name, text)?);
     }
     let text = read(path)?;
@@ -233,8 +233,8 @@ fn read(path: &Path) -> Result<String, LoadError> {
     let whole = regular_file::open(path).and_then(|file| file.take(SIZE_MAX + 1).read_to_end(&mut bytes));
     whole.map_err(|e| LoadError::Unreadable { path: name.clone(), why: e.to_string() })?;
     let invalid = |text: &str, span, why| {
-        let shown = vec![Complaint::new(Weight::Mistake, &name, text, span, why)];
-        LoadError::Invalid(Complaints { shown, more: 0 })
+        let shown = vec![Diagnostic::new(Severity::Error, &name, text, span, why)];
+        LoadError::Invalid(Diagnostics { shown, more: 0 })
     };
     if bytes.len() as u64 > SIZE_MAX {
         return Err(invalid("", 0..0, "the file exceeds the size limit for a lesson (1 MiB)"));
@@ -247,7 +247,7 @@ fn read(path: &Path) -> Result<String, LoadError> {
 }
 
 /// Whether `name` means this shipped lesson: its number, its whole name, or its name without the number.
-pub(crate) fn is_called(file: &str, name: &str) -> bool {
+pub(crate) fn matches_name(file: &str, name: &str) -> bool {
     let (number, words) = file.split_at(2);
     file == name || &words[1..] == name || (name.len() <= 2 && name.parse::<u32>().ok() == number.parse().ok())
 }
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_go_by_the_version() {
+    fn steps_depend_on_postgres_version() {
         let ask = |which: &str, answer: u32| {
             format!(
                 "[[step]]\n{which}\nask = \"When?\"\nchoices = [\"a\", \"b\"]\nanswer = {answer}\nwhy = \"{which}\"\n"
@@ -282,7 +282,7 @@ mod tests {
         let say = "[[step]]\nsay = \"All\"\n";
         let text = ["title = \"T\"\nsummary = \"S\"\n", &ask("until = 18", 1), &ask("since = 19", 2), say].concat();
         for (major, answer) in [(15, 0), (18, 0), (19, 1), (20, 1)] {
-            let lesson = file::scenario("t", &text, Edition { major, way: 1 }).0.unwrap();
+            let lesson = file::scenario("t", &text, Edition { major, solution: 1 }).0.unwrap();
             assert!(lesson.by_version.keys().eq(&[18, 19]));
             let kinds: Vec<_> = lesson.script.steps.into_iter().map(|step| step.kind).collect();
             let [StepKind::Ask(question), StepKind::Reveal(0), StepKind::Say(_)] = &kinds[..] else {
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn no_shipped_lesson_is_forgotten() {
+    fn every_lesson_file_is_embedded() {
         let here: Vec<String> = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios"))
             .unwrap()
             .map(|e| e.unwrap().file_name().to_string_lossy().replace(".toml", ""))

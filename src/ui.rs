@@ -6,9 +6,9 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Color;
 
-use crate::model::{Lab, Model, Stage};
-use layout::SMALLEST;
-use place::Place;
+use crate::model::{Lab, Model, LabStage};
+use layout::MIN_SIZE;
+use pane::Pane;
 
 pub mod bindings;
 mod charts;
@@ -16,8 +16,8 @@ pub mod class;
 mod commits;
 mod comparison;
 mod detection;
-mod figures;
-pub mod film;
+mod metrics;
+pub mod animation;
 pub mod glossary;
 mod header;
 mod highlight;
@@ -31,7 +31,7 @@ mod markdown;
 mod node_badge;
 pub mod notes;
 pub mod past;
-mod place;
+mod pane;
 mod plain;
 pub(crate) mod prose;
 mod reads;
@@ -50,7 +50,7 @@ mod widgets;
 pub mod windows;
 mod writes;
 
-pub use svg::{moving, svg};
+pub use svg::{animated_svg, svg};
 pub use theme::{ColourMode, Glyphs, Shade, Theme};
 pub use view::{Panel, View};
 
@@ -60,9 +60,9 @@ pub fn render(frame: &mut Frame, lab: &Lab, view: &View) {
 }
 
 /// The same into a buffer of the view's own size, where there is no terminal.
-pub fn picture(lab: &Lab, view: &View) -> Buffer {
+pub fn render_to_buffer(lab: &Lab, view: &View) -> Buffer {
     let whole = Rect::new(0, 0, view.size.0, view.size.1);
-    let mut buf = Buffer::empty(Rect { height: whole.height + view.medium.left_out(view.past.is_some()), ..whole });
+    let mut buf = Buffer::empty(Rect { height: whole.height + view.medium.hidden_rows(view.past.is_some()), ..whole });
     canvas(&mut buf, view, |buf| draw(buf, lab, view));
     buf.resize(whole);
     buf
@@ -72,12 +72,12 @@ pub fn picture(lab: &Lab, view: &View) -> Buffer {
 fn canvas(buf: &mut Buffer, view: &View, draw: impl FnOnce(&mut Buffer)) {
     let area = buf.area;
     buf.set_style(area, view.theme.base);
-    if area.width >= SMALLEST.0 && area.height >= SMALLEST.1 {
+    if area.width >= MIN_SIZE.0 && area.height >= MIN_SIZE.1 {
         draw(buf);
     } else {
         too_small(buf, view);
     }
-    plain::harmless(buf);
+    plain::sanitize(buf);
     plain::glyphs(buf, view.glyphs);
     if view.theme.mode == ColourMode::None {
         plain::without_colour(buf);
@@ -88,7 +88,7 @@ fn too_small(buf: &mut Buffer, view: &View) {
     let area = buf.area;
     let text = format!(
         "replab needs {}×{}; this terminal has {}×{}. Make it larger, or q to quit.",
-        SMALLEST.0, SMALLEST.1, area.width, area.height
+        MIN_SIZE.0, MIN_SIZE.1, area.width, area.height
     );
     widgets::centred(buf, area, prose::wrap(&text, view.theme.warn, usize::from(area.width)));
 }
@@ -99,13 +99,13 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
     let screen = layout::screen(buf.area, model, view);
     let marked = highlight::areas(&screen, lab, view);
     header::title_line(buf, screen.header, model, view);
-    if model.shared.stage == Stage::Live {
+    if model.shared.stage == LabStage::Live {
         header::status(buf, &screen, model, view);
         if view.large {
             large_text::render(buf, screen.large, model, view);
         }
-        for place in &screen.places {
-            panel(buf, place, lab, view);
+        for pane in &screen.panes {
+            panel(buf, pane, lab, view);
         }
         highlight::mark(buf, &marked, &view.theme);
         if model.shared.engine_down.is_some() {
@@ -127,8 +127,8 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
     header::long_message(buf, &screen, model, view, &marked);
 }
 
-fn panel(buf: &mut Buffer, place: &Place, lab: &Lab, view: &View) {
-    let (model, panel, area) = (lab.nth(view.group), place.panel, place.area);
+fn panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) {
+    let (model, panel, area) = (lab.nth(view.group), pane.panel, pane.area);
     // For the panels that draw only the inside of their frame.
     let mut framed = |title: String, inside: fn(&mut Buffer, Rect, Model, &View)| {
         let inner = widgets::panel(buf, area, title, view.focus == panel, &view.theme);
@@ -136,7 +136,7 @@ fn panel(buf: &mut Buffer, place: &Place, lab: &Lab, view: &View) {
     };
     match panel {
         Panel::Cluster => topology::render(buf, area, lab, view),
-        Panel::Replication => replication::render(buf, place, model, view),
+        Panel::Replication => replication::render(buf, pane, model, view),
         Panel::Commits => commits::render(buf, area, model, view),
         Panel::Words => rule_text::render(buf, area, model, view),
         Panel::Lesson => lesson::render(buf, area, model, view),
@@ -148,14 +148,14 @@ fn panel(buf: &mut Buffer, place: &Place, lab: &Lab, view: &View) {
         Panel::Slots => framed(of_group(panel.title(), model), slots::render),
         Panel::Journal => framed(panel.title().to_owned(), journal::render),
     }
-    if !place.deck.is_empty() {
-        place.draw_tabs(buf, view);
+    if !pane.deck.is_empty() {
+        pane.draw_tabs(buf, view);
     }
 }
 
 /// "Writes · 8 clients" is "Writes of a · 8 clients" in a lab of several groups.
 fn of_group(title: &str, model: Model) -> String {
-    let Some(group) = &model.called else { return title.to_owned() };
+    let Some(group) = &model.group_name else { return title.to_owned() };
     let (subject, rest) = title.split_at(title.find(" · ").unwrap_or(title.len()));
     format!("{subject} of {group}{rest}")
 }

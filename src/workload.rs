@@ -32,20 +32,20 @@ use tokio::sync::mpsc;
 
 use crate::model::WriteId;
 use crate::model::basics::terms::CommitLevel;
-use crate::model::primaries::row_changes::Mix;
+use crate::model::primaries::row_changes::WriteMix;
 use crate::model::work::ledger::{Ack, IdRange};
 use crate::pg::Secret;
-use shared::SharedState;
+use shared::WriterState;
 use thread::ClientThread;
 
 pub use acked_writes::AckedWrites;
-pub use messages::{forward, pass_on_reads, plan, read_plan};
+pub use messages::{forward, forward_reads, plan, read_plan};
 pub use pending_writes::Latency;
-pub use readers::{ReadPlan, Readers};
+pub use readers::{ReadPlan, ReaderPool};
 
 /// The writers' configuration.
 #[derive(Clone, Debug, PartialEq)]
-pub struct WriterPlan {
+pub struct WriterConfig {
     /// Where to write; None while no primary is known: the clients wait.
     pub target: Option<SocketAddr>,
     /// The target's name, reported with the first acknowledged write there.
@@ -63,10 +63,10 @@ pub struct WriterPlan {
     /// Size of each row's payload.
     pub payload_bytes: usize,
     /// What a write changes besides its new row.
-    pub mix: Option<Mix>,
+    pub mix: Option<WriteMix>,
 }
 
-impl Default for WriterPlan {
+impl Default for WriterConfig {
     fn default() -> Self {
         let (name, level) = (String::new(), CommitLevel::On);
         let (paused, held, payload_bytes) = (false, false, 32);
@@ -95,7 +95,7 @@ pub enum WriterEvent {
         /// Writes about to go out.
         tried: Vec<IdRange>,
         /// Writes with their outcome.
-        settled: Vec<(IdRange, Ack)>,
+        completed: Vec<(IdRange, Ack)>,
     },
     /// The first write on a new target was acknowledged. Sent at once, with the target's name.
     FirstAck(String),
@@ -107,32 +107,32 @@ pub enum WriterEvent {
     /// Clients whose state has changed.
     Clients(BTreeMap<u32, ClientState>),
     /// The server's last message about a failed or warned write, or before the connection ended.
-    Said(String),
+    ServerMessage(String),
 }
 
 /// The running writers. Dropping it ends them; [`Writers::stop`] also waits for their last events.
 #[derive(Debug)]
 pub struct Writers {
-    thread: ClientThread<WriterPlan>,
-    shared: Arc<SharedState>,
+    thread: ClientThread<WriterConfig>,
+    shared: Arc<WriterState>,
 }
 
 impl Writers {
     /// Starts the thread. Clients log in as `replab_writer` with `password`; their numbers start at `first_client`. Give `events` capacity for a few
     /// dozen messages: the clients stop when it isn't drained.
     pub fn spawn(password: Secret, first_client: u32, events: mpsc::Sender<WriterEvent>) -> io::Result<Self> {
-        let shared = Arc::new(SharedState::new(password, first_client));
+        let shared = Arc::new(WriterState::new(password, first_client));
         let run = |plan| writer_thread::run(Arc::clone(&shared), plan, first_client, events);
         Ok(Self { thread: ClientThread::spawn("writers", run)?, shared })
     }
 
     /// Changes the plan. Clients notice before their next write; another target ends their connections at once.
-    pub fn set(&self, plan: WriterPlan) {
+    pub fn set(&self, plan: WriterConfig) {
         self.thread.set(plan);
     }
 
     /// The current plan.
-    pub fn plan(&self) -> WriterPlan {
+    pub fn plan(&self) -> WriterConfig {
         self.thread.plan.borrow().clone()
     }
 
@@ -149,7 +149,7 @@ impl Writers {
     /// Asks for writes on command, as fast as they are answered: also while paused, and with one client if the plan has none. Without
     /// a target they wait for one.
     pub fn burst(&self, count: u64) {
-        self.shared.extra.add(count);
+        self.shared.burst.add(count);
         // Wakes the writers' thread.
         self.thread.plan.send_modify(|_| {});
     }

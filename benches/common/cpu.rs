@@ -19,8 +19,8 @@ pub fn of_all_threads(pid: u32) -> Option<Duration> {
 }
 
 /// What one thread has run, by its directory in /proc.
-pub fn of_task(folder: &Path) -> Duration {
-    run_time(&folder.join("schedstat"))
+pub fn of_task(dir: &Path) -> Duration {
+    run_time(&dir.join("schedstat"))
 }
 
 /// The first number of a schedstat file: nanoseconds on a CPU.

@@ -16,9 +16,9 @@ use replab::runtime::docker::{self, Engine, Image};
 use replab::runtime::{Owner, owner};
 
 use super::processes::{session, session_in, streaming};
-use super::{Oops, Run, ms};
+use super::{BenchError, Run, ms};
 
-#[path = "../../tests/kit/images.rs"]
+#[path = "../../tests/support/images.rs"]
 mod images;
 
 /// PostgreSQL's version in the containers.
@@ -27,8 +27,8 @@ const MAJOR: u32 = 18;
 const DATA: &str = "/tmp/data";
 
 /// The engine and its image, built if it is missing.
-pub async fn ground() -> Run<(Engine, Image)> {
-    images::ground_or_skip(MAJOR).await.ok_or_else(|| Oops::from("no Docker engine or no image"))
+pub async fn engine_and_image() -> Run<(Engine, Image)> {
+    images::ground_or_skip(MAJOR).await.ok_or_else(|| BenchError::from("no Docker engine or no image"))
 }
 
 /// Removes whatever this process has on the engine; templates stay.
@@ -50,16 +50,16 @@ pub async fn sweep() {
 
 /// A manual setup without replab, on its own network.
 #[derive(Debug)]
-pub struct Person {
+pub struct ManualSetup {
     docker: Docker,
     labels: HashMap<String, String>,
     network: String,
     image: String,
 }
 
-impl Person {
+impl ManualSetup {
     /// Connects and makes the network: the time counts from before this.
-    pub async fn begin(engine: &Engine, image: &str) -> Run<Self> {
+    pub async fn start(engine: &Engine, image: &str) -> Run<Self> {
         let docker = Docker::connect_with_unix(&engine.socket().to_string_lossy(), 60, bollard::API_DEFAULT_VERSION)?;
         let docker = docker.negotiate_version().await?;
         let lab = owner::new_lab_id();
@@ -108,7 +108,7 @@ fn free_ports(count: usize) -> Run<Vec<u16>> {
 /// This many containers that only sleep, all at once, on a network of their own.
 pub async fn bare(engine: &Engine, image: &str, count: usize) -> Run<f64> {
     let began = Instant::now();
-    let person = Person::begin(engine, image).await?;
+    let person = ManualSetup::start(engine, image).await?;
     let nodes: Vec<(String, u16)> =
         free_ports(count)?.into_iter().enumerate().map(|(n, port)| (format!("n{n}"), port)).collect();
     try_join_all(nodes.iter().map(|(name, port)| person.run(name, *port, "exec sleep 3600"))).await?;
@@ -118,7 +118,7 @@ pub async fn bare(engine: &Engine, image: &str, count: usize) -> Run<f64> {
 /// A full mesh of primaries on copies of the template, using the lab's SQL with maximum concurrency. No relays, passwords or monitoring.
 pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
     let began = Instant::now();
-    let person = Person::begin(engine, template).await?;
+    let person = ManualSetup::start(engine, template).await?;
     let names: Vec<String> = (0..count).map(|n| format!("n{n}")).collect();
     let nodes: Vec<(&String, u16)> = names.iter().zip(free_ports(count)?).collect();
     let serve = "echo 'host all,replication all all trust' >/replab/data/pg_hba.conf && exec postgres -D /replab/data \
@@ -133,7 +133,7 @@ pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
         for slot in slots(from) {
             servers[from].query(&sql::create_logical_slot(&slot, false), &[]).await?;
         }
-        Ok::<_, Oops>(())
+        Ok::<_, BenchError>(())
     }))
     .await?;
     try_join_all((0..count).map(async |to| {
@@ -141,7 +141,7 @@ pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
             let way = format!("host=n{from} user={CONTROL_ROLE} dbname={DATABASE} sslmode=disable gssencmode=disable");
             servers[to].batch_execute(&sql::create_subscription(&name, &way, "none", false)).await?;
         }
-        Ok::<_, Oops>(())
+        Ok::<_, BenchError>(())
     }))
     .await?;
     try_join_all(servers.iter().map(|server| streaming(server, count - 1))).await?;
@@ -150,9 +150,9 @@ pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
 
 /// One after another: a container that runs initdb and the server; for each standby one that runs `pg_basebackup` and the
 /// server; each waited for until it answers or streams. Without the image's entry point, which would start the server twice.
-pub async fn by_hand(engine: &Engine, image: &str, standbys: usize) -> Run<f64> {
+pub async fn manual_setup(engine: &Engine, image: &str, standbys: usize) -> Run<f64> {
     let began = Instant::now();
-    let person = Person::begin(engine, image).await?;
+    let person = ManualSetup::start(engine, image).await?;
     // The default ends at ten standbys, and each base backup brings a checkpoint that removes WAL which the one before needs still.
     let senders = "-c max_wal_senders=40 -c wal_keep_size=256MB";
     let serve = format!("exec postgres -D {DATA} -c 'listen_addresses=*' -c unix_socket_directories=/tmp {senders}");

@@ -5,28 +5,28 @@ use std::time::Instant;
 
 use replab::drive::{self, Context};
 use replab::model::basics::ids::OpId;
-use replab::model::commands::act::Act;
+use replab::model::commands::action::Action;
 use replab::model::lab::messages::Msg;
 use replab::model::nodes::topology::Topology;
 use replab::pg::TemplateKey;
 use replab::runtime::{Runtime, owner};
 use tokio::sync::mpsc;
 
-use super::{Oops, Run, ms};
+use super::{BenchError, Run, ms};
 
 const INBOX: usize = 4_096;
 
 /// Startup duration, in milliseconds from the request.
 #[derive(Clone, Copy, Debug)]
-pub struct Took {
+pub struct StartupTimes {
     /// Until the last standby streamed.
     pub streaming: f64,
     /// Until the action completed: every node has been sampled once.
-    pub whole: f64,
+    pub total: f64,
 }
 
 /// Brings a lab up as the program does.
-pub async fn drive<R: Runtime>(runtime: R, key: &TemplateKey, topology: &Topology) -> Run<(Took, Arc<Context<R>>)> {
+pub async fn drive<R: Runtime>(runtime: R, key: &TemplateKey, topology: &Topology) -> Run<(StartupTimes, Arc<Context<R>>)> {
     let (out, mut inbox) = mpsc::channel(INBOX);
     let lab = Arc::new(Context::new(runtime, owner::new_lab_id(), key.clone(), out)?);
     let began = Instant::now();
@@ -45,12 +45,12 @@ pub async fn drive<R: Runtime>(runtime: R, key: &TemplateKey, topology: &Topolog
         }
         (ended, streaming, inbox)
     });
-    replab::observe::runtime_events::follow(&lab);
-    drive::run(Arc::clone(&lab), OpId(1), Act::BringUp(topology.clone())).await;
+    replab::observe::runtime_events::forward_events(&lab);
+    drive::run(Arc::clone(&lab), OpId(1), Action::BringUp(topology.clone())).await;
     let whole = ms(began);
     let (ended, streaming, mut inbox) = ending.await?;
     // Samplers keep reporting until the lab ends.
     tokio::spawn(async move { while inbox.recv().await.is_some() {} });
-    ended.ok_or("bring-up told no end")?.map_err(|why| Oops::from(format!("bring-up failed: {why}")))?;
-    Ok((Took { streaming, whole }, lab))
+    ended.ok_or("bring-up told no end")?.map_err(|why| BenchError::from(format!("bring-up failed: {why}")))?;
+    Ok((StartupTimes { streaming, total: whole }, lab))
 }

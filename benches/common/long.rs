@@ -2,7 +2,7 @@
 
 use replab::model::Stamp;
 use replab::model::lab::messages::Msg;
-use replab::model::nodes::sample::{Look, Observation};
+use replab::model::nodes::sample::{NodeObservation, Observation};
 use serde_json::Value;
 
 use super::Run;
@@ -15,7 +15,7 @@ const POSITIONS: &[&str] = &["wal", "flushed", "replayed", "sent", "write", "flu
 
 /// A lab's messages: the prefix and the looped section.
 #[derive(Debug)]
-pub struct Long {
+pub struct LoopedRecording {
     before: Vec<(Stamp, Msg)>,
     middle: Vec<(Stamp, Msg)>,
     /// Once through the middle: so long, this many writes of a client at most, this many bytes of WAL at most.
@@ -24,7 +24,7 @@ pub struct Long {
     wal: u64,
 }
 
-impl Long {
+impl LoopedRecording {
     /// Of a whole recording's messages.
     pub fn of(all: Vec<(Stamp, Msg)>) -> Run<Self> {
         let live = all.iter().find(|(_, msg)| matches!(msg, Msg::Wrote(_))).ok_or("nobody wrote")?.0.0 + START_US;
@@ -33,8 +33,8 @@ impl Long {
         let (mut before, mut middle) = (all, Vec::new());
         let split = before.partition_point(|(at, _)| at.0 < live);
         middle.extend(before.drain(split..).filter(|(at, msg)| at.0 < end && msg.is_routine()));
-        let writes = middle.iter().flat_map(|(_, msg)| numbers(msg)).fold((u64::MAX, 0), wider);
-        let wal = middle.iter().filter_map(|(_, msg)| wal_of(msg)).fold((u64::MAX, 0), wider);
+        let writes = middle.iter().flat_map(|(_, msg)| numbers(msg)).fold((u64::MAX, 0), widen);
+        let wal = middle.iter().filter_map(|(_, msg)| wal_of(msg)).fold((u64::MAX, 0), widen);
         Ok(Self { before, middle, span, writes: writes.1 + 1 - writes.0, wal: wal.1 - wal.0 })
     }
 
@@ -42,12 +42,12 @@ impl Long {
     pub fn until(&self, end_us: u64) -> impl Iterator<Item = (Stamp, Msg)> {
         let again =
             (0..).flat_map(move |turn| self.middle.iter().map(move |(at, msg)| (turn, at.0 + turn * self.span, msg)));
-        let on = again.map(|(turn, at, msg)| (Stamp(at), moved(msg, turn * self.writes, turn * self.wal)));
+        let on = again.map(|(turn, at, msg)| (Stamp(at), shifted(msg, turn * self.writes, turn * self.wal)));
         self.before.iter().cloned().chain(on).take_while(move |(at, _)| at.0 < end_us)
     }
 }
 
-fn wider(ends: (u64, u64), n: u64) -> (u64, u64) {
+fn widen(ends: (u64, u64), n: u64) -> (u64, u64) {
     (ends.0.min(n), ends.1.max(n))
 }
 
@@ -60,13 +60,13 @@ fn numbers(msg: &Msg) -> Vec<u64> {
 
 fn wal_of(msg: &Msg) -> Option<u64> {
     match msg {
-        Msg::Observed(Observation::Node(_, Look::Sample(sample))) => Some(sample.wal.0),
+        Msg::Observed(Observation::Node(_, NodeObservation::Sample(sample))) => Some(sample.wal.0),
         _ => None,
     }
 }
 
 /// The same message later: numbers of writes and positions are so much higher.
-fn moved(msg: &Msg, writes: u64, wal: u64) -> Msg {
+fn shifted(msg: &Msg, writes: u64, wal: u64) -> Msg {
     match msg {
         Msg::Tried(ranges) => {
             let mut ranges = ranges.clone();
@@ -82,7 +82,7 @@ fn moved(msg: &Msg, writes: u64, wal: u64) -> Msg {
             }
             Msg::Wrote(acks)
         }
-        Msg::Observed(Observation::Node(_, Look::Sample(_))) => {
+        Msg::Observed(Observation::Node(_, NodeObservation::Sample(_))) => {
             let mut value = serde_json::to_value(msg).unwrap_or_default();
             raise(&mut value, wal);
             serde_json::from_value(value).unwrap_or_else(|_| msg.clone())

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use tokio::signal::unix::{SignalKind, signal};
 
-pub mod beside;
+pub mod sidecar;
 pub mod cpu;
 pub mod docker;
 pub mod lab;
@@ -21,14 +21,14 @@ pub mod long;
 pub mod processes;
 
 /// An error that aborts a benchmark.
-pub type Oops = Box<dyn std::error::Error + Send + Sync>;
-pub type Run<T> = Result<T, Oops>;
+pub type BenchError = Box<dyn std::error::Error + Send + Sync>;
+pub type Run<T> = Result<T, BenchError>;
 
 /// A measurement begins when this share of the machine was idle for a moment.
 const QUIET: f64 = 0.85;
-const MOMENT: Duration = Duration::from_millis(250);
+const IDLE_WINDOW: Duration = Duration::from_millis(250);
 /// The machine isn't waited for longer than this.
-const PATIENCE: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The target for a metric.
 #[derive(Clone, Copy, Debug)]
@@ -40,10 +40,10 @@ pub enum Goal {
 }
 
 impl Goal {
-    fn holds(self, figure: f64) -> bool {
+    fn holds(self, value: f64) -> bool {
         match self {
-            Self::AtMost(limit) => figure <= limit,
-            Self::AtLeast(limit) => figure >= limit,
+            Self::AtMost(limit) => value <= limit,
+            Self::AtLeast(limit) => value >= limit,
         }
     }
 }
@@ -97,26 +97,26 @@ impl Bench {
     }
 
     /// Prints a metric that has no goal.
-    pub fn tell(&self, case: &str, text: &str) {
+    pub fn report(&self, case: &str, text: &str) {
         println!("      {} {case}: {text}", self.name);
     }
 
     /// Checks a metric against its goal.
-    pub fn goal(&mut self, case: &str, figure: f64, goal: Goal) {
-        let good = goal.holds(figure);
+    pub fn goal(&mut self, case: &str, value: f64, goal: Goal) {
+        let good = goal.holds(value);
         self.goals += 1;
         self.failed += usize::from(!good);
-        println!("bench {} {case}: {figure:.2} goal {goal} {}", self.name, if good { "pass" } else { "fail" });
+        println!("bench {} {case}: {value:.2} goal {goal} {}", self.name, if good { "pass" } else { "fail" });
     }
 
     /// Metrics of both sides, then the median of the paired ratios `ours / theirs` against the goal.
     pub fn compare(&mut self, case: &str, unit: &str, theirs: (&str, &[f64]), ours: &[f64], goal: Goal) {
         let ratios: Vec<f64> = ours.iter().zip(theirs.1).map(|(ours, theirs)| ours / theirs).collect();
         let ratio = Spread::of(&ratios);
-        let each = |figures: &[f64]| figures.iter().map(|n| format!("{n:.0}")).collect::<Vec<_>>().join(" ");
-        self.tell(case, &format!("in turn: ours {} | {} {}", each(ours), theirs.0, each(theirs.1)));
+        let each = |values: &[f64]| values.iter().map(|n| format!("{n:.0}")).collect::<Vec<_>>().join(" ");
+        self.report(case, &format!("in turn: ours {} | {} {}", each(ours), theirs.0, each(theirs.1)));
         let (ours, other) = (Spread::of(ours), Spread::of(theirs.1));
-        self.tell(case, &format!("ours {ours:.0} {unit}, {} {other:.0} {unit}, ratio {ratio:.2}", theirs.0));
+        self.report(case, &format!("ours {ours:.0} {unit}, {} {other:.0} {unit}, ratio {ratio:.2}", theirs.0));
         self.goal(case, ratio.median, goal);
     }
 
@@ -126,11 +126,11 @@ impl Bench {
         if self.rounds != Some(1) {
             rustix::fs::sync();
         }
-        let end = Instant::now() + if self.rounds == Some(1) { Duration::ZERO } else { PATIENCE };
+        let end = Instant::now() + if self.rounds == Some(1) { Duration::ZERO } else { IDLE_TIMEOUT };
         self.begun += 1;
         loop {
             let before = cpu::idle_and_all();
-            tokio::time::sleep(MOMENT).await;
+            tokio::time::sleep(IDLE_WINDOW).await;
             let after = cpu::idle_and_all();
             if (after.0 - before.0) >= QUIET * (after.1 - before.1) {
                 return;
@@ -143,20 +143,20 @@ impl Bench {
     }
 
     /// The same measurement of `N` sides, round by round in turning order. What `measure` gives is a time or a rate.
-    pub async fn turns<const N: usize>(
+    pub async fn alternate<const N: usize>(
         &mut self,
         rounds: usize,
         mut measure: impl AsyncFnMut(usize) -> Run<f64>,
     ) -> Run<[Vec<f64>; N]> {
-        let mut figures = [const { Vec::new() }; N];
+        let mut values = [const { Vec::new() }; N];
         for round in 0..rounds {
             for turn in 0..N {
                 let side = if round % 2 == 0 { (turn + round / 2) % N } else { (2 * N - 1 - turn + round / 2) % N };
                 self.quiet().await;
-                figures[side].push(measure(side).await?);
+                values[side].push(measure(side).await?);
             }
         }
-        Ok(figures)
+        Ok(values)
     }
 
     fn finish(self, done: Run<()>) -> ExitCode {
@@ -181,7 +181,7 @@ impl Bench {
 /// The program itself, built beside the benches.
 pub fn program() -> Run<PathBuf> {
     let benches = std::env::current_exe()?;
-    let program = benches.ancestors().nth(2).map(|folder| folder.join("replab")).filter(|program| program.is_file());
+    let program = benches.ancestors().nth(2).map(|dir| dir.join("replab")).filter(|program| program.is_file());
     program.ok_or_else(|| "build the program first: cargo build --release".into())
 }
 
@@ -231,8 +231,8 @@ pub struct Spread {
 
 impl Spread {
     /// Of at least one value.
-    pub fn of(figures: &[f64]) -> Self {
-        let mut sorted = figures.to_vec();
+    pub fn of(values: &[f64]) -> Self {
+        let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
         let at = |index: usize| sorted.get(index).copied().unwrap_or(f64::NAN);
         let count = sorted.len();

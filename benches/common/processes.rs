@@ -11,22 +11,22 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::{Oops, Run, ms};
+use super::{BenchError, Run, ms};
 
 const LIMIT: Duration = Duration::from_mins(1);
 /// Readiness polling interval.
-const ASK_EVERY: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Measure on tmpfs where available: disk noise exceeds the differences being measured.
 const IN_MEMORY: &str = "/dev/shm";
 
 /// The directory of everything that is measured. Nothing is deleted in between, because that slows copying; all goes at the end.
-pub fn folder() -> Run<TempDir> {
+pub fn work_dir() -> Run<TempDir> {
     let mut builder = tempfile::Builder::new();
     builder.prefix("replab-bench-");
-    let folder = builder.tempdir_in(IN_MEMORY).or_else(|_| builder.tempdir())?;
-    fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o711))?;
-    Ok(folder)
+    let dir = builder.tempdir_in(IN_MEMORY).or_else(|_| builder.tempdir())?;
+    fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o711))?;
+    Ok(dir)
 }
 
 /// A command as the user that servers run as: ours, or `postgres` when we are root.
@@ -51,7 +51,7 @@ fn user() -> Option<(u32, u32)> {
 }
 
 /// A directory that the servers' user owns.
-pub fn own_folder(path: &Path) -> Run<()> {
+pub fn create_owned_dir(path: &Path) -> Run<()> {
     fs::create_dir_all(path)?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o700))?;
     if let Some((uid, gid)) = user() {
@@ -60,7 +60,7 @@ pub fn own_folder(path: &Path) -> Run<()> {
     Ok(())
 }
 
-fn own_file(path: &Path, text: &str) -> Run<()> {
+fn write_owned_file(path: &Path, text: &str) -> Run<()> {
     fs::write(path, text)?;
     if let Some((uid, gid)) = user() {
         std::os::unix::fs::chown(path, Some(uid), Some(gid))?;
@@ -73,20 +73,20 @@ fn free_port() -> Run<u16> {
 }
 
 async fn call(mut command: Command) -> Run<()> {
-    let told = format!("{command:?}");
+    let text = format!("{command:?}");
     let status = tokio::process::Command::from(std::mem::replace(&mut command, Command::new("true"))).status().await?;
-    if status.success() { Ok(()) } else { Err(format!("{told}: {status}").into()) }
+    if status.success() { Ok(()) } else { Err(format!("{text}: {status}").into()) }
 }
 
 /// A server that was started; killed with all its children when dropped.
 #[derive(Debug)]
-pub struct Server {
+pub struct ServerProcess {
     pid: i32,
     child: Option<Child>,
     port: u16,
 }
 
-impl Server {
+impl ServerProcess {
     /// A server in a directory that is ready.
     fn start(bin: &Path, data: &Path, port: u16) -> Run<Self> {
         let mut postgres = command(&bin.join("postgres"));
@@ -96,7 +96,7 @@ impl Server {
     }
 }
 
-impl Drop for Server {
+impl Drop for ServerProcess {
     fn drop(&mut self) {
         if let Some(pid) = Pid::from_raw(self.pid) {
             // An immediate shutdown; a server that is gone already is fine.
@@ -131,7 +131,7 @@ pub async fn session_in(port: u16, user: &str, database: &str) -> Run<tokio_post
                 return Ok(client);
             }
             Err(why) if Instant::now() >= end => return Err(why.into()),
-            Err(_) => tokio::time::sleep(ASK_EVERY).await,
+            Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }
@@ -145,17 +145,17 @@ pub async fn streaming(client: &tokio_postgres::Client, count: usize) -> Run<()>
         if Instant::now() >= end {
             return Err("standbys don't stream".into());
         }
-        tokio::time::sleep(ASK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
 /// The lower bound: the time of `cp -a` of the template for every node at once, plus the time from the start of prepared
 /// directories (no passwords, no slots, no relays) until all standbys stream. Writing files in between isn't counted.
-pub async fn limit(bin: &Path, template: &Path, folder: &Path, standbys: usize) -> Run<(f64, Vec<Server>)> {
-    fs::create_dir_all(folder)?;
-    fs::set_permissions(folder, fs::Permissions::from_mode(0o711))?;
-    let data: Vec<PathBuf> = (0..=standbys).map(|node| folder.join(format!("n{node}"))).collect();
+pub async fn lower_bound(bin: &Path, template: &Path, dir: &Path, standbys: usize) -> Run<(f64, Vec<ServerProcess>)> {
+    fs::create_dir_all(dir)?;
+    fs::set_permissions(dir, fs::Permissions::from_mode(0o711))?;
+    let data: Vec<PathBuf> = (0..=standbys).map(|node| dir.join(format!("n{node}"))).collect();
     let began = Instant::now();
     let copies = data.iter().map(|to| {
         let mut cp = Command::new("cp");
@@ -166,22 +166,22 @@ pub async fn limit(bin: &Path, template: &Path, folder: &Path, standbys: usize) 
     let copying = ms(began);
     let ports = data.iter().map(|_| free_port()).collect::<Run<Vec<u16>>>()?;
     for (node, data) in data.iter().enumerate() {
-        own_file(&data.join("pg_hba.conf"), "host all,replication all 127.0.0.1/32 trust\n")?;
+        write_owned_file(&data.join("pg_hba.conf"), "host all,replication all 127.0.0.1/32 trust\n")?;
         let from = format!(
             "primary_conninfo = 'host=127.0.0.1 port={} user=postgres application_name=n{node} sslmode=disable \
              gssencmode=disable'\nwal_retrieve_retry_interval = 20ms\n",
             ports[0]
         );
         if node > 0 {
-            own_file(&data.join("postgresql.auto.conf"), &from)?;
-            own_file(&data.join("standby.signal"), "")?;
+            write_owned_file(&data.join("postgresql.auto.conf"), &from)?;
+            write_owned_file(&data.join("standby.signal"), "")?;
         }
     }
     let began = Instant::now();
-    let mut servers = vec![Server::start(bin, &data[0], ports[0])?];
+    let mut servers = vec![ServerProcess::start(bin, &data[0], ports[0])?];
     let client = session(ports[0]).await?;
     for (data, port) in data.iter().zip(&ports).skip(1) {
-        servers.push(Server::start(bin, data, *port)?);
+        servers.push(ServerProcess::start(bin, data, *port)?);
     }
     streaming(&client, standbys).await?;
     Ok((copying + ms(began), servers))
@@ -189,17 +189,17 @@ pub async fn limit(bin: &Path, template: &Path, folder: &Path, standbys: usize) 
 
 /// One after another, with nothing flushed to disk: initdb, `pg_ctl start`, and for each standby `pg_basebackup -R` and
 /// `pg_ctl start`, each waited for.
-pub async fn by_hand(bin: &Path, folder: &Path, standbys: usize) -> Run<(f64, Vec<Server>)> {
-    own_folder(folder)?;
+pub async fn manual_setup(bin: &Path, dir: &Path, standbys: usize) -> Run<(f64, Vec<ServerProcess>)> {
+    create_owned_dir(dir)?;
     let began = Instant::now();
-    let data = folder.join("p");
+    let data = dir.join("p");
     let mut initdb = command(&bin.join("initdb"));
     initdb.arg("-D").arg(&data).args(["-U", "postgres", "-A", "trust", "--no-sync"]);
     call(initdb).await?;
     let mut servers = vec![pg_ctl(bin, &data).await?];
     let client = session(servers[0].port).await?;
     for node in 1..=standbys {
-        let data = folder.join(format!("s{node}"));
+        let data = dir.join(format!("s{node}"));
         let mut copy = command(&bin.join("pg_basebackup"));
         copy.arg("-D").arg(&data).args(["-R", "-c", "fast", "--no-sync", "-d"]);
         copy.arg(format!("host=127.0.0.1 port={} user=postgres application_name=s{node}", servers[0].port));
@@ -211,7 +211,7 @@ pub async fn by_hand(bin: &Path, folder: &Path, standbys: usize) -> Run<(f64, Ve
 }
 
 /// More senders than the default of 10, which ends at nine standbys.
-async fn pg_ctl(bin: &Path, data: &Path) -> Run<Server> {
+async fn pg_ctl(bin: &Path, data: &Path) -> Run<ServerProcess> {
     let port = free_port()?;
     let mut start = command(&bin.join("pg_ctl"));
     start
@@ -227,6 +227,6 @@ async fn pg_ctl(bin: &Path, data: &Path) -> Run<Server> {
     })
     .await?;
     let lock = fs::read_to_string(data.join("postmaster.pid"))?;
-    let pid = lock.lines().next().and_then(|line| line.parse().ok()).ok_or_else(|| Oops::from("no postmaster.pid"))?;
-    Ok(Server { pid, child: None, port })
+    let pid = lock.lines().next().and_then(|line| line.parse().ok()).ok_or_else(|| BenchError::from("no postmaster.pid"))?;
+    Ok(ServerProcess { pid, child: None, port })
 }

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Makes the moving picture of the README from a recording that is shipped: a real cluster, as it was.
-# tests/program/pictures.rs takes all other pictures.
+# tests/e2e/screenshots.rs takes all other pictures.
 #
 #   docs/pictures/make.sh target/release/replab
 set -eu

@@ -3,18 +3,18 @@
 use color_eyre::eyre::Result;
 use serde_json::json;
 
-use crate::app::print::{complain, print, print_json};
+use crate::app::print::{print_message, print, print_json};
 use crate::app::setup::doctor;
-use crate::app::{places, progress, recorder};
-use crate::cli::{Common, exit};
-use crate::model::basics::text::{first_up, safe_prose};
+use crate::app::{paths, progress, recorder};
+use crate::cli::{GlobalOptions, exit};
+use crate::model::basics::text::{capitalize, safe_prose};
 use crate::model::lab::journal::Tone;
 use crate::model::lessons::script::Script;
 use crate::recording::{Header, shipped};
-use crate::scenario::{self, Complaints, Scenario};
-use crate::ui::start_menu::{Entry, Opens, StartMenu};
+use crate::scenario::{self, Diagnostics, Scenario};
+use crate::ui::start_menu::{MenuEntry, MenuTarget, StartMenu};
 
-fn course() -> Result<Vec<Scenario>, Complaints> {
+fn course() -> Result<Vec<Scenario>, Diagnostics> {
     scenario::SHIPPED.iter().map(|(name, text)| scenario::parse(name, text)).collect()
 }
 
@@ -29,27 +29,27 @@ fn title_of(header: &Header) -> String {
 }
 
 /// `replab list --recordings`: lists the recordings by name, newest first. Unreadable files are reported.
-pub fn list_recordings(common: &Common) -> Result<u8> {
+pub fn list_recordings(common: &GlobalOptions) -> Result<u8> {
     let mut all = Vec::new();
-    for path in recorder::recordings(&places::recordings()?) {
-        match recorder::header_of(&path) {
+    for path in recorder::recordings(&paths::recordings()?) {
+        match recorder::read_file_header(&path) {
             Ok(header) => {
                 let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-                let began = header.began.chars().take(16).collect::<String>().replace('T', " ");
-                all.push((name, title_of(&header), Some(began).filter(|began| !began.is_empty()), header.runtime));
+                let started = header.started.chars().take(16).collect::<String>().replace('T', " ");
+                all.push((name, title_of(&header), Some(started).filter(|started| !started.is_empty()), header.runtime));
             }
-            Err(why) => complain(&format!("skipped {}: {why}", path.display()))?,
+            Err(why) => print_message(&format!("skipped {}: {why}", path.display()))?,
         }
     }
     all.extend(recorded_lessons().map(|(name, script)| (name[..2].to_owned(), script.title, None, String::new())));
     if common.json {
-        let rows = all.iter().map(|(name, title, began, runtime)| {
-            json!({"name": name, "title": title, "began": began, "runtime": runtime, "shipped": began.is_none()})
+        let rows = all.iter().map(|(name, title, started, runtime)| {
+            json!({"name": name, "title": title, "began": started, "runtime": runtime, "shipped": started.is_none()})
         });
         print_json(&rows.collect::<Vec<_>>())?;
     } else {
-        let rows = all.iter().map(|(name, title, began, runtime)| {
-            format!("{name:<9} {:<20} {runtime:<8} {title}\n", began.as_deref().unwrap_or("built in"))
+        let rows = all.iter().map(|(name, title, started, runtime)| {
+            format!("{name:<9} {:<20} {runtime:<8} {title}\n", started.as_deref().unwrap_or("built in"))
         });
         print(&safe_prose(&(rows.collect::<String>() + "`replab replay NAME` shows one of them\n")))?;
     }
@@ -57,13 +57,13 @@ pub fn list_recordings(common: &Common) -> Result<u8> {
 }
 
 /// `replab list`: the lessons, and which of them were completed.
-pub fn list_lessons(common: &Common, only_progress: bool) -> Result<u8> {
+pub fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result<u8> {
     let lessons = course()?;
-    let (kept, warning) = progress::kept();
+    let (saved, warning) = progress::saved();
     if let Some(warning) = warning {
-        complain(&warning)?;
+        print_message(&warning)?;
     }
-    let done = |l: &Scenario| kept.lessons.get(&l.script.name);
+    let done = |l: &Scenario| saved.lessons.get(&l.script.name);
     let is_recorded = |l: &Scenario| shipped::named(&l.script.name).is_some();
     if common.json {
         let row = |l: &Scenario| {
@@ -75,13 +75,13 @@ pub fn list_lessons(common: &Common, only_progress: bool) -> Result<u8> {
         print_json(&lessons.iter().map(row).collect::<Vec<_>>())?;
     } else if only_progress {
         let row =
-            |l: &Scenario| Some(format!("{}  {}: {}\n", &l.script.name[..2], l.script.title, done(l)?.in_words()));
+            |l: &Scenario| Some(format!("{}  {}: {}\n", &l.script.name[..2], l.script.title, done(l)?.summary()));
         let rows: Vec<String> = lessons.iter().filter_map(row).collect();
         print(&format!("{}{} of {} lessons played\n", rows.concat(), rows.len(), lessons.len()))?;
     } else {
         let row = |l: &Scenario| {
             let number = &l.script.name[..2];
-            let done = done(l).map_or(String::new(), |lesson| format!("  ✔ {}", lesson.in_words()));
+            let done = done(l).map_or(String::new(), |lesson| format!("  ✔ {}", lesson.summary()));
             let recorded = if is_recorded(l) { format!("  [recorded: replab replay {number}]") } else { String::new() };
             let minutes = l.minutes.map_or(String::new(), |n| format!(", {n} min"));
             format!("{number}  {}{minutes}{done}{recorded}\n    {}\n", l.script.title, l.script.summary)
@@ -93,24 +93,24 @@ pub fn list_lessons(common: &Common, only_progress: bool) -> Result<u8> {
     Ok(exit::OK)
 }
 
-fn entry(opens: Opens, group: &str, title: String, line: String) -> Entry {
-    Entry { opens, group: group.to_owned(), number: None, title, line, minutes: None, done: false }
+fn entry(opens: MenuTarget, group: &str, title: String, line: String) -> MenuEntry {
+    MenuEntry { target: opens, group: group.to_owned(), number: None, title, line, minutes: None, done: false }
 }
 
-fn own_recordings() -> impl Iterator<Item = Entry> {
-    let files = places::recordings().map(|folder| recorder::recordings(&folder)).unwrap_or_default();
+fn own_recordings() -> impl Iterator<Item = MenuEntry> {
+    let files = paths::recordings().map(|dir| recorder::recordings(&dir)).unwrap_or_default();
     files.into_iter().filter_map(|path| {
-        let header = recorder::header_of(&path).ok()?;
-        let line = format!("Recorded {}, {}; nothing runs.", header.began.get(..16)?.replace('T', " "), header.runtime);
-        Some(entry(Opens::Recording(path.display().to_string()), "Recordings", title_of(&header), line))
+        let header = recorder::read_file_header(&path).ok()?;
+        let line = format!("Recorded {}, {}; nothing runs.", header.started.get(..16)?.replace('T', " "), header.runtime);
+        Some(entry(MenuTarget::Recording(path.display().to_string()), "Recordings", title_of(&header), line))
     })
 }
 
-fn shipped_recordings() -> impl Iterator<Item = Entry> {
+fn shipped_recordings() -> impl Iterator<Item = MenuEntry> {
     recorded_lessons().map(|(name, script)| {
         let group = "Shipped recordings: nothing needs to be installed";
-        let (opens, line) = (Opens::Recording(name.to_owned()), format!("{} Nothing runs.", script.summary));
-        Entry { number: name[..2].parse().ok(), ..entry(opens, group, script.title, line) }
+        let (opens, line) = (MenuTarget::Recording(name.to_owned()), format!("{} Nothing runs.", script.summary));
+        MenuEntry { number: name[..2].parse().ok(), ..entry(opens, group, script.title, line) }
     })
 }
 
@@ -121,37 +121,37 @@ pub fn recordings_menu() -> StartMenu {
 }
 
 /// The start menu: sandbox, course, leftovers and recordings, which come first if no lab can run. `news`: the result of the previous selection.
-pub async fn menu(common: &Common, news: Vec<(Tone, String)>) -> Result<StartMenu> {
-    let (forecast, left) = doctor::survey(common).await?;
-    let group = if forecast.serves { "" } else { "With Docker or PostgreSQL" };
+pub async fn menu(common: &GlobalOptions, notices: Vec<(Tone, String)>) -> Result<StartMenu> {
+    let (forecast, leftovers) = doctor::survey(common).await?;
+    let group = if forecast.usable { "" } else { "With Docker or PostgreSQL" };
     let line = "A primary and two standbys, to watch, change and break as you like.";
-    let mut entries = vec![entry(Opens::Sandbox, group, "Sandbox".to_owned(), line.to_owned())];
-    let (kept, warning) = progress::kept();
+    let mut entries = vec![entry(MenuTarget::Sandbox, group, "Sandbox".to_owned(), line.to_owned())];
+    let (saved, warning) = progress::saved();
     for Scenario { script, level, minutes, .. } in course()? {
-        let (number, done) = (script.name[..2].parse().ok(), kept.lessons.contains_key(&script.name));
-        let lesson = entry(Opens::Lesson(script.name), &first_up(&level), script.title, script.summary);
-        entries.push(Entry { number, minutes, done, ..lesson });
+        let (number, done) = (script.name[..2].parse().ok(), saved.lessons.contains_key(&script.name));
+        let lesson = entry(MenuTarget::Lesson(script.name), &capitalize(&level), script.title, script.summary);
+        entries.push(MenuEntry { number, minutes, done, ..lesson });
     }
     let recordings = own_recordings().chain(shipped_recordings());
-    if forecast.serves {
+    if forecast.usable {
         entries.splice(..0, next_lesson(&entries));
         entries.extend(recordings);
     } else {
         entries.splice(..0, recordings);
     }
-    if !left.is_empty() {
-        let title = format!("Remove leftovers of earlier labs ({})", left.len());
-        let names: Vec<&str> = left.iter().map(|l| l.name.as_str()).take(3).collect();
-        entries.push(entry(Opens::Leftovers, "Leftovers", title, names.join(", ")));
+    if !leftovers.is_empty() {
+        let title = format!("Remove leftovers of earlier labs ({})", leftovers.len());
+        let names: Vec<&str> = leftovers.iter().map(|l| l.name.as_str()).take(3).collect();
+        entries.push(entry(MenuTarget::Leftovers, "Leftovers", title, names.join(", ")));
     }
-    let wrong = forecast.wrong.into_iter().map(|why| format!("{why}; replab doctor says more"));
-    let notes = if news.is_empty() { wrong.chain(warning).map(|text| (Tone::Warn, text)).collect() } else { news };
+    let problems = forecast.problems.into_iter().map(|why| format!("{why}; replab doctor says more"));
+    let notes = if notices.is_empty() { problems.chain(warning).map(|text| (Tone::Warn, text)).collect() } else { notices };
     Ok(StartMenu { entries, notes, machine: forecast.machine, ..StartMenu::default() })
 }
 
 /// The first lesson that was not played yet, as the first entry.
-fn next_lesson(entries: &[Entry]) -> Option<Entry> {
-    let next = entries.iter().find(|entry| matches!(entry.opens, Opens::Lesson(_)) && !entry.done)?;
+fn next_lesson(entries: &[MenuEntry]) -> Option<MenuEntry> {
+    let next = entries.iter().find(|entry| matches!(entry.target, MenuTarget::Lesson(_)) && !entry.done)?;
     let title = format!("Lesson {}: {}", next.number.unwrap_or_default(), next.title);
-    Some(Entry { group: String::new(), number: None, title, ..next.clone() })
+    Some(MenuEntry { group: String::new(), number: None, title, ..next.clone() })
 }

@@ -1,40 +1,40 @@
 //! `replab chaos`: runs rounds of seeded faults on a real lab, repairs and checks each round, and saves the steps that led to a failure.
 //!
 //! With one primary, each round is planned for the node that is the primary by then, and each repair for the state that the faults left. A
-//! scenario can't express that, so `Run` issues these commands itself. With several primaries all steps are known upfront and run as a scenario.
+//! scenario can't express that, so `ChaosRun` issues these commands itself. With several primaries all steps are known upfront and run as a scenario.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use color_eyre::eyre::{Result, bail};
 
-use crate::app::plain::RunMode;
-use crate::app::print::{self, complain};
-use crate::app::session::{Session, TICK};
-use crate::app::setup::Needs;
-use crate::app::signals::{self, Ended};
-use crate::app::{LabSpec, Purpose, leave, open};
-use crate::chaos::scenario::{COMMAND_WITHIN_MS, Diary};
-use crate::chaos::{Cast, Chaos, judge, mend, primaries, with_settings};
-use crate::cli::{ChaosArgs, Common, UsageError, exit};
+use crate::app::headless::RunMode;
+use crate::app::print::{self, print_message};
+use crate::app::session::{LabSession, TICK};
+use crate::app::setup::RuntimeNeeds;
+use crate::app::signals::{self, ShutdownSignal};
+use crate::app::{LabSpec, Purpose, close_lab, open};
+use crate::chaos::scenario::{COMMAND_TIMEOUT_MS, CommandLog};
+use crate::chaos::{NodeRoles, Chaos, invariants, repair, primaries, with_settings};
+use crate::cli::{ChaosArgs, GlobalOptions, UsageError, exit};
 use crate::model::basics::text::plural;
 use crate::model::commands::admit::admit;
 use crate::model::commands::{Command, HandoverCommand, Origin, Rate, RuleCommand, WorkloadCommand};
-use crate::model::failover::lineage::Road;
+use crate::model::failover::lineage::RejoinedBy;
 use crate::model::lab::messages::WriterPlan;
 use crate::model::nodes::topology::Topology;
 use crate::model::work::ledger;
-use crate::model::{Model, Op, OpId, Shared, Stage};
+use crate::model::{Model, Op, OpId, Shared, LabStage};
 use crate::report::Report;
-use crate::report::chaos::{ActReport, ChaosReport, RoundReport};
+use crate::report::chaos::{ActionReport, ChaosReport, RoundReport};
 use crate::runtime::Runtime;
 
 /// A command that takes longer counts as hung.
-const COMMAND_WITHIN: Duration = Duration::from_millis(COMMAND_WITHIN_MS);
-const UNDER_WAY: &str = "under way";
+const COMMAND_TIMEOUT: Duration = Duration::from_millis(COMMAND_TIMEOUT_MS);
+const IN_PROGRESS: &str = "under way";
 
 /// The command-line options, with the seed and the file for a failed run's scenario resolved.
-pub(super) struct Orders {
+pub(super) struct ChaosOptions {
     pub chaos: Chaos,
     args: ChaosArgs,
     file: PathBuf,
@@ -49,53 +49,53 @@ pub fn writer() -> WriterPlan {
     WriterPlan { rate: Rate::PerSecond(100), paused: true, ..WriterPlan::default() }
 }
 
-pub(super) async fn run(common: &Common, args: ChaosArgs) -> Result<u8> {
+pub(super) async fn run(common: &GlobalOptions, args: ChaosArgs) -> Result<u8> {
     if common.read_only {
         bail!(UsageError("chaos changes its lab, and --read-only refuses every action: omit --read-only".to_owned()));
     }
     let seed = args.seed.unwrap_or_else(|| fastrand::u32(..).into());
     let file = args.write.clone().unwrap_or_else(|| format!("chaos-{seed}.toml").into());
-    let mode = RunMode { reports: args.reports.clone(), ..RunMode::of(common, true) };
+    let mode = RunMode { reports: args.reports.clone(), ..RunMode::from_args(common, true) };
     if let Some(masters) = args.masters {
         let text = primaries::draft(seed, (masters.into(), 0), args.length.as_millis() as u64).text();
         let code = open(common, LabSpec::generated("chaos", &text)?, &mode).await?;
         if code == exit::FAILED
             && let Some(name) = save_scenario(&file, &text)
         {
-            complain(&format!("`replab play {name} --headless` plays the same steps again"))?;
+            print_message(&format!("`replab play {name} --headless` plays the same steps again"))?;
         }
         return Ok(code);
     }
     let chaos = Chaos::new(seed, args.faults.clone());
     let links = chaos.kinds.iter().any(|kind| kind.faults_links());
-    let needs = Needs { links, freezer: chaos.kinds.iter().any(|kind| kind.freezes()), ..Needs::default() };
+    let needs = RuntimeNeeds { links, freezer: chaos.kinds.iter().any(|kind| kind.freezes()), ..RuntimeNeeds::default() };
     let sandbox = LabSpec::sandbox(topology(args.standbys));
-    let purpose = Purpose::Chaos(Orders { chaos, args, file });
+    let purpose = Purpose::Chaos(ChaosOptions { chaos, args, file });
     open(common, LabSpec { purpose, writer: writer(), needs, ..sandbox }, &mode).await
 }
 
 /// Writes the scenario of a failed run. Returns the file's name, or prints why it can't be written.
 fn save_scenario(file: &Path, text: &str) -> Option<String> {
     let name = file.display().to_string();
-    std::fs::write(file, text).map_err(|why| complain(&format!("can't write {name}: {why}"))).ok()?;
+    std::fs::write(file, text).map_err(|why| print_message(&format!("can't write {name}: {why}"))).ok()?;
     Some(name)
 }
 
 /// Runs rounds until the time is up or an invariant fails, closes the lab and returns the exit code.
 pub(super) async fn play<R: Runtime>(
-    session: Session<R>,
-    orders: &Orders,
+    session: LabSession<R>,
+    options: &ChaosOptions,
     mode: &RunMode,
-    ended: &mut Ended,
+    ended: &mut ShutdownSignal,
 ) -> Result<u8> {
-    let mut run = Run::new(session, orders, mode);
-    let played = signals::unless_ended(run.run_rounds(), ended).await;
-    let Run { session, diary, mut report, first_entry, .. } = run;
-    report.replay = report.failure.as_ref().and_then(|why| save_scenario(&orders.file, &diary.text(why)));
+    let mut run = ChaosRun::new(session, options, mode);
+    let played = signals::until_shutdown(run.run_rounds(), ended).await;
+    let ChaosRun { session, command_log, mut report, first_entry, .. } = run;
+    report.replay = report.failure.as_ref().and_then(|why| save_scenario(&options.file, &command_log.text(why)));
     let failed = report.failure.is_some();
-    let report = Report { chaos: Some(report), ..Report::of_lab(&session.model) };
-    let printed = print_summary(&session.model.shared, &report, mode, first_entry);
-    leave(session, false, &report, mode).await?;
+    let report = Report { chaos: Some(report), ..Report::from_lab(&session.lab) };
+    let printed = print_summary(&session.lab.shared, &report, mode, first_entry);
+    close_lab(session, false, &report, mode).await?;
     played.and(printed)?;
     Ok(match report.error {
         Some(_) => exit::ENGINE,
@@ -112,45 +112,45 @@ fn print_summary(lab: &Shared, report: &Report, mode: &RunMode, first_entry: usi
         if chaos.failure.is_some() {
             print::print(&format!("\nwhat happened in that round:\n{}", journal(lab, first_entry)))?;
         }
-        let (writes, lost) = (report.writes.in_words(), report.writes.lost);
+        let (writes, lost) = (report.writes.summary(), report.writes.lost);
         print::print(&format!("\n{}\n{writes}; {lost} acknowledged writes missing on the primary\n", chaos.summary()))?;
     }
-    if let Some(why) = report.broke_off() {
-        complain(&why)?;
+    if let Some(why) = report.error_message() {
+        print_message(&why)?;
     }
     if let Some(why) = &chaos.failure {
-        complain(&format!("chaos failed: {why}"))?;
+        print_message(&format!("chaos failed: {why}"))?;
     }
     if let Some(file) = &chaos.replay {
-        complain(&format!("the commands are in {file}; `replab play {file} --headless` plays them again"))?;
+        print_message(&format!("the commands are in {file}; `replab play {file} --headless` plays them again"))?;
     }
     Ok(())
 }
 
 fn journal(lab: &Shared, first_entry: usize) -> String {
-    lab.journal.since(first_entry).map(print::line).collect()
+    lab.journal.since(first_entry).map(print::journal_line).collect()
 }
 
 /// The error says which invariant was violated.
-type Held<T = ()> = Result<T, String>;
+type InvariantResult<T = ()> = Result<T, String>;
 
-struct Run<'a, R: Runtime> {
-    session: Session<R>,
-    orders: &'a Orders,
+struct ChaosRun<'a, R: Runtime> {
+    session: LabSession<R>,
+    options: &'a ChaosOptions,
     silent: bool,
-    diary: Diary,
+    command_log: CommandLog,
     report: ChaosReport,
     /// When the last command ended.
     idle_since: Instant,
     /// This round's repairs in progress: their index in the round's `mends`, and their operations.
-    mending: Vec<(usize, Vec<OpId>)>,
+    pending_repairs: Vec<(usize, Vec<OpId>)>,
     /// The first journal entry of this round.
     first_entry: usize,
 }
 
-impl<'a, R: Runtime> Run<'a, R> {
-    fn new(session: Session<R>, orders: &'a Orders, mode: &RunMode) -> Self {
-        let Orders { chaos, args, .. } = orders;
+impl<'a, R: Runtime> ChaosRun<'a, R> {
+    fn new(session: LabSession<R>, options: &'a ChaosOptions, mode: &RunMode) -> Self {
+        let ChaosOptions { chaos, args, .. } = options;
         let report = ChaosReport {
             seed: chaos.seed,
             kinds: chaos.kinds.iter().map(|kind| kind.name.to_owned()).collect(),
@@ -159,69 +159,69 @@ impl<'a, R: Runtime> Run<'a, R> {
             within_ms: args.within.as_millis() as u64,
             ..ChaosReport::default()
         };
-        let diary = Diary::new(chaos.seed, session.model.shared.topology.settings.clone(), writer());
+        let command_log = CommandLog::new(chaos.seed, session.lab.shared.topology.settings.clone(), writer());
         let silent = mode.is_silent();
-        Self { session, orders, silent, diary, report, idle_since: Instant::now(), mending: Vec::new(), first_entry: 0 }
+        Self { session, options, silent, command_log, report, idle_since: Instant::now(), pending_repairs: Vec::new(), first_entry: 0 }
     }
 
     /// A chaos lab has exactly one group.
     fn model(&self) -> Model<'_> {
-        self.session.model.first()
+        self.session.lab.first()
     }
 
     fn round_report(&mut self) -> &mut RoundReport {
         self.report.rounds.last_mut().expect("a round has started")
     }
 
-    fn say(&self, text: &str) -> Result<()> {
-        if self.silent { Ok(()) } else { print::print_for_reader(&format!("{text}\n")) }
+    fn print_line(&self, text: &str) -> Result<()> {
+        if self.silent { Ok(()) } else { print::print_or_exit(&format!("{text}\n")) }
     }
 
     /// Runs the lab until `holds` is true, or until the time limit (false).
-    async fn until(&mut self, limit: Duration, holds: impl Fn(Model) -> bool) -> bool {
-        self.session.run_until(Some(limit), |lab| holds(lab.first())).await
+    async fn wait_until(&mut self, limit: Duration, condition: impl Fn(Model) -> bool) -> bool {
+        self.session.run_until(Some(limit), |lab| condition(lab.first())).await
     }
 
-    async fn pass(&mut self, time: Duration) {
-        self.until(time, |_| false).await;
+    async fn run_for(&mut self, time: Duration) {
+        self.wait_until(time, |_| false).await;
     }
 
     async fn run_rounds(&mut self) -> Result<()> {
-        self.session.run_until(None, |lab| lab.shared.stage != Stage::Starting).await;
-        if self.model().broken_off().is_some() {
+        self.session.run_until(None, |lab| lab.shared.stage != LabStage::Starting).await;
+        if self.model().abort_reason().is_some() {
             return Ok(());
         }
         let standbys = plural(self.report.standbys as u64, "standby");
-        self.say(&format!("chaos with seed {}: a primary, {standbys}", self.report.seed))?;
-        let began = Instant::now();
+        self.print_line(&format!("chaos with seed {}: a primary, {standbys}", self.report.seed))?;
+        let started = Instant::now();
         for number in 1.. {
-            let held = self.round(number).await;
+            let checked = self.round(number).await;
             if let Some(round) = self.report.rounds.last_mut() {
-                let ledger = &self.session.model.groups[0].ledger;
-                (round.acked, round.promised) = (ledger.counts().acked, ledger::count(&ledger.promised));
+                let ledger = &self.session.lab.groups[0].ledger;
+                (round.acked, round.guaranteed) = (ledger.counts().acked, ledger::count(&ledger.guaranteed));
                 let line = round.line();
-                if self.orders.args.journal {
-                    self.say(&journal(&self.session.model.shared, self.first_entry))?;
+                if self.options.args.journal {
+                    self.print_line(&journal(&self.session.lab.shared, self.first_entry))?;
                 }
-                self.say(&line)?;
+                self.print_line(&line)?;
             }
-            self.report.failure = held.err().map(|why| format!("round {number}: {why}"));
-            let is_time_up = began.elapsed() >= self.orders.args.length;
-            if self.report.failure.is_some() || is_time_up || self.model().broken_off().is_some() {
+            self.report.failure = checked.err().map(|why| format!("round {number}: {why}"));
+            let is_time_up = started.elapsed() >= self.options.args.length;
+            if self.report.failure.is_some() || is_time_up || self.model().abort_reason().is_some() {
                 break;
             }
         }
         Ok(())
     }
 
-    async fn round(&mut self, number: u32) -> Held {
-        let cast = Cast::of(self.model()).ok_or("there is no primary")?;
-        let round = self.orders.chaos.round(number, &cast);
+    async fn round(&mut self, number: u32) -> InvariantResult {
+        let roles = NodeRoles::of(self.model()).ok_or("there is no primary")?;
+        let round = self.options.chaos.round(number, &roles);
         self.first_entry = self.model().shared.journal.written();
         self.report.rounds.push(RoundReport {
             number,
             at_ms: now_ms(&self.session),
-            primary: cast.primary.to_string(),
+            primary: roles.primary.to_string(),
             rule: round.rule.to_string(),
             level: round.level.to_string(),
             kinds: round.kinds.iter().map(|k| (*k).to_owned()).collect(),
@@ -229,7 +229,7 @@ impl<'a, R: Runtime> Run<'a, R> {
             ..RoundReport::default()
         });
         let heading = format!("{}, {}; {}.", round.rule, round.level, round.kinds.join(", "));
-        self.diary.round(number, &heading, cast);
+        self.command_log.start_round(number, &heading, roles);
         self.idle_since = Instant::now();
         // Set the rule while all standbys are caught up: a change under load would void the previous rule's durability guarantee.
         for command in [
@@ -242,42 +242,42 @@ impl<'a, R: Runtime> Run<'a, R> {
                 return Err(format!("`{command}` on a healthy lab: {}", done.why.unwrap_or_default()));
             }
         }
-        for act in round.acts {
-            self.pass(Duration::from_millis(act.after_ms)).await;
-            self.until(Duration::from_millis(act.patience_ms), |m| admit(m, &act.command).is_ok()).await;
-            let done = self.command(&act.command).await?;
-            self.round_report().acts.push(done);
+        for action in round.actions {
+            self.run_for(Duration::from_millis(action.after_ms)).await;
+            self.wait_until(Duration::from_millis(action.retry_ms), |m| admit(m, &action.command).is_ok()).await;
+            let done = self.command(&action.command).await?;
+            self.round_report().actions.push(done);
         }
-        self.pass(Duration::from_millis(round.hold_ms)).await;
-        self.mend().await?;
-        self.judge().await
+        self.run_for(Duration::from_millis(round.hold_ms)).await;
+        self.repair().await?;
+        self.check_invariants().await
     }
 
     /// Runs a command to completion. A refused command changes nothing.
-    async fn command(&mut self, command: &Command) -> Held<ActReport> {
-        Ok(self.give(command, |_, _| false).await?.0)
+    async fn command(&mut self, command: &Command) -> InvariantResult<ActionReport> {
+        Ok(self.issue(command, |_, _| false).await?.0)
     }
 
     /// Like `command`, but returns the operations too, and doesn't wait for those in the background.
-    async fn give(&mut self, command: &Command, is_background: fn(Model, &Op) -> bool) -> Held<(ActReport, Vec<OpId>)> {
-        let mut done = ActReport { at_ms: now_ms(&self.session), command: command.to_string(), ..ActReport::default() };
+    async fn issue(&mut self, command: &Command, is_background: fn(Model, &Op) -> bool) -> InvariantResult<(ActionReport, Vec<OpId>)> {
+        let mut done = ActionReport { at_ms: now_ms(&self.session), command: command.to_string(), ..ActionReport::default() };
         if let Err(why) = admit(self.model(), command) {
-            return Ok((ActReport { outcome: "refused".to_owned(), why: Some(why), ..done }, Vec::new()));
+            return Ok((ActionReport { outcome: "refused".to_owned(), why: Some(why), ..done }, Vec::new()));
         }
-        if self.mending.is_empty() {
-            self.diary.paused(self.idle_since.elapsed().as_millis() as u64);
-            self.diary.commanded(command);
+        if self.pending_repairs.is_empty() {
+            self.command_log.add_pause(self.idle_since.elapsed().as_millis() as u64);
+            self.command_log.add_command(command);
         } else {
-            self.diary.commanded_beside(command);
+            self.command_log.add_concurrent_command(command);
         }
         let first = self.model().shared.next_op;
-        self.session.ask(command.clone(), Origin::Script);
+        self.session.submit(command.clone(), Origin::Script);
         let ids: Vec<OpId> = (first..self.model().shared.next_op).map(OpId).collect();
         if !self
-            .until(COMMAND_WITHIN, |m| ids.iter().all(|id| m.shared.ops.get(id).is_none_or(|op| is_background(m, op))))
+            .wait_until(COMMAND_TIMEOUT, |m| ids.iter().all(|id| m.shared.ops.get(id).is_none_or(|op| is_background(m, op))))
             .await
         {
-            return Err(format!("`{command}` has not finished after {} s", COMMAND_WITHIN.as_secs()));
+            return Err(format!("`{command}` has not finished after {} s", COMMAND_TIMEOUT.as_secs()));
         }
         self.idle_since = Instant::now();
         update_report(&mut done, &ids, &self.session);
@@ -285,105 +285,105 @@ impl<'a, R: Runtime> Run<'a, R> {
     }
 
     /// Heals the faults and rejoins nodes that don't recover automatically, within the time limits.
-    async fn mend(&mut self) -> Held {
+    async fn repair(&mut self) -> InvariantResult {
         if self.model().detector.auto.is_some() {
-            self.mend_by(&HandoverCommand::AutoFailover(None).into()).await?;
+            self.run_repair(&HandoverCommand::AutoFailover(None).into()).await?;
         }
-        if !self.until(COMMAND_WITHIN, |m| m.shared.ops.is_empty()).await {
-            return Err(format!("an operation is still running after {} s", COMMAND_WITHIN.as_secs()));
+        if !self.wait_until(COMMAND_TIMEOUT, |m| m.shared.ops.is_empty()).await {
+            return Err(format!("an operation is still running after {} s", COMMAND_TIMEOUT.as_secs()));
         }
-        let (began, rejoins) = (Instant::now(), self.model().rejoins.len());
+        let (started, rejoins) = (Instant::now(), self.model().rejoins.len());
         // When the last repair was issued, and when the last one finished: only later samples count.
         let mut last = Instant::now();
         let (mut since, mut acked) = (self.session.now(), self.model().ledger.counts().acked);
         loop {
-            let still = last.elapsed().as_millis() as u64;
-            let next = mend::next(self.model(), still).filter(|command| admit(self.model(), command).is_ok());
+            let idle_ms = last.elapsed().as_millis() as u64;
+            let next = repair::next(self.model(), idle_ms).filter(|command| admit(self.model(), command).is_ok());
             if let Some(command) = &next {
-                self.mend_by(command).await?;
+                self.run_repair(command).await?;
                 last = Instant::now();
             }
             if next.is_some() || !self.model().shared.ops.is_empty() {
                 (since, acked) = (self.session.now(), self.model().ledger.counts().acked);
             }
             if let Some(round) = self.report.rounds.last_mut() {
-                self.mending.retain(|(at, ids)| !update_report(&mut round.mends[*at], ids, &self.session));
+                self.pending_repairs.retain(|(at, ids)| !update_report(&mut round.repairs[*at], ids, &self.session));
             }
-            let mut whole = mend::whole(self.model(), since);
-            if whole.is_ok() && self.model().ledger.counts().acked <= acked {
-                whole = Err("no write is acknowledged".to_owned());
+            let mut health = repair::check_healthy(self.model(), since);
+            if health.is_ok() && self.model().ledger.counts().acked <= acked {
+                health = Err("no write is acknowledged".to_owned());
             }
-            let rebuilt = self.model().rejoins.iter().skip(rejoins).any(|(_, _, how)| how.road == Road::Rebuilt);
-            let (took, limit) = (began.elapsed(), self.orders.args.within * if rebuilt { 2 } else { 1 });
-            if whole.is_ok() || took > limit {
-                self.diary.must_be_whole(self.report.standbys, limit.as_millis() as u64);
-                return judge_repair(self.round_report(), whole, rebuilt, took, limit);
+            let rebuilt = self.model().rejoins.iter().skip(rejoins).any(|(_, _, how)| how.method == RejoinedBy::Rebuilt);
+            let (took, limit) = (started.elapsed(), self.options.args.within * if rebuilt { 2 } else { 1 });
+            if health.is_ok() || took > limit {
+                self.command_log.expect_healthy(self.report.standbys, limit.as_millis() as u64);
+                return evaluate_repair(self.round_report(), health, rebuilt, took, limit);
             }
-            self.pass(TICK).await;
+            self.run_for(TICK).await;
         }
     }
 
-    async fn mend_by(&mut self, command: &Command) -> Held {
-        let (done, ids) = self.give(command, mend::is_background).await?;
-        if done.outcome == UNDER_WAY {
-            let at = self.round_report().mends.len();
-            self.mending.push((at, ids));
+    async fn run_repair(&mut self, command: &Command) -> InvariantResult {
+        let (done, ids) = self.issue(command, repair::is_background).await?;
+        if done.outcome == IN_PROGRESS {
+            let at = self.round_report().repairs.len();
+            self.pending_repairs.push((at, ids));
         }
-        self.round_report().mends.push(done);
+        self.round_report().repairs.push(done);
         Ok(())
     }
 
     /// Reads all nodes, and again if one doesn't answer in time: the machine may only be busy.
-    async fn read_all(&mut self) -> Held {
-        let began = Instant::now();
+    async fn read_all(&mut self) -> InvariantResult {
+        let started = Instant::now();
         loop {
             self.command(&Command::VERIFY).await?;
             let read = self.model().verification.as_ref().is_some_and(|v| v.unread.is_empty());
-            if read || began.elapsed() >= self.orders.args.within {
+            if read || started.elapsed() >= self.options.args.within {
                 return Ok(());
             }
         }
     }
 
     /// Pauses the writer, waits until every standby has replayed everything, reads all nodes and checks the invariants.
-    async fn judge(&mut self) -> Held {
+    async fn check_invariants(&mut self) -> InvariantResult {
         self.command(&WorkloadCommand::Pause.into()).await?;
-        let (since, within) = (self.session.now(), self.orders.args.within);
-        self.until(within, |m| m.writer.has_booked(since) && mend::level(m, since).is_ok()).await;
-        self.diary.must_be_level(within.as_millis() as u64);
-        mend::level(self.model(), since)
+        let (since, within) = (self.session.now(), self.options.args.within);
+        self.wait_until(within, |m| m.writer.has_recorded(since) && repair::check_caught_up(m, since).is_ok()).await;
+        self.command_log.expect_caught_up(within.as_millis() as u64);
+        repair::check_caught_up(self.model(), since)
             .map_err(|why| format!("{} s after the writer paused {why}", within.as_secs()))?;
         let since = self.session.now();
         self.read_all().await?;
-        self.diary.must_be_sound();
-        if let (Some(round), Some(v)) = (self.report.rounds.last_mut(), &self.session.model.groups[0].verification) {
+        self.command_log.expect_sound();
+        if let (Some(round), Some(v)) = (self.report.rounds.last_mut(), &self.session.lab.groups[0].verification) {
             (round.lost, round.verdict) = (v.lost, Some(v.verdict.word().to_owned()));
         }
-        let findings = judge::findings(self.model(), since);
-        if findings.is_empty() { Ok(()) } else { Err(findings.join("; ")) }
+        let violations = invariants::violations(self.model(), since);
+        if violations.is_empty() { Ok(()) } else { Err(violations.join("; ")) }
     }
 }
 
-fn now_ms<R: Runtime>(session: &Session<R>) -> u64 {
+fn now_ms<R: Runtime>(session: &LabSession<R>) -> u64 {
     session.now().0 / 1_000
 }
 
 /// Updates the report of a command with these operations; true when the command has finished.
-fn update_report<R: Runtime>(act: &mut ActReport, ids: &[OpId], session: &Session<R>) -> bool {
-    let over = !ids.iter().any(|id| session.model.shared.ops.contains_key(id));
-    act.ms = now_ms(session) - act.at_ms;
-    act.why = ids.iter().find_map(|id| session.model.shared.ended.get(id).cloned().flatten());
-    let outcome = if act.why.is_some() { "failed" } else { "done" };
-    (if over { outcome } else { UNDER_WAY }).clone_into(&mut act.outcome);
-    over
+fn update_report<R: Runtime>(action: &mut ActionReport, ids: &[OpId], session: &LabSession<R>) -> bool {
+    let finished = !ids.iter().any(|id| session.lab.shared.ops.contains_key(id));
+    action.ms = now_ms(session) - action.at_ms;
+    action.why = ids.iter().find_map(|id| session.lab.shared.finished_ops.get(id).cloned().flatten());
+    let outcome = if action.why.is_some() { "failed" } else { "done" };
+    (if finished { outcome } else { IN_PROGRESS }).clone_into(&mut action.outcome);
+    finished
 }
 
 /// Records how long the repair took. Fails unless the lab was healthy within the limit.
-fn judge_repair(round: &mut RoundReport, whole: Held, rebuilt: bool, took: Duration, limit: Duration) -> Held {
-    let slowest = round.mends.iter().max_by_key(|m| m.ms);
+fn evaluate_repair(round: &mut RoundReport, health: InvariantResult, rebuilt: bool, took: Duration, limit: Duration) -> InvariantResult {
+    let slowest = round.repairs.iter().max_by_key(|m| m.ms);
     let slowest = slowest.map(|m| format!(" (`{}` {} and took {:.1} s)", m.command, m.outcome, m.ms as f64 / 1e3));
     let (seconds, slowest) = (took.as_secs_f64(), slowest.unwrap_or_default());
-    whole.map_err(|why| format!("{seconds:.1} s after the heal {why}{slowest}"))?;
-    (round.whole_after_ms, round.rebuilt) = (Some(took.as_millis() as u64), rebuilt);
+    health.map_err(|why| format!("{seconds:.1} s after the heal {why}{slowest}"))?;
+    (round.recovered_after_ms, round.rebuilt) = (Some(took.as_millis() as u64), rebuilt);
     if took <= limit { Ok(()) } else { Err(format!("all standbys were streaming only {seconds:.1} s after the heal{slowest}")) }
 }

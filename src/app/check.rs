@@ -3,43 +3,43 @@
 use color_eyre::eyre::Result;
 use serde_json::json;
 
-use crate::app::print::{complain, print, print_json};
-use crate::cli::{Common, exit};
+use crate::app::print::{print_message, print, print_json};
+use crate::cli::{GlobalOptions, exit};
 use crate::model::safe_text;
-use crate::scenario::{self, Complaints, LoadError, Weight};
+use crate::scenario::{self, Diagnostics, LoadError, Severity};
 
 /// Prints each file's diagnostics on standard error, and one line for each valid file.
-pub fn run(common: &Common, files: &[String]) -> Result<u8> {
+pub fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
     let mut code = exit::OK;
     let mut rows = Vec::new();
     for file in files {
-        let complaints = match scenario::check_named(file) {
+        let diagnostics = match scenario::check_named(file) {
             Ok(found) => found,
             // A file that isn't UTF-8 gets a diagnostic with a position, too.
-            Err(LoadError::Invalid(complaints)) => complaints,
+            Err(LoadError::Invalid(diagnostics)) => diagnostics,
             Err(why) => {
                 code = code.max(exit::USAGE);
                 let message = why.to_string();
-                complain(&message)?;
+                print_message(&message)?;
                 rows.push(json!({"file": file, "line": null, "column": null, "severity": "error", "message": message}));
                 continue;
             }
         };
-        if complaints.refuse() {
+        if diagnostics.has_errors() {
             code = exit::SCENARIO;
         }
-        for complaint in &complaints.shown {
+        for diagnostic in &diagnostics.shown {
             if common.json {
                 rows.push(json!({
-                    "file": complaint.file, "line": complaint.line, "column": complaint.column, "severity": complaint.weight.word(),
-                    "message": complaint.message,
+                    "file": diagnostic.file, "line": diagnostic.line, "column": diagnostic.column, "severity": diagnostic.severity.word(),
+                    "message": diagnostic.message,
                 }));
-            } else if complaint.weight == Weight::Mistake || !common.quiet {
-                complain(&format!("{complaint}\n"))?;
+            } else if diagnostic.severity == Severity::Error || !common.quiet {
+                print_message(&format!("{diagnostic}\n"))?;
             }
         }
         if !common.json {
-            print_summary(common, file, &complaints)?;
+            print_summary(common, file, &diagnostics)?;
         }
     }
     if common.json {
@@ -49,18 +49,18 @@ pub fn run(common: &Common, files: &[String]) -> Result<u8> {
 }
 
 /// Prints why a file can't be played, in the same format as `check`.
-pub fn refuse(complaints: &Complaints) -> std::io::Result<()> {
-    for complaint in &complaints.shown {
-        complain(&format!("{complaint}\n"))?;
+pub fn print_diagnostics(diagnostics: &Diagnostics) -> std::io::Result<()> {
+    for diagnostic in &diagnostics.shown {
+        print_message(&format!("{diagnostic}\n"))?;
     }
-    let file = complaints.shown.first().map_or("", |complaint| &complaint.file);
-    complain(&format!("{file}: {}", complaints.count().unwrap_or_default()))
+    let file = diagnostics.shown.first().map_or("", |diagnostic| &diagnostic.file);
+    print_message(&format!("{file}: {}", diagnostics.count().unwrap_or_default()))
 }
 
-fn print_summary(common: &Common, file: &str, complaints: &Complaints) -> Result<()> {
+fn print_summary(common: &GlobalOptions, file: &str, diagnostics: &Diagnostics) -> Result<()> {
     let file = safe_text(file);
-    match complaints.count() {
-        Some(count) if complaints.refuse() => complain(&format!("{file}: {count}"))?,
+    match diagnostics.count() {
+        Some(count) if diagnostics.has_errors() => print_message(&format!("{file}: {count}"))?,
         _ if common.quiet => {}
         Some(count) => print(&format!("{file}: no errors, {count}\n"))?,
         None => print(&format!("{file}: no errors\n"))?,

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use color_eyre::eyre::{Result, bail};
 
-use crate::app::plain::RunMode;
-use crate::app::{After, LabSpec, open_one, start_screen};
-use crate::cli::{Common, UsageError, exit};
+use crate::app::headless::RunMode;
+use crate::app::{NextScreen, LabSpec, open_one, start_screen};
+use crate::cli::{GlobalOptions, UsageError, exit};
 use crate::scenario::{self, LoadError};
 use crate::ui::class::Schedule;
 
@@ -14,7 +14,7 @@ use crate::ui::class::Schedule;
 const DEFAULT_MINUTES: u32 = 10;
 
 /// Opens the lessons one after another. `length` is the total time; without it, each lesson takes as long as its file says.
-pub async fn run(common: &Common, lessons: &[String], length: Option<Duration>, headless: bool) -> Result<u8> {
+pub async fn run(common: &GlobalOptions, lessons: &[String], length: Option<Duration>, headless: bool) -> Result<u8> {
     if common.record.is_some() {
         let why = "--record names one file, and a class has many labs: omit it, each lab is recorded anyway";
         bail!(UsageError(why.to_owned()));
@@ -22,19 +22,19 @@ pub async fn run(common: &Common, lessons: &[String], length: Option<Duration>, 
     // Reject an unreadable lesson now rather than in the middle of the class.
     let minutes = |name: &String| Ok((name.clone(), scenario::load(name)?.minutes.unwrap_or(DEFAULT_MINUTES).into()));
     let lessons = lessons.iter().map(minutes).collect::<Result<Vec<(String, u64)>, LoadError>>()?;
-    let mode = RunMode::of(common, headless);
-    let began = Instant::now();
+    let mode = RunMode::from_args(common, headless);
+    let started = Instant::now();
     let mut worst = exit::OK;
     let schedules = Schedule::of(&lessons, length.map(|time| time.as_secs() / 60));
     for (schedule, (name, _)) in schedules.into_iter().zip(&lessons) {
-        let before_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
+        let before_us = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
         let mode = RunMode { class: Some(Schedule { before_us, ..schedule }), ..mode.clone() };
         let (code, after) = open_one(common, LabSpec::lesson(common, name)?, &mode).await?;
         worst = worst.max(code);
         match after {
-            After::Start => return start_screen(common, &mode.classroom).await,
-            After::Nothing if !mode.headless || code > exit::FAILED => return Ok(code),
-            After::Nothing | After::Lesson(_) => {}
+            NextScreen::Start => return start_screen(common, &mode.classroom).await,
+            NextScreen::Nothing if !mode.headless || code > exit::FAILED => return Ok(code),
+            NextScreen::Nothing | NextScreen::Lesson(_) => {}
         }
     }
     Ok(worst)

@@ -10,26 +10,26 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
-use crate::app::print::{complain, print, print_error, print_json};
-use crate::app::signals::{self, Ended};
+use crate::app::print::{print_message, print, print_error, print_json};
+use crate::app::signals::{self, ShutdownSignal};
 use crate::app::socket::Reply;
 use crate::app::{setup, socket_client};
-use crate::cli::{Common, UsageError, exit};
+use crate::cli::{GlobalOptions, UsageError, exit};
 use crate::drive::Endpoint;
 use crate::model::commands::Sql;
 use crate::model::{NodeName, safe_text};
 use crate::pg::sql;
 
 /// Seconds until libpq gives up on a host and tries the next one.
-const TIMEOUT: &str = "2";
+const CONNECT_TIMEOUT_S: &str = "2";
 
 /// The journal may log why a program failed with a delay. Wait until it has had no new entry for this long.
-const QUIET: Duration = Duration::from_millis(1_500);
+const JOURNAL_QUIET_PERIOD: Duration = Duration::from_millis(1_500);
 /// The upper limit of that wait.
 const JOURNAL_LIMIT: Duration = Duration::from_secs(6);
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Variables that the user may have set, and that would lead to another server.
-const NOT_OURS: [&str; 5] = ["PGPASSWORD", "PGHOSTADDR", "PGSERVICE", "PGSSLMODE", "PGOPTIONS"];
+const CONFLICTING_VARIABLES: [&str; 5] = ["PGPASSWORD", "PGHOSTADDR", "PGSERVICE", "PGSSLMODE", "PGOPTIONS"];
 
 /// The libpq environment that finds the primary (https://www.postgresql.org/docs/current/libpq-envars.html), plus one variable per address.
 pub fn variables(all: &[(Endpoint, SocketAddr)], (user, database, passfile): (&str, &str, &str)) -> Vec<[String; 2]> {
@@ -54,20 +54,20 @@ pub fn variables(all: &[(Endpoint, SocketAddr)], (user, database, passfile): (&s
         ("PGDATABASE", database.to_owned()),
         ("PGPASSFILE", passfile.to_owned()),
         ("PGTARGETSESSIONATTRS", "read-write".to_owned()),
-        ("PGCONNECT_TIMEOUT", TIMEOUT.to_owned()),
+        ("PGCONNECT_TIMEOUT", CONNECT_TIMEOUT_S.to_owned()),
         // One address without options: not every driver knows libpq's.
         ("DATABASE_URL", format!("postgresql://{user}@{primary}/{database}")),
     ];
     let name = |endpoint: &Endpoint| match endpoint {
         Endpoint::Primary => "REPLAB_PRIMARY".to_owned(),
         Endpoint::Standby => "REPLAB_STANDBY".to_owned(),
-        Endpoint::Node(node) | Endpoint::From(_, node) => of_node(node.as_str()),
+        Endpoint::Node(node) | Endpoint::From(_, node) => node_variable(node.as_str()),
     };
     let own = all.iter().map(|(endpoint, at)| [name(endpoint), at.to_string()]);
     fixed.into_iter().map(|(name, value)| [name.to_owned(), value]).chain(own).collect()
 }
 
-pub(super) fn of_node(node: &str) -> String {
+pub(super) fn node_variable(node: &str) -> String {
     format!("REPLAB_NODE_{}", node.to_uppercase().replace('-', "_"))
 }
 
@@ -76,8 +76,8 @@ pub(super) fn value_of<'a>(variables: &'a [(String, String)], name: &str) -> Opt
 }
 
 /// Sends a request and turns an error reply into an error.
-async fn demand(lab: Option<&str>, words: String) -> Result<Reply> {
-    let reply = socket_client::ask(lab, words).await?;
+async fn request_ok(lab: Option<&str>, words: String) -> Result<Reply> {
+    let reply = socket_client::call(lab, words).await?;
     if let Some(why) = &reply.error {
         bail!(safe_text(why));
     }
@@ -85,13 +85,13 @@ async fn demand(lab: Option<&str>, words: String) -> Result<Reply> {
 }
 
 pub(super) async fn variables_and_journal(lab: Option<&str>) -> Result<(Vec<(String, String)>, Vec<String>)> {
-    let Reply { journal, rows, .. } = demand(lab, "env".to_owned()).await?;
+    let Reply { journal, rows, .. } = request_ok(lab, "env".to_owned()).await?;
     let pair = |row: Vec<String>| <[String; 2]>::try_from(row).ok().map(|[name, value]| (name, value));
     Ok((rows.into_iter().filter_map(pair).collect(), journal))
 }
 
 /// `replab env`: prints the variables for a shell to evaluate.
-pub async fn env(common: &Common, lab: Option<&str>) -> Result<u8> {
+pub async fn env(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
     let (variables, _) = match variables_and_journal(lab).await {
         // `eval` runs what is printed. Without a failure the script would continue and reach another server.
         Err(why) if !common.json => {
@@ -104,13 +104,13 @@ pub async fn env(common: &Common, lab: Option<&str>) -> Result<u8> {
         print_json(&BTreeMap::from_iter(variables))?;
     } else {
         let line = |(name, value): &(String, String)| format!("export {name}='{}'\n", value.replace('\'', r"'\''"));
-        print(&format!("unset {}\n{}", NOT_OURS.join(" "), variables.iter().map(line).collect::<String>()))?;
+        print(&format!("unset {}\n{}", CONFLICTING_VARIABLES.join(" "), variables.iter().map(line).collect::<String>()))?;
     }
     Ok(exit::OK)
 }
 
 /// `replab run`: runs a program with these variables, then prints the lab's journal of that time.
-pub async fn run(common: &Common, lab: Option<&str>, words: &[String]) -> Result<u8> {
+pub async fn run(common: &GlobalOptions, lab: Option<&str>, words: &[String]) -> Result<u8> {
     let (mut variables, before) = variables_and_journal(lab).await?;
     add_password(&mut variables);
     let code = run_program(words, &variables).await?;
@@ -124,13 +124,13 @@ pub async fn run(common: &Common, lab: Option<&str>, words: &[String]) -> Result
 }
 
 /// For a lab that serves one program: runs it and resolves to its exit code, or to that of a signal received during startup.
-pub fn end_of(words: Vec<String>, lab: String, primary: NodeName, mut signals: Ended) -> Ended {
+pub fn run_until_exit(words: Vec<String>, lab: String, primary: NodeName, mut signals: ShutdownSignal) -> ShutdownSignal {
     let prepared = async move {
         // The lab answers once its servers run.
         let (mut variables, _) = variables_and_journal(Some(&lab)).await?;
         add_password(&mut variables);
-        for right in sql::OWN_CLUSTER {
-            demand(Some(&lab), Sql { node: primary.clone(), session: None, text: right.to_owned() }.to_string())
+        for grant in sql::OWN_CLUSTER {
+            request_ok(Some(&lab), Sql { node: primary.clone(), session: None, text: grant.to_owned() }.to_string())
                 .await?;
         }
         Ok::<_, color_eyre::Report>(variables)
@@ -148,7 +148,7 @@ pub fn end_of(words: Vec<String>, lab: String, primary: NodeName, mut signals: E
         tokio::select! {
             code = signals => code,
             () = sleep(JOURNAL_LIMIT) => {
-                drop(complain(&why.to_string()));
+                drop(print_message(&why.to_string()));
                 exit::ENGINE
             }
         }
@@ -167,7 +167,7 @@ pub(super) fn add_password(variables: &mut [(String, String)]) {
 
 /// The lab's journal since `before`. `waits`: after a failure, give the last entries time to arrive.
 async fn journal_since(lab: Option<&str>, before: &[String], waits: bool) -> String {
-    let (began, mut changed) = (Instant::now(), Instant::now());
+    let (started, mut changed) = (Instant::now(), Instant::now());
     let mut all = Vec::new();
     loop {
         // The lab may be gone by now.
@@ -175,10 +175,10 @@ async fn journal_since(lab: Option<&str>, before: &[String], waits: bool) -> Str
         if now.len() != all.len() || now.last() != all.last() {
             (all, changed) = (now, Instant::now());
         }
-        if !waits || changed.elapsed() >= QUIET || began.elapsed() >= JOURNAL_LIMIT {
+        if !waits || changed.elapsed() >= JOURNAL_QUIET_PERIOD || started.elapsed() >= JOURNAL_LIMIT {
             break;
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     // The journal drops its oldest entries, so look for the last known line instead of counting.
     let known = all.iter().rposition(|line| Some(line) == before.last()).map_or(0, |last| last + 1);
@@ -189,7 +189,7 @@ async fn journal_since(lab: Option<&str>, before: &[String], waits: bool) -> Str
 pub async fn psql(lab: Option<&str>, node: Option<&str>) -> Result<u8> {
     let (mut variables, _) = variables_and_journal(lab).await?;
     if let Some(node) = node {
-        let address = value_of(&variables, &of_node(node)).map(str::to_owned);
+        let address = value_of(&variables, &node_variable(node)).map(str::to_owned);
         let Some((host, port)) = address.as_deref().and_then(|at| at.rsplit_once(':')) else {
             bail!(UsageError(format!("the lab has no node {}", safe_text(node))));
         };
@@ -202,17 +202,17 @@ pub async fn psql(lab: Option<&str>, node: Option<&str>) -> Result<u8> {
 /// Builds a command with these variables and with PostgreSQL's client programs on its `PATH`.
 pub(super) fn command(program: &str, args: &[String], variables: &[(String, String)]) -> Command {
     let mut command = Command::new(program);
-    for name in NOT_OURS {
+    for name in CONFLICTING_VARIABLES {
         command.env_remove(name);
     }
     command.args(args).envs(variables.iter().cloned()).kill_on_drop(true);
     if let Some(programs) = setup::client_programs() {
         // psql and pgbench may exist only in this directory.
         let on_path = std::env::var_os("PATH").unwrap_or_default();
-        let is_there = std::env::split_paths(&on_path).any(|folder| folder.join(program).is_file());
-        let folders = std::env::split_paths(&on_path).chain([programs.folder().to_owned()]);
-        command.envs(std::env::join_paths(folders).map(|path| ("PATH", path)));
-        if !is_there && programs.path(program).is_file() {
+        let is_on_path = std::env::split_paths(&on_path).any(|dir| dir.join(program).is_file());
+        let dirs = std::env::split_paths(&on_path).chain([programs.dir().to_owned()]);
+        command.envs(std::env::join_paths(dirs).map(|path| ("PATH", path)));
+        if !is_on_path && programs.path(program).is_file() {
             command.envs(programs.environment());
         }
     }
@@ -223,11 +223,11 @@ pub(super) fn command(program: &str, args: &[String], variables: &[(String, Stri
 async fn run_program(words: &[String], variables: &[(String, String)]) -> Result<u8> {
     let Some((program, args)) = words.split_first() else { return Ok(exit::USAGE) };
     // From here on Ctrl-C, which both processes get, ends only the program.
-    let mut ended = signals::ended();
+    let mut ended = signals::shutdown();
     let mut child = match command(program, args, variables).spawn() {
         Ok(child) => child,
         Err(why) => {
-            complain(&format!("can't run {}: {why}", safe_text(program)))?;
+            print_message(&format!("can't run {}: {why}", safe_text(program)))?;
             return Ok(exit::USAGE);
         }
     };
@@ -245,7 +245,7 @@ async fn run_program(words: &[String], variables: &[(String, String)]) -> Result
         {
             let _ = kill_process(pid, Signal::TERM);
         }
-        ended = signals::ended();
+        ended = signals::shutdown();
     }
 }
 
@@ -254,17 +254,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_finds_the_primary_among_all_nodes() {
+    fn variables_list_primary_first_then_all_nodes() {
         let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
         let node = |name: &str| Endpoint::Node(name.parse().unwrap());
         let all = [(Endpoint::Primary, at(1)), (Endpoint::Standby, at(2)), (node("p"), at(3)), (node("s1"), at(4))];
-        let told = variables(&all, ("me", "lab", "/x/pass"));
-        let value = |name: &str| told.iter().find(|[known, _]| known == name).map(|[_, value]| value.as_str());
+        let vars = variables(&all, ("me", "lab", "/x/pass"));
+        let value = |name: &str| vars.iter().find(|[known, _]| known == name).map(|[_, value]| value.as_str());
         assert_eq!((value("PGHOST"), value("PGPORT")), (Some("127.0.0.1,127.0.0.1,127.0.0.1"), Some("1,3,4")));
         assert_eq!((value("REPLAB_PRIMARY"), value("REPLAB_NODE_S1")), (Some("127.0.0.1:1"), Some("127.0.0.1:4")));
         assert_eq!(value("DATABASE_URL"), Some("postgresql://me@127.0.0.1:1/lab"));
         let same = all.map(|(endpoint, _)| (endpoint, at(5)));
-        let told = variables(&same, ("me", "lab", "/x/pass"));
-        assert!(told.contains(&["PGPORT".to_owned(), "5".to_owned()]), "{told:?}");
+        let vars = variables(&same, ("me", "lab", "/x/pass"));
+        assert!(vars.contains(&["PGPORT".to_owned(), "5".to_owned()]), "{vars:?}");
     }
 }

@@ -7,86 +7,86 @@ use color_eyre::eyre::{Result, WrapErr};
 
 use crate::app::export::write_file;
 use crate::app::page::{self, html};
-use crate::app::plain::RunMode;
+use crate::app::headless::RunMode;
 use crate::app::replay::{self, Recording};
 use crate::app::{LabSpec, open_one, print, recorder};
-use crate::cli::{Common, exit};
-use crate::model::basics::text::first_up;
+use crate::cli::{GlobalOptions, exit};
+use crate::model::basics::text::capitalize;
 use crate::model::lessons::script::Script;
 use crate::report::markup::Markup;
 use crate::scenario::{self, SHIPPED, Scenario};
 
 /// Writes the pages. A lesson that fails gets none, and the exit code says so.
-pub async fn run(common: &Common, folder: &Path, lessons: &[String], from: Option<&Path>) -> Result<u8> {
+pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: Option<&Path>) -> Result<u8> {
     let all = || SHIPPED.iter().map(|(name, _)| *name).collect();
     let names: Vec<&str> = if lessons.is_empty() { all() } else { lessons.iter().map(String::as_str).collect() };
     let lessons = names.iter().map(|name| scenario::load(name)).collect::<Result<Vec<_>, _>>()?;
-    fs::create_dir_all(folder).wrap_err_with(|| format!("can't create {}", folder.display()))?;
+    fs::create_dir_all(dir).wrap_err_with(|| format!("can't create {}", dir.display()))?;
     let (mut written, mut worst) = (Vec::new(), exit::OK);
     for (name, lesson) in names.into_iter().zip(lessons) {
-        let recording = from.unwrap_or(folder).join(recording_of(&lesson.script));
+        let recording = from.unwrap_or(dir).join(recording_file_name(&lesson.script));
         let code = if from.is_some() { exit::OK } else { record(common, name, &recording).await? };
         match replay::from_file(&recording, true) {
             _ if code >= exit::HUNG_UP => return Ok(code),
-            Ok(recorded) if code == exit::OK && recorded.end.shared.lesson().is_some_and(went_well) => {
-                write_lesson(common, folder, &lesson.script, &recorded)?;
+            Ok(recorded) if code == exit::OK && recorded.end.shared.lesson().is_some_and(succeeded) => {
+                write_lesson(common, dir, &lesson.script, &recorded)?;
                 written.push(lesson);
             }
             _ => {
-                print::complain(&format!("no page for {name}: {} is not a successful run of it", recording.display()))?;
+                print::print_message(&format!("no page for {name}: {} is not a successful run of it", recording.display()))?;
                 worst = worst.max(code).max(exit::FAILED);
             }
         }
     }
     // Pages of earlier runs stay in the index.
-    let paged = SHIPPED.iter().filter(|(name, _)| folder.join(format!("{name}.html")).exists());
+    let paged = SHIPPED.iter().filter(|(name, _)| dir.join(format!("{name}.html")).exists());
     let mut listed = paged.map(|(name, _)| scenario::load(name)).collect::<Result<Vec<_>, _>>()?;
     written.retain(|own| listed.iter().all(|shipped| shipped.script.stem() != own.script.stem()));
     listed.extend(written);
-    write_file(common, &folder.join("index.html"), &index(&listed))?;
+    write_file(common, &dir.join("index.html"), &index(&listed))?;
     Ok(worst)
 }
 
 /// Plays a lesson, unless the file already holds a successful run of the current steps.
-async fn record(common: &Common, name: &str, file: &Path) -> Result<u8> {
+async fn record(common: &GlobalOptions, name: &str, file: &Path) -> Result<u8> {
     let spec = LabSpec::lesson(common, name)?;
     let is_good = |played: &Script| {
         let mut editions = spec.script.iter().chain(spec.by_version.values());
-        went_well(played) && editions.any(|today| today.steps == played.steps)
+        succeeded(played) && editions.any(|current| current.steps == played.steps)
     };
     if replay::from_file(file, true).is_ok_and(|recorded| recorded.end.shared.lesson().is_some_and(is_good)) {
         return Ok(exit::OK);
     }
-    let common = Common { record: Some(file.to_owned()), quiet: true, ..common.clone() };
+    let common = GlobalOptions { record: Some(file.to_owned()), quiet: true, ..common.clone() };
     match open_one(&common, spec, &RunMode::silent()).await {
         Ok((code, _)) => Ok(code),
         // This lesson may have requirements that the others don't.
-        Err(why) => Ok(print::complain(&format!("{why:#}")).map(|()| exit::ENGINE)?),
+        Err(why) => Ok(print::print_message(&format!("{why:#}")).map(|()| exit::ENGINE)?),
     }
 }
 
-fn went_well(played: &Script) -> bool {
-    played.over() && played.tally().1 == 0
+fn succeeded(played: &Script) -> bool {
+    played.is_over() && played.tally().1 == 0
 }
 
-fn recording_of(script: &Script) -> String {
-    format!("{}.{}", script.stem(), recorder::ENDING)
+fn recording_file_name(script: &Script) -> String {
+    format!("{}.{}", script.stem(), recorder::EXTENSION)
 }
 
-fn write_lesson(common: &Common, folder: &Path, script: &Script, recorded: &Recording) -> Result<()> {
+fn write_lesson(common: &GlobalOptions, dir: &Path, script: &Script, recorded: &Recording) -> Result<()> {
     // Rewritten: a lab's own recording is readable only by its owner, and this copy must be as readable as the page.
-    let recording = folder.join(recording_of(script));
+    let recording = dir.join(recording_file_name(script));
     let fresh = recording.with_extension("new");
-    let copied = fs::write(&fresh, &recorded.film).and_then(|()| fs::rename(&fresh, &recording));
+    let copied = fs::write(&fresh, &recorded.bytes).and_then(|()| fs::rename(&fresh, &recording));
     copied.wrap_err_with(|| format!("can't write {}", recording.display()))?;
     let mut body = Markup::default();
     body.open("nav", &[]).leaf("a", &[("href", &"index.html")], "All lessons");
     body.open("span", &[]).prose(&how_to_play(script)).close();
-    body.leaf("a", &[("href", &format!("./{}", recording_of(script)))], "Recording").close();
-    body.append(page::player(&recorded.reel, &recorded.film, page::SIZE, page::SHADES)?.0);
+    body.leaf("a", &[("href", &format!("./{}", recording_file_name(script)))], "Recording").close();
+    body.append(page::player(&recorded.index, &recorded.bytes, page::SIZE, page::SHADES)?.0);
     write_file(
         common,
-        &folder.join(format!("{}.html", script.stem())),
+        &dir.join(format!("{}.html", script.stem())),
         &html::page(&script.title, &script.summary, body),
     )
 }
@@ -101,7 +101,7 @@ fn index(lessons: &[Scenario]) -> String {
     let mut body = Markup::default();
     body.open("main", &[("class", &"course")]);
     for part in lessons.chunk_by(|a, b| a.level == b.level) {
-        body.leaf("h2", &[], &first_up(&part[0].level)).open("ul", &[]);
+        body.leaf("h2", &[], &capitalize(&part[0].level)).open("ul", &[]);
         for Scenario { script, minutes, .. } in part {
             let minutes = minutes.map_or(String::new(), |minutes| format!("{minutes} minutes. "));
             body.open("li", &[]).leaf("a", &[("href", &format!("./{}.html", script.stem()))], &script.title);

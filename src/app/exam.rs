@@ -7,16 +7,16 @@ use color_eyre::eyre::{Result, bail};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::app::examiner::{self, Cluster, Orders, Stop};
-use crate::app::plain::RunMode;
-use crate::app::print::{complain, print};
-use crate::app::signals::Ended;
-use crate::app::{LabSpec, Purpose, on_terminal, open_one, reports, topology_of};
-use crate::cli::{Common, ExamArgs, UsageError, exit};
+use crate::app::examiner::{self, LabHandle, ExamOptions, ExamAbort};
+use crate::app::headless::RunMode;
+use crate::app::print::{print_message, print};
+use crate::app::signals::ShutdownSignal;
+use crate::app::{LabSpec, Purpose, on_terminal, open_one, reports, resolve_topology};
+use crate::cli::{GlobalOptions, ExamArgs, UsageError, exit};
 use crate::exam::{ExamReport, TrialReport, plan};
 use crate::model::nodes::topology::Topology;
 use crate::model::work::exam::{Grade, Trial};
-use crate::report::Form;
+use crate::report::ReportFormat;
 use crate::report::exam::{HEAD, cells, summary, text};
 use crate::scenario::regular_file;
 
@@ -27,25 +27,25 @@ const SCHEMA_MAX: usize = 48_000;
 
 /// An exam that waits for its lab.
 pub struct Exam {
-    orders: Orders,
+    options: ExamOptions,
     report: watch::Sender<ExamReport>,
     /// Whether each result is printed as it comes.
-    prints: bool,
+    print_results: bool,
 }
 
 impl Exam {
     /// Starts the trials. The lab closes when they finish, or on a signal.
-    pub fn begin(self, cluster: Cluster, signal: Ended) -> Ended {
-        let Self { orders, report, prints } = self;
+    pub fn start(self, cluster: LabHandle, signal: ShutdownSignal) -> ShutdownSignal {
+        let Self { options, report, print_results } = self;
         let trials = AbortOnDropHandle::new(tokio::spawn(async move {
-            let graded = |trial| {
+            let on_result = |trial| {
                 report.send_modify(|report| {
                     report.postgres.clone_from(&cluster.lab().shared.postgres);
-                    drop(prints.then(|| print_trial(report.trials.len(), &trial)));
+                    drop(print_results.then(|| print_trial(report.trials.len(), &trial)));
                     report.trials.push(trial);
                 });
             };
-            let Err(Stop(code, why)) = examiner::examine(&cluster, &orders, graded).await else { return exit::OK };
+            let Err(ExamAbort(code, why)) = examiner::examine(&cluster, &options, on_result).await else { return exit::OK };
             report.send_modify(|report| report.error = Some(why));
             code
         }));
@@ -59,25 +59,25 @@ impl Exam {
 }
 
 /// Runs an exam, and returns the exit code: 1 if a trial failed, 2 if the program can't be examined.
-pub async fn run(common: &Common, args: ExamArgs) -> Result<u8> {
+pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     if common.read_only {
         bail!(UsageError("an exam changes its lab: omit --read-only".to_owned()));
     }
     let topology = match args.masters {
         Some(masters) => Topology::with_primaries(masters.into(), 0),
-        None => topology_of(args.topology.as_deref(), 2)?,
+        None => resolve_topology(args.topology.as_deref(), 2)?,
     };
     let (plan, schema) = (plan(args.seed, &args.only), args.schema.as_deref().map(read_schema).transpose()?);
     let (planned, recover_ms) = (plan.len(), args.limits.recover.as_millis() as u64);
-    let program = args.words[0].clone();
+    let program = args.argv[0].clone();
     let (report, result) =
         watch::channel(ExamReport { replab_exam: 1, program, seed: args.seed, recover_ms, ..ExamReport::default() });
-    let (headless, prints) = (!(args.watch && on_terminal()), !common.json && !common.quiet);
+    let (headless, print_results) = (!(args.watch && on_terminal()), !common.json && !common.quiet);
     let cuts = plan.iter().any(|(trial, _)| *trial == Trial::Cut);
-    let orders = Orders { args: args.clone(), plan, schema };
-    let mut spec = LabSpec::for_program(topology, Purpose::Exam(Exam { orders, report, prints: prints && headless }));
+    let options = ExamOptions { args: args.clone(), plan, schema };
+    let mut spec = LabSpec::for_program(topology, Purpose::Exam(Exam { options, report, print_results: print_results && headless }));
     spec.needs.links |= cuts;
-    let quiet = !(args.watch && prints);
+    let quiet = !(args.watch && print_results);
     let (code, _) = open_one(common, spec, &RunMode { quiet, headless, ..RunMode::default() }).await?;
 
     let mut report = result.borrow().clone();
@@ -105,9 +105,9 @@ fn read_schema(path: &Path) -> Result<String, UsageError> {
     Err(UsageError(format!("can't read {}: {why}", path.display())))
 }
 
-fn print_end(common: &Common, report: &ExamReport, is_printed: bool) -> io::Result<()> {
+fn print_end(common: &GlobalOptions, report: &ExamReport, is_printed: bool) -> io::Result<()> {
     if common.json {
-        print(&text(report, Form::Json))?;
+        print(&text(report, ReportFormat::Json))?;
     } else {
         let is_due = |trial: &&TrialReport| if common.quiet { trial.grade == Grade::Failed } else { !is_printed };
         report.trials.iter().filter(is_due).enumerate().try_for_each(|(number, trial)| print_trial(number, trial))?;
@@ -115,7 +115,7 @@ fn print_end(common: &Common, report: &ExamReport, is_printed: bool) -> io::Resu
             print(&format!("\n{}\n", summary(report)))?;
         }
     }
-    report.error.as_deref().map_or(Ok(()), complain)
+    report.error.as_deref().map_or(Ok(()), print_message)
 }
 
 /// Prints the table header before the first trial.

@@ -9,26 +9,26 @@ use ratatui::layout::Rect;
 use serde_json::json;
 
 use crate::app::page::{self, page};
-use crate::app::past::{picture, view_for};
-use crate::app::print::{complain, print};
+use crate::app::playhead::{render_frame, view_for};
+use crate::app::print::{print_message, print};
 use crate::app::replay::{self, Recording};
-use crate::cli::{Common, ExportArgs, UsageError, exit};
+use crate::cli::{GlobalOptions, ExportArgs, UsageError, exit};
 use crate::model::Stamp;
-use crate::recording::{self, Player, as_scenario};
-use crate::scenario::draft::Entry;
+use crate::recording::{self, RecordingPlayer, as_scenario};
+use crate::scenario::draft::DraftStep;
 use crate::ui::view::Medium;
 use crate::ui::{self, Shade};
 
 const FRAME_MS: u64 = 100;
 /// Seconds that each frame of an animated SVG is shown.
-const SHOWN_S: u32 = 4;
+const SVG_FRAME_S: u32 = 4;
 /// A scenario whose pauses total more than this many seconds gets a hint.
-const LONG_REST: u64 = 60;
+const LONG_PAUSES_S: u64 = 60;
 const STANDARD_OUTPUT: &str = "-";
 /// The default columns and rows of a frame.
-const SIZE: (u16, u16) = (100, 30);
+const DEFAULT_SIZE: (u16, u16) = (100, 30);
 
-pub fn run(common: &Common, args: &ExportArgs) -> Result<u8> {
+pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     if args.out.is_some() && args.svg.len() > 1 && !args.moving {
         let count = args.svg.len();
         let why = format!(
@@ -37,21 +37,21 @@ pub fn run(common: &Common, args: &ExportArgs) -> Result<u8> {
         bail!(UsageError(why));
     }
     let recorded = replay::find(args.recording.as_deref())?;
-    if let Some(why) = &recorded.reel.damage {
-        complain(&format!("{}: {why}; exporting the part before it", recorded.name))?;
+    if let Some(why) = &recorded.index.damage {
+        print_message(&format!("{}: {why}; exporting the part before it", recorded.name))?;
     }
     // A frame must look the same on every machine.
     let shade = common.theme.shade(Shade::Dark);
-    let size = args.size.unwrap_or(SIZE);
+    let size = args.size.unwrap_or(DEFAULT_SIZE);
     let write =
-        |out: Option<&Path>, ending: &str, text: &str| write_file(common, &target(&recorded, out, ending)?, text);
+        |out: Option<&Path>, suffix: &str, text: &str| write_file(common, &output_path(&recorded, out, suffix)?, text);
     if let Some(out) = &args.cast {
-        write(out.as_deref(), ".cast", &cast(&recorded, size, shade, args.cast_version)?)?;
+        write(out.as_deref(), ".cast", &asciicast(&recorded, size, shade, args.cast_version)?)?;
     }
-    let theme = view_for(Medium::Film, size, shade).theme;
-    let moments = args.svg.iter().map(|at| moment(&recorded, *at, size, shade));
+    let theme = view_for(Medium::Animation, size, shade).theme;
+    let moments = args.svg.iter().map(|at| frame_at(&recorded, *at, size, shade));
     if let (true, Some(out)) = (args.moving, &args.out) {
-        write_file(common, out, &ui::moving(&moments.collect::<Result<Vec<_>>>()?, &theme, SHOWN_S))?;
+        write_file(common, out, &ui::animated_svg(&moments.collect::<Result<Vec<_>>>()?, &theme, SVG_FRAME_S))?;
     } else {
         for (at, picture) in args.svg.iter().zip(moments) {
             write(args.out.as_deref(), &format!("-{}.svg", seconds(*at)), &ui::svg(&picture?, &theme))?;
@@ -62,24 +62,24 @@ pub fn run(common: &Common, args: &ExportArgs) -> Result<u8> {
         let shades = [shade, common.theme.shade(Shade::Light)];
         write_file(
             common,
-            &target(&recorded, out.as_deref(), ".html")?,
-            &page(&recorded.reel, &recorded.film, size, shades)?,
+            &output_path(&recorded, out.as_deref(), ".html")?,
+            &page(&recorded.index, &recorded.bytes, size, shades)?,
         )?;
     }
     if let Some(out) = &args.scenario {
         write(out.as_deref(), ".toml", &scenario(&recorded)?)?;
     }
-    Ok(if recorded.reel.damage.is_some() { exit::FAILED } else { exit::OK })
+    Ok(if recorded.index.damage.is_some() { exit::FAILED } else { exit::OK })
 }
 
 /// The file to write: the named one, else one next to the recording (here, if that has no path). Only a named file is overwritten.
-fn target(recorded: &Recording, named: Option<&Path>, ending: &str) -> Result<PathBuf> {
+fn output_path(recorded: &Recording, named: Option<&Path>, suffix: &str) -> Result<PathBuf> {
     if let Some(path) = named {
         return Ok(path.to_owned());
     }
-    let folder = recorded.path.as_ref().and_then(|path| path.parent()).unwrap_or_else(|| Path::new(""));
+    let dir = recorded.path.as_ref().and_then(|path| path.parent()).unwrap_or_else(|| Path::new(""));
     let stem = Path::new(&recorded.name).file_stem().map_or("recording".into(), |stem| stem.to_string_lossy());
-    let path = folder.join(format!("{stem}{ending}"));
+    let path = dir.join(format!("{stem}{suffix}"));
     if path.exists() {
         bail!(UsageError(format!("{} already exists: name the file explicitly to overwrite it", path.display())));
     }
@@ -87,7 +87,7 @@ fn target(recorded: &Recording, named: Option<&Path>, ending: &str) -> Result<Pa
 }
 
 /// Writes a file, and prints its name.
-pub(super) fn write_file(common: &Common, path: &Path, text: &str) -> Result<()> {
+pub(super) fn write_file(common: &GlobalOptions, path: &Path, text: &str) -> Result<()> {
     if path.as_os_str() == STANDARD_OUTPUT {
         return Ok(print(text)?);
     }
@@ -102,39 +102,39 @@ fn seconds(at: Stamp) -> String {
     format!("{}s", at.0 as f64 / 1e6)
 }
 
-fn moment(recorded: &Recording, at: Stamp, size: (u16, u16), shade: Shade) -> Result<Buffer> {
-    let end = recorded.reel.end();
+fn frame_at(recorded: &Recording, at: Stamp, size: (u16, u16), shade: Shade) -> Result<Buffer> {
+    let end = recorded.index.end();
     if at > end {
         bail!(UsageError(format!("the recording ends at {}; {} is later", seconds(end), seconds(at))));
     }
-    let mut player = Player::default();
-    player.seek(&recorded.reel, &recorded.film, at).map_err(|why| eyre!("{why}"))?;
-    Ok(picture(&recorded.reel, &player.model, false, view_for(Medium::Film, size, shade)))
+    let mut player = RecordingPlayer::default();
+    player.seek(&recorded.index, &recorded.bytes, at).map_err(|why| eyre!("{why}"))?;
+    Ok(render_frame(&recorded.index, &player.lab, false, view_for(Medium::Animation, size, shade)))
 }
 
 /// Renders an asciicast: a header line, then lines of `[seconds, kind, data]`. The seconds are counted from the line before; in version 2 from
 /// the start.
-fn cast(recorded: &Recording, (width, height): (u16, u16), shade: Shade, version: u8) -> Result<String> {
+fn asciicast(recorded: &Recording, (width, height): (u16, u16), shade: Shade, version: u8) -> Result<String> {
     crossterm::style::force_color_output(true);
-    let began = recorded.reel.header.began.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second);
-    let (title, term) = (page::title(&recorded.reel), "xterm-256color");
+    let started = recorded.index.header.started.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second);
+    let (title, term) = (page::title(&recorded.index), "xterm-256color");
     let head = if version == 2 {
-        json!({"version": 2, "width": width, "height": height, "timestamp": began, "title": title, "env": {"TERM": term}})
+        json!({"version": 2, "width": width, "height": height, "timestamp": started, "title": title, "env": {"TERM": term}})
     } else {
-        json!({"version": 3, "term": {"cols": width, "rows": height, "type": term}, "timestamp": began, "title": title})
+        json!({"version": 3, "term": {"cols": width, "rows": height, "type": term}, "timestamp": started, "title": title})
     };
-    let mut cast = Cast { text: format!("{head}\n"), version, last_ms: 0 };
-    let (mut player, end) = (Player::default(), recorded.reel.end());
+    let mut cast = AsciicastWriter { text: format!("{head}\n"), version, last_ms: 0 };
+    let (mut player, end) = (RecordingPlayer::default(), recorded.index.end());
     let mut before = Buffer::empty(Rect::new(0, 0, width, height));
     cast.event(0, "o", "\x1b[?25l\x1b[0m\x1b[2J\x1b[H");
-    let mut marks = recorded.reel.marks.iter().peekable();
+    let mut marks = recorded.index.marks.iter().peekable();
     for ms in (0..=end.0 / 1_000).step_by(FRAME_MS as usize) {
         let at = Stamp(ms * 1_000);
-        player.seek(&recorded.reel, &recorded.film, at).map_err(|why| eyre!("{why}"))?;
+        player.seek(&recorded.index, &recorded.bytes, at).map_err(|why| eyre!("{why}"))?;
         while let Some(mark) = marks.next_if(|mark| mark.at <= at) {
             cast.event(ms, "m", &mark.text);
         }
-        let now = picture(&recorded.reel, &player.model, true, view_for(Medium::Film, (width, height), shade));
+        let now = render_frame(&recorded.index, &player.lab, true, view_for(Medium::Animation, (width, height), shade));
         let changed = before.diff(&now);
         if !changed.is_empty() {
             let mut drawn = Vec::new();
@@ -151,13 +151,13 @@ fn cast(recorded: &Recording, (width, height): (u16, u16), shade: Shade, version
     Ok(cast.text)
 }
 
-struct Cast {
+struct AsciicastWriter {
     text: String,
     version: u8,
     last_ms: u64,
 }
 
-impl Cast {
+impl AsciicastWriter {
     fn event(&mut self, at_ms: u64, kind: &str, data: &str) {
         let since = at_ms.saturating_sub(self.last_ms) as f64 / 1e3;
         if self.version > 2 {
@@ -170,25 +170,25 @@ impl Cast {
 /// The user's own commands as a scenario that passes `check`.
 fn scenario(recorded: &Recording) -> Result<String> {
     let refused = |why: String| UsageError(format!("{}: {why}", recorded.name));
-    let header = &recorded.reel.header;
+    let header = &recorded.index.header;
     let found =
-        as_scenario::scenario(header, recording::messages(&recorded.film[..recorded.reel.whole])).map_err(refused)?;
-    let pauses = found.draft.entries.iter().map(|entry| if let Entry::Pause(ms) = entry { *ms } else { 0 });
-    let rest = pauses.sum::<u64>() / 1_000;
-    let (text, left_out) = found.draft.checked().map_err(refused)?;
-    for what in left_out {
-        complain(&format!("left out: {what}"))?;
+        as_scenario::scenario(header, recording::messages(&recorded.bytes[..recorded.index.valid_len])).map_err(refused)?;
+    let pauses = found.draft.entries.iter().map(|entry| if let DraftStep::Pause(ms) = entry { *ms } else { 0 });
+    let pause_s = pauses.sum::<u64>() / 1_000;
+    let (text, omitted) = found.draft.checked().map_err(refused)?;
+    for what in omitted {
+        print_message(&format!("left out: {what}"))?;
     }
     if let Some(lesson) = found.lesson {
-        complain(&format!("the lesson {lesson} was playing too; its own commands are not in the scenario"))?;
+        print_message(&format!("the lesson {lesson} was playing too; its own commands are not in the scenario"))?;
     }
-    if rest > LONG_REST {
-        complain(&format!(
-            "the pauses are kept as recorded, {rest} s in total: shorten unneeded ones in the file"
+    if pause_s > LONG_PAUSES_S {
+        print_message(&format!(
+            "the pauses are kept as recorded, {pause_s} s in total: shorten unneeded ones in the file"
         ))?;
     }
-    if found.cut {
-        complain("there were more commands than a scenario may have: the last ones are omitted")?;
+    if found.truncated {
+        print_message("there were more commands than a scenario may have: the last ones are omitted")?;
     }
     Ok(text)
 }

@@ -20,16 +20,16 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::model::locked;
 
 /// The reading thread is ready long before this, unless the terminal is gone.
-const READY_LIMIT: Duration = Duration::from_secs(1);
+const READY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Two printable keys closer together than this were not typed.
-const TOGETHER: Duration = Duration::from_millis(6);
+const BURST_GAP: Duration = Duration::from_millis(6);
 /// Pasted text may come in pieces: keys that follow it this soon belong to it.
-const PIECES: Duration = Duration::from_millis(100);
+const PASTE_CHUNK_GAP: Duration = Duration::from_millis(100);
 /// A key that follows an Escape this soon belongs to it.
-const QUICK: Duration = Duration::from_millis(50);
+const ESCAPE_TIMEOUT: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Typed {
+pub enum InputEvent {
     /// An event as crossterm reports it.
     Event(Event),
     /// Printable keys that came at once, like pasted text.
@@ -37,49 +37,49 @@ pub enum Typed {
 }
 
 /// Unconsumed input. One queue per process, as there is one terminal: input between two screens goes to the next one.
-static UNREAD: InputQueue = InputQueue { typed: Mutex::new(VecDeque::new()), news: Notify::const_new() };
+static UNREAD: InputQueue = InputQueue { typed: Mutex::new(VecDeque::new()), notify: Notify::const_new() };
 
 /// Terminal events, read eagerly so that the time between two keys is known even if the screen polls late.
-pub struct Inputs {
+pub struct InputReader {
     _reads: DropGuard,
 }
 
-impl Inputs {
+impl InputReader {
     /// Starts reading; resize events are seen from now on. Must be called inside a tokio runtime.
-    pub fn begin() -> Self {
+    pub fn start() -> Self {
         // Forget that an earlier terminal was gone: there may be another one now.
         locked(&UNREAD.typed).retain(io::Result::is_ok);
-        let (stop, here) = (CancellationToken::new(), Handle::current());
-        let over = stop.clone();
+        let (stop, runtime) = (CancellationToken::new(), Handle::current());
+        let cancel = stop.clone();
         let (ready, is_ready) = std::sync::mpsc::channel();
         thread::spawn(move || {
             let events = EventStream::new();
             let _ = ready.send(());
-            here.block_on(read(events, &UNREAD, &over));
+            runtime.block_on(read(events, &UNREAD, &cancel));
         });
-        let _ = is_ready.recv_timeout(READY_LIMIT);
+        let _ = is_ready.recv_timeout(READY_TIMEOUT);
         Self { _reads: stop.drop_guard() }
     }
 
     /// The next event; None when the terminal can't be read. Cancel safe: nothing is lost.
-    pub async fn next(&mut self) -> Option<Typed> {
+    pub async fn next(&mut self) -> Option<InputEvent> {
         UNREAD.next().await
     }
 }
 
 struct InputQueue {
-    typed: Mutex<VecDeque<io::Result<Typed>>>,
-    news: Notify,
+    typed: Mutex<VecDeque<io::Result<InputEvent>>>,
+    notify: Notify,
 }
 
 impl InputQueue {
-    fn put(&self, typed: impl IntoIterator<Item = io::Result<Typed>>) {
+    fn push(&self, typed: impl IntoIterator<Item = io::Result<InputEvent>>) {
         locked(&self.typed).extend(typed);
-        self.news.notify_one();
+        self.notify.notify_one();
     }
 
     /// None once the terminal is gone, on every call.
-    async fn next(&self) -> Option<Typed> {
+    async fn next(&self) -> Option<InputEvent> {
         loop {
             if let mut typed = locked(&self.typed)
                 && !typed.is_empty()
@@ -87,15 +87,15 @@ impl InputQueue {
                 // An error stays in the queue for the next call.
                 return typed.pop_front_if(|first| first.is_ok())?.ok();
             }
-            self.news.notified().await;
+            self.notify.notified().await;
         }
     }
 }
 
 /// Reads until `over` is cancelled or the terminal is gone. A burst in progress is read to its end.
-async fn read(mut events: impl Stream<Item = io::Result<Event>> + Unpin, queue: &InputQueue, over: &CancellationToken) {
+async fn read(mut events: impl Stream<Item = io::Result<Event>> + Unpin, queue: &InputQueue, cancel: &CancellationToken) {
     let mut timing = KeyTiming::default();
-    while let Some(event) = over.run_until_cancelled(events.next()).await {
+    while let Some(event) = cancel.run_until_cancelled(events.next()).await {
         let mut together = Vec::new();
         let mut last = event.unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()));
         // When the last key of the burst came.
@@ -104,7 +104,7 @@ async fn read(mut events: impl Stream<Item = io::Result<Event>> + Unpin, queue: 
         while let Ok(event) = &last
             && printable(event).is_some()
         {
-            match timeout(TOGETHER, events.next()).await {
+            match timeout(BURST_GAP, events.next()).await {
                 Ok(Some(next)) => together.push(std::mem::replace(&mut last, next)),
                 Ok(None) | Err(_) => break,
             }
@@ -112,8 +112,8 @@ async fn read(mut events: impl Stream<Item = io::Result<Event>> + Unpin, queue: 
         }
         let gone = last.is_err();
         together.push(last);
-        timing.take(together, at);
-        queue.put(timing.ready.drain(..));
+        timing.classify(together, at);
+        queue.push(timing.ready.drain(..));
         if gone {
             return;
         }
@@ -123,14 +123,14 @@ async fn read(mut events: impl Stream<Item = io::Result<Event>> + Unpin, queue: 
 /// Distinguishes typed keys, pasted text and Alt combinations by their timing.
 #[derive(Default)]
 struct KeyTiming {
-    ready: VecDeque<io::Result<Typed>>,
+    ready: VecDeque<io::Result<InputEvent>>,
     escaped: Option<Instant>,
     burst: Option<Instant>,
 }
 
 impl KeyTiming {
     /// Takes events that came together: all but perhaps the last are printable keys.
-    fn take(&mut self, events: Vec<io::Result<Event>>, now: Instant) {
+    fn classify(&mut self, events: Vec<io::Result<Event>>, now: Instant) {
         let text: String = events.iter().flatten().map_while(printable).collect();
         let mut events = events.into_iter();
         let soon = |since: Option<Instant>, limit| since.is_some_and(|at| now.saturating_duration_since(at) < limit);
@@ -138,21 +138,21 @@ impl KeyTiming {
         let first = letters.next();
         // Key repeat is not a paste.
         let many = letters.any(|c| Some(c) != first);
-        if first.is_some() && soon(self.escaped, QUICK) {
+        if first.is_some() && soon(self.escaped, ESCAPE_TIMEOUT) {
             events.nth(text.chars().count() - 1);
             self.escaped = Some(now);
             let alt = KeyEvent::new(KeyCode::Null, KeyModifiers::ALT);
-            self.ready.push_back(Ok(Typed::Event(Event::Key(alt))));
-        } else if many || (first.is_some() && soon(self.burst, PIECES)) {
+            self.ready.push_back(Ok(InputEvent::Event(Event::Key(alt))));
+        } else if many || (first.is_some() && soon(self.burst, PASTE_CHUNK_GAP)) {
             events.nth(text.chars().count() - 1);
             self.burst = Some(now);
-            self.ready.push_back(Ok(Typed::Burst(text)));
+            self.ready.push_back(Ok(InputEvent::Burst(text)));
         }
         for event in events {
             if let Ok(Event::Key(KeyEvent { code: KeyCode::Esc, .. })) = &event {
                 self.escaped = Some(now);
             }
-            self.ready.push_back(event.map(Typed::Event));
+            self.ready.push_back(event.map(InputEvent::Event));
         }
     }
 }
@@ -179,8 +179,8 @@ mod tests {
     }
 
     /// Classifies keys. Each group arrives at once, the given number of milliseconds after the first.
-    fn told(groups: &[(u64, &str)]) -> Vec<String> {
-        let (mut timing, begun) = (KeyTiming::default(), Instant::now());
+    fn classify(groups: &[(u64, &str)]) -> Vec<String> {
+        let (mut timing, started) = (KeyTiming::default(), Instant::now());
         for (ms, keys) in groups {
             let events = keys.chars().map(|c| {
                 Ok(key(match c {
@@ -190,58 +190,58 @@ mod tests {
                     c => KeyCode::Char(c),
                 }))
             });
-            timing.take(events.collect(), begun + Duration::from_millis(*ms));
+            timing.classify(events.collect(), started + Duration::from_millis(*ms));
         }
-        let told = |typed: io::Result<Typed>| match typed.unwrap() {
-            Typed::Burst(text) => format!("burst {text:?}"),
-            Typed::Event(Event::Key(key)) if key.modifiers == KeyModifiers::ALT => "alt".to_owned(),
-            Typed::Event(Event::Key(key)) => key.code.to_string(),
-            Typed::Event(other) => format!("{other:?}"),
+        let describe = |typed: io::Result<InputEvent>| match typed.unwrap() {
+            InputEvent::Burst(text) => format!("burst {text:?}"),
+            InputEvent::Event(Event::Key(key)) if key.modifiers == KeyModifiers::ALT => "alt".to_owned(),
+            InputEvent::Event(Event::Key(key)) => key.code.to_string(),
+            InputEvent::Event(other) => format!("{other:?}"),
         };
-        timing.ready.into_iter().map(told).collect()
+        timing.ready.into_iter().map(describe).collect()
     }
 
     /// The screen polls long after the keys arrived.
     #[tokio::test(start_paused = true)]
-    async fn a_slow_screen_changes_nothing_of_when_keys_came() {
-        static SEEN: InputQueue = InputQueue { typed: Mutex::new(VecDeque::new()), news: Notify::const_new() };
+    async fn slow_screen_does_not_affect_key_timing() {
+        static QUEUE: InputQueue = InputQueue { typed: Mutex::new(VecDeque::new()), notify: Notify::const_new() };
         let (type_in, typed) = tokio::sync::mpsc::unbounded_channel::<io::Result<Event>>();
         let events = futures_util::stream::unfold(typed, |mut typed| async move { Some((typed.recv().await?, typed)) });
-        let reading = tokio::spawn(async { read(Box::pin(events), &SEEN, &CancellationToken::new()).await });
+        let reading = tokio::spawn(async { read(Box::pin(events), &QUEUE, &CancellationToken::new()).await });
         for (code, ms) in [(KeyCode::Esc, 0), (KeyCode::Char('k'), 20), (KeyCode::Char('f'), 300)] {
             tokio::time::sleep(Duration::from_millis(ms)).await;
             type_in.send(Ok(key(code))).expect("it reads");
         }
         tokio::time::sleep(Duration::from_secs(2)).await;
-        let mut told = Vec::new();
+        let mut received = Vec::new();
         for _ in 0..3 {
-            let Typed::Event(Event::Key(key)) = SEEN.next().await.expect("a key") else { panic!("a burst") };
-            told.push((key.code, key.modifiers));
+            let InputEvent::Event(Event::Key(key)) = QUEUE.next().await.expect("a key") else { panic!("a burst") };
+            received.push((key.code, key.modifiers));
             // It draws meanwhile.
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         let none = KeyModifiers::NONE;
         let alt = (KeyCode::Null, KeyModifiers::ALT);
-        assert_eq!(told, [(KeyCode::Esc, none), alt, (KeyCode::Char('f'), none)]);
+        assert_eq!(received, [(KeyCode::Esc, none), alt, (KeyCode::Char('f'), none)]);
         drop(type_in);
         for _ in 0..2 {
-            let end = timeout(Duration::from_secs(1), SEEN.next()).await;
+            let end = timeout(Duration::from_secs(1), QUEUE.next()).await;
             assert_eq!(end.expect("every call returns"), None, "the terminal is gone");
         }
         reading.await.expect("it has ended");
     }
 
     #[test]
-    fn keys_are_told_from_text_by_their_haste() {
-        assert_eq!(told(&[(0, "k"), (90, "f")]), ["k", "f"]);
-        assert_eq!(told(&[(0, "kf")]), ["burst \"kf\""]);
-        assert_eq!(told(&[(0, "kill p\n"), (20, "k"), (300, "f")]), ["burst \"kill p\\n\"", "burst \"k\"", "f"]);
-        assert_eq!(told(&[(0, "kf<"), (300, "k")]), ["burst \"kf\"", "Left", "k"]);
+    fn paste_is_detected_by_key_timing() {
+        assert_eq!(classify(&[(0, "k"), (90, "f")]), ["k", "f"]);
+        assert_eq!(classify(&[(0, "kf")]), ["burst \"kf\""]);
+        assert_eq!(classify(&[(0, "kill p\n"), (20, "k"), (300, "f")]), ["burst \"kill p\\n\"", "burst \"k\"", "f"]);
+        assert_eq!(classify(&[(0, "kf<"), (300, "k")]), ["burst \"kf\"", "Left", "k"]);
         // A key that is held down.
-        assert_eq!(told(&[(0, "++"), (30, "+")]), ["+", "+", "+"]);
+        assert_eq!(classify(&[(0, "++"), (30, "+")]), ["+", "+", "+"]);
         // An escape and a key, as Alt with the key sends them; or a sequence in two pieces.
-        assert_eq!(told(&[(0, "\x1b"), (3, "k"), (200, "k")]), ["Esc", "alt", "k"]);
-        assert_eq!(told(&[(0, "\x1b"), (3, "[A"), (200, "k")]), ["Esc", "alt", "k"]);
-        assert_eq!(told(&[(0, "\x1b"), (60, "k")]), ["Esc", "k"]);
+        assert_eq!(classify(&[(0, "\x1b"), (3, "k"), (200, "k")]), ["Esc", "alt", "k"]);
+        assert_eq!(classify(&[(0, "\x1b"), (3, "[A"), (200, "k")]), ["Esc", "alt", "k"]);
+        assert_eq!(classify(&[(0, "\x1b"), (60, "k")]), ["Esc", "k"]);
     }
 }

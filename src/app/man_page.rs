@@ -27,8 +27,8 @@ pub fn print_page() -> Result<u8> {
     man.render_synopsis_section(&mut page)?;
     man.render_description_section(&mut page)?;
     man.render_options_section(&mut page)?;
-    for verb in definition.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
-        add_verb(&mut page, verb, "replab")?;
+    for subcommand in definition.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
+        add_subcommand(&mut page, subcommand, "replab")?;
     }
     man.render_version_section(&mut page)?;
     print(&String::from_utf8_lossy(&page))?;
@@ -36,13 +36,13 @@ pub fn print_page() -> Result<u8> {
 }
 
 /// Adds a subcommand with its own options; global options are at the top of the page.
-fn add_verb(page: &mut Vec<u8>, verb: &clap::Command, above: &str) -> io::Result<()> {
-    let name = format!("{above} {}", verb.get_name());
-    if verb.has_subcommands() {
-        return verb.get_subcommands().try_for_each(|one| add_verb(page, one, &name));
+fn add_subcommand(page: &mut Vec<u8>, subcommand: &clap::Command, parent: &str) -> io::Result<()> {
+    let name = format!("{parent} {}", subcommand.get_name());
+    if subcommand.has_subcommands() {
+        return subcommand.get_subcommands().try_for_each(|child| add_subcommand(page, child, &name));
     }
-    let has_options = verb.get_arguments().next().is_some();
-    let man = Man::new(verb.clone().disable_help_flag(true).bin_name(&name));
+    let has_options = subcommand.get_arguments().next().is_some();
+    let man = Man::new(subcommand.clone().disable_help_flag(true).bin_name(&name));
     let mut text = Vec::new();
     man.render_description_section(&mut text)?;
     man.render_synopsis_section(&mut text)?;

@@ -11,7 +11,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer as _, fmt};
 
-use crate::app::places;
+use crate::app::paths;
 
 static PANICKED: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
 
@@ -26,7 +26,7 @@ pub fn install() {
         hook(info);
         PANICKED.cancel();
     }));
-    log();
+    init_logging();
 }
 
 /// Waits for a panic.
@@ -35,9 +35,9 @@ pub async fn panicked() {
 }
 
 /// `REPLAB_LOG=debug` writes a log into the state directory. It takes a level, or levels by module: `replab::drive=debug,warn`.
-fn log() {
+fn init_logging() {
     let Some(filter) = std::env::var("REPLAB_LOG").ok().and_then(|words| words.parse::<Targets>().ok()) else { return };
-    let Ok(dirs) = places::dirs() else { return };
+    let Ok(dirs) = paths::dirs() else { return };
     let opened = std::fs::create_dir_all(&dirs.state)
         .and_then(|()| OpenOptions::new().create(true).append(true).open(dirs.state.join("replab.log")));
     match opened {
@@ -45,6 +45,6 @@ fn log() {
             let lines = fmt::layer().with_ansi(false).with_writer(Mutex::new(file));
             tracing_subscriber::registry().with(lines.with_filter(filter)).init();
         }
-        Err(why) => drop(crate::app::print::complain(&format!("can't open the log: {why}"))),
+        Err(why) => drop(crate::app::print::print_message(&format!("can't open the log: {why}"))),
     }
 }

@@ -2,9 +2,9 @@
 
 use color_eyre::eyre::Result;
 
-use crate::app::plain::RunMode;
+use crate::app::headless::RunMode;
 use crate::app::{LabSpec, open};
-use crate::cli::Common;
+use crate::cli::GlobalOptions;
 use crate::model::nodes::topology::Topology;
 
 fn script(group: &str) -> String {
@@ -23,12 +23,12 @@ do = "compare rules{group}"
 }
 
 /// Measures on a cluster of this topology.
-pub async fn run(common: &Common, topology: Topology) -> Result<u8> {
+pub async fn run(common: &GlobalOptions, topology: Topology) -> Result<u8> {
     // With several groups, measure the first.
     let group = topology.groups().into_iter().flatten().next().map_or(String::new(), |group| format!(" in {group}"));
     let mut spec = LabSpec::generated("price", &script(&group))?;
-    spec.needs.least = topology.least();
+    spec.needs.min_version = topology.min_version();
     spec.needs.links = true;
     spec.topology = topology;
-    open(common, spec, &RunMode { table: true, ..RunMode::of(common, true) }).await
+    open(common, spec, &RunMode { table: true, ..RunMode::from_args(common, true) }).await
 }

@@ -14,24 +14,24 @@ use crate::app::files::ignoring;
 use crate::app::tty::Tty;
 use crate::cli::{EarlyExit, exit};
 use crate::model::basics::text::safe_prose;
-use crate::model::lab::journal::{Entry, Who};
+use crate::model::lab::journal::{JournalEntry, Actor};
 use crate::model::locked;
 
 /// The terminal, while a lab prints there.
 static TERMINAL: Mutex<Option<Tty>> = Mutex::new(None);
 
 /// After a signal, how long the terminal gets to accept the last lines.
-const PATIENCE: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs `work` with terminal output queued, so that a stalled terminal can't block the lab. Then drains the queue, unless a signal arrived.
-pub async fn without_waiting<T>(work: impl Future<Output = T>, end_signal: impl Future) -> T {
+pub async fn with_queued_output<T>(work: impl Future<Output = T>, end_signal: impl Future) -> T {
     let tty = Some(io::stdout()).filter(IsTerminal::is_terminal).and_then(|_| Tty::open().ok());
     locked(&TERMINAL).clone_from(&tty);
     let done = work.await;
     if let Some(tty) = tty {
         tokio::select! {
             () = tty.idle() => {}
-            () = async { end_signal.await; sleep(PATIENCE).await } => {}
+            () = async { end_signal.await; sleep(DRAIN_TIMEOUT).await } => {}
         }
         tty.close();
     }
@@ -48,7 +48,7 @@ fn write_to(mut to: impl Write + IsTerminal, text: &str) -> io::Result<()> {
 }
 
 /// Prints on standard output. Fails with [`exit::NOBODY_READS`] once the pipe is closed, even if `text` is empty.
-pub fn print_for_reader(text: &str) -> Result<()> {
+pub fn print_or_exit(text: &str) -> Result<()> {
     match write_to(io::stdout().lock(), text) {
         Err(e) if e.kind() == BrokenPipe => Err(EarlyExit(exit::NOBODY_READS).into()),
         Ok(()) if text.is_empty() && is_stdout_closed() => Err(EarlyExit(exit::NOBODY_READS).into()),
@@ -59,8 +59,8 @@ pub fn print_for_reader(text: &str) -> Result<()> {
 /// Whether standard output is a pipe whose other end is closed.
 fn is_stdout_closed() -> bool {
     let stdout = io::stdout();
-    let mut asked = [PollFd::new(&stdout, PollFlags::empty())];
-    poll(&mut asked, Some(&Timespec::default())).is_ok() && asked[0].revents().contains(PollFlags::ERR)
+    let mut fds = [PollFd::new(&stdout, PollFlags::empty())];
+    poll(&mut fds, Some(&Timespec::default())).is_ok() && fds[0].revents().contains(PollFlags::ERR)
 }
 
 /// Prints data on standard output. A closed pipe is not an error.
@@ -74,7 +74,7 @@ pub fn print_json(value: &impl Serialize) -> Result<()> {
 }
 
 /// Prints a message on standard error with the `replab:` prefix. It may contain untrusted text.
-pub fn complain(text: &str) -> io::Result<()> {
+pub fn print_message(text: &str) -> io::Result<()> {
     print_error(&format!("replab: {text}\n"))
 }
 
@@ -84,8 +84,8 @@ pub fn print_error(text: &str) -> io::Result<()> {
 }
 
 /// Formats a journal entry as a line.
-pub fn line(entry: &Entry) -> String {
+pub fn journal_line(entry: &JournalEntry) -> String {
     let seconds = entry.at.0 as f64 / 1e6;
-    let who = if entry.who == Who::Script { "     " } else { entry.who.word() };
-    format!("  {seconds:7.2}s  {who:<5} {}\n", entry.text)
+    let source = if entry.actor == Actor::Script { "     " } else { entry.actor.word() };
+    format!("  {seconds:7.2}s  {source:<5} {}\n", entry.text)
 }

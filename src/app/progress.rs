@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::app::places;
+use crate::app::paths;
 use crate::model::Shared;
 use crate::model::basics::text::{plural, safe_text};
 use crate::model::lessons::script::{Script, StepKind};
@@ -21,30 +21,32 @@ const LOCK: &str = ".progress.lock";
 
 /// The most recent completion of a lesson.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lesson {
+pub struct LessonCompletion {
     /// The completion time, in RFC 3339.
     pub done: String,
     /// The number of completions.
     pub times: u32,
     /// Expectations that passed.
-    pub held: usize,
+    #[serde(rename = "held")]
+pub passed: usize,
     /// Expectations that failed.
     pub failed: usize,
     /// Questions answered correctly.
-    pub right: usize,
+    #[serde(rename = "right")]
+pub correct: usize,
     /// Total questions in the lesson.
     pub questions: usize,
     /// Hints taken.
     pub hints: usize,
 }
 
-impl Lesson {
+impl LessonCompletion {
     /// The date, and the score if there is one.
-    pub fn in_words(&self) -> String {
+    pub fn summary(&self) -> String {
         let day = self.done.get(..10).unwrap_or(&self.done);
         let score = match self.questions {
             0 => String::new(),
-            questions => format!(", {} of {questions} questions right", self.right),
+            questions => format!(", {} of {questions} questions right", self.correct),
         };
         let failed = match self.failed {
             0 => String::new(),
@@ -56,29 +58,29 @@ impl Lesson {
 
 /// The content of the progress file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Progress {
+pub struct CourseProgress {
     replab_progress: u32,
     /// By name.
-    pub lessons: BTreeMap<String, Lesson>,
+    pub lessons: BTreeMap<String, LessonCompletion>,
 }
 
-impl Default for Progress {
+impl Default for CourseProgress {
     fn default() -> Self {
         Self { replab_progress: FORMAT, lessons: BTreeMap::new() }
     }
 }
 
 /// The saved progress, and a warning if the file is corrupt or unreadable.
-pub fn kept() -> (Progress, Option<String>) {
-    let found = places::dirs().map_err(io::Error::other).and_then(|dirs| load(&dirs.state));
-    found.unwrap_or_else(|why| (Progress::default(), Some(format!("your progress can't be read: {why}"))))
+pub fn saved() -> (CourseProgress, Option<String>) {
+    let found = paths::dirs().map_err(io::Error::other).and_then(|dirs| load(&dirs.state));
+    found.unwrap_or_else(|why| (CourseProgress::default(), Some(format!("your progress can't be read: {why}"))))
 }
 
 /// Reads the progress file in a directory. A corrupt file is renamed, with a warning.
-pub fn load(folder: &Path) -> io::Result<(Progress, Option<String>)> {
-    let path = folder.join(FILE);
+pub fn load(dir: &Path) -> io::Result<(CourseProgress, Option<String>)> {
+    let path = dir.join(FILE);
     let bytes = match fs::read(&path) {
-        Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok((Progress::default(), None)),
+        Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok((CourseProgress::default(), None)),
         read => read?,
     };
     let version = serde_json::from_slice::<serde_json::Value>(&bytes).ok();
@@ -87,68 +89,68 @@ pub fn load(folder: &Path) -> io::Result<(Progress, Option<String>)> {
         return Err(io::Error::other(format!("{} was written by a newer replab", path.display())));
     }
     match serde_json::from_slice(&bytes) {
-        Ok(Progress { replab_progress, lessons }) => {
-            let renamed = |(name, lesson): (String, Lesson)| (scenario::present_name(&name).to_owned(), lesson);
-            Ok((Progress { replab_progress, lessons: lessons.into_iter().map(renamed).collect() }, None))
+        Ok(CourseProgress { replab_progress, lessons }) => {
+            let renamed = |(name, lesson): (String, LessonCompletion)| (scenario::current_name(&name).to_owned(), lesson);
+            Ok((CourseProgress { replab_progress, lessons: lessons.into_iter().map(renamed).collect() }, None))
         }
         Err(why) => {
-            let aside = set_aside(&path)?;
-            let (path, aside) = (path.display(), aside.display());
-            let warning = format!("{path} is damaged ({why}): it was moved to {aside}, and your progress is reset");
-            Ok((Progress::default(), Some(warning)))
+            let backup = move_to_backup(&path)?;
+            let (path, backup) = (path.display(), backup.display());
+            let warning = format!("{path} is damaged ({why}): it was moved to {backup}, and your progress is reset");
+            Ok((CourseProgress::default(), Some(warning)))
         }
     }
 }
 
-fn set_aside(path: &Path) -> io::Result<PathBuf> {
+fn move_to_backup(path: &Path) -> io::Result<PathBuf> {
     let free = (1..1_000).map(|n| path.with_extension(format!("damaged-{n}.json"))).find(|name| !name.exists());
-    let aside = free.ok_or_else(|| io::Error::other(format!("too many damaged files next to {}", path.display())))?;
-    fs::rename(path, &aside)?;
-    Ok(aside)
+    let backup = free.ok_or_else(|| io::Error::other(format!("too many damaged files next to {}", path.display())))?;
+    fs::rename(path, &backup)?;
+    Ok(backup)
 }
 
 /// Records that a lesson was just completed. Returns the warning of [`load`].
-pub fn note(folder: &Path, script: &Script) -> io::Result<Option<String>> {
-    fs::create_dir_all(folder)?;
-    let lock = File::options().create(true).append(true).open(folder.join(LOCK))?;
+pub fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<String>> {
+    fs::create_dir_all(dir)?;
+    let lock = File::options().create(true).append(true).open(dir.join(LOCK))?;
     lock.lock()?;
-    let (mut progress, warning) = load(folder)?;
+    let (mut progress, warning) = load(dir)?;
     let lesson = progress.lessons.entry(script.name.clone()).or_default();
-    *lesson = Lesson { times: lesson.times.saturating_add(1), ..result_of(script) };
-    let mut file = tempfile::NamedTempFile::new_in(folder)?;
+    *lesson = LessonCompletion { times: lesson.times.saturating_add(1), ..result_of(script) };
+    let mut file = tempfile::NamedTempFile::new_in(dir)?;
     serde_json::to_writer_pretty(&mut file, &progress)?;
     file.write_all(b"\n")?;
     file.as_file().sync_all()?;
-    file.persist(folder.join(FILE)).map_err(|e| e.error)?;
+    file.persist(dir.join(FILE)).map_err(|e| e.error)?;
     Ok(warning)
 }
 
-fn result_of(script: &Script) -> Lesson {
-    let ((held, failed), (right, _)) = (script.tally(), script.score());
+fn result_of(script: &Script) -> LessonCompletion {
+    let ((passed, failed), (correct, _)) = (script.tally(), script.score());
     let questions = script.steps.iter().filter(|step| matches!(step.kind, StepKind::Ask(_))).count();
     let (done, hints) = (jiff::Timestamp::now().to_string(), script.hints_taken);
-    Lesson { done, times: 0, held, failed, right, questions, hints }
+    LessonCompletion { done, times: 0, passed, failed, correct, questions, hints }
 }
 
 /// Records the lesson on the screen once, when it is over.
 #[derive(Debug, Default)]
-pub struct Tracker {
-    noted: bool,
+pub struct ProgressTracker {
+    recorded: bool,
 }
 
-impl Tracker {
+impl ProgressTracker {
     /// Checks whether the lesson is over; returns a warning for the user.
-    pub fn look(&mut self, lab: &Shared) -> Option<String> {
-        let over = lab.lesson().filter(|script| script.by_hand && script.over());
+    pub fn update(&mut self, lab: &Shared) -> Option<String> {
+        let over = lab.lesson().filter(|script| script.interactive && script.is_over());
         let Some(script) = over else {
-            self.noted = false;
+            self.recorded = false;
             return None;
         };
-        if std::mem::replace(&mut self.noted, true) || !counts(script) {
+        if std::mem::replace(&mut self.recorded, true) || !counts(script) {
             return None;
         }
-        let noted = places::dirs().map_err(io::Error::other).and_then(|dirs| note(&dirs.state, script));
-        noted.unwrap_or_else(|why| Some(format!("your progress could not be saved: {why}")))
+        let recorded = paths::dirs().map_err(io::Error::other).and_then(|dirs| record_completion(&dirs.state, script));
+        recorded.unwrap_or_else(|why| Some(format!("your progress could not be saved: {why}")))
     }
 }
 
@@ -167,50 +169,50 @@ mod tests {
     fn script(name: &str) -> Script {
         let steps = vec![Step::new("say", StepKind::Say("Hello".into()))];
         let result = StepResult { ok: true, ms: 1, detail: String::new(), wording: String::new(), after: 0 };
-        Script { at: 1, results: vec![result], by_hand: true, ..Script::new(name, "T", "S", steps) }
+        Script { at: 1, results: vec![result], interactive: true, ..Script::new(name, "T", "S", steps) }
     }
 
     #[test]
-    fn what_was_done_is_found_again_and_counted() {
-        let folder = tempfile::tempdir().unwrap();
-        assert_eq!(load(folder.path()).unwrap(), (Progress::default(), None));
+    fn completions_are_saved_and_counted() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(load(dir.path()).unwrap(), (CourseProgress::default(), None));
         for name in ["01-first-steps", "08-sync-blocks", "01-first-steps"] {
-            assert_eq!(note(folder.path(), &script(name)).unwrap(), None);
+            assert_eq!(record_completion(dir.path(), &script(name)).unwrap(), None);
         }
-        let (progress, warning) = load(folder.path()).unwrap();
+        let (progress, warning) = load(dir.path()).unwrap();
         let times: Vec<_> = progress.lessons.iter().map(|(name, l)| (name.as_str(), l.times)).collect();
         assert_eq!((times, warning), (vec![("01-first-steps", 2), ("08-sync-blocks", 1)], None));
-        assert!(progress.lessons["08-sync-blocks"].in_words().starts_with("done 20"));
+        assert!(progress.lessons["08-sync-blocks"].summary().starts_with("done 20"));
     }
 
     #[test]
-    fn a_damaged_file_is_said_once_and_kept() {
-        let folder = tempfile::tempdir().unwrap();
-        note(folder.path(), &script("01-first-steps")).unwrap();
-        let path = folder.path().join(FILE);
-        let whole = fs::read(&path).unwrap();
-        for (n, damaged) in [&whole[..whole.len() / 2], b"{}", b"\xff\x00"].into_iter().enumerate() {
+    fn corrupt_file_is_reported_once_and_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        record_completion(dir.path(), &script("01-first-steps")).unwrap();
+        let path = dir.path().join(FILE);
+        let intact = fs::read(&path).unwrap();
+        for (n, damaged) in [&intact[..intact.len() / 2], b"{}", b"\xff\x00"].into_iter().enumerate() {
             fs::write(&path, damaged).unwrap();
-            let (progress, warning) = load(folder.path()).unwrap();
-            let aside = folder.path().join(format!("progress.damaged-{}.json", n + 1));
-            assert_eq!((progress, fs::read(&aside).unwrap().as_slice()), (Progress::default(), damaged));
-            assert!(warning.unwrap().contains(&aside.display().to_string()));
-            assert_eq!(load(folder.path()).unwrap(), (Progress::default(), None), "reported once");
+            let (progress, warning) = load(dir.path()).unwrap();
+            let backup = dir.path().join(format!("progress.damaged-{}.json", n + 1));
+            assert_eq!((progress, fs::read(&backup).unwrap().as_slice()), (CourseProgress::default(), damaged));
+            assert!(warning.unwrap().contains(&backup.display().to_string()));
+            assert_eq!(load(dir.path()).unwrap(), (CourseProgress::default(), None), "reported once");
         }
     }
 
     #[test]
-    fn a_newer_file_is_left_as_it_is() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(FILE);
+    fn newer_file_is_left_unchanged() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(FILE);
         let newer = r#"{"replab_progress": 2, "more": []}"#;
         fs::write(&path, newer).unwrap();
-        assert!(note(folder.path(), &script("01-first-steps")).unwrap_err().to_string().contains("newer replab"));
+        assert!(record_completion(dir.path(), &script("01-first-steps")).unwrap_err().to_string().contains("newer replab"));
         assert_eq!(fs::read_to_string(&path).unwrap(), newer);
     }
 
     #[test]
-    fn only_lessons_of_the_course_that_were_played_to_their_end_count() {
+    fn only_completed_course_lessons_count() {
         let own = script("mine.toml");
         let broken = Script { results: Vec::new(), ..script("01-first-steps") };
         let skipped = Script { skipped: true, ..script("01-first-steps") };

@@ -4,15 +4,15 @@ use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
 
-use crate::app::plain::{Lines, RunMode};
-use crate::app::{catalog, files, places, print, recorder, reports, signals, terminal};
-use crate::cli::{Common, UsageError, exit};
+use crate::app::headless::{ProgressPrinter, RunMode};
+use crate::app::{catalog, files, paths, print, recorder, reports, signals, terminal};
+use crate::cli::{GlobalOptions, UsageError, exit};
 use crate::model::Lab;
 use crate::recording::shipped::{self, SHIPPED};
-use crate::recording::{Player, Reel, format_1};
+use crate::recording::{RecordingPlayer, RecordingIndex, format_1};
 use crate::report::Report;
 use crate::runtime::owner;
-use crate::ui::start_menu::Opens;
+use crate::ui::start_menu::MenuTarget;
 
 #[derive(Debug)]
 pub struct Recording {
@@ -21,34 +21,34 @@ pub struct Recording {
     /// The path that the user gave; None for a shipped recording and one found in the state directory.
     pub path: Option<PathBuf>,
     /// Its bytes in the current format, migrated if necessary.
-    pub film: Vec<u8>,
+    pub bytes: Vec<u8>,
     /// The index of its chunks.
-    pub reel: Reel,
+    pub index: RecordingIndex,
     /// The lab's final state.
     pub end: Lab,
 }
 
 /// Shows a recording, by default the last one.
-pub async fn run(common: &Common, mut recording: Option<String>, mode: &RunMode) -> Result<u8> {
+pub async fn run(common: &GlobalOptions, mut recording: Option<String>, mode: &RunMode) -> Result<u8> {
     if common.record.is_some() {
         bail!(UsageError("--record is for running labs; to keep a recording, copy its file".to_owned()));
     }
-    let mut ended = signals::ended();
-    if recording.is_none() && !mode.headless && kept()?.is_empty() {
+    let mut ended = signals::shutdown();
+    if recording.is_none() && !mode.headless && recent_recordings()?.is_empty() {
         let chosen = terminal::choose(common, catalog::recordings_menu(), &mut ended).await?;
-        let Some(Opens::Recording(name)) = chosen else { return Ok(exit::OK) };
+        let Some(MenuTarget::Recording(name)) = chosen else { return Ok(exit::OK) };
         recording = Some(name);
     }
-    let Recording { name, film, reel, end, .. } = find(recording.as_deref())?;
-    if let Some(why) = &reel.damage {
-        let until = reel.end().clock();
-        print::complain(&format!("{name}: {why}; showing the part up to {until}"))?;
+    let Recording { name, bytes, index, end, .. } = find(recording.as_deref())?;
+    if let Some(why) = &index.damage {
+        let until = index.end().clock();
+        print::print_message(&format!("{name}: {why}; showing the part up to {until}"))?;
     }
-    reports::write(&mode.reports, &Report::of_lab(&end), &end, || Some(film.clone()))?;
+    reports::write(&mode.reports, &Report::from_lab(&end), &end, || Some(bytes.clone()))?;
     if mode.headless {
-        return print_lines(&film, &reel, mode);
+        return print_lines(&bytes, &index, mode);
     }
-    terminal::replay(common, &film, &reel, &mut ended).await?;
+    terminal::replay(common, &bytes, &index, &mut ended).await?;
     Ok(exit::OK)
 }
 
@@ -57,14 +57,14 @@ pub fn find(named: Option<&str>) -> Result<Recording> {
     let Some(name) = named else { return newest() };
     let path = Path::new(name);
     if !path.is_file()
-        && let Some((lesson, film)) = shipped::named(name)
+        && let Some((lesson, bytes)) = shipped::named(name)
     {
-        return open(lesson, None, film.to_vec());
+        return open(lesson, None, bytes.to_vec());
     }
     if owner::is_lab_id(name) && !path.exists() {
-        let kept = places::recordings()?.join(name).with_extension(recorder::ENDING);
-        if kept.exists() {
-            return from_file(&kept, false);
+        let recent = paths::recordings()?.join(name).with_extension(recorder::EXTENSION);
+        if recent.exists() {
+            return from_file(&recent, false);
         }
     }
     from_file(path, true)
@@ -72,17 +72,17 @@ pub fn find(named: Option<&str>) -> Result<Recording> {
 
 /// The last recording that can be read, else the first shipped one. Skipped files are reported.
 fn newest() -> Result<Recording> {
-    for path in kept()? {
+    for path in recent_recordings()? {
         match from_file(&path, false) {
             Ok(recording) => return Ok(recording),
-            Err(why) => print::complain(&format!("skipped {why}"))?,
+            Err(why) => print::print_message(&format!("skipped {why}"))?,
         }
     }
-    let ((lesson, film), numbers) = (SHIPPED[0], shipped_numbers());
-    print::complain(&format!(
+    let ((lesson, bytes), numbers) = (SHIPPED[0], shipped_numbers());
+    print::print_message(&format!(
         "no recordings of your own yet: showing the built-in recording of {lesson} (choose from {numbers}: replab replay NUMBER)"
     ))?;
-    open(lesson, None, film.to_vec())
+    open(lesson, None, bytes.to_vec())
 }
 
 fn shipped_numbers() -> String {
@@ -96,26 +96,26 @@ pub(super) fn from_file(path: &Path, named: bool) -> Result<Recording> {
     open(&name, named.then(|| path.to_owned()), files::read(path).map_err(unreadable)?)
 }
 
-fn open(name: &str, path: Option<PathBuf>, film: Vec<u8>) -> Result<Recording> {
-    let film = format_1::migrated(film);
-    let (reel, end) = Reel::load(&film).map_err(|error| UsageError(format!("{name}: {error}")))?;
-    Ok(Recording { name: name.to_owned(), path, film, reel, end })
+fn open(name: &str, path: Option<PathBuf>, bytes: Vec<u8>) -> Result<Recording> {
+    let bytes = format_1::migrate(bytes);
+    let (index, end) = RecordingIndex::load(&bytes).map_err(|error| UsageError(format!("{name}: {error}")))?;
+    Ok(Recording { name: name.to_owned(), path, bytes, index, end })
 }
 
-fn kept() -> Result<Vec<PathBuf>> {
-    Ok(recorder::recordings(&places::recordings()?))
+fn recent_recordings() -> Result<Vec<PathBuf>> {
+    Ok(recorder::recordings(&paths::recordings()?))
 }
 
-fn print_lines(film: &Vec<u8>, reel: &Reel, mode: &RunMode) -> Result<u8> {
-    let mut lines = Lines::new(mode);
-    let mut player = Player::default();
+fn print_lines(bytes: &Vec<u8>, index: &RecordingIndex, mode: &RunMode) -> Result<u8> {
+    let mut lines = ProgressPrinter::new(mode);
+    let mut player = RecordingPlayer::default();
     let failed = |why: String| eyre!("{why}");
-    while player.step(reel, film).map_err(failed)? {
-        lines.catch_up(&player.model.shared)?;
+    while player.step(index, bytes).map_err(failed)? {
+        lines.catch_up(&player.lab.shared)?;
     }
-    player.seek(reel, film, reel.end()).map_err(failed).wrap_err("the end")?;
-    lines.catch_up(&player.model.shared)?;
-    let report = Report::of_lab(&player.model);
-    lines.end(&player.model, &report)?;
-    Ok(if reel.damage.is_some() || !report.good() { exit::FAILED } else { exit::OK })
+    player.seek(index, bytes, index.end()).map_err(failed).wrap_err("the end")?;
+    lines.catch_up(&player.lab.shared)?;
+    let report = Report::from_lab(&player.lab);
+    lines.end(&player.lab, &report)?;
+    Ok(if index.damage.is_some() || !report.is_success() { exit::FAILED } else { exit::OK })
 }

@@ -15,53 +15,53 @@ use ratatui::layout::Rect;
 use ratatui::{Frame, Terminal};
 
 use crate::app::eject;
-use crate::app::inputs::{Inputs, Typed};
-use crate::app::signals::{self, Ended};
-use crate::app::suspend::{self, Job, Jobs};
+use crate::app::inputs::{InputReader, InputEvent};
+use crate::app::signals::{self, ShutdownSignal};
+use crate::app::suspend::{self, JobEvent, JobControl};
 use crate::app::tty::Tty;
-use crate::cli::{Common, EarlyExit, exit};
+use crate::cli::{GlobalOptions, EarlyExit, exit};
 use crate::keys::{self, Intent, KeyInput};
 use crate::model::Lab;
 use crate::model::lab::journal::Tone;
 use crate::ui::{self, ColourMode, Glyphs, Shade, View};
 
 /// A terminal that can't be read or written to is gone: SIGHUP may come later.
-const GONE: EarlyExit = EarlyExit(exit::HUNG_UP);
+const HANGUP: EarlyExit = EarlyExit(exit::HUNG_UP);
 
 /// The terminal is restored on drop, also after a panic.
 pub struct Screen {
     pub view: View,
     terminal: Terminal<CrosstermBackend<BufWriter<Tty>>>,
     tty: Tty,
-    inputs: Inputs,
-    jobs: Jobs,
+    inputs: InputReader,
+    jobs: JobControl,
     /// The terminal is temporarily restored, so nothing is drawn.
-    away: bool,
+    suspended: bool,
     /// A frame was skipped because the terminal hasn't accepted the previous one.
     is_behind: bool,
 }
 
 impl Screen {
-    pub fn take(common: &Common) -> Result<Self> {
+    pub fn enter(common: &GlobalOptions) -> Result<Self> {
         // Under NO_COLOR crossterm drops bold and reverse too; the screen omits its colours itself.
         crossterm::style::force_color_output(true);
         let tty = Tty::open().wrap_err("can't open the terminal")?;
         let (hook, panic_tty) = (std::panic::take_hook(), tty.clone());
         std::panic::set_hook(Box::new(move |info| {
-            give_back(&panic_tty, "");
+            restore_terminal(&panic_tty, "");
             hook(info);
         }));
-        take(&tty).wrap_err("can't set up the terminal")?;
+        set_up_terminal(&tty).wrap_err("can't set up the terminal")?;
         let terminal = Terminal::new(CrosstermBackend::new(BufWriter::new(tty.clone())))?;
-        let (view, inputs, jobs) = (view(common), Inputs::begin(), Jobs::begin());
-        let mut screen = Self { view, terminal, tty, inputs, jobs, away: false, is_behind: false };
+        let (view, inputs, jobs) = (view(common), InputReader::start(), JobControl::start());
+        let mut screen = Self { view, terminal, tty, inputs, jobs, suspended: false, is_behind: false };
         screen.view.size = screen.size();
         Ok(screen)
     }
 
     /// The user's next input. Cancel safe.
-    pub async fn input(&mut self, ended: &mut Ended) -> Result<KeyInput> {
-        signals::unless_ended(async { Ok(self.next_input().await.ok_or(GONE)?) }, ended).await
+    pub async fn input(&mut self, ended: &mut ShutdownSignal) -> Result<KeyInput> {
+        signals::until_shutdown(async { Ok(self.next_input().await.ok_or(HANGUP)?) }, ended).await
     }
 
     /// None when the terminal is gone.
@@ -69,17 +69,17 @@ impl Screen {
         loop {
             tokio::select! {
                 typed = self.inputs.next() => match typed? {
-                    Typed::Burst(text) => return Some(KeyInput::Burst(text)),
-                    Typed::Event(event) => {
+                    InputEvent::Burst(text) => return Some(KeyInput::Burst(text)),
+                    InputEvent::Event(event) => {
                         if let Some(input) = keys::from_event(&event) {
                             return Some(input);
                         }
                     }
                 },
                 job = self.jobs.next() => match job {
-                    Job::Stop => self.stop().ok()?,
-                    Job::GoOn => {
-                        self.take_again().ok()?;
+                    JobEvent::Stop => self.stop().ok()?,
+                    JobEvent::Continue => {
+                        self.resume().ok()?;
                         return Some(self.resized());
                     }
                 },
@@ -93,57 +93,57 @@ impl Screen {
 
     /// Restores the terminal and stops this process. SIGCONT sets the terminal up again.
     fn stop(&mut self) -> io::Result<()> {
-        if !suspend::can_go_on() {
+        if !suspend::can_resume() {
             return Ok(());
         }
-        self.away = true;
-        give_back(&self.tty, &format!("replab is stopped: resume it with `fg` or `kill -CONT {}`\r\n", std::process::id()));
+        self.suspended = true;
+        restore_terminal(&self.tty, &format!("replab is stopped: resume it with `fg` or `kill -CONT {}`\r\n", std::process::id()));
         suspend::stop()
     }
 
     /// After a stop, another program may have changed the terminal's modes.
-    fn take_again(&mut self) -> io::Result<()> {
+    fn resume(&mut self) -> io::Result<()> {
         disable_raw_mode()?;
-        take(&self.tty)?;
-        self.away = false;
-        self.draw_anew()
+        set_up_terminal(&self.tty)?;
+        self.suspended = false;
+        self.redraw()
     }
 
     /// Redraws everything. Avoids ratatui's `clear`, which queries the cursor position: a lost reply would end the lab.
-    pub fn draw_anew(&mut self) -> io::Result<()> {
+    pub fn redraw(&mut self) -> io::Result<()> {
         let (width, height) = self.size();
         self.terminal.resize(Rect::new(0, 0, width, height))
     }
 
     /// Draws, unless the terminal is restored or hasn't accepted the last frame yet; [`Self::input`] then signals when to draw again.
     pub fn draw(&mut self, render: impl FnOnce(&mut Frame, &View)) -> Result<()> {
-        self.is_behind = !self.tty.is_idle().or(Err(GONE))?;
-        if !self.away && !self.is_behind {
-            self.terminal.draw(|frame| render(frame, &self.view)).or(Err(GONE))?;
+        self.is_behind = !self.tty.is_idle().or(Err(HANGUP))?;
+        if !self.suspended && !self.is_behind {
+            self.terminal.draw(|frame| render(frame, &self.view)).or(Err(HANGUP))?;
         }
         Ok(())
     }
 
     pub fn draw_lab(&mut self, lab: &Lab) -> Result<()> {
-        self.view.turn_over(lab);
+        self.view.sync_with_lesson(lab);
         self.draw(|frame, view| ui::render(frame, lab, view))
     }
 
     /// Passes a key to the lab's view, and handles the intents that need no running lab. Returns any other intent.
     pub fn key(&mut self, lab: &Lab, input: KeyInput) -> Result<Option<Intent>> {
         match self.view.key(lab, input) {
-            Some(Intent::Redraw) => self.draw_anew().or(Err(GONE))?,
+            Some(Intent::Redraw) => self.redraw().or(Err(HANGUP))?,
             Some(Intent::Copy(text)) => execute!(self.tty, CopyToClipboard::to_clipboard_from(text))?,
             Some(Intent::Mouse(true)) => execute!(self.tty, EnableMouseCapture)?,
             Some(Intent::Mouse(false)) => execute!(self.tty, DisableMouseCapture)?,
             Some(Intent::Suspend) => {
                 if let Some(why) = suspend::stop_job()? {
-                    self.view.say(Tone::Warn, why);
+                    self.view.notify(Tone::Warn, why);
                 }
             }
-            Some(Intent::Eject(folder)) => match eject::of_lab(lab, Path::new(&folder)) {
-                Ok(sentence) => self.view.say(Tone::Good, sentence),
-                Err(why) => self.view.say(Tone::Bad, why),
+            Some(Intent::Eject(dir)) => match eject::write_lab(lab, Path::new(&dir)) {
+                Ok(message) => self.view.notify(Tone::Good, message),
+                Err(why) => self.view.notify(Tone::Bad, why),
             },
             other => return Ok(other),
         }
@@ -164,27 +164,27 @@ impl Screen {
 impl Drop for Screen {
     fn drop(&mut self) {
         let _hook = std::panic::take_hook();
-        give_back(&self.tty, "");
+        restore_terminal(&self.tty, "");
         self.tty.close();
     }
 }
 
-fn take(tty: &Tty) -> io::Result<()> {
+fn set_up_terminal(tty: &Tty) -> io::Result<()> {
     enable_raw_mode()?;
     execute!(tty.clone(), EnterAlternateScreen, EnableMouseCapture, EnableBracketedPaste)
 }
 
 /// Restores the terminal, continuing past errors. `said` goes into the same write: a stalled terminal may have no buffer space for another.
-fn give_back(tty: &Tty, said: &str) {
+fn restore_terminal(tty: &Tty, message: &str) {
     let mut last = Vec::new();
     // The last frame may have been cut off before its colours were reset.
     let plain = SetAttribute(Attribute::Reset);
-    drop(queue!(last, plain, DisableBracketedPaste, DisableMouseCapture, LeaveAlternateScreen, Show, Print(said)));
+    drop(queue!(last, plain, DisableBracketedPaste, DisableMouseCapture, LeaveAlternateScreen, Show, Print(message)));
     tty.finish(&last);
     drop(disable_raw_mode());
 }
 
-fn view(common: &Common) -> View {
+fn view(common: &GlobalOptions) -> View {
     let set = |name: &str| std::env::var(name).unwrap_or_default();
     let colours = if common.no_color || !set("NO_COLOR").is_empty() {
         ColourMode::None

@@ -8,15 +8,15 @@ use color_eyre::eyre::{Result, WrapErr};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::TaskTracker;
 
-use crate::app::places::dirs;
-use crate::app::print::complain;
-use crate::cli::{Common, RelaysChoice};
+use crate::app::paths::dirs;
+use crate::app::print::print_message;
+use crate::cli::{GlobalOptions, RelaysChoice};
 use crate::pg::secret::TemplateKey;
-use crate::runtime::docker::{self, DockerRuntime, Engine, Image, ImageChoice, Relays};
-use crate::runtime::process::fetch::{self, Client};
+use crate::runtime::docker::{self, DockerRuntime, Engine, Image, ImageChoice, RelayMode};
+use crate::runtime::process::fetch::{self, PackageClient};
 use crate::runtime::process::{ProcessRuntime, Programs, how_to_install};
-use crate::runtime::versions::Wanted;
-use crate::runtime::{Dirs, Progress, Provision, Runtime, RuntimeError, install, owner};
+use crate::runtime::versions::VersionRequirement;
+use crate::runtime::{Dirs, ProgressSender, Provision, Runtime, RuntimeError, install, owner};
 
 mod capacity;
 pub mod clean;
@@ -24,7 +24,7 @@ pub mod doctor;
 mod requirements;
 
 use requirements::Requirements;
-pub use requirements::{Needs, can_run};
+pub use requirements::{RuntimeNeeds, validate_settings};
 
 /// The runtime of either engine.
 #[derive(Debug)]
@@ -35,16 +35,16 @@ pub enum AnyRuntime {
 
 impl AnyRuntime {
     /// Runs a task on the concrete runtime.
-    pub async fn host<T: Tenant>(self, tenant: T) -> T::Output {
+    pub async fn run_task<T: RuntimeTask>(self, task: T) -> T::Output {
         match self {
-            Self::Docker(runtime) => tenant.run_on(*runtime).await,
-            Self::Process(runtime) => tenant.run_on(*runtime).await,
+            Self::Docker(runtime) => task.run_on(*runtime).await,
+            Self::Process(runtime) => task.run_on(*runtime).await,
         }
     }
 }
 
 /// Work that runs on any kind of runtime.
-pub trait Tenant {
+pub trait RuntimeTask {
     type Output;
 
     async fn run_on<R: Runtime>(self, runtime: R) -> Self::Output;
@@ -64,13 +64,13 @@ pub struct RuntimeInfo {
 /// No runtime was found: what was tried, one line each.
 #[derive(Debug, thiserror::Error)]
 #[error("no usable Docker engine or PostgreSQL installation\n{}\n  without either: `replab replay 01` shows a recorded lesson", .0.join("\n"))]
-pub struct NoPlace(pub Vec<String>);
+pub struct NoRuntimeError(pub Vec<String>);
 
 /// Finds the requested runtime. Its checks run as tasks of `proofs`, which a cancelled caller awaits so that nothing is left behind.
-pub async fn find(common: &Common, needs: Needs, proofs: &TaskTracker) -> Result<(AnyRuntime, RuntimeInfo)> {
+pub async fn find(common: &GlobalOptions, needs: RuntimeNeeds, probes: &TaskTracker) -> Result<(AnyRuntime, RuntimeInfo)> {
     let required = Requirements::of(common, needs)?;
     let dirs = dirs()?;
-    capacity::writable(&dirs).map_err(|why| NoPlace(vec![describe("directories", &why)]))?;
+    capacity::check_writable(&dirs).map_err(|why| NoRuntimeError(vec![describe("directories", &why)]))?;
     let lab = owner::new_lab_id();
     let key = TemplateKey::load_or_create(&dirs.cache).wrap_err("can't store the template key")?;
     let info = |kind, source| RuntimeInfo { lab: lab.clone(), kind, source, key: key.clone() };
@@ -78,7 +78,7 @@ pub async fn find(common: &Common, needs: Needs, proofs: &TaskTracker) -> Result
     // Pulling or building an image takes a minute: try that last if local binaries are allowed too.
     let mut lacks_image = false;
     if required.allows_docker() {
-        match in_docker(&required, &lab, !required.allows_process(), proofs).await {
+        match try_docker(&required, &lab, !required.allows_process(), probes).await {
             Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
             Ok(None) => lacks_image = true,
             Err(why) => tried.push(describe("docker", &why)),
@@ -87,79 +87,79 @@ pub async fn find(common: &Common, needs: Needs, proofs: &TaskTracker) -> Result
     if required.allows_process() {
         match programs(&required, &dirs, &lab).await {
             Ok(programs) => {
-                let folder = programs.folder().display().to_string();
+                let dir = programs.dir().display().to_string();
                 if let Some(first) = tried.first() {
-                    inform(common, &format!("{first}; using the programs in {folder}"));
+                    inform(common, &format!("{first}; using the programs in {dir}"));
                 }
-                match on_programs(common, programs, &dirs, &lab).await {
-                    Ok(runtime) => return Ok((runtime, info("process", folder))),
+                match process_runtime(common, programs, &dirs, &lab).await {
+                    Ok(runtime) => return Ok((runtime, info("process", dir))),
                     Err(why) if lacks_image => tried.push(describe("process", &why)),
-                    Err(why) => return Err(NoPlace(vec![describe("process", &why)]).into()),
+                    Err(why) => return Err(NoRuntimeError(vec![describe("process", &why)]).into()),
                 }
             }
             Err(why) => tried.push(describe("process", &why)),
         }
     }
     if lacks_image {
-        match in_docker(&required, &lab, true, proofs).await {
+        match try_docker(&required, &lab, true, probes).await {
             Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
             Ok(None) => {}
             Err(why) => tried.insert(0, describe("docker", &why)),
         }
     }
-    tried.extend(needs.least.map(|least| format!("  the lesson needs PostgreSQL {least} or newer")));
-    Err(NoPlace(tried).into())
+    tried.extend(needs.min_version.map(|least| format!("  the lesson needs PostgreSQL {least} or newer")));
+    Err(NoRuntimeError(tried).into())
 }
 
 /// PostgreSQL's programs of any version, for psql and pgbench.
 pub fn client_programs() -> Option<Programs> {
-    Programs::find(None, Wanted::default()).ok().or_else(|| fetch::fetched(&dirs().ok()?, Wanted::default()))
+    Programs::find(None, VersionRequirement::default()).ok().or_else(|| fetch::fetched(&dirs().ok()?, VersionRequirement::default()))
 }
 
 /// PostgreSQL's programs on this machine.
-enum Here {
+enum LocalPrograms {
     /// Installed, or fetched earlier.
-    There(Programs),
+    Installed(Programs),
     /// This client can fetch them.
-    ToFetch(Client),
+    Fetchable(PackageClient),
 }
 
 /// Looks for suitable binaries without downloading anything.
-fn programs_here(required: &Requirements<'_>, dirs: &Dirs) -> Result<Here, RuntimeError> {
+fn find_local_programs(required: &Requirements<'_>, dirs: &Dirs) -> Result<LocalPrograms, RuntimeError> {
     let wanted = required.versions();
-    let not_here = match Programs::find(required.folder(), wanted) {
-        Err(why) if required.folder().is_none() => why,
-        found => return found.map(Here::There),
+    let not_found = match Programs::find(required.bin_dir(), wanted) {
+        Err(why) if required.bin_dir().is_none() => why,
+        found => return found.map(LocalPrograms::Installed),
     };
     if let Some(programs) = fetch::fetched(dirs, wanted) {
-        return Ok(Here::There(programs));
+        return Ok(LocalPrograms::Installed(programs));
     }
-    let client = Client::find().filter(|_| !required.common.no_fetch && wanted.is_known());
+    let client = PackageClient::find().filter(|_| !required.common.no_fetch && wanted.is_known());
     let hint = || format!("{}, or name the directory with --pg-bin", how_to_install(wanted));
-    client.map(Here::ToFetch).ok_or_else(|| not_here.hinted(hint()))
+    client.map(LocalPrograms::Fetchable).ok_or_else(|| not_found.with_hint(hint()))
 }
 
-/// Like [`programs_here`], but fetches them if necessary.
+/// Like [`find_local_programs`], but fetches them if necessary.
 async fn programs(required: &Requirements<'_>, dirs: &Dirs, lab: &str) -> Result<Programs, RuntimeError> {
     let (common, wanted) = (required.common, required.versions());
-    let client = match programs_here(required, dirs)? {
-        Here::There(programs) => return Ok(programs),
-        Here::ToFetch(client) => client,
+    let client = match find_local_programs(required, dirs)? {
+        LocalPrograms::Installed(programs) => return Ok(programs),
+        LocalPrograms::Fetchable(client) => client,
     };
     let size = client.megabytes();
     if client.changes_system() {
         let question = format!("No PostgreSQL here. Let {} install it for this machine ({size} MB)?", client.name);
-        if agreed(question).await != Some(true) {
+        if confirm(question).await != Some(true) {
             let refused = RuntimeError::new("find PostgreSQL", "none is installed, and installation was not confirmed");
             return Err(RuntimeError { hint: install::postgres(None), ..refused });
         }
     } else {
-        let folder = dirs.cache.display();
-        inform(common, &format!("no PostgreSQL here: {} fetches it into {folder} ({size} MB, once)", client.name));
+        let dir = dirs.cache.display();
+        inform(common, &format!("no PostgreSQL here: {} fetches it into {dir} ({size} MB, once)", client.name));
     }
     let owner = owner::current(lab.to_owned());
-    fetch::fetch(&client, dirs, &owner, wanted, &phases(common)).await.map_err(|mut why| {
-        why.hint.get_or_insert_with(|| match install::postgres(wanted.exact.or(wanted.least)) {
+    fetch::fetch(&client, dirs, &owner, wanted, &progress_printer(common)).await.map_err(|mut why| {
+        why.hint.get_or_insert_with(|| match install::postgres(wanted.exact.or(wanted.minimum)) {
             Some(command) => format!("try again, or: {command}"),
             None => "try again".to_owned(),
         });
@@ -168,13 +168,13 @@ async fn programs(required: &Requirements<'_>, dirs: &Dirs, lab: &str) -> Result
 }
 
 /// A Docker runtime that passed its checks, and its image's name. None: there is no local image, and `may_get` is false.
-async fn in_docker(
+async fn try_docker(
     required: &Requirements<'_>,
     lab: &str,
-    may_get: bool,
-    proofs: &TaskTracker,
+    may_fetch: bool,
+    probes: &TaskTracker,
 ) -> Result<Option<(AnyRuntime, String)>, RuntimeError> {
-    let Some((engine, image)) = engine_and_image(required, may_get, proofs).await? else { return Ok(None) };
+    let Some((engine, image)) = engine_and_image(required, may_fetch, probes).await? else { return Ok(None) };
     let (source, links) = (image.name.clone(), required.needs.links);
     let runtime = Box::new(docker_runtime(required.common, lab.to_owned(), engine, image));
     let destroy = async |runtime: Box<DockerRuntime>| {
@@ -183,8 +183,8 @@ async fn in_docker(
         }
     };
     let (sender, result) = oneshot::channel();
-    proofs.spawn(async move {
-        if let Err(why) = runtime.prove(links).await {
+    probes.spawn(async move {
+        if let Err(why) = runtime.check_connectivity(links).await {
             destroy(runtime).await;
             drop(sender.send(Err(why)));
         } else if let Err(Ok(runtime)) = sender.send(Ok(runtime)) {
@@ -192,24 +192,24 @@ async fn in_docker(
             destroy(runtime).await;
         }
     });
-    Ok(Some((AnyRuntime::Docker(result.await.map_err(|_| broken_off())??), source)))
+    Ok(Some((AnyRuntime::Docker(result.await.map_err(|_| check_aborted())??), source)))
 }
 
-fn docker_runtime(common: &Common, lab: String, engine: Engine, image: Image) -> DockerRuntime {
+fn docker_runtime(common: &GlobalOptions, lab: String, engine: Engine, image: Image) -> DockerRuntime {
     DockerRuntime::new(owner::current(lab), engine, image).with_relays(match common.relays {
-        RelaysChoice::Auto => Relays::Auto,
-        RelaysChoice::Here => Relays::Here,
-        RelaysChoice::Beside => Relays::Beside,
+        RelaysChoice::Auto => RelayMode::Auto,
+        RelaysChoice::Host => RelayMode::Host,
+        RelaysChoice::Sidecar => RelayMode::Sidecar,
     })
 }
 
-async fn on_programs(common: &Common, programs: Programs, dirs: &Dirs, lab: &str) -> Result<AnyRuntime, RuntimeError> {
+async fn process_runtime(common: &GlobalOptions, programs: Programs, dirs: &Dirs, lab: &str) -> Result<AnyRuntime, RuntimeError> {
     if let Some(warning) = programs.warning() {
         inform(common, warning);
     }
-    capacity::limits(true)?;
+    capacity::check_limits(true)?;
     let runtime = ProcessRuntime::new(owner::current(lab), dirs, programs)?;
-    if let Err(why) = capacity::room(runtime.folder(), common.disk_floor) {
+    if let Err(why) = capacity::check_disk_space(runtime.dir(), common.disk_floor) {
         runtime.destroy_all().await?;
         return Err(why);
     }
@@ -225,32 +225,32 @@ fn hint(error: &RuntimeError) -> String {
     error.hint.as_ref().map_or(String::new(), |hint| format!("; {hint}"))
 }
 
-fn inform(common: &Common, text: &str) {
+fn inform(common: &GlobalOptions, text: &str) {
     if !common.quiet {
         // A message that can't be shown changes nothing.
-        drop(complain(text.trim()));
+        drop(print_message(text.trim()));
     }
 }
 
 /// A reachable engine, and an image: a local one, else pulled, else built. None: the image isn't here, and `may_get` is false.
 async fn engine_and_image(
     required: &Requirements<'_>,
-    may_get: bool,
-    proofs: &TaskTracker,
+    may_fetch: bool,
+    probes: &TaskTracker,
 ) -> Result<Option<(Engine, Image)>, RuntimeError> {
     let common = required.common;
-    capacity::limits(false)?;
+    capacity::check_limits(false)?;
     let engine = Engine::connect().await?;
     if let Some(root) = engine.root_dir().await {
-        capacity::room(&root, common.disk_floor)?;
+        capacity::check_disk_space(&root, common.disk_floor)?;
     }
     let image = match required.local_image(&engine).await? {
         Some(image) => image,
-        None if !may_get => return Ok(None),
+        None if !may_fetch => return Ok(None),
         None => {
             let choice = required.image();
-            required.may_get(&choice)?;
-            required.judge(get_image(common, &engine, &choice).await?)?
+            required.check_may_fetch(&choice)?;
+            required.validate_image(get_image(common, &engine, &choice).await?)?
         }
     };
     if let Some(warning) = &image.warning {
@@ -258,36 +258,36 @@ async fn engine_and_image(
     }
     if required.needs.freezer
         && engine.may_lack_freezer().await
-        && let Some(why) = no_freezer(&engine, &image, proofs).await?
+        && let Some(why) = no_freezer(&engine, &image, probes).await?
     {
         let refusal = RuntimeError::new("play a lesson that freezes nodes", docker::cannot_freeze(&why));
-        return Err(refusal.hinted("play it as processes: --runtime process"));
+        return Err(refusal.with_hint("play it as processes: --runtime process"));
     }
-    if required.needs.shares
-        && let Some((why, hint)) = engine.no_shares().await
+    if required.needs.cpu_limits
+        && let Some((why, hint)) = engine.cpu_limit_unsupported().await
     {
         let what = "play a lesson that limits each server's CPU time";
         let why = format!("this engine can't limit a container's CPU time: {why}");
-        return Err(RuntimeError::new(what, why).hinted(hint));
+        return Err(RuntimeError::new(what, why).with_hint(hint));
     }
     Ok(Some((engine, image)))
 }
 
 /// Why containers of this image can't be frozen, if so. Runs as a task of `proofs`, which a cancelled caller awaits.
-async fn no_freezer(engine: &Engine, image: &Image, proofs: &TaskTracker) -> Result<Option<String>, RuntimeError> {
+async fn no_freezer(engine: &Engine, image: &Image, probes: &TaskTracker) -> Result<Option<String>, RuntimeError> {
     let (engine, image) = (engine.clone(), image.clone());
-    proofs.spawn(async move { docker::no_freezer(&engine, &image).await }).await.map_err(|_| broken_off())?
+    probes.spawn(async move { docker::no_freezer(&engine, &image).await }).await.map_err(|_| check_aborted())?
 }
 
 /// The error for an aborted check.
-fn broken_off() -> RuntimeError {
+fn check_aborted() -> RuntimeError {
     RuntimeError::new("check the engine", "the check was aborted")
 }
 
 /// Pulls an image, and builds it if that fails. replab's own images are in no registry, so they are built directly.
-async fn get_image(common: &Common, engine: &Engine, choice: &ImageChoice) -> Result<Image, RuntimeError> {
-    let progress = phases(common);
-    let own = choice.of_our_own();
+async fn get_image(common: &GlobalOptions, engine: &Engine, choice: &ImageChoice) -> Result<Image, RuntimeError> {
+    let progress = progress_printer(common);
+    let own = choice.buildable();
     let why = match &choice.explicit {
         Some(name) if own.is_some() => {
             RuntimeError::new(format!("use image {name}"), "it isn't here, and no registry has it")
@@ -310,34 +310,34 @@ async fn get_image(common: &Common, engine: &Engine, choice: &ImageChoice) -> Re
         return Err(RuntimeError { hint: Some(hint), ..why });
     }
     inform(common, &format!("{why}: building the image from Debian's packages; this takes a minute or two, once"));
-    if agreed("Build it now?".to_owned()).await == Some(false) {
-        return Err(why.hinted("you chose not to build it"));
+    if confirm("Build it now?".to_owned()).await == Some(false) {
+        return Err(why.with_hint("you chose not to build it"));
     }
     docker::build(engine, to_build, &progress).await
 }
 
 /// Asks for confirmation; None without a terminal. Reads on its own thread, so a signal can end the wait and exit doesn't block on it.
-async fn agreed(question: String) -> Option<bool> {
+async fn confirm(question: String) -> Option<bool> {
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
         return None;
     }
-    Some(tokio::task::spawn_blocking(move || ask(&question)).await.unwrap_or(false))
+    Some(tokio::task::spawn_blocking(move || prompt(&question)).await.unwrap_or(false))
 }
 
-fn ask(question: &str) -> bool {
+fn prompt(question: &str) -> bool {
     let mut answer = String::new();
     let asked = write!(io::stderr(), "{question} [Y/n] ").and_then(|()| io::stdin().read_line(&mut answer));
     asked.is_ok() && !answer.trim().to_ascii_lowercase().starts_with('n')
 }
 
 /// Prints the phases of slow work on standard error.
-fn phases(common: &Common) -> Progress {
+fn progress_printer(common: &GlobalOptions) -> ProgressSender {
     let (progress, mut texts) = mpsc::unbounded_channel::<String>();
     let quiet = common.quiet;
     tokio::spawn(async move {
         while let Some(text) = texts.recv().await {
             if !quiet {
-                drop(complain(&text));
+                drop(print_message(&text));
             }
         }
     });

@@ -3,16 +3,16 @@
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::sync::{Arc, Mutex};
 
-use crate::cli::Common;
+use crate::cli::GlobalOptions;
 use crate::model::commands::Command;
 use crate::model::{Lab, locked};
 use crate::pg::secret::Secret;
 use crate::recording::keyframes::Mark;
 use crate::ui::View;
-use crate::ui::class::Room;
+use crate::ui::class::ClassStatus;
 use broadcast::Broadcast;
-use pair::Reporter;
-use server::Server;
+use pair::PairReporter;
+use server::ShareServer;
 
 mod audience;
 mod broadcast;
@@ -22,83 +22,83 @@ mod server;
 
 /// The sharing state. Clones refer to the same classroom, so the address and access code persist across labs.
 #[derive(Clone, Debug, Default)]
-pub struct Classroom(Arc<Mutex<Roles>>);
+pub struct Classroom(Arc<Mutex<ClassroomState>>);
 
 #[derive(Debug, Default)]
-struct Roles {
+struct ClassroomState {
     /// Whether the command-line flags were applied.
-    begun: bool,
-    presenter: Option<(Server, Broadcast)>,
+    started: bool,
+    presenter: Option<(ShareServer, Broadcast)>,
     /// Whether the address was asked for, and the screen hasn't shown it yet.
-    invites: bool,
-    pair: Option<Reporter>,
+    show_invite: bool,
+    pair: Option<PairReporter>,
 }
 
 impl Classroom {
     /// Applies `--share` and `--join`, once. Returns a message for the user; the error says why an address doesn't work.
-    pub async fn begin(&self, common: &Common) -> Result<Option<String>, String> {
-        if locked(&self.0).begun {
+    pub async fn start(&self, common: &GlobalOptions) -> Result<Option<String>, String> {
+        if locked(&self.0).started {
             return Ok(None);
         }
         if let Some(address) = &common.join {
-            let pair = Reporter::join(address).await?;
+            let pair = PairReporter::join(address).await?;
             locked(&self.0).pair = Some(pair);
         }
-        let sentence = common.share.as_ref().map(|address| self.share(address)).transpose()?;
-        locked(&self.0).begun = true;
-        Ok(sentence)
+        let message = common.share.as_ref().map(|address| self.share(address)).transpose()?;
+        locked(&self.0).started = true;
+        Ok(message)
     }
 
     /// Starts sharing at `address`, stops for `off`, or only reports the address if it is empty. Returns a message for the user.
     pub fn share(&self, address: &str) -> Result<String, String> {
-        let mut roles = locked(&self.0);
-        match (address, &roles.presenter) {
+        let mut state = locked(&self.0);
+        match (address, &state.presenter) {
             ("off", _) => {
-                roles.presenter = None;
+                state.presenter = None;
                 return Ok("the lab is no longer shared".to_owned());
             }
             ("", _) => {}
             (_, Some((server, _))) => return Err(format!("the lab is shared at {}: `share off` first", server.url())),
-            (_, None) => roles.presenter = Some((Server::start(address)?, Broadcast::new())),
+            (_, None) => state.presenter = Some((ShareServer::start(address)?, Broadcast::new())),
         }
         let unshared = || format!("the lab is not shared. Name an address of this machine: share {}", own_address());
-        let sentence = roles.presenter.as_ref().ok_or_else(unshared)?.0.in_words();
-        roles.invites = true;
-        Ok(sentence)
+        let message = state.presenter.as_ref().ok_or_else(unshared)?.0.describe();
+        state.show_invite = true;
+        Ok(message)
     }
 
     /// Sends pending updates to viewers and to the teacher's list. `secrets` must never be sent.
-    pub fn follow(&self, lab: &Lab, marks: &[Mark], secrets: &[&Secret]) {
-        let mut roles = locked(&self.0);
-        if let Some((server, broadcast)) = &mut roles.presenter {
+    pub fn publish(&self, lab: &Lab, marks: &[Mark], secrets: &[&Secret]) {
+        let mut state = locked(&self.0);
+        if let Some((server, broadcast)) = &mut state.presenter {
             locked(&server.site.audience).follow(lab);
             broadcast.send(lab, marks, secrets, &server.site.events);
         }
-        if let Some(pair) = &mut roles.pair {
+        if let Some(pair) = &mut state.pair {
             pair.follow(lab);
         }
     }
 
     /// Syncs the viewers' view with this screen, and shows the class status on it. Returns whether to display the address now.
-    pub fn on_screen(&self, view: &mut View) -> bool {
-        view.room = self.room();
-        let mut roles = locked(&self.0);
-        view.pair = roles.pair.as_ref().map(Reporter::status);
-        if let Some((_, broadcast)) = &mut roles.presenter {
-            broadcast.look_as(view);
+    pub fn sync_view(&self, view: &mut View) -> bool {
+        view.audience = self.class_status();
+        let mut state = locked(&self.0);
+        view.pair = state.pair.as_ref().map(PairReporter::status);
+        if let Some((_, broadcast)) = &mut state.presenter {
+            broadcast.mirror(view);
         }
-        std::mem::take(&mut roles.invites)
+        std::mem::take(&mut state.show_invite)
     }
 
     /// The class status for the presenter; None while nothing is shared.
-    pub fn room(&self) -> Option<Room> {
-        locked(&self.0).presenter.as_ref().map(|(server, _)| server.room())
+    pub fn class_status(&self) -> Option<ClassStatus> {
+        locked(&self.0).presenter.as_ref().map(|(server, _)| server.class_status())
     }
 
     /// Records a learner's command as part of their solution.
-    pub fn note_command(&self, command: &Command) {
+    pub fn record_command(&self, command: &Command) {
         if let Some(pair) = &mut locked(&self.0).pair {
-            pair.note_command(command);
+            pair.record_command(command);
         }
     }
 

@@ -10,19 +10,19 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
-use crate::app::print::complain;
+use crate::app::print::print_message;
 use crate::cli::{EarlyExit, exit};
 
 /// Engine checks finish well within this, unless the engine hangs.
-const PROOFS_LIMIT: Duration = Duration::from_secs(30);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Resolves to an exit code at the first signal or panic.
-pub type Ended = Pin<Box<dyn Future<Output = u8> + Send>>;
+pub type ShutdownSignal = Pin<Box<dyn Future<Output = u8> + Send>>;
 
 /// Catches a signal from the moment the listener is created.
-pub struct Listener(Option<unix::Signal>);
+pub struct SignalListener(Option<unix::Signal>);
 
-impl Listener {
+impl SignalListener {
     /// Must be called inside a tokio runtime.
     pub fn new(signal: Signal) -> Self {
         Self(unix::signal(SignalKind::from_raw(signal.as_raw())).ok())
@@ -38,7 +38,7 @@ impl Listener {
 }
 
 /// Installs the handlers immediately, not on first poll: from now on a signal resolves this future instead of killing the program.
-pub fn ended() -> Ended {
+pub fn shutdown() -> ShutdownSignal {
     let signalled = signalled();
     Box::pin(async move {
         tokio::select! {
@@ -49,7 +49,7 @@ pub fn ended() -> Ended {
 }
 
 fn signalled() -> impl Future<Output = u8> + Send {
-    let [mut interrupt, mut terminate, mut hangup] = [Signal::INT, Signal::TERM, Signal::HUP].map(Listener::new);
+    let [mut interrupt, mut terminate, mut hangup] = [Signal::INT, Signal::TERM, Signal::HUP].map(SignalListener::new);
     async move {
         tokio::select! {
             () = interrupt.next() => exit::INTERRUPTED,
@@ -60,33 +60,33 @@ fn signalled() -> impl Future<Output = u8> + Send {
 }
 
 /// The result of `work`, or an [`EarlyExit`] if `ended` comes first.
-pub async fn unless_ended<T>(work: impl Future<Output = Result<T>>, ended: &mut Ended) -> Result<T> {
+pub async fn until_shutdown<T>(work: impl Future<Output = Result<T>>, shutdown: &mut ShutdownSignal) -> Result<T> {
     tokio::select! {
         done = work => done,
-        code = ended => Err(EarlyExit(code).into()),
+        code = shutdown => Err(EarlyExit(code).into()),
     }
 }
 
-/// Like [`unless_ended`], but a signal first waits for the tasks of `proofs`, so that nothing is left behind. Another signal ends that wait.
-pub async fn with_proofs<T>(
+/// Like [`until_shutdown`], but a signal first waits for the tasks of `proofs`, so that nothing is left behind. Another signal ends that wait.
+pub async fn with_probes<T>(
     work: impl Future<Output = Result<T>>,
-    ended: &mut Ended,
-    proofs: &TaskTracker,
+    shutdown: &mut ShutdownSignal,
+    probes: &TaskTracker,
 ) -> Result<T> {
-    let done = unless_ended(work, ended).await;
-    if done.as_ref().is_err_and(Report::is::<EarlyExit>) && !are_over(proofs, signalled()).await {
+    let done = until_shutdown(work, shutdown).await;
+    if done.as_ref().is_err_and(Report::is::<EarlyExit>) && !wait_for_probes(probes, signalled()).await {
         // Standard error may be closed by now.
-        drop(complain("replab clean removes what is left"));
+        drop(print_message("replab clean removes what is left"));
     }
     done
 }
 
 /// Waits for the tasks of `proofs`, until `again` resolves or the time limit is reached; true if they finished.
-async fn are_over(proofs: &TaskTracker, again: impl Future<Output = u8>) -> bool {
-    proofs.close();
+async fn wait_for_probes(probes: &TaskTracker, again: impl Future<Output = u8>) -> bool {
+    probes.close();
     tokio::select! {
         biased;
-        over = timeout(PROOFS_LIMIT, proofs.wait()) => over.is_ok(),
+        finished = timeout(PROBE_TIMEOUT, probes.wait()) => finished.is_ok(),
         _ = again => false,
     }
 }
@@ -99,13 +99,13 @@ mod tests {
 
     /// A hung probe blocks only until a second signal or the timeout.
     #[tokio::test(start_paused = true)]
-    async fn proofs_are_waited_for_as_long_as_anybody_likes() {
-        let proofs = TaskTracker::new();
-        proofs.spawn(tokio::time::sleep(Duration::from_secs(1)));
-        assert!(are_over(&proofs, pending()).await);
-        proofs.reopen();
-        proofs.spawn(pending::<()>());
-        assert!(!are_over(&proofs, ready(exit::INTERRUPTED)).await);
-        assert!(!timeout(PROOFS_LIMIT * 2, are_over(&proofs, pending())).await.expect("it returns"));
+    async fn waiting_for_probes_ends_on_signal_or_timeout() {
+        let probes = TaskTracker::new();
+        probes.spawn(tokio::time::sleep(Duration::from_secs(1)));
+        assert!(wait_for_probes(&probes, pending()).await);
+        probes.reopen();
+        probes.spawn(pending::<()>());
+        assert!(!wait_for_probes(&probes, ready(exit::INTERRUPTED)).await);
+        assert!(!timeout(PROBE_TIMEOUT * 2, wait_for_probes(&probes, pending())).await.expect("it returns"));
     }
 }

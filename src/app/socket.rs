@@ -1,7 +1,7 @@
 //! The lab's control socket, a private Unix socket for `replab do`, `replab notes` and others. JSON lines; each side's first line has the version.
 //! Only this user and root are served. Bad requests are refused before the lab sees them; valid ones become messages like any other.
 
-mod folder;
+mod directory;
 
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::fs::{self, DirBuilder, Permissions};
@@ -25,43 +25,44 @@ use tokio_util::sync::CancellationToken;
 use crate::app::{files, print};
 use crate::keys::{self, KeyInput};
 use crate::model::commands::Command;
-use crate::model::lab::journal::Who;
+use crate::model::lab::journal::Actor;
 use crate::model::lab::messages::Playback;
 use crate::model::work::verdict::Verdict;
 use crate::model::{Lab, Model, OpId, Shared, Stamp};
 use crate::runtime::owner;
 use crate::ui::notes::Notes;
 
-pub use folder::{KIND, leftovers, reachable, remove};
+pub use directory::{KIND, leftovers, reachable, remove};
 
 /// The version of the protocol.
 pub const VERSION: u64 = 1;
-const ENDING: &str = "sock";
+const EXTENSION: &str = "sock";
 /// Extension of the file next to a socket with the password for client applications.
-const PASSFILE: &str = "pass";
+const PASSFILE_EXTENSION: &str = "pass";
 /// Extension of the file next to a socket that names the lab's owner.
-const OWNER: &str = "owner";
-const REQUEST_MAX: u64 = 64 << 10;
+const OWNER_EXTENSION: &str = "owner";
+const MAX_REQUEST_BYTES: u64 = 64 << 10;
 /// Time for a client to send its request.
-const REQUEST_LIMIT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for a client to read a line.
-const SEND_LIMIT: Duration = Duration::from_secs(10);
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum concurrent clients.
-const CLIENTS_MAX: usize = 16;
+const MAX_CLIENTS: usize = 16;
 
 /// The first line of a client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Request {
+pub struct SocketRequest {
     pub replab_socket: u64,
     /// The client's version of replab.
     pub replab: String,
-    pub ask: Ask,
+    #[serde(rename = "ask")]
+pub body: RequestBody,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Ask {
-    /// A command as typed at the prompt, or a lesson control like `next`. Answered by one [`Response::Done`] when it finishes.
+pub enum RequestBody {
+    /// A command as typed at the prompt, or a lesson control like `next`. Answered by one [`SocketResponse::Done`] when it finishes.
     Do(String),
     /// The presenter's notes, now and after each change.
     Notes,
@@ -73,23 +74,25 @@ pub enum Ask {
 
 /// The lab's first line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Head {
+pub struct Greeting {
     pub replab_socket: u64,
     /// The lab's version of replab.
     pub replab: String,
     pub lab: String,
     /// When the lab started, in RFC 3339; timestamps are relative to it.
-    pub began: String,
+    #[serde(rename = "began")]
+pub started: String,
     /// What the lab is running: "lesson 08", "a sandbox of 3 nodes".
     #[serde(default)]
-    pub plays: String,
+    #[serde(rename = "plays")]
+pub description: String,
 }
 
 /// Each subsequent line from the lab.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(clippy::large_enum_variant, reason = "each is written or read at once, and none is kept")]
-pub enum Response {
+pub enum SocketResponse {
     /// The request finished, successfully or not.
     Done(Reply),
     /// The request was refused, and why.
@@ -124,13 +127,13 @@ impl Reply {
 /// Converts a message for the journal, or an error.
 impl From<Result<String, String>> for Reply {
     fn from(result: Result<String, String>) -> Self {
-        result.map_or_else(Self::failed, |sentence| Self { journal: vec![sentence], ..Self::done() })
+        result.map_or_else(Self::failed, |message| Self { journal: vec![message], ..Self::done() })
     }
 }
 
-/// What [`Ask::Do`] and [`Ask::Press`] may ask for.
+/// What [`RequestBody::Do`] and [`RequestBody::Press`] may ask for.
 #[derive(Clone, Debug)]
-pub enum Action {
+pub enum SocketAction {
     Command(Command),
     /// Moves the lesson forward or back.
     Play(Playback),
@@ -144,17 +147,17 @@ pub enum Action {
     Share(String),
 }
 
-impl FromStr for Action {
+impl FromStr for SocketAction {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         if text.trim() == "env" {
             return Ok(Self::Env);
         }
-        if let Some(folder) = keys::ejected(text) {
-            return Ok(Self::Eject(folder.into()));
+        if let Some(dir) = keys::eject_argument(text) {
+            return Ok(Self::Eject(dir.into()));
         }
-        if let Some(address) = keys::shared(text) {
+        if let Some(address) = keys::share_argument(text) {
             return Ok(Self::Share(address.to_owned()));
         }
         let command = text.parse::<Command>().map(Self::Command);
@@ -164,12 +167,12 @@ impl FromStr for Action {
 
 /// A request that waits for its answer.
 #[derive(Debug)]
-pub struct OpenRequest {
-    pub action: Action,
+pub struct PendingRequest {
+    pub action: SocketAction,
     reply: oneshot::Sender<Reply>,
 }
 
-impl OpenRequest {
+impl PendingRequest {
     pub fn answer(self, reply: Reply) {
         // The client may have gone.
         drop(self.reply.send(reply));
@@ -177,8 +180,8 @@ impl OpenRequest {
 }
 
 #[derive(Debug)]
-struct Waiting {
-    asked: OpenRequest,
+struct PendingCommand {
+    request: PendingRequest,
     command: Command,
     /// Its operations; None until the model has answered.
     ops: Option<Vec<OpId>>,
@@ -190,8 +193,8 @@ struct Waiting {
 #[derive(Debug)]
 pub struct CommandSocket {
     path: PathBuf,
-    requests: mpsc::Receiver<OpenRequest>,
-    waiting: BTreeMap<u64, Waiting>,
+    requests: mpsc::Receiver<PendingRequest>,
+    waiting: BTreeMap<u64, PendingCommand>,
     next: u64,
     notes: watch::Sender<Option<Notes>>,
     stop: CancellationToken,
@@ -199,38 +202,38 @@ pub struct CommandSocket {
 
 /// What the tasks that serve clients share.
 #[derive(Clone, Debug)]
-struct Service {
-    head: Arc<str>,
-    requests: mpsc::Sender<OpenRequest>,
+struct SocketService {
+    greeting: Arc<str>,
+    requests: mpsc::Sender<PendingRequest>,
     notes: watch::Receiver<Option<Notes>>,
     stop: CancellationToken,
 }
 
 impl CommandSocket {
     /// Opens the socket of a lab of this `age`. Must be called inside a tokio runtime.
-    pub fn open(folder: &Path, lab: &str, age: Stamp, plays: String) -> io::Result<Self> {
-        make_private(folder)?;
-        let path = folder.join(format!("{lab}.{ENDING}"));
+    pub fn open(dir: &Path, lab: &str, age: Stamp, description: String) -> io::Result<Self> {
+        make_private(dir)?;
+        let path = dir.join(format!("{lab}.{EXTENSION}"));
         let listener = UnixListener::bind(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(0o600))?;
-        fs::write(path.with_extension(OWNER), line(&owner::current(lab)))?;
-        let began = jiff::Timestamp::now() - jiff::SignedDuration::from_micros(age.0.cast_signed());
+        fs::write(path.with_extension(OWNER_EXTENSION), json_line(&owner::current(lab)))?;
+        let started = jiff::Timestamp::now() - jiff::SignedDuration::from_micros(age.0.cast_signed());
         let replab = env!("CARGO_PKG_VERSION").to_owned();
-        let head = Head { replab_socket: VERSION, replab, lab: lab.to_owned(), began: began.to_string(), plays };
-        let head = line(&head).into();
-        let (out, requests) = mpsc::channel(CLIENTS_MAX);
+        let greeting = Greeting { replab_socket: VERSION, replab, lab: lab.to_owned(), started: started.to_string(), description };
+        let greeting = json_line(&greeting).into();
+        let (out, requests) = mpsc::channel(MAX_CLIENTS);
         let (notes, seen) = watch::channel(None);
         let stop = CancellationToken::new();
-        let service = Service { head, requests: out, notes: seen, stop: stop.clone() };
+        let service = SocketService { greeting, requests: out, notes: seen, stop: stop.clone() };
         tokio::spawn(listen(listener, service));
         Ok(Self { path, requests, waiting: BTreeMap::new(), next: 0, notes, stop })
     }
 
     /// Writes the password file for client applications, readable by this user only. It is removed with the socket.
     pub fn write_passfile(&self, text: &str) -> io::Result<PathBuf> {
-        let path = self.path.with_extension(PASSFILE);
+        let path = self.path.with_extension(PASSFILE_EXTENSION);
         // Don't truncate an unchanged file: a program may be reading it.
-        if fs::read_to_string(&path).is_ok_and(|there| there == text) {
+        if fs::read_to_string(&path).is_ok_and(|existing| existing == text) {
             return Ok(path);
         }
         fs::write(&path, "")?;
@@ -239,15 +242,15 @@ impl CommandSocket {
         Ok(path)
     }
 
-    pub async fn next(&mut self) -> Option<OpenRequest> {
+    pub async fn next(&mut self) -> Option<PendingRequest> {
         self.requests.recv().await
     }
 
     /// Registers a command that the model is about to get. Returns its number.
-    pub fn register(&mut self, command: Command, asked: OpenRequest, lab: &Shared) -> u64 {
+    pub fn register(&mut self, command: Command, request: PendingRequest, lab: &Shared) -> u64 {
         let number = self.next;
         self.next += 1;
-        self.waiting.insert(number, Waiting { asked, command, ops: None, from: lab.journal.written() });
+        self.waiting.insert(number, PendingCommand { request, command, ops: None, from: lab.journal.written() });
         number
     }
 
@@ -256,17 +259,17 @@ impl CommandSocket {
         let Entry::Occupied(mut waiting) = self.waiting.entry(number) else { return };
         match answer {
             Ok(ops) => waiting.get_mut().ops = Some(ops),
-            Err(why) => waiting.remove().asked.answer(Reply::failed(why)),
+            Err(why) => waiting.remove().request.answer(Reply::failed(why)),
         }
     }
 
     /// Answers the clients whose commands have finished.
-    pub fn answer_ended(&mut self, lab: &Lab) {
-        let over =
-            |w: &Waiting| w.ops.as_ref().is_some_and(|ops| ops.iter().all(|id| !lab.shared.ops.contains_key(id)));
-        for (_, waiting) in self.waiting.extract_if(.., |_, waiting| over(waiting)) {
+    pub fn answer_finished(&mut self, lab: &Lab) {
+        let is_finished =
+            |w: &PendingCommand| w.ops.as_ref().is_some_and(|ops| ops.iter().all(|id| !lab.shared.ops.contains_key(id)));
+        for (_, waiting) in self.waiting.extract_if(.., |_, waiting| is_finished(waiting)) {
             let reply = reply(lab, &waiting);
-            waiting.asked.answer(reply);
+            waiting.request.answer(reply);
         }
     }
 
@@ -279,19 +282,19 @@ impl CommandSocket {
 impl Drop for CommandSocket {
     fn drop(&mut self) {
         self.stop.cancel();
-        drop(folder::remove_all(&self.path));
+        drop(directory::remove_all(&self.path));
     }
 }
 
-fn reply(lab: &Lab, waiting: &Waiting) -> Reply {
+fn reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
     let ops = waiting.ops.as_deref().unwrap_or_default();
-    let entries = lab.shared.journal.since(waiting.from).filter(|entry| matches!(entry.who, Who::Lab | Who::Outside));
-    let journal = entries.map(|entry| print::line(entry).trim_end().to_owned()).collect();
-    let answers: Vec<_> = ops.iter().filter_map(|id| lab.shared.answers.get(id)).collect();
-    let failed = ops.iter().find_map(|id| lab.shared.ended.get(id).cloned().flatten());
+    let entries = lab.shared.journal.since(waiting.from).filter(|entry| matches!(entry.actor, Actor::Lab | Actor::External));
+    let journal = entries.map(|entry| print::journal_line(entry).trim_end().to_owned()).collect();
+    let answers: Vec<_> = ops.iter().filter_map(|id| lab.shared.sql_results.get(id)).collect();
+    let failed = ops.iter().find_map(|id| lab.shared.finished_ops.get(id).cloned().flatten());
     let refused =
         answers.iter().find_map(|a| a.error.as_ref()).map(|(state, text)| format!("SQLSTATE {state}: {text}"));
-    let error = failed.or(refused).or_else(|| broken_promise(lab.first(), &waiting.command));
+    let error = failed.or(refused).or_else(|| guarantee_violation(lab.first(), &waiting.command));
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "NULL".to_owned());
     let mut rows = Vec::new();
     for answer in answers.into_iter().filter(|a| !a.columns.is_empty()) {
@@ -302,7 +305,7 @@ fn reply(lab: &Lab, waiting: &Waiting) -> Reply {
 }
 
 /// A `verify` that finds a violated durability guarantee has failed.
-fn broken_promise(model: Model, command: &Command) -> Option<String> {
+fn guarantee_violation(model: Model, command: &Command) -> Option<String> {
     let verification = model.verification.as_ref().filter(|_| *command == Command::VERIFY)?;
     match &verification.verdict {
         Verdict::Broken(findings) => Some(format!("a durability guarantee was violated: {}", findings.join("; "))),
@@ -310,24 +313,24 @@ fn broken_promise(model: Model, command: &Command) -> Option<String> {
     }
 }
 
-fn make_private(folder: &Path) -> io::Result<()> {
+fn make_private(dir: &Path) -> io::Result<()> {
     // Only this directory is private: the servers' users need access to others in the state directory.
-    fs::create_dir_all(folder.parent().unwrap_or(folder))?;
-    files::ignoring(io::ErrorKind::AlreadyExists, DirBuilder::new().mode(0o700).create(folder))?;
-    let meta = fs::symlink_metadata(folder)?;
+    fs::create_dir_all(dir.parent().unwrap_or(dir))?;
+    files::ignoring(io::ErrorKind::AlreadyExists, DirBuilder::new().mode(0o700).create(dir))?;
+    let meta = fs::symlink_metadata(dir)?;
     if !meta.is_dir() || meta.uid() != geteuid().as_raw() {
-        return Err(io::Error::other(format!("{} is not a directory owned by this user", folder.display())));
+        return Err(io::Error::other(format!("{} is not a directory owned by this user", dir.display())));
     }
-    fs::set_permissions(folder, Permissions::from_mode(0o700))
+    fs::set_permissions(dir, Permissions::from_mode(0o700))
 }
 
 /// A value as one line of JSON.
-pub fn line(value: &impl Serialize) -> String {
+pub fn json_line(value: &impl Serialize) -> String {
     serde_json::to_string(value).unwrap_or_default() + "\n"
 }
 
-async fn listen(listener: UnixListener, service: Service) {
-    let permits = Arc::new(Semaphore::new(CLIENTS_MAX));
+async fn listen(listener: UnixListener, service: SocketService) {
+    let permits = Arc::new(Semaphore::new(MAX_CLIENTS));
     while let Some(client) = service.stop.run_until_cancelled(listener.accept()).await {
         let (Ok((stream, _)), Ok(permit)) = (client, Arc::clone(&permits).try_acquire_owned()) else {
             // Too many clients, or no file descriptors left: the client may try again, and this loop must not spin.
@@ -345,45 +348,45 @@ async fn listen(listener: UnixListener, service: Service) {
     }
 }
 
-async fn serve(stream: UnixStream, mut service: Service) -> io::Result<()> {
+async fn serve(stream: UnixStream, mut service: SocketService) -> io::Result<()> {
     let uid = stream.peer_cred()?.uid();
     if uid != geteuid().as_raw() && uid != 0 {
         return Ok(());
     }
     let (input, mut out) = stream.into_split();
     let mut first = Vec::new();
-    let mut input = BufReader::new(input.take(REQUEST_MAX));
-    timeout(REQUEST_LIMIT, input.read_until(b'\n', &mut first)).await??;
+    let mut input = BufReader::new(input.take(MAX_REQUEST_BYTES));
+    timeout(REQUEST_TIMEOUT, input.read_until(b'\n', &mut first)).await??;
     if first.is_empty() {
         return Ok(());
     }
-    send(&mut out, &service.head).await?;
+    send(&mut out, &service.greeting).await?;
     let action = match parse_request(&first) {
-        Ok(Ask::Notes) => return stream_notes(&mut out, &mut service.notes).await,
-        Ok(Ask::Do(text)) => text.parse(),
-        Ok(Ask::Paste(text)) => Ok(Action::Press(KeyInput::Paste(text))),
-        Ok(Ask::Press(key)) => key.parse().map(KeyInput::Key).map(Action::Press),
+        Ok(RequestBody::Notes) => return stream_notes(&mut out, &mut service.notes).await,
+        Ok(RequestBody::Do(text)) => text.parse(),
+        Ok(RequestBody::Paste(text)) => Ok(SocketAction::Press(KeyInput::Paste(text))),
+        Ok(RequestBody::Press(key)) => key.parse().map(KeyInput::Key).map(SocketAction::Press),
         Err(why) => Err(why),
     };
     let action = match action {
         Ok(action) => action,
-        Err(why) => return send(&mut out, &line(&Response::Refused(why))).await,
+        Err(why) => return send(&mut out, &json_line(&SocketResponse::Refused(why))).await,
     };
     let (reply, answer) = oneshot::channel();
-    let asked = service.requests.send(OpenRequest { action, reply }).await;
+    let sent = service.requests.send(PendingRequest { action, reply }).await;
     // If the lab has ended, the closed connection tells the client.
-    let (Ok(()), Ok(reply)) = (asked, answer.await) else { return Ok(()) };
-    send(&mut out, &line(&Response::Done(reply))).await
+    let (Ok(()), Ok(reply)) = (sent, answer.await) else { return Ok(()) };
+    send(&mut out, &json_line(&SocketResponse::Done(reply))).await
 }
 
-fn parse_request(first: &[u8]) -> Result<Ask, String> {
-    let request = of_this_version(first, "not a replab request")?;
-    let request: Request = serde_json::from_value(request).map_err(|why| format!("unsupported request: {why}"))?;
-    Ok(request.ask)
+fn parse_request(first: &[u8]) -> Result<RequestBody, String> {
+    let request = parse_versioned(first, "not a replab request")?;
+    let request: SocketRequest = serde_json::from_value(request).map_err(|why| format!("unsupported request: {why}"))?;
+    Ok(request.body)
 }
 
 /// Parses either side's first line, if it has this protocol version. `foreign` is the error for a line without a version.
-pub fn of_this_version(first: &[u8], foreign: &str) -> Result<Value, String> {
+pub fn parse_versioned(first: &[u8], foreign: &str) -> Result<Value, String> {
     let value: Value = serde_json::from_slice(first).map_err(|_| foreign)?;
     match value["replab_socket"].as_u64().ok_or(foreign)? {
         VERSION => Ok(value),
@@ -397,13 +400,13 @@ async fn stream_notes(out: &mut OwnedWriteHalf, notes: &mut watch::Receiver<Opti
     notes.mark_changed();
     while notes.changed().await.is_ok() {
         let now = notes.borrow_and_update().clone();
-        send(out, &line(&Response::Notes(now))).await?;
+        send(out, &json_line(&SocketResponse::Notes(now))).await?;
     }
     Ok(())
 }
 
 async fn send(out: &mut OwnedWriteHalf, text: &str) -> io::Result<()> {
-    timeout(SEND_LIMIT, out.write_all(text.as_bytes())).await?
+    timeout(SEND_TIMEOUT, out.write_all(text.as_bytes())).await?
 }
 
 #[cfg(test)]
@@ -411,12 +414,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_requests_of_this_version_are_understood() {
-        let request = |version: u64, ask| Request { replab_socket: version, replab: "9.9".into(), ask };
-        let heard = |request: &Request| parse_request(line(request).as_bytes());
-        assert_eq!(heard(&request(VERSION, Ask::Notes)), Ok(Ask::Notes));
-        assert_eq!(heard(&request(VERSION, Ask::Do("kill p".into()))), Ok(Ask::Do("kill p".into())));
-        assert!(heard(&request(2, Ask::Notes)).unwrap_err().contains("use the replab that opened the lab"));
+    fn only_current_protocol_version_is_accepted() {
+        let request = |version: u64, ask| SocketRequest { replab_socket: version, replab: "9.9".into(), body: ask };
+        let parse = |request: &SocketRequest| parse_request(json_line(request).as_bytes());
+        assert_eq!(parse(&request(VERSION, RequestBody::Notes)), Ok(RequestBody::Notes));
+        assert_eq!(parse(&request(VERSION, RequestBody::Do("kill p".into()))), Ok(RequestBody::Do("kill p".into())));
+        assert!(parse(&request(2, RequestBody::Notes)).unwrap_err().contains("use the replab that opened the lab"));
         for garbage in
             [&b"\xff\xfe\n"[..], b"{}\n", b"[1,2]\n", b"{\"replab_socket\":\"1\"}\n", b"GET / HTTP/1.1\r\n", b"\0"]
         {

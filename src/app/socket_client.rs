@@ -9,60 +9,60 @@ use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
-use crate::app::print::{complain, print, print_json};
-use crate::app::socket::{self, Action, Ask, Head, Reply, Request, Response, VERSION};
-use crate::app::{places, signals};
-use crate::cli::{Common, UsageError, exit};
+use crate::app::print::{print_message, print, print_json};
+use crate::app::socket::{self, SocketAction, RequestBody, Greeting, Reply, SocketRequest, SocketResponse, VERSION};
+use crate::app::{paths, signals};
+use crate::cli::{GlobalOptions, UsageError, exit};
 use crate::keys;
 use crate::model::safe_text;
 use crate::ui::notes::Notes;
 
 /// Time for a lab's first line: a running lab responds immediately.
-const HEAD_LIMIT: Duration = Duration::from_secs(10);
+const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// No lab sends more bytes than this, however long the connection lasts.
-const RECEIVED_MAX: u64 = 1 << 30;
+const MAX_RECEIVED_BYTES: u64 = 1 << 30;
 
 /// A connection to a running lab.
 #[derive(Debug)]
-pub struct Connection {
+pub struct LabConnection {
     pub lab: String,
-    plays: String,
-    began: jiff::Timestamp,
+    description: String,
+    started: jiff::Timestamp,
     lines: Lines<BufReader<Take<OwnedReadHalf>>>,
     /// Held open: dropping it would shut down the sending half of the connection.
     _out: OwnedWriteHalf,
 }
 
-impl Connection {
+impl LabConnection {
     /// Connects to the named lab, else to the only one; for notes, to the only one that plays a lesson.
-    pub async fn open(wanted: Option<&str>, ask: Ask) -> Result<Self> {
-        let running = socket::reachable(&places::sockets()?);
+    pub async fn open(wanted: Option<&str>, body: RequestBody) -> Result<Self> {
+        let running = socket::reachable(&paths::sockets()?);
         let is_choice = wanted.is_none() && running.len() > 1;
         let mut labs = Vec::new();
         for (lab, path) in running {
-            let asked = if is_choice { Self::to(&lab, &path, Ask::Notes).await.ok() } else { None };
-            labs.push((lab, path, asked.map_or(String::new(), |connection| safe_text(&connection.plays))));
+            let probe = if is_choice { Self::connect(&lab, &path, RequestBody::Notes).await.ok() } else { None };
+            labs.push((lab, path, probe.map_or(String::new(), |connection| safe_text(&connection.description))));
         }
-        let (lab, path) = choose_lab(wanted, ask == Ask::Notes, labs)?;
-        Self::to(&lab, &path, ask).await
+        let (lab, path) = choose_lab(wanted, body == RequestBody::Notes, labs)?;
+        Self::connect(&lab, &path, body).await
     }
 
-    async fn to(lab: &str, path: &Path, ask: Ask) -> Result<Self> {
+    async fn connect(lab: &str, path: &Path, body: RequestBody) -> Result<Self> {
         let stream = UnixStream::connect(path).await.wrap_err_with(|| format!("can't reach lab {lab}"))?;
         let (input, mut out) = stream.into_split();
-        let request = Request { replab_socket: VERSION, replab: env!("CARGO_PKG_VERSION").to_owned(), ask };
-        out.write_all(socket::line(&request).as_bytes()).await.wrap_err_with(|| format!("can't send a request to lab {lab}"))?;
-        let mut lines = BufReader::new(input.take(RECEIVED_MAX)).lines();
+        let request = SocketRequest { replab_socket: VERSION, replab: env!("CARGO_PKG_VERSION").to_owned(), body };
+        out.write_all(socket::json_line(&request).as_bytes()).await.wrap_err_with(|| format!("can't send a request to lab {lab}"))?;
+        let mut lines = BufReader::new(input.take(MAX_RECEIVED_BYTES)).lines();
         let first =
-            timeout(HEAD_LIMIT, lines.next_line()).await.wrap_err_with(|| format!("lab {lab} doesn't answer"))?;
+            timeout(GREETING_TIMEOUT, lines.next_line()).await.wrap_err_with(|| format!("lab {lab} doesn't answer"))?;
         let first = first.wrap_err_with(|| format!("lab {lab} doesn't answer"))?.unwrap_or_default();
-        let head = parse_head(&first).map_err(|why| UsageError(format!("lab {lab}: {why}")))?;
-        let began = head.began.parse().wrap_err("invalid start time from the lab")?;
-        Ok(Self { lab: head.lab, plays: head.plays, began, lines, _out: out })
+        let greeting = parse_greeting(&first).map_err(|why| UsageError(format!("lab {lab}: {why}")))?;
+        let started = greeting.started.parse().wrap_err("invalid start time from the lab")?;
+        Ok(Self { lab: greeting.lab, description: greeting.description, started, lines, _out: out })
     }
 
     /// None when the lab has ended.
-    async fn next(&mut self) -> Option<Response> {
+    async fn next(&mut self) -> Option<SocketResponse> {
         loop {
             let text = self.lines.next_line().await.ok().flatten()?;
             // Skip a message that only a later version knows.
@@ -75,7 +75,7 @@ impl Connection {
     /// The next notes; None when the lab has ended.
     pub async fn notes(&mut self) -> Option<Option<Notes>> {
         loop {
-            if let Response::Notes(notes) = self.next().await? {
+            if let SocketResponse::Notes(notes) = self.next().await? {
                 return Some(notes);
             }
         }
@@ -83,7 +83,7 @@ impl Connection {
 
     /// The lab's age in microseconds.
     pub fn age(&self) -> u64 {
-        u64::try_from(jiff::Timestamp::now().duration_since(self.began).as_micros()).unwrap_or(0)
+        u64::try_from(jiff::Timestamp::now().duration_since(self.started).as_micros()).unwrap_or(0)
     }
 }
 
@@ -96,12 +96,12 @@ fn choose_lab<T>(
     if running.is_empty() {
         return Err(UsageError("no lab of yours is running; open one first: replab up".to_owned()));
     }
-    let with_what = |(lab, _, plays): &(String, T, String)| match plays.as_str() {
+    let describe = |(lab, _, description): &(String, T, String)| match description.as_str() {
         "" => lab.clone(),
-        plays => format!("{lab} ({plays})"),
+        description => format!("{lab} ({description})"),
     };
-    let all = running.iter().map(with_what).collect::<Vec<_>>().join(", ");
-    let mut lessons = running.iter().enumerate().filter(|(_, (.., plays))| plays.starts_with("lesson"));
+    let all = running.iter().map(describe).collect::<Vec<_>>().join(", ");
+    let mut lessons = running.iter().enumerate().filter(|(_, (.., description))| description.starts_with("lesson"));
     let at = match (wanted, running.len(), lessons.next(), lessons.next()) {
         (Some(wanted), ..) => {
             let at = running.iter().position(|(lab, ..)| lab == wanted);
@@ -115,53 +115,53 @@ fn choose_lab<T>(
     Ok((lab, path))
 }
 
-fn parse_head(first: &str) -> Result<Head, String> {
-    let head = socket::of_this_version(first.as_bytes(), "unrecognised response")?;
-    serde_json::from_value(head).map_err(|why| why.to_string())
+fn parse_greeting(first: &str) -> Result<Greeting, String> {
+    let greeting = socket::parse_versioned(first.as_bytes(), "unrecognised response")?;
+    serde_json::from_value(greeting).map_err(|why| why.to_string())
 }
 
 /// Controls a lab's lesson, or presses a key at its screen. A refusal isn't reported: the notes just stay as they are.
-pub async fn play(lab: &str, ask: Ask) {
-    if let Ok(mut connection) = Connection::open(Some(lab), ask).await {
+pub async fn send_control(lab: &str, body: RequestBody) {
+    if let Ok(mut connection) = LabConnection::open(Some(lab), body).await {
         drop(connection.next().await);
     }
 }
 
 /// Sends a request to a lab. Returns its answer, or the lab's id if the lab ended before it answered.
 async fn request(lab: Option<&str>, words: String) -> Result<Result<Reply, String>> {
-    let mut connection = Connection::open(lab, Ask::Do(words)).await?;
+    let mut connection = LabConnection::open(lab, RequestBody::Do(words)).await?;
     match connection.next().await {
-        Some(Response::Done(reply)) => Ok(Ok(reply)),
-        Some(Response::Refused(why)) => bail!(UsageError(safe_text(&why))),
-        Some(Response::Notes(_)) | None => Ok(Err(connection.lab)),
+        Some(SocketResponse::Done(reply)) => Ok(Ok(reply)),
+        Some(SocketResponse::Refused(why)) => bail!(UsageError(safe_text(&why))),
+        Some(SocketResponse::Notes(_)) | None => Ok(Err(connection.lab)),
     }
 }
 
 /// Sends a request to a lab and returns the whole answer.
-pub async fn ask(lab: Option<&str>, words: String) -> Result<Reply> {
+pub async fn call(lab: Option<&str>, words: String) -> Result<Reply> {
     Ok(request(lab, words).await?.map_err(|lab| UsageError(format!("lab {lab} ended before it answered")))?)
 }
 
 /// `replab do`: runs a command in a running lab and waits for it to finish.
-pub async fn act(common: &Common, lab: Option<&str>, mut text: String) -> Result<u8> {
+pub async fn run_command(common: &GlobalOptions, lab: Option<&str>, mut text: String) -> Result<u8> {
     if common.read_only {
         bail!(UsageError("do changes a lab, and --read-only refuses every action: omit --read-only".to_owned()));
     }
-    if let Some(folder) = keys::ejected(&text) {
+    if let Some(dir) = keys::eject_argument(&text) {
         // The lab may run in another working directory.
-        text = format!("{} {}", keys::EJECT, std::path::absolute(folder).wrap_err("invalid directory")?.display());
+        text = format!("{} {}", keys::EJECT, std::path::absolute(dir).wrap_err("invalid directory")?.display());
     }
-    text.parse::<Action>().map_err(|why| UsageError(format!("{}: {why}", safe_text(&text))))?;
-    match signals::unless_ended(request(lab, text), &mut signals::ended()).await? {
+    text.parse::<SocketAction>().map_err(|why| UsageError(format!("{}: {why}", safe_text(&text))))?;
+    match signals::until_shutdown(request(lab, text), &mut signals::shutdown()).await? {
         Ok(reply) => print_reply(common, &reply),
         Err(lab) => {
-            complain(&format!("lab {lab} ended before the command finished"))?;
+            print_message(&format!("lab {lab} ended before the command finished"))?;
             Ok(exit::FAILED)
         }
     }
 }
 
-fn print_reply(common: &Common, reply: &Reply) -> Result<u8> {
+fn print_reply(common: &GlobalOptions, reply: &Reply) -> Result<u8> {
     if common.json {
         print_json(reply)?;
     } else {
@@ -170,7 +170,7 @@ fn print_reply(common: &Common, reply: &Reply) -> Result<u8> {
         print(&journal.chain(reply.rows.iter().map(cells)).collect::<String>())?;
     }
     if let Some(why) = &reply.error {
-        complain(&safe_text(why))?;
+        print_message(&safe_text(why))?;
     }
     Ok(if reply.ok { exit::OK } else { exit::FAILED })
 }
@@ -180,11 +180,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lab_that_is_meant_is_found() {
+    fn intended_lab_is_chosen() {
         let labs = |ids: &[&str]| {
             let lab = |id: &&str| {
                 id.split_once(' ')
-                    .map_or((id.to_string(), (), String::new()), |(id, plays)| (id.into(), (), plays.into()))
+                    .map_or((id.to_string(), (), String::new()), |(id, description)| (id.into(), (), description.into()))
             };
             ids.iter().map(lab).collect::<Vec<_>>()
         };
@@ -205,8 +205,8 @@ mod tests {
     }
 
     #[test]
-    fn a_lab_of_another_version_is_refused_with_what_to_do() {
-        assert!(parse_head(r#"{"replab_socket":2}"#).unwrap_err().contains("use the replab that opened the lab"));
-        assert!(parse_head("hello").is_err() && parse_head("").is_err());
+    fn other_protocol_version_is_rejected_with_hint() {
+        assert!(parse_greeting(r#"{"replab_socket":2}"#).unwrap_err().contains("use the replab that opened the lab"));
+        assert!(parse_greeting("hello").is_err() && parse_greeting("").is_err());
     }
 }

@@ -7,58 +7,58 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
 
-use crate::app::signals::Listener;
+use crate::app::signals::SignalListener;
 #[cfg(target_os = "linux")]
-use crate::runtime::owner::Stat;
+use crate::runtime::owner::ProcStat;
 
 /// Whether a screen has the terminal, and must restore it before a stop.
-static TAKEN: AtomicBool = AtomicBool::new(false);
+static SCREEN_ACTIVE: AtomicBool = AtomicBool::new(false);
 static WATCHER: Once = Once::new();
 
 /// What a screen must do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Job {
+pub enum JobEvent {
     /// Restore the terminal, then [`stop`].
     Stop,
     /// Set the terminal up again.
-    GoOn,
+    Continue,
 }
 
 /// The signals of job control, while a screen has the terminal.
-pub struct Jobs {
-    stop: Listener,
-    go_on: Listener,
+pub struct JobControl {
+    stop: SignalListener,
+    cont: SignalListener,
 }
 
-impl Jobs {
+impl JobControl {
     /// Marks the terminal as owned by a screen. Must be called inside a tokio runtime.
-    pub fn begin() -> Self {
-        TAKEN.store(true, Ordering::SeqCst);
+    pub fn start() -> Self {
+        SCREEN_ACTIVE.store(true, Ordering::SeqCst);
         WATCHER.call_once(|| drop(tokio::spawn(stop_without_a_screen())));
-        Self { stop: Listener::new(Signal::TSTP), go_on: Listener::new(Signal::CONT) }
+        Self { stop: SignalListener::new(Signal::TSTP), cont: SignalListener::new(Signal::CONT) }
     }
 
     /// The next signal. Cancel safe.
-    pub async fn next(&mut self) -> Job {
+    pub async fn next(&mut self) -> JobEvent {
         tokio::select! {
-            () = self.stop.next() => Job::Stop,
-            () = self.go_on.next() => Job::GoOn,
+            () = self.stop.next() => JobEvent::Stop,
+            () = self.cont.next() => JobEvent::Continue,
         }
     }
 }
 
-impl Drop for Jobs {
+impl Drop for JobControl {
     fn drop(&mut self) {
-        TAKEN.store(false, Ordering::SeqCst);
+        SCREEN_ACTIVE.store(false, Ordering::SeqCst);
     }
 }
 
 /// Once tokio listens to SIGTSTP, the signal no longer stops the process by default, not even between two screens.
 async fn stop_without_a_screen() {
-    let mut signal = Listener::new(Signal::TSTP);
+    let mut signal = SignalListener::new(Signal::TSTP);
     loop {
         signal.next().await;
-        if !TAKEN.load(Ordering::SeqCst) {
+        if !SCREEN_ACTIVE.load(Ordering::SeqCst) {
             drop(stop());
         }
     }
@@ -66,7 +66,7 @@ async fn stop_without_a_screen() {
 
 /// Stops the whole job as Ctrl-Z does, including a program that started this one in it (`cargo run`). Returns why it can't, if so.
 pub fn stop_job() -> io::Result<Option<&'static str>> {
-    if !can_go_on() {
+    if !can_resume() {
         return Ok(Some("replab can't be suspended here: there is no parent shell to resume it"));
     }
     kill_current_process_group(Signal::TSTP)?;
@@ -75,12 +75,12 @@ pub fn stop_job() -> io::Result<Option<&'static str>> {
 
 /// Stops this process until SIGCONT. If no shell could resume it, returns immediately, like a program that doesn't handle SIGTSTP.
 pub fn stop() -> io::Result<()> {
-    if can_go_on() { Ok(kill_process(getpid(), Signal::STOP)?) } else { Ok(()) }
+    if can_resume() { Ok(kill_process(getpid(), Signal::STOP)?) } else { Ok(()) }
 }
 
 /// Whether a shell could continue this job: a parent of it is in the same session and in another job. POSIX calls a process group without one
 /// orphaned: that of `xterm -e replab`, or of the first process of a container. Only this process's own ancestors are checked.
-pub fn can_go_on() -> bool {
+pub fn can_resume() -> bool {
     Parentage::own().is_none_or(|me| has_a_shell(me, Parentage::of))
 }
 
@@ -117,7 +117,7 @@ impl Parentage {
     /// From `/proc`, not by `getsid`: rustix 1.1 treats a result of 0 as a process id, which ends the program.
     #[cfg(target_os = "linux")]
     fn of(pid: i32) -> Option<Self> {
-        let stat = Stat::parse(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?;
+        let stat = ProcStat::parse(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?;
         Some(Self { parent: Some(stat.parent), group: stat.group, session: stat.session })
     }
 
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_started_the_job_can_continue_it() {
+    fn job_is_resumable_only_with_parent_shell() {
         // Parent, job and session of this program, of process 8 and of process 7; no other can be seen.
         for (me, eight, seven, continued) in [
             ((8, 9, 8), (7, 8, 8), (1, 7, 7), true),

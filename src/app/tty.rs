@@ -18,18 +18,18 @@ use tokio::sync::Notify;
 use crate::model::locked;
 
 /// Time for a terminal to accept the last output.
-const PATIENCE: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// A full terminal is tried again after this time at the latest.
-const RETRY: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
+const RETRY_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
 
 /// The terminal's output. Clones write to the same terminal, in order.
 #[derive(Clone, Debug)]
-pub struct Tty(Arc<Shared>);
+pub struct Tty(Arc<TtyShared>);
 
 #[derive(Debug)]
-struct Shared {
+struct TtyShared {
     file: File,
-    queue: Mutex<Queue>,
+    queue: Mutex<OutputQueue>,
     /// Wakes threads when the queue has changed.
     changed: Condvar,
     /// Wakes tasks when everything is written.
@@ -37,7 +37,7 @@ struct Shared {
 }
 
 #[derive(Debug, Default)]
-struct Queue {
+struct OutputQueue {
     bytes: Vec<u8>,
     error: Option<io::ErrorKind>,
     closed: bool,
@@ -47,7 +47,7 @@ impl Tty {
     /// Opens the terminal of standard output.
     pub fn open() -> io::Result<Self> {
         let (queue, changed, written) = (Mutex::default(), Condvar::new(), Notify::new());
-        let shared = Arc::new(Shared { file: open()?, queue, changed, written });
+        let shared = Arc::new(TtyShared { file: open()?, queue, changed, written });
         let writer = Arc::clone(&shared);
         thread::Builder::new().name("terminal".to_owned()).spawn(move || writer.write_until_closed())?;
         Ok(Self(shared))
@@ -68,14 +68,14 @@ impl Tty {
 
     /// Writes `last` and waits for it. If the terminal doesn't read, older output is dropped to free buffer space.
     pub fn finish(&self, last: &[u8]) {
-        self.0.put(last);
-        if self.0.is_written_in_time() {
+        self.0.enqueue(last);
+        if self.0.drain_with_timeout() {
             return;
         }
         locked(&self.0.queue).bytes.clear();
         let _ = tcflush(&self.0.file, QueueSelector::OFlush);
-        self.0.put(last);
-        self.0.is_written_in_time();
+        self.0.enqueue(last);
+        self.0.drain_with_timeout();
     }
 
     /// Ends the thread. Later output is dropped.
@@ -88,7 +88,7 @@ impl Tty {
 /// Never fails: [`Tty::is_idle`] reports that the terminal is gone.
 impl Write for Tty {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.put(bytes);
+        self.0.enqueue(bytes);
         Ok(bytes.len())
     }
 
@@ -97,8 +97,8 @@ impl Write for Tty {
     }
 }
 
-impl Shared {
-    fn put(&self, bytes: &[u8]) {
+impl TtyShared {
+    fn enqueue(&self, bytes: &[u8]) {
         let mut queue = locked(&self.queue);
         if queue.error.is_none() && !queue.closed {
             queue.bytes.extend_from_slice(bytes);
@@ -106,9 +106,9 @@ impl Shared {
         }
     }
 
-    fn is_written_in_time(&self) -> bool {
-        let waits = |queue: &mut Queue| !queue.bytes.is_empty();
-        let waited = self.changed.wait_timeout_while(locked(&self.queue), PATIENCE, waits);
+    fn drain_with_timeout(&self) -> bool {
+        let waits = |queue: &mut OutputQueue| !queue.bytes.is_empty();
+        let waited = self.changed.wait_timeout_while(locked(&self.queue), DRAIN_TIMEOUT, waits);
         waited.unwrap_or_else(PoisonError::into_inner).0.bytes.is_empty()
     }
 
@@ -124,7 +124,7 @@ impl Shared {
                 Err(err) if err.kind() == io::ErrorKind::Interrupted => {}
                 Err(err) if err.kind() == io::ErrorKind::WouldBlock => {
                     drop(queue);
-                    let _ = poll(&mut [PollFd::new(&self.file, PollFlags::OUT)], Some(&RETRY));
+                    let _ = poll(&mut [PollFd::new(&self.file, PollFlags::OUT)], Some(&RETRY_INTERVAL));
                     queue = locked(&self.queue);
                 }
                 Err(err) => {

@@ -1,24 +1,24 @@
 //! The kinds of faults, one row each, as lab commands. `admit` decides whether the lab accepts a command when it is due.
 
-use super::dice::Dice;
-use super::{Act, Cast, command};
+use super::rng::SeededRng;
+use super::{ChaosAction, NodeRoles, command};
 use crate::model::NodeName;
 
 #[derive(Debug)]
-pub struct Kind {
+pub struct ChaosFaultKind {
     /// Its name, for `--faults`.
     pub name: &'static str,
     /// Its description in `--help`.
     pub help: &'static str,
     /// Whether it may change the primary: a round has at most one such kind, because a durability guarantee covers the loss of one primary.
-    pub moves: bool,
+    pub changes_primary: bool,
     /// Its commands for one round.
-    pub(super) plan: fn(&mut Dice, &Cast) -> Vec<Act>,
+    pub(super) plan: fn(&mut SeededRng, &NodeRoles) -> Vec<ChaosAction>,
 }
 
 macro_rules! kinds {
-    ($($name:literal $moves:literal $help:literal => $plan:expr;)*) => {
-        pub const KINDS: &[Kind] = &[$(Kind { name: $name, help: $help, moves: $moves, plan: $plan }),*];
+    ($($name:literal $changes_primary:literal $help:literal => $plan:expr;)*) => {
+        pub const KINDS: &[ChaosFaultKind] = &[$(ChaosFaultKind { name: $name, help: $help, changes_primary: $changes_primary, plan: $plan }),*];
     };
 }
 
@@ -34,11 +34,11 @@ kinds! {
     "throttle" false "a link's bandwidth is limited" => |d, c| vec![now(format!("throttle {} {} {}kB/s", c.primary, peer_of_primary(d, c), 64 << d.below(4)))];
     "release" false "commits that wait for a standby are cancelled, or their sessions terminated" => |d, _| vec![now((if d.chance(60) { "cancel" } else { "terminate" }).to_owned())];
     "failover" true "the primary is killed, frozen or cut off, and replaced by an election" => failover;
-    "switchover" true "a planned switchover to a standby" => |d, c| vec![soon(format!("switchover {}", standby(d, c)), 0, 1_000)];
+    "switchover" true "a planned switchover to a standby" => |d, c| vec![delayed(format!("switchover {}", standby(d, c)), 0, 1_000)];
     "auto" true "automatic failover is enabled, and the primary is killed, frozen or cut off" => auto;
 }
 
-impl Kind {
+impl ChaosFaultKind {
     pub fn named(name: &str) -> Option<&'static Self> {
         KINDS.iter().find(|k| k.name == name)
     }
@@ -54,74 +54,74 @@ impl Kind {
     }
 }
 
-fn now(text: String) -> Act {
-    soon(text, 0, 0)
+fn now(text: String) -> ChaosAction {
+    delayed(text, 0, 0)
 }
 
-/// A command after a pause; it is retried for `patience_ms` while the lab refuses it.
-fn soon(text: String, after_ms: u64, patience_ms: u64) -> Act {
-    Act { after_ms, patience_ms, command: command(&text) }
+/// A command after a pause; it is retried for `retry_ms` while the lab refuses it.
+fn delayed(text: String, after_ms: u64, retry_ms: u64) -> ChaosAction {
+    ChaosAction { after_ms, retry_ms, command: command(&text) }
 }
 
-fn standby<'a>(dice: &mut Dice, cast: &'a Cast) -> &'a str {
-    dice.pick(&cast.standbys).unwrap_or(&cast.primary).as_str()
+fn standby<'a>(rng: &mut SeededRng, roles: &'a NodeRoles) -> &'a str {
+    rng.pick(&roles.standbys).unwrap_or(&roles.primary).as_str()
 }
 
 /// The primary with a probability of `percent` in 100, else a standby.
-fn any_node<'a>(dice: &mut Dice, cast: &'a Cast, percent: u64) -> &'a str {
-    if dice.chance(percent) { cast.primary.as_str() } else { standby(dice, cast) }
+fn any_node<'a>(rng: &mut SeededRng, roles: &'a NodeRoles, percent: u64) -> &'a str {
+    if rng.chance(percent) { roles.primary.as_str() } else { standby(rng, roles) }
 }
 
-fn any_node_or_clients<'a>(dice: &mut Dice, cast: &'a Cast) -> &'a str {
-    if dice.chance(15) { "client" } else { any_node(dice, cast, 30) }
+fn any_node_or_clients<'a>(rng: &mut SeededRng, roles: &'a NodeRoles) -> &'a str {
+    if rng.chance(15) { "client" } else { any_node(rng, roles, 30) }
 }
 
-fn peer_of_primary<'a>(dice: &mut Dice, cast: &'a Cast) -> &'a str {
-    if dice.chance(20) { "client" } else { standby(dice, cast) }
+fn peer_of_primary<'a>(rng: &mut SeededRng, roles: &'a NodeRoles) -> &'a str {
+    if rng.chance(20) { "client" } else { standby(rng, roles) }
 }
 
-fn cut(dice: &mut Dice, cast: &Cast) -> Vec<Act> {
-    let (p, other) = (&cast.primary, peer_of_primary(dice, cast).to_owned());
-    vec![now(match dice.below(5) {
+fn cut(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosAction> {
+    let (p, other) = (&roles.primary, peer_of_primary(rng, roles).to_owned());
+    vec![now(match rng.below(5) {
         0 => format!("cut {p} -> {other}"),
         1 => format!("cut {other} -> {p}"),
-        2 => format!("cut {p} | {}", several(dice, cast)),
+        2 => format!("cut {p} | {}", several(rng, roles)),
         _ => format!("cut {p} {other}"),
     })]
 }
 
-fn several(dice: &mut Dice, cast: &Cast) -> String {
-    let count = dice.between(2, cast.standbys.len().max(2) as u64) as usize;
-    spaced(&dice.some(&cast.standbys, count))
+fn several(rng: &mut SeededRng, roles: &NodeRoles) -> String {
+    let count = rng.between(2, roles.standbys.len().max(2) as u64) as usize;
+    spaced(&rng.sample(&roles.standbys, count))
 }
 
 fn spaced(names: &[NodeName]) -> String {
     names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(" ")
 }
 
-fn slow(dice: &mut Dice, cast: &Cast) -> Vec<Act> {
-    let delay = 10 * dice.between(1, 15);
-    let jitter = dice.below(delay / 2 + 1);
+fn slow(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosAction> {
+    let delay = 10 * rng.between(1, 15);
+    let jitter = rng.below(delay / 2 + 1);
     let jitter = if jitter > 0 { format!(" ±{jitter}ms") } else { String::new() };
-    vec![now(format!("slow {} {} {delay}ms{jitter}", cast.primary, peer_of_primary(dice, cast)))]
+    vec![now(format!("slow {} {} {delay}ms{jitter}", roles.primary, peer_of_primary(rng, roles)))]
 }
 
-fn primary_fault(dice: &mut Dice, cast: &Cast) -> String {
-    match dice.below(5) {
-        0 => format!("freeze {}", cast.primary),
-        1 => format!("isolate {}", cast.primary),
-        2 => format!("cut {} | {}", cast.primary, spaced(&cast.standbys)),
-        _ => format!("kill {}", cast.primary),
+fn primary_fault(rng: &mut SeededRng, roles: &NodeRoles) -> String {
+    match rng.below(5) {
+        0 => format!("freeze {}", roles.primary),
+        1 => format!("isolate {}", roles.primary),
+        2 => format!("cut {} | {}", roles.primary, spaced(&roles.standbys)),
+        _ => format!("kill {}", roles.primary),
     }
 }
 
-fn failover(dice: &mut Dice, cast: &Cast) -> Vec<Act> {
-    vec![now(primary_fault(dice, cast)), soon("failover".to_owned(), dice.between(0, 900), 2_000)]
+fn failover(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosAction> {
+    vec![now(primary_fault(rng, roles)), delayed("failover".to_owned(), rng.between(0, 900), 2_000)]
 }
 
-fn auto(dice: &mut Dice, cast: &Cast) -> Vec<Act> {
-    let timeout = dice.pick(&["300ms", "500ms", "1s"]).copied().unwrap_or("1s");
+fn auto(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosAction> {
+    let timeout = rng.pick(&["300ms", "500ms", "1s"]).copied().unwrap_or("1s");
     let watch = now(format!("auto-failover on timeout {timeout}"));
     // The detector must have seen the primary healthy once.
-    vec![watch, soon(primary_fault(dice, cast), dice.between(400, 900), 0)]
+    vec![watch, delayed(primary_fault(rng, roles), rng.between(400, 900), 0)]
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 
-use super::values::{length, report_file};
+use super::values::{duration, report_file};
 use crate::model::work::exam::{TRIALS, Trial};
 
 /// The application, trials and cluster of an exam.
@@ -40,23 +40,23 @@ pub struct ExamArgs {
     pub reports: Vec<PathBuf>,
     /// The program and its arguments. It must keep writing until the exam stops it.
     #[arg(required = true, last = true, value_name = "PROGRAM")]
-    pub words: Vec<String>,
+    pub argv: Vec<String>,
 }
 
 /// The time limits of an exam.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct ExamLimits {
     /// The application must write again within this time after the cluster accepts writes again.
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = length)]
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
     pub recover: Duration,
     /// The application must write within this time after its start.
-    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = length)]
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = duration)]
     pub start: Duration,
     /// How long the failover of the trial `outage` takes.
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = length)]
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
     pub outage: Duration,
     /// How long the primary's address still points to the old primary after a switchover, like a DNS TTL.
-    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = length)]
+    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration)]
     pub ttl: Duration,
 }
 

@@ -7,7 +7,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 
 use rustix::fs::{Access, access};
 
-use crate::chaos::kinds::{KINDS, Kind};
+use crate::chaos::kinds::{KINDS, ChaosFaultKind};
 use crate::model::Stamp;
 use crate::model::basics::text::is_setting_name;
 use crate::report;
@@ -21,7 +21,7 @@ pub(super) fn setting(text: &str) -> Result<(String, String), String> {
     }
 }
 
-pub(super) fn length(text: &str) -> Result<Duration, String> {
+pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let parsed = text.parse::<jiff::SignedDuration>().ok().and_then(|d| Duration::try_from(d).ok());
     parsed
         .filter(|d| (Duration::from_secs(1)..=Duration::from_hours(24)).contains(d))
@@ -30,24 +30,24 @@ pub(super) fn length(text: &str) -> Result<Duration, String> {
 
 /// A report file, checked now because it is written later.
 pub(super) fn report_file(text: &str) -> Result<PathBuf, String> {
-    report::file(text).and_then(|_| writable(text))
+    report::parse_path(text).and_then(|_| writable(text))
 }
 
 /// A file that can be written later: its directory exists and is writable by this user.
 pub(super) fn writable(text: &str) -> Result<PathBuf, String> {
     let path = PathBuf::from(text);
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let file = if path.exists() { &path } else { folder };
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let file = if path.exists() { &path } else { dir };
     match access(file, Access::WRITE_OK) {
         Ok(()) if path.is_dir() => Err("this is a directory".to_owned()),
-        Ok(()) if !folder.is_dir() => Err(format!("{} is not a directory", folder.display())),
+        Ok(()) if !dir.is_dir() => Err(format!("{} is not a directory", dir.display())),
         Ok(()) => Ok(path),
         Err(why) => Err(format!("{}: {}", file.display(), std::io::Error::from(why))),
     }
 }
 
 /// A position in a recording.
-pub(super) fn moment(text: &str) -> Result<Stamp, String> {
+pub(super) fn timestamp(text: &str) -> Result<Stamp, String> {
     let parsed = text.parse::<jiff::SignedDuration>().ok().and_then(|d| u64::try_from(d.as_micros()).ok());
     parsed.map(Stamp).ok_or_else(|| "a time since the lab started, for example 12.5s or 1m3s".to_owned())
 }
@@ -59,9 +59,9 @@ pub(super) fn columns_and_rows(text: &str) -> Result<(u16, u16), String> {
         .ok_or_else(|| "columns and rows from 50x12 to 500x200, for example 100x30".to_owned())
 }
 
-pub(super) fn kinds() -> impl TypedValueParser<Value = &'static Kind> {
+pub(super) fn fault_kinds() -> impl TypedValueParser<Value = &'static ChaosFaultKind> {
     let all = KINDS.iter().map(|k| PossibleValue::new(k.name).help(k.help));
-    PossibleValuesParser::new(all).try_map(|name| Kind::named(&name).ok_or("there is no such kind of fault"))
+    PossibleValuesParser::new(all).try_map(|name| ChaosFaultKind::named(&name).ok_or("there is no such kind of fault"))
 }
 
 pub(super) fn size(text: &str) -> Result<u64, String> {
@@ -79,21 +79,21 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_checked() {
-        assert_eq!((length("2m"), length("90s")), (Ok(Duration::from_mins(2)), Ok(Duration::from_secs(90))));
+    fn durations_are_checked() {
+        assert_eq!((duration("2m"), duration("90s")), (Ok(Duration::from_mins(2)), Ok(Duration::from_secs(90))));
         for text in ["", "2", "0s", "-1m", "25h"] {
-            assert!(length(text).is_err(), "{text}");
+            assert!(duration(text).is_err(), "{text}");
         }
     }
 
     #[test]
-    fn a_file_that_cannot_be_written_later_is_refused_at_once() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let at = |name: &str| folder.path().join(name).to_string_lossy().into_owned();
-        assert_eq!(report_file(&at("r.json")), Ok(folder.path().join("r.json")));
+    fn unwritable_report_file_is_rejected_early() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let at = |name: &str| dir.path().join(name).to_string_lossy().into_owned();
+        assert_eq!(report_file(&at("r.json")), Ok(dir.path().join("r.json")));
         assert!(report_file("r.md").is_ok() && report_file(&at("r.exe")).is_err());
         assert!(report_file(&at("nowhere/r.json")).unwrap_err().contains("No such file"));
-        std::fs::create_dir(folder.path().join("x.json")).expect("created");
+        std::fs::create_dir(dir.path().join("x.json")).expect("created");
         assert!(report_file(&at("x.json")).is_err());
     }
 

@@ -14,11 +14,11 @@ use crate::drive::link::Network;
 use crate::drive::subscriptions::Subscriptions;
 use crate::drive::workload::Clients;
 use crate::model::lab::messages::Msg;
-use crate::model::nodes::sample::{Look, Observation};
-use crate::model::work::comparison::{Bench, Subject};
+use crate::model::nodes::sample::{NodeObservation, Observation};
+use crate::model::work::comparison::{BenchTarget, ComparisonSubject};
 use crate::model::{NodeName, locked};
-use crate::pg::conf::{BadSetting, PASSFILE, Setting};
-use crate::pg::console::Rights;
+use crate::pg::conf::{InvalidSetting, PASSFILE, Setting};
+use crate::pg::console::Privileges;
 use crate::pg::control::{Control, ControlError};
 use crate::pg::secret::{Passwords, Secret, TemplateKey};
 use crate::runtime::versions::major_of;
@@ -26,10 +26,10 @@ use crate::runtime::{NodePath, Nodes, RuntimeError};
 
 /// Per-node state.
 #[derive(Clone, Debug)]
-pub(super) struct Handle {
+pub(super) struct NodeHandle {
     pub(super) control: Control,
     /// Stops its sampler.
-    pub(super) watched: CancellationToken,
+    pub(super) sampler_token: CancellationToken,
     /// The node that it follows, for its link and its slot.
     pub(super) upstream: Option<NodeName>,
 }
@@ -45,20 +45,20 @@ pub struct Context<R: Nodes> {
     /// Sends messages to the model.
     pub out: mpsc::Sender<Msg>,
     /// Cancelled when the lab ends: all its tasks end then.
-    pub end: CancellationToken,
+    pub shutdown: CancellationToken,
     pub(super) cluster: Cluster,
     pub(super) network: Network,
     pub(super) clients: Clients,
     pub(super) subscriptions: Subscriptions,
     pub(super) consoles: Mutex<Consoles>,
     /// The comparison that is in progress, or not cleaned up yet.
-    pub(super) comparison: Mutex<Option<(Subject, Bench)>>,
+    pub(super) comparison: Mutex<Option<(ComparisonSubject, BenchTarget)>>,
 }
 
 /// The nodes and cluster-wide state.
 #[derive(Debug, Default)]
 pub(super) struct Cluster {
-    nodes: Mutex<BTreeMap<NodeName, Handle>>,
+    nodes: Mutex<BTreeMap<NodeName, NodeHandle>>,
     pub(super) settings: Mutex<Vec<Setting>>,
     pub(super) has_groups: AtomicBool,
     /// Whether a bring-up is in progress: it checks late standbys itself, so the firewall check leaves them alone.
@@ -76,7 +76,7 @@ impl<R: Nodes> Context<R> {
             passwords: Passwords::random()?,
             key,
             out,
-            end: CancellationToken::new(),
+            shutdown: CancellationToken::new(),
             cluster: Cluster::default(),
             network: Network::default(),
             clients: Clients::default(),
@@ -86,7 +86,7 @@ impl<R: Nodes> Context<R> {
         })
     }
 
-    pub(super) fn nodes(&self) -> MutexGuard<'_, BTreeMap<NodeName, Handle>> {
+    pub(super) fn nodes(&self) -> MutexGuard<'_, BTreeMap<NodeName, NodeHandle>> {
         locked(&self.cluster.nodes)
     }
 
@@ -115,17 +115,17 @@ impl<R: Nodes> Context<R> {
     }
 
     /// The passwords that may be valid on a server of this lab, in the order to try them.
-    pub(super) fn keys(&self) -> Vec<Secret> {
+    pub(super) fn control_passwords(&self) -> Vec<Secret> {
         vec![self.passwords.control.clone(), self.key.secret.clone()]
     }
 
     /// The same for a copy of the template that has not run yet: each refused log-in costs time and a line in the server's log.
-    pub(super) fn template_keys(&self) -> Vec<Secret> {
+    pub(super) fn template_passwords(&self) -> Vec<Secret> {
         vec![self.key.secret.clone(), self.passwords.control.clone()]
     }
 
-    pub(super) fn rights(&self, is_lesson: bool) -> Rights<'_> {
-        if is_lesson { Rights::Lesson(&self.passwords.lesson) } else { Rights::Owner }
+    pub(super) fn rights(&self, is_lesson: bool) -> Privileges<'_> {
+        if is_lesson { Privileges::Lesson(&self.passwords.lesson) } else { Privileges::Owner }
     }
 
     /// The path of a node's password file, as its server sees it.
@@ -134,12 +134,12 @@ impl<R: Nodes> Context<R> {
     }
 
     /// Whether standbys keep copies of the slots of other groups' subscriptions: from 17 on (facts, "Logical replication").
-    pub(super) fn copies_slots(&self) -> bool {
-        self.cluster.has_groups.load(Ordering::Relaxed) && self.is_since(17)
+    pub(super) fn syncs_slots(&self) -> bool {
+        self.cluster.has_groups.load(Ordering::Relaxed) && self.version_at_least(17)
     }
 
     /// Whether the lab's PostgreSQL has this major version or a later one.
-    pub(super) fn is_since(&self, major: u32) -> bool {
+    pub(super) fn version_at_least(&self, major: u32) -> bool {
         major_of(&self.runtime.postgres()).is_some_and(|own| own >= major)
     }
 
@@ -150,40 +150,40 @@ impl<R: Nodes> Context<R> {
     }
 
     /// Like [`Self::control`], after a restart of the node: its port may have changed.
-    pub(super) async fn control_anew(&self, node: &NodeName) -> Result<Control> {
+    pub(super) async fn refresh_control(&self, node: &NodeName) -> Result<Control> {
         let control = self.control(node)?;
         control.set_address(self.runtime.control_address(node).await?).await;
         Ok(control)
     }
 
     /// Sends a message to the model. When nothing receives it any more, the lab ends.
-    pub async fn tell(&self, msg: Msg) {
+    pub async fn notify(&self, msg: Msg) {
         if self.out.send(msg).await.is_err() {
-            self.end.cancel();
+            self.shutdown.cancel();
         }
     }
 
-    pub(super) async fn observed(&self, node: &NodeName, look: Look) {
-        self.tell(Msg::Observed(Observation::Node(node.clone(), look))).await;
+    pub(super) async fn report_observation(&self, node: &NodeName, observation: NodeObservation) {
+        self.notify(Msg::Observed(Observation::Node(node.clone(), observation))).await;
     }
 
     /// Shows what is being done to a node; an empty text: nothing.
     pub(super) async fn phase(&self, node: &NodeName, text: &str) {
-        self.tell(Msg::Phase(Some(node.clone()), text.to_owned())).await;
+        self.notify(Msg::Phase(Some(node.clone()), text.to_owned())).await;
     }
 
     /// Samples a node at once, so that the effect of an action is on the screen before the next sample is due.
-    pub(super) async fn look(&self, node: &NodeName) {
+    pub(super) async fn sample_node(&self, node: &NodeName) {
         if let Ok(control) = self.control(node)
             && let Ok(sample) = control.sample().await
         {
-            self.observed(node, Look::Sample(Box::new(sample))).await;
+            self.report_observation(node, NodeObservation::Sample(Box::new(sample))).await;
         }
     }
 
     /// Samples all nodes concurrently.
-    pub(super) async fn look_around(&self) {
-        join_all(self.node_names().iter().map(|node| self.look(node))).await;
+    pub(super) async fn sample_all(&self) {
+        join_all(self.node_names().iter().map(|node| self.sample_node(node))).await;
     }
 }
 
@@ -205,8 +205,8 @@ impl From<ControlError> for Failure {
     }
 }
 
-impl From<BadSetting> for Failure {
-    fn from(error: BadSetting) -> Self {
+impl From<InvalidSetting> for Failure {
+    fn from(error: InvalidSetting) -> Self {
         Self(error.to_string())
     }
 }

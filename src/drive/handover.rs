@@ -9,26 +9,26 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use crate::drive::member::{rejoin, standby};
-use crate::drive::polling::{ASK_EVERY, poll, until};
+use crate::drive::polling::{POLL_INTERVAL, poll, poll_until};
 use crate::drive::subscriptions::failover;
-use crate::drive::{Context, Done, Failure, Operation, Result, link, node};
+use crate::drive::{Context, ActionResult, Failure, Operation, Result, link, node};
 use crate::model::NodeName;
-use crate::model::lab::messages::{Happened, Reached, Taken};
+use crate::model::lab::messages::{OpOutput, Milestone, HandoverResult};
 use crate::model::replication::sync_rule::SyncRule;
 use crate::pg::conf::{self, Upstream};
 use crate::pg::control::Control;
 use crate::runtime::{Nodes, Power, Runtime};
 
 /// A standby that doesn't follow the new primary within this is reported.
-const FOLLOW_LIMIT: Duration = Duration::from_secs(5);
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
 /// Once the old primary has stopped, its standby has everything in moments.
-const CATCH_UP_LIMIT: Duration = Duration::from_secs(10);
-const CATCH_UP_EVERY: Duration = Duration::from_millis(2);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// A failed promotion has usually finished within this.
-const SETTLE_LIMIT: Duration = Duration::from_secs(2);
+const FAILED_PROMOTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A standby, and its link to the new primary.
-type Route<'a> = (&'a NodeName, Result<Upstream>);
+type StandbyRoute<'a> = (&'a NodeName, Result<Upstream>);
 /// A standby, and the `primary_conninfo` that it got by SQL (None: in its files), or why it doesn't follow.
 type Repointed = (NodeName, Result<Option<String>>);
 
@@ -37,13 +37,13 @@ pub async fn take_over(
     op: &Operation<impl Power>,
     node: &NodeName,
     rule: Option<&SyncRule>,
-    followers: &[NodeName],
-) -> Done {
+    standbys: &[NodeName],
+) -> ActionResult {
     let (routes, control) =
-        tokio::join!(routes(&op.lab, followers, node), promotion::promote(op, node, rule, followers));
+        tokio::join!(routes(&op.lab, standbys, node), promotion::promote(op, node, rule, standbys));
     let control = control?;
     let repointed = repoint_all(&op.lab, routes, node).await;
-    handed_over(op, node, &control, repointed).await
+    finish_handover(op, node, &control, repointed).await
 }
 
 /// A planned change of primary: stops the old one, promotes the standby once it has replayed all, and makes the old one follow, without a rewind.
@@ -52,16 +52,16 @@ pub async fn switch_over(
     old: &NodeName,
     node: &NodeName,
     rule: Option<&SyncRule>,
-    followers: &[NodeName],
-) -> Done {
+    standbys: &[NodeName],
+) -> ActionResult {
     node::stop(op, old).await?;
-    op.reached(Reached::Stopped).await;
-    if let Err(failure) = until_caught_up(op, old, node).await {
+    op.report_progress(Milestone::Stopped).await;
+    if let Err(failure) = wait_for_catch_up(op, old, node).await {
         return Err(restart_old_primary(op, old, failure).await);
     }
-    op.reached(Reached::Chosen(node.clone())).await;
-    let all: Vec<NodeName> = followers.iter().chain([old]).cloned().collect();
-    let (routes, control) = tokio::join!(routes(&op.lab, followers, node), promotion::promote(op, node, rule, &all));
+    op.report_progress(Milestone::Chosen(node.clone())).await;
+    let all: Vec<NodeName> = standbys.iter().chain([old]).cloned().collect();
+    let (routes, control) = tokio::join!(routes(&op.lab, standbys, node), promotion::promote(op, node, rule, &all));
     let control = match control {
         Ok(control) => control,
         Err(failure) => return Err(after_failed_promotion(op, old, node, failure).await),
@@ -69,30 +69,30 @@ pub async fn switch_over(
     let back = async {
         let op = op.unlisted();
         failover::move_subscribers(&op, old, node).await;
-        rejoin::follow_straight(&op, old, node).await
+        rejoin::follow_without_rewind(&op, old, node).await
     };
     let (mut repointed, back) = tokio::join!(repoint_all(&op.lab, routes, node), back);
     repointed.push((old.clone(), back.map(|()| None)));
     op.steps.note(format!("{old}: standby.signal, primary_conninfo to {node}; started"));
     failover::sync_slots(&op.lab, node);
-    handed_over(op, node, &control, repointed).await
+    finish_handover(op, node, &control, repointed).await
 }
 
 /// Links to the new primary are created during the promotion, to save time.
-async fn routes<'a>(lab: &Context<impl Nodes>, followers: &'a [NodeName], primary: &NodeName) -> Vec<Route<'a>> {
-    let links = join_all(followers.iter().map(|follower| link::open(lab, follower, primary))).await;
-    followers.iter().zip(links).collect()
+async fn routes<'a>(lab: &Context<impl Nodes>, standbys: &'a [NodeName], primary: &NodeName) -> Vec<StandbyRoute<'a>> {
+    let links = join_all(standbys.iter().map(|standby| link::open(lab, standby, primary))).await;
+    standbys.iter().zip(links).collect()
 }
 
 /// Points all standbys to the new primary at once, and waits until they stream.
-async fn repoint_all<'a>(lab: &Context<impl Nodes>, routes: Vec<Route<'a>>, primary: &NodeName) -> Vec<Repointed> {
-    let repoint = |(standby, route): Route<'a>| async move {
+async fn repoint_all<'a>(lab: &Context<impl Nodes>, routes: Vec<StandbyRoute<'a>>, primary: &NodeName) -> Vec<Repointed> {
+    let repoint = |(standby, route): StandbyRoute<'a>| async move {
         let conninfo = async {
             let conninfo = standby::point(lab, standby, &route?).await?;
             if let Some(old) = lab.set_upstream(standby, Some(primary)) {
                 link::remove(lab, standby, &old);
             }
-            standby::until_streaming(lab, standby, primary, FOLLOW_LIMIT).await?;
+            standby::wait_for_streaming(lab, standby, primary, FOLLOW_TIMEOUT).await?;
             Ok(Some(conninfo))
         };
         (standby.clone(), conninfo.await)
@@ -100,32 +100,32 @@ async fn repoint_all<'a>(lab: &Context<impl Nodes>, routes: Vec<Route<'a>>, prim
     join_all(routes.into_iter().map(repoint)).await
 }
 
-async fn handed_over(op: &Operation<impl Nodes>, node: &NodeName, control: &Control, all: Vec<Repointed>) -> Done {
+async fn finish_handover(op: &Operation<impl Nodes>, node: &NodeName, control: &Control, all: Vec<Repointed>) -> ActionResult {
     let (mut followed, mut missed) = (Vec::new(), Vec::new());
-    for (follower, done) in all {
+    for (standby, done) in all {
         match done {
             Ok(conninfo) => {
                 if conninfo.is_some() {
-                    op.steps.setting(&follower, standby::CONNINFO, conninfo.as_deref());
+                    op.steps.setting(&standby, standby::CONNINFO, conninfo.as_deref());
                 }
-                followed.push(follower);
+                followed.push(standby);
             }
-            Err(Failure(why)) => missed.push((follower, why)),
+            Err(Failure(why)) => missed.push((standby, why)),
         }
     }
     // If all standbys failed, there is no moment at which they follow.
     if missed.is_empty() || !followed.is_empty() {
-        op.reached(Reached::Followed).await;
+        op.report_progress(Milestone::Followed).await;
     }
     let sample = control.sample().await?;
     let fork = control.fork_point(sample.timeline).await.ok().flatten();
-    op.lab.look(node).await;
+    op.lab.sample_node(node).await;
     let names = sample.settings.synchronous_standby_names;
-    Ok(Happened::HandedOver(Taken { timeline: sample.timeline, fork, names, missed, followed }))
+    Ok(OpOutput::HandedOver(HandoverResult { timeline: sample.timeline, fork, names, missed, followed }))
 }
 
 /// Waits until the standby has replayed the stopped primary's last record, which that one's control file names.
-async fn until_caught_up(op: &Operation<impl Runtime>, old: &NodeName, node: &NodeName) -> Result<()> {
+async fn wait_for_catch_up(op: &Operation<impl Runtime>, old: &NodeName, node: &NodeName) -> Result<()> {
     let job = op.lab.runtime.run(old, &conf::control_data_job()).await?;
     let end = match conf::read_control_data(&job.output) {
         Some((true, at)) => at,
@@ -134,7 +134,7 @@ async fn until_caught_up(op: &Operation<impl Runtime>, old: &NodeName, node: &No
     };
     op.steps.note(format!("{old}: pg_controldata: its last record, the shutdown checkpoint, is at {end}"));
     let control = op.lab.control(node)?;
-    let sample = poll(CATCH_UP_LIMIT, CATCH_UP_EVERY, || control.sample(), |now| now.replayed > Some(end)).await?;
+    let sample = poll(CATCH_UP_TIMEOUT, CATCH_UP_POLL_INTERVAL, || control.sample(), |now| now.replayed > Some(end)).await?;
     let replayed = sample.replayed.unwrap_or_default();
     if replayed <= end {
         return Err(Failure(format!("{node} has replayed up to {replayed} only; {old}'s last record is at {end}")));
@@ -148,7 +148,7 @@ async fn after_failed_promotion(op: &Operation<impl Power>, old: &NodeName, node
     if !has_left_recovery(&op.lab, node).await {
         return restart_old_primary(op, old, why).await;
     }
-    promotion::report_open(op, node).await;
+    promotion::report_writable(op, node).await;
     Failure(format!(
         "{why}; {node} is the primary all the same: `follow all {node}` and `rejoin {old}` bring the others back"
     ))
@@ -158,7 +158,7 @@ async fn after_failed_promotion(op: &Operation<impl Power>, old: &NodeName, node
 async fn has_left_recovery(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
     let Ok(control) = lab.control(node) else { return false };
     let is_primary = || async { Ok::<_, Failure>(control.is_in_recovery().await == Ok(false)) };
-    until(SETTLE_LIMIT, ASK_EVERY, is_primary).await.unwrap_or(false)
+    poll_until(FAILED_PROMOTION_TIMEOUT, POLL_INTERVAL, is_primary).await.unwrap_or(false)
 }
 
 async fn restart_old_primary(op: &Operation<impl Power>, old: &NodeName, why: Failure) -> Failure {

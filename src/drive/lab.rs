@@ -14,36 +14,36 @@ use tokio::time::Instant;
 
 use crate::drive::member::{self, standby};
 use crate::drive::subscriptions::{self, failover};
-use crate::drive::{Context, Done, Failure, Operation, Result, link};
-use crate::model::lab::messages::{Happened, Msg, Platform};
-use crate::model::network::places::Places;
+use crate::drive::{Context, ActionResult, Failure, Operation, Result, link};
+use crate::model::lab::messages::{OpOutput, Msg, Platform};
+use crate::model::network::regions::Regions;
 use crate::model::nodes::limits::ORIGINS;
 use crate::model::nodes::topology::Topology;
-use crate::model::work::node_rows::{NodeReading, Reading};
+use crate::model::work::node_rows::{NodeReading, ClusterReading};
 use crate::model::{NodeName, locked};
 use crate::pg::conf::{self, Setting};
-use crate::runtime::{Nodes, Runtime, Template};
+use crate::runtime::{Nodes, Runtime, TemplateSpec};
 use startup::Startup;
 
 /// With this setting a server knows when a row was written, and by which origin (manual, "Replication").
-const TIMES_OF_COMMITS: &str = "track_commit_timestamp";
+const TRACK_COMMIT_TIMESTAMP: &str = "track_commit_timestamp";
 /// PostgreSQL's default is ten. Other limits are in the template, but versions before 18 don't know this one.
-const ORIGINS_ALLOWED: &str = "40";
+const MAX_ORIGINS: &str = "40";
 /// What a standby needs to copy its primary's slots (manual, "Replication Slot Synchronization"), besides a slot of its own and a database in `primary_conninfo`.
-const SYNCED_SLOTS: [&str; 2] = [conf::SYNC_SLOTS, "hot_standby_feedback"];
+const SLOT_SYNC_SETTINGS: [&str; 2] = [conf::SYNC_SLOTS, "hot_standby_feedback"];
 
-pub async fn bring_up(op: &Operation<impl Runtime>, topology: &Topology) -> Done {
+pub async fn bring_up(op: &Operation<impl Runtime>, topology: &Topology) -> ActionResult {
     op.lab.cluster.is_starting.store(true, Ordering::Relaxed);
     let done = start_cluster(op, topology).await;
     op.lab.cluster.is_starting.store(false, Ordering::Relaxed);
     done
 }
 
-async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> Done {
+async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> ActionResult {
     let lab = &op.lab;
     configure(lab, topology)?;
     prepare_templates(lab, topology.groups().len()).await?;
-    let began = Instant::now();
+    let started = Instant::now();
     let startup = Startup::new(lab, topology)?;
     let standbys = startup.standbys.iter().map(|plan| startup.standby(plan));
     let primaries = topology.nodes.iter().filter(|plan| plan.upstream.is_none()).map(|plan| startup.primary(plan));
@@ -63,21 +63,21 @@ async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> Don
     }
     subscriptions::create_all(op, topology).await?;
     topology.primaries().for_each(|primary| failover::sync_slots(lab, primary));
-    let ms = began.elapsed().as_millis() as u64;
+    let ms = started.elapsed().as_millis() as u64;
     startup.standbys.iter().for_each(|plan| reset_retry_interval(lab, plan.name.clone()));
     // The next command may name any node, and needs to know its role.
-    lab.look_around().await;
-    topology.nodes.iter().for_each(|plan| member::watch(lab, &plan.name));
+    lab.sample_all().await;
+    topology.nodes.iter().for_each(|plan| member::spawn_sampler(lab, &plan.name));
     link::clients::reroute(op).await?;
     let direct_links = lab.direct().clone();
-    Ok(Happened::BroughtUp {
+    Ok(OpOutput::BroughtUp {
         ms,
         postgres: lab.runtime.postgres(),
         system_identifier: *first,
         others: others.to_vec(),
         platform: Platform {
             direct_links,
-            relays_beside: lab.runtime.relays_beside(),
+            sidecar_reason: lab.runtime.sidecar_reason(),
             no_freezer: lab.runtime.no_freezer(),
         },
     })
@@ -90,18 +90,18 @@ fn configure(lab: &Context<impl Nodes>, topology: &Topology) -> Result<()> {
     let mut settings = settings.map(|(name, value)| Setting::new(name, value)).collect::<Result<Vec<_>, _>>()?;
     let several = topology.groups().len() > 1;
     lab.cluster.has_groups.store(several, Ordering::Relaxed);
-    if several && !settings.iter().any(|s| s.name() == TIMES_OF_COMMITS) {
+    if several && !settings.iter().any(|s| s.name() == TRACK_COMMIT_TIMESTAMP) {
         // Without it PostgreSQL 18 doesn't see that another origin wrote a row last.
-        settings.extend(Setting::new(TIMES_OF_COMMITS, "on"));
+        settings.extend(Setting::new(TRACK_COMMIT_TIMESTAMP, "on"));
     }
-    if several && lab.is_since(18) && !settings.iter().any(|s| s.name() == ORIGINS) {
-        settings.extend(Setting::new(ORIGINS, ORIGINS_ALLOWED));
+    if several && lab.version_at_least(18) && !settings.iter().any(|s| s.name() == ORIGINS) {
+        settings.extend(Setting::new(ORIGINS, MAX_ORIGINS));
     }
-    if lab.copies_slots() {
-        settings.extend(SYNCED_SLOTS.iter().flat_map(|name| Setting::new(name, "on")));
+    if lab.syncs_slots() {
+        settings.extend(SLOT_SYNC_SETTINGS.iter().flat_map(|name| Setting::new(name, "on")));
     }
     *locked(&lab.cluster.settings) = settings;
-    lab.conditions().places = Places::of(topology);
+    lab.conditions().regions = Regions::of(topology);
     Ok(())
 }
 
@@ -110,10 +110,10 @@ async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, groups: usize) -> 
     let listener = Arc::clone(lab);
     let showing = tokio::spawn(async move {
         while let Some(text) = phases.recv().await {
-            listener.tell(Msg::Phase(None, text)).await;
+            listener.notify(Msg::Phase(None, text)).await;
         }
     });
-    let templates: Vec<Template> = (0..groups).map(|group| conf::template(&lab.key, group)).collect();
+    let templates: Vec<TemplateSpec> = (0..groups).map(|group| conf::template(&lab.key, group)).collect();
     let done = lab.runtime.prepare(&templates, &progress).await;
     showing.abort();
     Ok(done?)
@@ -129,16 +129,16 @@ fn reset_retry_interval(lab: &Context<impl Nodes>, name: NodeName) {
     });
 }
 
-pub async fn reset(op: &Operation<impl Runtime>, topology: &Topology) -> Done {
+pub async fn reset(op: &Operation<impl Runtime>, topology: &Topology) -> ActionResult {
     let lab = &op.lab;
     lab.stop_writers().await;
     consoles::close_all(lab);
     let names = lab.node_names();
     for handle in std::mem::take(&mut *lab.nodes()).into_values() {
-        handle.watched.cancel();
+        handle.sampler_token.cancel();
     }
     link::clear(lab);
-    lab.clients.orders.lock().await.clear();
+    lab.clients.configs.lock().await.clear();
     let gone = join_all(names.iter().map(|name| lab.runtime.destroy(name))).await;
     gone.into_iter().collect::<Result<(), _>>()?;
     for name in &names {
@@ -150,7 +150,7 @@ pub async fn reset(op: &Operation<impl Runtime>, topology: &Topology) -> Done {
 }
 
 /// Reads the rows of every node, for the verdict.
-pub async fn verify(op: &Operation<impl Nodes>, nodes: &[NodeName]) -> Done {
+pub async fn verify(op: &Operation<impl Nodes>, nodes: &[NodeName]) -> ActionResult {
     op.steps.note("every node: the rows of replab.writes as unbroken runs; its system_identifier and the marker row");
     let read = join_all(nodes.iter().map(|node| async {
         let read = async { Ok::<_, Failure>(op.lab.control(node)?.read_rows().await?) };
@@ -165,12 +165,12 @@ pub async fn verify(op: &Operation<impl Nodes>, nodes: &[NodeName]) -> Done {
             written.insert(node.clone(), own);
         }
     }
-    Ok(Happened::Verified(Reading { nodes: read.into_iter().collect(), written }))
+    Ok(OpOutput::Verified(ClusterReading { nodes: read.into_iter().collect(), written }))
 }
 
 /// Removes everything of the lab, when it closes.
 pub async fn close<R: Runtime>(lab: &Arc<Context<R>>) -> Result<()> {
-    lab.end.cancel();
+    lab.shutdown.cancel();
     lab.stop_writers().await;
     lab.links().clear();
     Ok(lab.runtime.destroy_all().await?)

@@ -13,43 +13,43 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::drive::{Context, Done, Failure, Operation, Result};
-use crate::model::lab::messages::{Happened, Msg};
-use crate::model::network::links::{End, Harm, Lane, Links, Traffic};
+use crate::drive::{Context, ActionResult, Failure, Operation, Result};
+use crate::model::lab::messages::{OpOutput, Msg};
+use crate::model::network::links::{LinkEnd, LinkFaultKind, DirectionFaults, Links, Traffic};
 use crate::model::nodes::sample::Observation;
 use crate::model::{ExactStep, NodeName, locked};
 use crate::observe::{every, tick};
 use crate::pg::conf::{self, Upstream};
 use crate::pg::control::Control;
 use crate::pg::sql;
-use crate::relay::{Dialled, Faults, Site};
+use crate::relay::{DialTarget, RelayFaults, RelaySite};
 use crate::runtime::Nodes;
 use endpoints::Endpoints;
 
-pub use relay::{Conditions, Link, Pair};
+pub use relay::{NetworkConditions, Link, LinkEnds};
 
-const COUNT_EVERY: Duration = Duration::from_millis(500);
+const TRAFFIC_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// All links of a lab.
 #[derive(Debug, Default)]
 pub struct Network {
     /// One per standby and upstream, and one per node whose link to the clients is slow or has a fault.
-    links: Mutex<BTreeMap<Pair, Arc<Link>>>,
+    links: Mutex<BTreeMap<LinkEnds, Arc<Link>>>,
     /// Node addresses for external applications; created on first request.
     endpoints: Mutex<Endpoints>,
     /// Held while a node's address is asked for and passed to the relays, so that the latest answer wins.
     dialling: tokio::sync::Mutex<()>,
-    conditions: Mutex<Conditions>,
+    conditions: Mutex<NetworkConditions>,
     /// Why standbys connect without relays, if so; known after bring-up.
     direct: Mutex<Option<String>>,
 }
 
 impl<R: Nodes> Context<R> {
-    pub(super) fn links(&self) -> MutexGuard<'_, BTreeMap<Pair, Arc<Link>>> {
+    pub(super) fn links(&self) -> MutexGuard<'_, BTreeMap<LinkEnds, Arc<Link>>> {
         locked(&self.network.links)
     }
 
-    pub(super) fn conditions(&self) -> MutexGuard<'_, Conditions> {
+    pub(super) fn conditions(&self) -> MutexGuard<'_, NetworkConditions> {
         locked(&self.network.conditions)
     }
 
@@ -59,13 +59,13 @@ impl<R: Nodes> Context<R> {
     }
 }
 
-fn pair(standby: &NodeName, upstream: &NodeName) -> Pair {
+fn pair(standby: &NodeName, upstream: &NodeName) -> LinkEnds {
     (standby.clone().into(), upstream.clone().into())
 }
 
 /// The ends of the clients' link to a node.
-pub fn clients_to(node: &NodeName) -> Pair {
-    (End::Client, node.clone().into())
+pub fn clients_to(node: &NodeName) -> LinkEnds {
+    (LinkEnd::Client, node.clone().into())
 }
 
 fn between(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Option<Arc<Link>> {
@@ -74,7 +74,7 @@ fn between(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -
 
 /// How `standby` connects to `upstream`, which may run already.
 pub async fn open(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Result<Upstream> {
-    let from = lay(lab, standby, upstream).await?;
+    let from = prepare(lab, standby, upstream).await?;
     if lab.direct().is_none() && lab.runtime.peer_address(upstream).await.is_ok() {
         dial(lab, upstream).await?;
     }
@@ -82,7 +82,7 @@ pub async fn open(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &Node
 }
 
 /// How `standby` will connect to `upstream`: directly, or through a relay, created here if missing. A new relay lets nothing through before [`dial`].
-pub async fn lay(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Result<Upstream> {
+pub async fn prepare(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Result<Upstream> {
     if lab.direct().is_none() {
         match lab.runtime.relay_host().await {
             Ok((site, host)) => {
@@ -96,7 +96,7 @@ pub async fn lay(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeN
 }
 
 /// The port of a pair's relay, which is started if missing.
-fn relay_port(lab: &Context<impl Nodes>, pair: Pair, site: Site) -> Result<u16> {
+fn relay_port(lab: &Context<impl Nodes>, pair: LinkEnds, site: RelaySite) -> Result<u16> {
     let (conditions, mut links) = (lab.conditions(), lab.links());
     if !links.contains_key(&pair) {
         let link = Link::start(site)?;
@@ -120,7 +120,7 @@ pub async fn avoid_firewall(
     };
     let port = link.relay.port();
     // A connection may have come while the standby was asked.
-    if !probe.has_row(&sql::connecting_to(port)).await.unwrap_or(false) || link.relay.reading().opened > 0 {
+    if !probe.has_row(&sql::connecting_to(port)).await.unwrap_or(false) || link.relay.stats().opened > 0 {
         return Ok(false);
     }
     let host = lab.runtime.relay_host().await.map_or_else(|why| why.to_string(), |(_, host)| host);
@@ -140,23 +140,23 @@ pub async fn avoid_firewall(
 }
 
 /// How often a standby has connected to its relay; None where their link has a fault, or where no firewall can interfere.
-pub fn arrivals(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Option<u64> {
+pub fn connection_count(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Option<u64> {
     lab.runtime.firewall_command()?;
     let (from, to) = pair(standby, upstream);
-    let has_fault = lab.conditions().faults.touches(&from, &to);
-    Some(between(lab, standby, upstream).filter(|_| !has_fault)?.relay.reading().opened)
+    let has_fault = lab.conditions().faults.has_fault(&from, &to);
+    Some(between(lab, standby, upstream).filter(|_| !has_fault)?.relay.stats().opened)
 }
 
-/// Why a standby doesn't reach its relay; None if it has connected since `then`, an earlier result of [`arrivals`].
+/// Why a standby doesn't reach its relay; None if it has connected since `then`, an earlier result of [`connection_count`].
 pub fn blocked(
     lab: &Context<impl Nodes>,
     standby: &NodeName,
     upstream: &NodeName,
     then: Option<u64>,
 ) -> Option<Failure> {
-    let came = arrivals(lab, standby, upstream)? > then?;
+    let connected = connection_count(lab, standby, upstream)? > then?;
     let command = lab.runtime.firewall_command()?;
-    (!came).then(|| Failure(firewall_hint(standby, upstream, command)))
+    (!connected).then(|| Failure(firewall_hint(standby, upstream, command)))
 }
 
 fn firewall_hint(standby: &NodeName, upstream: &NodeName, command: &str) -> String {
@@ -171,7 +171,7 @@ pub async fn dial(lab: &Context<impl Nodes>, upstream: &NodeName) -> Result<()> 
     if !lab.links().keys().any(|(_, to)| to.node() == Some(upstream)) && !lab.has_endpoints_to(upstream) {
         return Ok(());
     }
-    let _in_turn = lab.network.dialling.lock().await;
+    let _guard = lab.network.dialling.lock().await;
     let address = lab.runtime.peer_address(upstream).await?;
     for_links_to(lab, upstream, |link| link.dial(address.clone()));
     Ok(())
@@ -179,30 +179,30 @@ pub async fn dial(lab: &Context<impl Nodes>, upstream: &NodeName) -> Result<()> 
 
 /// A node has ended or started, perhaps without the lab: relays that had its address get the current one.
 /// While it is down they get none, because an engine gives its address to the next container that starts.
-pub async fn dial_again(lab: &Context<impl Nodes>, upstream: &NodeName) {
+pub async fn redial(lab: &Context<impl Nodes>, upstream: &NodeName) {
     // Startup is latency-sensitive, and engine calls are slow.
     let is_dialled = lab.links().iter().any(|((_, to), link)| to.node() == Some(upstream) && link.is_dialled());
     if !is_dialled && !lab.has_endpoints_to(upstream) {
         return;
     }
-    let _in_turn = lab.network.dialling.lock().await;
+    let _guard = lab.network.dialling.lock().await;
     let Some(address) = current_address(lab, upstream).await else { return };
-    if address == Dialled::Nowhere {
-        ended(lab, upstream);
+    if address == DialTarget::Down {
+        on_node_stopped(lab, upstream);
     }
-    for_links_to(lab, upstream, |link| link.dial_again(address.clone()));
+    for_links_to(lab, upstream, |link| link.redial(address.clone()));
 }
 
 /// Where relays find a node: nowhere while it is down. None if the engine doesn't answer: the node may still run, so its links stay as they are.
-async fn current_address(lab: &Context<impl Nodes>, node: &NodeName) -> Option<Dialled> {
+async fn current_address(lab: &Context<impl Nodes>, node: &NodeName) -> Option<DialTarget> {
     match lab.runtime.peer_address(node).await {
         Ok(address) => Some(address),
-        Err(_) => lab.runtime.is_up(node).await.is_ok().then_some(Dialled::Nowhere),
+        Err(_) => lab.runtime.is_up(node).await.is_ok().then_some(DialTarget::Down),
     }
 }
 
 /// A server has ended: what it had sent, and relays still hold, is lost with it.
-pub fn ended(lab: &Context<impl Nodes>, node: &NodeName) {
+pub fn on_node_stopped(lab: &Context<impl Nodes>, node: &NodeName) {
     for ((from, to), link) in lab.links().iter() {
         if [from.node(), to.node()].contains(&Some(node)) {
             link.relay.hang_up();
@@ -212,57 +212,57 @@ pub fn ended(lab: &Context<impl Nodes>, node: &NodeName) {
 }
 
 /// Notifies the relays that a started node now responds.
-pub fn answers(lab: &Context<impl Nodes>, upstream: &NodeName) {
-    for_links_to(lab, upstream, |link| link.relay.upstream_answers());
+pub fn on_node_ready(lab: &Context<impl Nodes>, upstream: &NodeName) {
+    for_links_to(lab, upstream, |link| link.relay.notify_upstream_ready());
 }
 
-fn for_links_to(lab: &Context<impl Nodes>, upstream: &NodeName, act: impl Fn(&Link)) {
+fn for_links_to(lab: &Context<impl Nodes>, upstream: &NodeName, apply: impl Fn(&Link)) {
     for ((_, to), link) in lab.links().iter() {
         if to.node() == Some(upstream) {
-            act(link);
+            apply(link);
         }
     }
-    lab.for_endpoints_to(upstream, act);
+    lab.for_endpoints_to(upstream, apply);
 }
 
 /// Replaces the active faults; does nothing if a later action has already set others.
-pub async fn set_faults(op: &Operation<impl Nodes>, faults: &Links) -> Done {
+pub async fn set_faults(op: &Operation<impl Nodes>, faults: &Links) -> ActionResult {
     {
         let mut conditions = op.lab.conditions();
         if conditions.set_by.is_some_and(|last| last > op.id) {
-            return Ok(Happened::Plain);
+            return Ok(OpOutput::Plain);
         }
         conditions.set_by = Some(op.id);
         let before = std::mem::replace(&mut conditions.faults, faults.clone());
         for (pair, link) in op.lab.links().iter() {
             if link.apply(pair, &conditions) {
-                op.steps.note(format!("relay {} to {}: {}", pair.0, pair.1, in_words(pair, faults)));
+                op.steps.note(format!("relay {} to {}: {}", pair.0, pair.1, describe_faults(pair, faults)));
                 for command in shell_commands::commands(pair, &before, faults) {
-                    op.steps.push(ExactStep::Elsewhere(command));
+                    op.steps.push(ExactStep::RealWorld(command));
                 }
             }
         }
     }
-    until_in_force(op).await
+    wait_until_applied(op).await
 }
 
 /// Returns when every relay has applied its latest faults (relays in a container do that a moment later), and the clients have theirs.
-pub async fn until_in_force(op: &Operation<impl Nodes>) -> Done {
+pub async fn wait_until_applied(op: &Operation<impl Nodes>) -> ActionResult {
     let links: Vec<Arc<Link>> = op.lab.links().values().cloned().collect();
-    join_all(links.iter().map(|link| link.relay.obeys())).await;
+    join_all(links.iter().map(|link| link.relay.sync())).await;
     clients::reroute(op).await?;
-    Ok(Happened::Plain)
+    Ok(OpOutput::Plain)
 }
 
 /// Temporarily blocks all traffic between two nodes, or restores their configured faults.
 pub async fn hold(lab: &Context<impl Nodes>, [a, b]: &[NodeName; 2], held: bool) {
-    let cut = |lane| Lane { cut: true, ..lane };
+    let cut = |lane| DirectionFaults { cut: true, ..lane };
     for link in [restore(lab, a, b), restore(lab, b, a)].into_iter().flatten() {
         if held {
             let faults = link.relay.faults();
-            link.relay.set(Faults { up: cut(faults.up), down: cut(faults.down) });
+            link.relay.set(RelayFaults { up: cut(faults.up), down: cut(faults.down) });
         }
-        link.relay.obeys().await;
+        link.relay.sync().await;
     }
 }
 
@@ -270,7 +270,7 @@ pub async fn hold(lab: &Context<impl Nodes>, [a, b]: &[NodeName; 2], held: bool)
 pub fn sever(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName, severed: bool) {
     if let Some(link) = restore(lab, standby, upstream).filter(|_| severed) {
         let faults = link.relay.faults();
-        link.relay.set(Faults { up: Lane { refuse: true, ..faults.up }, ..faults });
+        link.relay.set(RelayFaults { up: DirectionFaults { refuse: true, ..faults.up }, ..faults });
     }
 }
 
@@ -282,31 +282,31 @@ fn restore(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -
 }
 
 /// How many bytes have passed between a standby and its upstream; None without a relay.
-pub fn passed(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Option<u64> {
-    let reading = between(lab, standby, upstream)?.relay.reading();
+pub fn bytes_transferred(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Option<u64> {
+    let reading = between(lab, standby, upstream)?.relay.stats();
     Some(reading.up.bytes + reading.down.bytes)
 }
 
-pub fn in_words((from, to): &Pair, faults: &Links) -> String {
-    let one = |a: &End, b: &End| {
-        let harms: Vec<String> = faults.lane(a, b).harms().map(Harm::word).collect();
-        (!harms.is_empty()).then(|| format!("{a} to {b} {}", harms.join(", ")))
+pub fn describe_faults((from, to): &LinkEnds, faults: &Links) -> String {
+    let one = |a: &LinkEnd, b: &LinkEnd| {
+        let kinds: Vec<String> = faults.direction_faults(a, b).kinds().map(LinkFaultKind::word).collect();
+        (!kinds.is_empty()).then(|| format!("{a} to {b} {}", kinds.join(", ")))
     };
     let both: Vec<String> = [one(from, to), one(to, from)].into_iter().flatten().collect();
     if both.is_empty() { "carries everything".to_owned() } else { both.join("; ") }
 }
 
 /// Reports the relays' traffic until the lab ends.
-pub fn count<R: Nodes>(lab: &Arc<Context<R>>) {
+pub fn spawn_traffic_reporter<R: Nodes>(lab: &Arc<Context<R>>) {
     let lab = Arc::clone(lab);
     tokio::spawn(async move {
-        let (mut clock, mut last) = (every(COUNT_EVERY), Vec::new());
-        while tick(&mut clock, &lab.end).await {
+        let (mut clock, mut last) = (every(TRAFFIC_REPORT_INTERVAL), Vec::new());
+        while tick(&mut clock, &lab.shutdown).await {
             let mut now: Vec<Traffic> = lab.links().iter().map(|(pair, link)| link.traffic(pair.clone())).collect();
-            now.extend(lab.traffic_of_programs());
+            now.extend(lab.application_traffic());
             if now != last {
                 last.clone_from(&now);
-                lab.tell(Msg::Observed(Observation::Traffic(now))).await;
+                lab.notify(Msg::Observed(Observation::Traffic(now))).await;
             }
         }
     });
@@ -323,7 +323,7 @@ pub fn clear(lab: &Context<impl Nodes>) {
 pub fn forget(lab: &Context<impl Nodes>, node: &NodeName) {
     let mut conditions = lab.conditions();
     conditions.faults.forget(node);
-    conditions.places.forget(node);
+    conditions.regions.forget(node);
     lab.links().retain(|(from, to), _| from.node() != Some(node) && to.node() != Some(node));
 }
 

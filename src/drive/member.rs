@@ -7,55 +7,55 @@ pub mod standby;
 use std::sync::atomic::Ordering;
 
 use crate::drive::subscriptions::failover;
-use crate::drive::{Context, Done, Failure, Handle, Operation, Result, link, node};
-use crate::model::lab::messages::Happened;
+use crate::drive::{Context, ActionResult, Failure, NodeHandle, Operation, Result, link, node};
+use crate::model::lab::messages::OpOutput;
 use crate::model::{NodeName, locked};
 use crate::observe;
 use crate::pg::control::Control;
 use crate::pg::secret::Secret;
 use crate::pg::{conf, sql};
-use crate::runtime::{Nodes, Origin, Power, Runtime};
+use crate::runtime::{Nodes, DataOrigin, Power, Runtime};
 
-pub async fn follow(op: &Operation<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Done {
+pub async fn follow(op: &Operation<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> ActionResult {
     op.execute(upstream, &sql::create_slots(&[standby.as_str()])).await?;
     let from = link::open(&op.lab, standby, upstream).await?;
     let conninfo = standby::point(&op.lab, standby, &from).await?;
     op.steps.setting(standby, standby::CONNINFO, Some(&conninfo));
     standby::change_upstream(op, standby, upstream).await;
     failover::sync_slots(&op.lab, upstream);
-    op.lab.look_around().await;
-    Ok(Happened::Plain)
+    op.lab.sample_all().await;
+    Ok(OpOutput::Plain)
 }
 
-pub async fn follow_all(op: &Operation<impl Nodes>, standbys: &[NodeName], upstream: &NodeName) -> Done {
+pub async fn follow_all(op: &Operation<impl Nodes>, standbys: &[NodeName], upstream: &NodeName) -> ActionResult {
     let mut missed = Vec::new();
     for standby in standbys {
         if let Err(Failure(why)) = follow(op, standby, upstream).await {
             missed.push((standby.clone(), why));
         }
     }
-    Ok(Happened::Followed { missed })
+    Ok(OpOutput::Followed { missed })
 }
 
-pub async fn add(op: &Operation<impl Runtime>, name: &NodeName, upstream: &NodeName) -> Done {
+pub async fn add(op: &Operation<impl Runtime>, name: &NodeName, upstream: &NodeName) -> ActionResult {
     op.lab.control(upstream)?;
-    op.lab.conditions().places.join(name, upstream);
+    op.lab.conditions().regions.join(name, upstream);
     op.execute(upstream, &sql::create_slots(&[name.as_str()])).await?;
-    if let Err(failure) = make_standby(op, name, upstream).await {
+    if let Err(failure) = create_standby(op, name, upstream).await {
         undo_add(&op.lab, name, Some(upstream)).await;
         return Err(failure);
     }
     link::clients::reroute(op).await?;
-    op.lab.look_around().await;
-    Ok(Happened::Plain)
+    op.lab.sample_all().await;
+    Ok(OpOutput::Plain)
 }
 
-async fn make_standby(op: &Operation<impl Runtime>, name: &NodeName, upstream: &NodeName) -> Result<()> {
+async fn create_standby(op: &Operation<impl Runtime>, name: &NodeName, upstream: &NodeName) -> Result<()> {
     let lab = &op.lab;
     lab.phase(name, "pg_basebackup").await;
-    lab.runtime.create(name, Origin::Empty, &[conf::passfile(&lab.passwords.replication)]).await?;
+    lab.runtime.create(name, DataOrigin::Empty, &[conf::passfile(&lab.passwords.replication)]).await?;
     let from = link::open(lab, name, upstream).await?;
-    let arrivals = link::arrivals(lab, name, upstream);
+    let arrivals = link::connection_count(lab, name, upstream);
     let copied = standby::run_job(op, name, &conf::base_backup_job(&from)).await;
     copied.map_err(|failure| link::blocked(lab, name, upstream, arrivals).unwrap_or(failure))?;
     let needed = lab.control(upstream)?.altered_limits().await?;
@@ -65,33 +65,33 @@ async fn make_standby(op: &Operation<impl Runtime>, name: &NodeName, upstream: &
     lab.phase(name, "starting").await;
     let control = tokio::select! {
         started = start(lab, name, Some(upstream)) => started?,
-        why = standby::stays_closed(lab, name, upstream) => return Err(why),
+        why = standby::detect_blocked_startup(lab, name, upstream) => return Err(why),
     };
-    watch(lab, name);
+    spawn_sampler(lab, name);
     link::dial(lab, name).await?;
-    standby::until_streaming(lab, name, upstream, standby::STREAM_LIMIT).await?;
+    standby::wait_for_streaming(lab, name, upstream, standby::STREAM_TIMEOUT).await?;
     failover::sync_slots(lab, upstream);
     Ok(control.alter_system(standby::RETRY_INTERVAL, None).await?)
 }
 
-pub async fn add_fresh(op: &Operation<impl Runtime>, name: &NodeName) -> Done {
-    if let Err(failure) = make_fresh(op, name).await {
+pub async fn add_fresh(op: &Operation<impl Runtime>, name: &NodeName) -> ActionResult {
+    if let Err(failure) = create_fresh(op, name).await {
         undo_add(&op.lab, name, None).await;
         return Err(failure);
     }
-    op.lab.look_around().await;
-    Ok(Happened::Plain)
+    op.lab.sample_all().await;
+    Ok(OpOutput::Plain)
 }
 
-async fn make_fresh(op: &Operation<impl Runtime>, name: &NodeName) -> Result<()> {
+async fn create_fresh(op: &Operation<impl Runtime>, name: &NodeName) -> Result<()> {
     let lab = &op.lab;
     lab.phase(name, "initdb").await;
-    lab.runtime.create(name, Origin::Empty, &[conf::superuser_file(&lab.passwords)]).await?;
+    lab.runtime.create(name, DataOrigin::Empty, &[conf::superuser_file(&lab.passwords)]).await?;
     standby::run_job(op, name, &conf::initdb_job(&lab.key)).await?;
     lab.runtime.put(name, &conf::fresh_files(name, &lab.passwords, &lab.settings(), &[])).await?;
     lab.phase(name, "starting").await;
     start(lab, name, None).await?;
-    watch(lab, name);
+    spawn_sampler(lab, name);
     link::dial(lab, name).await
 }
 
@@ -100,30 +100,30 @@ pub async fn launch(
     lab: &Context<impl Power>,
     node: &NodeName,
     upstream: Option<&NodeName>,
-    keys: Vec<Secret>,
+    passwords: Vec<Secret>,
 ) -> Result<Control> {
     locked(&lab.cluster.own_slots).insert(node.to_string());
     lab.runtime.start(node).await?;
-    let control = Control::new(lab.runtime.control_address(node).await?, keys);
-    let handle = Handle { control: control.clone(), watched: lab.end.child_token(), upstream: upstream.cloned() };
+    let control = Control::new(lab.runtime.control_address(node).await?, passwords);
+    let handle = NodeHandle { control: control.clone(), sampler_token: lab.shutdown.child_token(), upstream: upstream.cloned() };
     if let Some(old) = lab.nodes().insert(node.clone(), handle) {
-        old.watched.cancel();
+        old.sampler_token.cancel();
     }
     Ok(control)
 }
 
 /// Like [`launch`], but waits until the node responds.
 async fn start(lab: &Context<impl Power>, node: &NodeName, upstream: Option<&NodeName>) -> Result<Control> {
-    let control = launch(lab, node, upstream, lab.keys()).await?;
-    node::until_ready(lab, node, &control).await?;
+    let control = launch(lab, node, upstream, lab.control_passwords()).await?;
+    node::wait_until_ready(lab, node, &control).await?;
     Ok(control)
 }
 
 /// Starts a node's sampler.
-pub fn watch(lab: &Context<impl Nodes>, node: &NodeName) {
+pub fn spawn_sampler(lab: &Context<impl Nodes>, node: &NodeName) {
     if let Some(handle) = lab.nodes().get(node) {
         let subscribes = lab.cluster.has_groups.load(Ordering::Relaxed);
-        observe::watch(node.clone(), handle.control.clone(), subscribes, lab.out.clone(), handle.watched.clone());
+        observe::watch(node.clone(), handle.control.clone(), subscribes, lab.out.clone(), handle.sampler_token.clone());
     }
 }
 
@@ -133,19 +133,19 @@ async fn undo_add(lab: &Context<impl Runtime>, name: &NodeName, upstream: Option
     }
 }
 
-pub async fn remove(op: &Operation<impl Runtime>, node: &NodeName, upstream: Option<&NodeName>) -> Done {
+pub async fn remove(op: &Operation<impl Runtime>, node: &NodeName, upstream: Option<&NodeName>) -> ActionResult {
     op.steps.node(node, "rm -f -v", "stopped and its directory removed");
     if let Some(upstream) = upstream {
         op.steps.sql(upstream, sql::drop_slot(node.as_str()));
     }
     remove_node(&op.lab, node, upstream).await?;
-    op.lab.look_around().await;
-    Ok(Happened::Plain)
+    op.lab.sample_all().await;
+    Ok(OpOutput::Plain)
 }
 
 async fn remove_node(lab: &Context<impl Runtime>, node: &NodeName, upstream: Option<&NodeName>) -> Result<()> {
     if let Some(handle) = lab.nodes().remove(node) {
-        handle.watched.cancel();
+        handle.sampler_token.cancel();
     }
     lab.runtime.destroy(node).await?;
     link::forget(lab, node);

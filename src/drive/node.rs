@@ -6,66 +6,66 @@ use tokio::time::{sleep, timeout};
 
 use crate::drive::compare::cleanup;
 use crate::drive::lab::consoles::result_of;
-use crate::drive::polling::{RELOAD_LIMIT, sample_until};
-use crate::drive::{Context, Done, Failure, Operation, Result, link};
-use crate::model::lab::messages::Happened;
+use crate::drive::polling::{RELOAD_TIMEOUT, sample_until};
+use crate::drive::{Context, ActionResult, Failure, Operation, Result, link};
+use crate::model::lab::messages::OpOutput;
 use crate::model::{NodeName, commands};
 use crate::pg::conf::{self, Setting};
-use crate::pg::console::{Limits, Rights};
+use crate::pg::console::{QueryLimits, Privileges};
 use crate::pg::control::Control;
 use crate::pg::sql;
 use crate::pg::sql::files::FILES;
 use crate::runtime::{NodeFile, NodePath, Nodes, Power, Runtime};
 
 /// Longer than wal_sender_timeout (60 s), which a fast stop with a frozen standby takes: else it becomes a crash (facts, "Stop, freeze, kill").
-const STOP_LIMIT: Duration = Duration::from_secs(90);
+const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 /// How often the lab checks that a starting server still runs: asking the engine costs a little.
-const LOOK_EVERY: Duration = Duration::from_millis(400);
+const LIVENESS_INTERVAL: Duration = Duration::from_millis(400);
 /// Crash recovery of a lab's small server takes a second or two.
-const START_LIMIT: Duration = Duration::from_mins(1);
+const START_TIMEOUT: Duration = Duration::from_mins(1);
 /// A healthy server answers in some milliseconds.
-const LAST_LOOK_LIMIT: Duration = Duration::from_millis(50);
+const FINAL_SAMPLE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Kills, stops, starts, freezes or thaws all processes of a node.
-pub async fn power(op: &Operation<impl Power>, power: commands::Power, node: &NodeName) -> Done {
+pub async fn power(op: &Operation<impl Power>, power: commands::PowerAction, node: &NodeName) -> ActionResult {
     let lab = &op.lab;
-    if matches!(power, commands::Power::Kill | commands::Power::Freeze) {
+    if matches!(power, commands::PowerAction::Kill | commands::PowerAction::Freeze) {
         // The node's position is needed later, when it can't answer any more. A node that doesn't answer now has nothing new to report.
-        timeout(LAST_LOOK_LIMIT, lab.look(node)).await.ok();
+        timeout(FINAL_SAMPLE_TIMEOUT, lab.sample_node(node)).await.ok();
     }
     match power {
-        commands::Power::Kill => {
+        commands::PowerAction::Kill => {
             op.steps.node(node, "kill", "kill -9 of the postmaster and all its children");
             lab.runtime.kill(node).await?;
-            link::ended(lab, node);
+            link::on_node_stopped(lab, node);
         }
-        commands::Power::Stop => stop(op, node).await?,
-        commands::Power::Start => start(op, node).await?,
-        commands::Power::Restart => {
+        commands::PowerAction::Stop => stop(op, node).await?,
+        commands::PowerAction::Start => start(op, node).await?,
+        commands::PowerAction::Restart => {
             stop(op, node).await?;
             start(op, node).await?;
         }
-        commands::Power::Freeze => {
+        commands::PowerAction::Freeze => {
             op.steps.node(node, "pause", "kill -STOP of the postmaster and all its children");
             lab.runtime.freeze(node).await?;
         }
-        commands::Power::Thaw => {
+        commands::PowerAction::Thaw => {
             op.steps.node(node, "unpause", "kill -CONT of the postmaster and all its children");
             lab.runtime.thaw(node).await?;
             lab.control(node)?.reset().await;
-            lab.look_around().await;
+            lab.sample_all().await;
         }
     }
-    Ok(Happened::Plain)
+    Ok(OpOutput::Plain)
 }
 
 pub async fn stop(op: &Operation<impl Power>, node: &NodeName) -> Result<()> {
     op.steps.node(node, "stop", "pg_ctl stop -m fast");
     op.lab.phase(node, "stopping").await;
-    let done = op.lab.runtime.stop(node, STOP_LIMIT).await;
+    let done = op.lab.runtime.stop(node, STOP_TIMEOUT).await;
     op.lab.phase(node, "").await;
     done?;
-    link::ended(&op.lab, node);
+    link::on_node_stopped(&op.lab, node);
     Ok(())
 }
 
@@ -79,44 +79,44 @@ pub async fn start(op: &Operation<impl Power>, node: &NodeName) -> Result<()> {
 
 async fn start_server(lab: &Context<impl Power>, node: &NodeName) -> Result<()> {
     lab.runtime.start(node).await?;
-    let control = lab.control_anew(node).await?;
+    let control = lab.refresh_control(node).await?;
     // A server that has ended already has no address.
     match link::dial(lab, node).await {
-        Err(_) if !lab.runtime.is_up(node).await.unwrap_or(true) => return Err(ended_early(node).await),
+        Err(_) if !lab.runtime.is_up(node).await.unwrap_or(true) => return Err(exited_during_startup(node).await),
         dialled => dialled?,
     }
-    until_ready(lab, node, &control).await?;
-    link::answers(lab, node);
+    wait_until_ready(lab, node, &control).await?;
+    link::on_node_ready(lab, node);
     cleanup::undo_on(lab, node).await;
-    lab.look_around().await;
+    lab.sample_all().await;
     Ok(())
 }
 
 /// Waits for the server's last log lines: they are still in transit, and belong to the failure.
-async fn ended_early(node: &NodeName) -> Failure {
-    sleep(LOOK_EVERY).await;
+async fn exited_during_startup(node: &NodeName) -> Failure {
+    sleep(LIVENESS_INTERVAL).await;
     Failure(format!("{node} ended while it started; its log says why"))
 }
 
 /// Waits until the server answers; an error as soon as it has ended.
-pub async fn until_ready(lab: &Context<impl Power>, node: &NodeName, control: &Control) -> Result<()> {
+pub async fn wait_until_ready(lab: &Context<impl Power>, node: &NodeName, control: &Control) -> Result<()> {
     tokio::select! {
-        ready = control.until_ready(START_LIMIT) => Ok(ready?),
-        failure = until_ended(lab, node) => Err(failure),
+        ready = control.wait_until_ready(START_TIMEOUT) => Ok(ready?),
+        failure = wait_for_exit(lab, node) => Err(failure),
     }
 }
 
 /// Returns when a server that is being started has ended.
-pub async fn until_ended(lab: &Context<impl Power>, node: &NodeName) -> Failure {
+pub async fn wait_for_exit(lab: &Context<impl Power>, node: &NodeName) -> Failure {
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(LIVENESS_INTERVAL).await;
         if !lab.runtime.is_up(node).await.unwrap_or(true) {
-            return ended_early(node).await;
+            return exited_during_startup(node).await;
         }
     }
 }
 
-pub async fn set(op: &Operation<impl Nodes>, nodes: &[NodeName], name: &str, value: &str) -> Done {
+pub async fn set(op: &Operation<impl Nodes>, nodes: &[NodeName], name: &str, value: &str) -> ActionResult {
     let value = (!value.eq_ignore_ascii_case("default")).then_some(value);
     let (mut missed, mut reached) = (Vec::new(), Vec::new());
     for node in nodes {
@@ -133,16 +133,16 @@ pub async fn set(op: &Operation<impl Nodes>, nodes: &[NodeName], name: &str, val
             Err(why) => missed.push(format!("{node}: {why}")),
         }
     }
-    op.lab.look_around().await;
+    op.lab.sample_all().await;
     match (missed.is_empty(), reached.is_empty()) {
-        (true, _) => Ok(Happened::Plain),
+        (true, _) => Ok(OpOutput::Plain),
         (_, true) => Err(Failure(missed.join("; "))),
         _ => Err(Failure(format!("{}; it is in force on {}", missed.join("; "), reached.join(", ")))),
     }
 }
 
 /// Raises settings that need a restart, in the file that ALTER SYSTEM writes: the server may be down because of them.
-pub async fn raise(op: &Operation<impl Runtime>, node: &NodeName, settings: &[(String, u64)]) -> Done {
+pub async fn raise(op: &Operation<impl Runtime>, node: &NodeName, settings: &[(String, u64)]) -> ActionResult {
     let runtime = &op.lab.runtime;
     if runtime.is_up(node).await? {
         stop(op, node).await?;
@@ -154,39 +154,39 @@ pub async fn raise(op: &Operation<impl Runtime>, node: &NodeName, settings: &[(S
     op.steps.files(node, &file);
     runtime.put(node, &file).await?;
     start(op, node).await?;
-    Ok(Happened::Plain)
+    Ok(OpOutput::Plain)
 }
 
 /// Appends a line to one of a server's files: the last line of a setting wins.
-pub async fn append_line(op: &Operation<impl Runtime>, node: &NodeName, file: &str, line: &str) -> Done {
-    let (lab, place) = (&op.lab, NodePath::Data(file.to_owned()));
-    let before = lab.runtime.read(node, &place).await?.unwrap_or_default();
+pub async fn append_line(op: &Operation<impl Runtime>, node: &NodeName, file: &str, line: &str) -> ActionResult {
+    let (lab, path) = (&op.lab, NodePath::Data(file.to_owned()));
+    let before = lab.runtime.read(node, &path).await?.unwrap_or_default();
     let mut line = line.to_owned();
     for upstream in lab.node_names() {
-        let hole = format!("{{to {upstream}}}");
-        if line.contains(&hole) {
+        let placeholder = format!("{{to {upstream}}}");
+        if line.contains(&placeholder) {
             let from = link::open(lab, node, &upstream).await?;
-            line = line.replace(&hole, &conf::way_in_a_line(&from, &lab.passfile(node)));
+            line = line.replace(&placeholder, &conf::escaped_conninfo(&from, &lab.passfile(node)));
         }
     }
-    op.steps.files(node, &[NodeFile { place: place.clone(), text: line.clone() }]);
+    op.steps.files(node, &[NodeFile { path: path.clone(), text: line.clone() }]);
     let text = if line.is_empty() { before } else { format!("{before}{line}\n") };
-    lab.runtime.put(node, &[NodeFile { place, text }]).await?;
-    Ok(Happened::Plain)
+    lab.runtime.put(node, &[NodeFile { path, text }]).await?;
+    Ok(OpOutput::Plain)
 }
 
 /// What a server's configuration files set, apart from defaults.
-pub async fn files(op: &Operation<impl Nodes>, node: &NodeName) -> Done {
+pub async fn files(op: &Operation<impl Nodes>, node: &NodeName) -> ActionResult {
     op.steps.sql(node, FILES);
-    let answer = op.lab.control(node)?.run_text(Rights::Owner, FILES, Limits::default()).await?;
-    Ok(Happened::Files(result_of(answer)))
+    let answer = op.lab.control(node)?.run_text(Privileges::Owner, FILES, QueryLimits::default()).await?;
+    Ok(OpOutput::Files(result_of(answer)))
 }
 
-pub async fn replay(op: &Operation<impl Nodes>, node: &NodeName, pause: bool) -> Done {
+pub async fn replay(op: &Operation<impl Nodes>, node: &NodeName, pause: bool) -> ActionResult {
     op.execute(node, if pause { sql::REPLAY_PAUSE } else { sql::REPLAY_RESUME }).await?;
     if pause {
-        sample_until(&op.lab.control(node)?, RELOAD_LIMIT, |sample| sample.replay_paused).await?;
+        sample_until(&op.lab.control(node)?, RELOAD_TIMEOUT, |sample| sample.replay_paused).await?;
     }
-    op.lab.look(node).await;
-    Ok(Happened::Plain)
+    op.lab.sample_node(node).await;
+    Ok(OpOutput::Plain)
 }

@@ -4,10 +4,10 @@ use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 
 use crate::drive::{Context, Result};
-use crate::model::lab::messages::{Msg, Reached};
+use crate::model::lab::messages::{Msg, Milestone};
 use crate::model::{ExactStep, NodeName, OpId, locked};
 use crate::pg::sql;
-use crate::runtime::{Job, NodeFile, NodePath, Nodes};
+use crate::runtime::{NodeJob, NodeFile, NodePath, Nodes};
 
 /// An action in progress.
 pub struct Operation<R: Nodes> {
@@ -28,8 +28,8 @@ impl<R: Nodes> Operation<R> {
     }
 
     /// Reports progress.
-    pub async fn reached(&self, reached: Reached) {
-        self.lab.tell(Msg::Reached(self.id, reached)).await;
+    pub async fn report_progress(&self, report_progress: Milestone) {
+        self.lab.notify(Msg::Reached(self.id, report_progress)).await;
     }
 
     /// Runs SQL on a node, and shows it among the steps.
@@ -66,7 +66,7 @@ impl Steps {
     /// Files in a node's data directory. Private files are left out, because they hold passwords.
     pub fn files(&self, node: &NodeName, files: &[NodeFile]) {
         for file in files {
-            let NodePath::Data(path) = &file.place else { continue };
+            let NodePath::Data(path) = &file.path else { continue };
             let lines = file.text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
             let lines = lines.map(str::to_owned).collect();
             self.push(ExactStep::File { node: node.clone(), path: path.clone(), lines });
@@ -74,7 +74,7 @@ impl Steps {
     }
 
     /// A PostgreSQL program that runs for a node.
-    pub fn program(&self, node: &NodeName, job: &Job) {
+    pub fn program(&self, node: &NodeName, job: &NodeJob) {
         let argv = std::iter::once(&job.program).chain(&job.args).map(ToString::to_string).collect();
         self.push(ExactStep::Program { node: node.clone(), argv });
     }

@@ -9,46 +9,46 @@ use crate::model::nodes::sample::Sample;
 use crate::pg::control::Control;
 
 /// The default polling interval.
-pub const ASK_EVERY: Duration = Duration::from_millis(5);
-pub const SAMPLE_EVERY: Duration = Duration::from_millis(4);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
+pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(4);
 /// A sample shows a reload within this.
-pub const RELOAD_LIMIT: Duration = Duration::from_secs(2);
+pub const RELOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Polls until `accept` holds or `limit` expires; returns the last result.
 pub async fn poll<T, E, F>(
     limit: Duration,
-    every: Duration,
-    ask: impl Fn() -> F,
-    good: impl Fn(&T) -> bool,
+    interval: Duration,
+    query: impl Fn() -> F,
+    accept: impl Fn(&T) -> bool,
 ) -> Result<T, E>
 where
     F: Future<Output = Result<T, E>>,
 {
-    let end = Instant::now() + limit;
+    let deadline = Instant::now() + limit;
     loop {
-        let answer = ask().await?;
-        if good(&answer) || Instant::now() >= end {
+        let answer = query().await?;
+        if accept(&answer) || Instant::now() >= deadline {
             return Ok(answer);
         }
-        sleep(every).await;
+        sleep(interval).await;
     }
 }
 
 /// Polls until the result is true; false on timeout.
-pub async fn until<E, F>(limit: Duration, every: Duration, ask: impl Fn() -> F) -> Result<bool, E>
+pub async fn poll_until<E, F>(limit: Duration, interval: Duration, query: impl Fn() -> F) -> Result<bool, E>
 where
     F: Future<Output = Result<bool, E>>,
 {
-    poll(limit, every, ask, |yes| *yes).await
+    poll(limit, interval, query, |yes| *yes).await
 }
 
 /// The first sample that satisfies `accept`. Errors are ignored until `limit` expires.
-pub async fn sample_until(control: &Control, limit: Duration, good: impl Fn(&Sample) -> bool) -> Result<Sample> {
-    let end = Instant::now() + limit;
+pub async fn sample_until(control: &Control, limit: Duration, accept: impl Fn(&Sample) -> bool) -> Result<Sample> {
+    let deadline = Instant::now() + limit;
     loop {
         match control.sample().await {
-            Ok(sample) if good(&sample) => return Ok(sample),
-            _ if Instant::now() < end => sleep(SAMPLE_EVERY).await,
+            Ok(sample) if accept(&sample) => return Ok(sample),
+            _ if Instant::now() < deadline => sleep(SAMPLE_INTERVAL).await,
             Ok(_) => return Err(Failure(format!("timed out after {} s; see the node's log", limit.as_secs()))),
             Err(error) => return Err(error.into()),
         }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::drive::polling::{RELOAD_LIMIT, SAMPLE_EVERY, sample_until, until};
-use crate::drive::{Done, Failure, Operation};
+use crate::drive::polling::{RELOAD_TIMEOUT, SAMPLE_INTERVAL, sample_until, poll_until};
+use crate::drive::{ActionResult, Failure, Operation};
 use crate::model::NodeName;
-use crate::model::lab::messages::Happened;
+use crate::model::lab::messages::OpOutput;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::pg::control::{Control, ControlError};
 use crate::pg::sql;
@@ -13,11 +13,11 @@ use crate::runtime::Nodes;
 
 pub const SETTING: &str = "synchronous_standby_names";
 /// On a busy disk a checkpoint delays a new rule for seconds.
-const FOLLOW_LIMIT: Duration = Duration::from_secs(30);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// `nudge`: also makes a small local write, so that standbys reply: commits that wait under the old rule are rechecked
 /// only at the next reply (facts, "Lag and detection"). The nudge is part of the heartbeat, and is left out while that is off.
-pub async fn apply(op: &Operation<impl Nodes>, node: &NodeName, rule: &SyncRule, nudge: bool) -> Done {
+pub async fn apply(op: &Operation<impl Nodes>, node: &NodeName, rule: &SyncRule, nudge: bool) -> ActionResult {
     let control = op.lab.control(node)?;
     let names = rule.setting();
     op.steps.setting(node, SETTING, Some(&names));
@@ -28,26 +28,26 @@ pub async fn apply(op: &Operation<impl Nodes>, node: &NodeName, rule: &SyncRule,
     } else {
         control.alter_system(SETTING, Some(&names)).await?;
     }
-    sample_until(&control, RELOAD_LIMIT, |sample| sample.settings.synchronous_standby_names == names).await?;
-    if !until_followed(&control, FOLLOW_LIMIT).await? {
-        let limit = FOLLOW_LIMIT.as_secs();
+    sample_until(&control, RELOAD_TIMEOUT, |sample| sample.settings.synchronous_standby_names == names).await?;
+    if !wait_until_effective(&control, APPLY_TIMEOUT).await? {
+        let limit = APPLY_TIMEOUT.as_secs();
         return Err(Failure(format!(
             "the rule is set, but {node} may not follow it yet: its checkpointer has been busy for {limit} s. Commits wait only after that"
         )));
     }
-    op.lab.look(node).await;
-    Ok(Happened::Rule { names })
+    op.lab.sample_node(node).await;
+    Ok(OpOutput::Rule { names })
 }
 
 /// Waits until the new rule takes effect; false on timeout.
-pub async fn until_followed(control: &Control, limit: Duration) -> Result<bool, ControlError> {
-    until(limit, SAMPLE_EVERY, || control.has_row(sql::CHECKPOINTER_LISTENS)).await
+pub async fn wait_until_effective(control: &Control, limit: Duration) -> Result<bool, ControlError> {
+    poll_until(limit, SAMPLE_INTERVAL, || control.has_row(sql::CHECKPOINTER_RESPONSIVE)).await
 }
 
-pub async fn cancel_waiting(op: &Operation<impl Nodes>, node: &NodeName, terminate: bool) -> Done {
-    let text = sql::end_waits(terminate);
+pub async fn cancel_waiting(op: &Operation<impl Nodes>, node: &NodeName, terminate: bool) -> ActionResult {
+    let text = sql::cancel_sync_waits(terminate);
     op.steps.sql(node, &text);
-    let count = op.lab.control(node)?.value(&text).await?;
-    op.lab.look(node).await;
-    Ok(Happened::Sessions(count))
+    let count = op.lab.control(node)?.query_value(&text).await?;
+    op.lab.sample_node(node).await;
+    Ok(OpOutput::Sessions(count))
 }

@@ -12,45 +12,45 @@ use tokio::time::{Instant, sleep};
 use crate::drive::{Context, Result};
 use crate::model::lab::groups::clients_of;
 use crate::model::lab::messages::WriterPlan;
-use crate::model::network::links::End;
-use crate::model::work::readers::ReadOrders;
+use crate::model::network::links::LinkEnd;
+use crate::model::work::readers::ReadTargets;
 use crate::model::{NodeName, locked};
 use crate::runtime::Nodes;
-use crate::workload::{self, Readers, Writers};
+use crate::workload::{self, ReaderPool, Writers};
 
 /// How long a move of clients waits for writes in flight. A commit that waits for a standby takes longer.
-const SETTLE: Duration = Duration::from_millis(500);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a move waits for log-ins: a server that is down or frozen accepts none.
-const LOG_IN: Duration = Duration::from_secs(1);
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The clients of all groups.
 #[derive(Debug, Default)]
 pub struct Clients {
     /// Empty while the lab is reset.
-    running: Mutex<Vec<Running>>,
+    running: Mutex<Vec<GroupClients>>,
     /// By group. Locked while their routing changes.
-    pub orders: tokio::sync::Mutex<BTreeMap<usize, Orders>>,
+    pub configs: tokio::sync::Mutex<BTreeMap<usize, ClientConfig>>,
 }
 
 /// The clients of a group, and the tasks that forward their messages.
 #[derive(Debug)]
-struct Running {
+struct GroupClients {
     writers: Writers,
-    readers: Readers,
+    readers: ReaderPool,
     forwarding: [JoinHandle<()>; 2],
 }
 
 /// What a group's clients do, and the server that they write to.
 #[derive(Debug, Default)]
-pub struct Orders {
+pub struct ClientConfig {
     group: usize,
     writes: WriterPlan,
     pub target: Option<(NodeName, SocketAddr)>,
-    pub reads: ReadOrders,
+    pub reads: ReadTargets,
 }
 
-impl Orders {
+impl ClientConfig {
     fn of(all: &mut BTreeMap<usize, Self>, group: usize) -> &mut Self {
         all.entry(group).or_insert_with(|| Self { group, ..Self::default() })
     }
@@ -61,7 +61,7 @@ impl Orders {
 }
 
 impl<R: Nodes> Context<R> {
-    fn running(&self) -> MutexGuard<'_, Vec<Running>> {
+    fn running(&self) -> MutexGuard<'_, Vec<GroupClients>> {
         locked(&self.clients.running)
     }
 
@@ -71,9 +71,9 @@ impl<R: Nodes> Context<R> {
         for group in 0..groups.max(1) {
             let (events, forwarding_writes) = workload::forward(self.out.clone(), group);
             let writers = Writers::spawn(self.passwords.writer.clone(), *clients_of(group).start(), events)?;
-            let (figures, forwarding_reads) = workload::pass_on_reads(self.out.clone(), group);
-            let readers = Readers::spawn(self.passwords.writer.clone(), writers.acked(), figures)?;
-            self.running().push(Running { writers, readers, forwarding: [forwarding_writes, forwarding_reads] });
+            let (metrics, forwarding_reads) = workload::forward_reads(self.out.clone(), group);
+            let readers = ReaderPool::spawn(self.passwords.writer.clone(), writers.acked(), metrics)?;
+            self.running().push(GroupClients { writers, readers, forwarding: [forwarding_writes, forwarding_reads] });
         }
         Ok(())
     }
@@ -81,7 +81,7 @@ impl<R: Nodes> Context<R> {
     /// Ends the clients; returns when their last results have been sent: later results come from new clients, even under the same numbers.
     pub(super) async fn stop_writers(&self) {
         let all = std::mem::take(&mut *self.running());
-        for Running { writers, readers, forwarding } in all {
+        for GroupClients { writers, readers, forwarding } in all {
             readers.stop().await;
             writers.stop().await;
             // These tasks end with the clients.
@@ -90,8 +90,8 @@ impl<R: Nodes> Context<R> {
     }
 
     /// Whether any client is currently writing continuously.
-    pub(super) fn is_written_to(&self) -> bool {
-        let writes = |plan: workload::WriterPlan| !(plan.paused || plan.held || plan.clients == 0);
+    pub(super) fn has_write_load(&self) -> bool {
+        let writes = |plan: workload::WriterConfig| !(plan.paused || plan.held || plan.clients == 0);
         self.running().iter().any(|group| writes(group.writers.plan()))
     }
 
@@ -103,33 +103,33 @@ impl<R: Nodes> Context<R> {
     }
 
     /// Sends a group's writers their plan, with the current address of their server.
-    pub async fn order(&self, group: usize, plan: &WriterPlan) {
-        let mut all = self.clients.orders.lock().await;
-        let orders = Orders::of(&mut all, group);
-        orders.writes.clone_from(plan);
-        orders.target = plan.target.clone().zip(self.address_if_any(plan.target.as_ref()).await);
-        self.send_write_plan(orders, plan.paused);
+    pub async fn set_write_plan(&self, group: usize, plan: &WriterPlan) {
+        let mut all = self.clients.configs.lock().await;
+        let config = ClientConfig::of(&mut all, group);
+        config.writes.clone_from(plan);
+        config.target = plan.target.clone().zip(self.address_if_any(plan.target.as_ref()).await);
+        self.send_write_plan(config, plan.paused);
     }
 
     /// Sends a group's readers their plan, with the servers' current addresses.
-    pub async fn order_reads(&self, group: usize, reads: &ReadOrders) {
-        let mut all = self.clients.orders.lock().await;
-        let orders = Orders::of(&mut all, group);
-        orders.reads.clone_from(reads);
-        self.send_read_plan(orders).await;
+    pub async fn set_read_plan(&self, group: usize, reads: &ReadTargets) {
+        let mut all = self.clients.configs.lock().await;
+        let config = ClientConfig::of(&mut all, group);
+        config.reads.clone_from(reads);
+        self.send_read_plan(config).await;
     }
 
-    fn send_write_plan(&self, orders: &Orders, paused: bool) {
-        if let Some(group) = self.running().get(orders.group) {
-            group.writers.set(workload::WriterPlan { paused, ..workload::plan(&orders.writes, orders.address()) });
+    fn send_write_plan(&self, config: &ClientConfig, paused: bool) {
+        if let Some(group) = self.running().get(config.group) {
+            group.writers.set(workload::WriterConfig { paused, ..workload::plan(&config.writes, config.address()) });
         }
     }
 
-    pub(super) async fn send_read_plan(&self, Orders { group, reads, .. }: &Orders) {
+    pub(super) async fn send_read_plan(&self, ClientConfig { group, reads, .. }: &ClientConfig) {
         let mut servers = Vec::new();
         for node in &reads.nodes {
-            let address = match &reads.place {
-                Some(place) => self.address_from(place, node).await,
+            let address = match &reads.region {
+                Some(region) => self.address_from(region, node).await,
                 None => self.client_address(node).await,
             };
             servers.extend(address.map(|address| (node.clone(), address)));
@@ -142,7 +142,7 @@ impl<R: Nodes> Context<R> {
 
     /// The address for clients of a node: its relay while there is one, else the server itself.
     pub(super) async fn client_address(&self, node: &NodeName) -> Result<SocketAddr> {
-        let relay = self.links().get(&(End::Client, node.clone().into())).map(|link| link.relay.address());
+        let relay = self.links().get(&(LinkEnd::Client, node.clone().into())).map(|link| link.relay.address());
         match relay {
             Some(address) => Ok(address),
             None => Ok(self.runtime.control_address(node).await?),
@@ -154,22 +154,22 @@ impl<R: Nodes> Context<R> {
     }
 
     /// Moves a group's writers to another address of their server, between two writes if possible.
-    pub(super) async fn move_writers(&self, orders: &mut Orders, node: &NodeName, address: SocketAddr) {
-        self.send_write_plan(orders, true);
-        self.until_writers(orders, SETTLE, |_, in_flight| in_flight == 0).await;
-        orders.target = Some((node.clone(), address));
-        self.send_write_plan(orders, true);
-        let clients = orders.writes.clients as usize;
-        self.until_writers(orders, LOG_IN, |connected, _| connected >= clients).await;
-        self.send_write_plan(orders, orders.writes.paused);
+    pub(super) async fn move_writers(&self, config: &mut ClientConfig, node: &NodeName, address: SocketAddr) {
+        self.send_write_plan(config, true);
+        self.wait_for_writers(config, DRAIN_TIMEOUT, |_, in_flight| in_flight == 0).await;
+        config.target = Some((node.clone(), address));
+        self.send_write_plan(config, true);
+        let clients = config.writes.clients as usize;
+        self.wait_for_writers(config, LOGIN_TIMEOUT, |connected, _| connected >= clients).await;
+        self.send_write_plan(config, config.writes.paused);
     }
 
     /// Waits until `accept(connected, in_flight)` holds or `limit` expires.
-    async fn until_writers(&self, orders: &Orders, limit: Duration, good: impl Fn(usize, usize) -> bool) {
+    async fn wait_for_writers(&self, config: &ClientConfig, limit: Duration, accept: impl Fn(usize, usize) -> bool) {
         let end = Instant::now() + limit;
-        let counts = || self.running().get(orders.group).map(|group| group.writers.counts(orders.address()));
-        while Instant::now() < end && counts().is_some_and(|(connected, in_flight)| !good(connected, in_flight)) {
-            sleep(LOOK_EVERY).await;
+        let counts = || self.running().get(config.group).map(|group| group.writers.counts(config.address()));
+        while Instant::now() < end && counts().is_some_and(|(connected, in_flight)| !accept(connected, in_flight)) {
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

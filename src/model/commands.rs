@@ -1,7 +1,7 @@
 //! The commands: everything that a user, a script or a lesson can ask of the lab.
 //!
 //! `kill p` reads the same in a lesson, at the `:` prompt, on the command line, in the journal and in a recording. Each family of commands
-//! has a file here: its syntax table, [`Facts`], validation, the action to run, and the message that reports the result.
+//! has a file here: its syntax table, [`CommandFacts`], validation, the action to run, and the message that reports the result.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::basics::aliases::{recorded_spelling, standard_name};
 
-pub mod act;
+pub mod action;
 pub mod admit;
 pub(crate) mod checks;
 mod compare;
-mod counterpart;
+mod equivalence;
 mod exam;
 mod facts;
 mod for_group;
@@ -30,30 +30,30 @@ mod region;
 pub(crate) mod requests;
 mod rule;
 mod shared_rows;
-mod spelling;
+mod syntax;
 pub mod steps;
 mod subscriptions;
 mod workload;
 
 pub use compare::CompareCommand;
 pub use exam::{ExamCommand, PRIMARY_HOST};
-pub use facts::{Facts, Fate, NodeScope, Part, Reach};
-pub use for_group::AimedCommand;
+pub use facts::{CommandFacts, ProcessEffect, NodeScope, PrimaryEffect, CommandScope};
+pub use for_group::GroupCommand;
 pub use handover::HandoverCommand;
 pub use lab::{LabCommand, Sql};
 pub use link::LinkCommand;
 pub use member::{MemberCommand, RejoinMethod};
-pub use node::{NodeCommand, Power, When};
-pub use region::{LONGEST_US, RegionCommand, What as RegionEvent};
+pub use node::{NodeCommand, PowerAction, SettingContext};
+pub use region::{MAX_ROUND_TRIP_US, RegionCommand, RegionAction};
 pub use rule::RuleCommand;
 pub use shared_rows::SharedRowsCommand;
-pub use spelling::Spelling;
+pub use syntax::CommandSpec;
 pub use subscriptions::SubscriptionCommand;
 pub use workload::{Rate, WorkloadCommand};
 
 macro_rules! families {
-    ($($family:ident $command:ident $room:ident $help:literal;)*) => {
-        /// A command. `Spelling::help` of its row says what it does.
+    ($($family:ident $command:ident $module:ident $help:literal;)*) => {
+        /// A command. `CommandSpec::help` of its row says what it does.
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
         #[serde(try_from = "String", into = "String")]
         pub enum Command {
@@ -68,7 +68,7 @@ macro_rules! families {
 
         impl Command {
             /// What the command does, whatever state the cluster is in.
-            pub fn facts(&self) -> Facts {
+            pub fn facts(&self) -> CommandFacts {
                 match self { $(Self::$family(command) => command.facts()),* }
             }
         }
@@ -79,7 +79,7 @@ macro_rules! families {
             }
         }
 
-        const FAMILIES: &[&[Spelling]] = &[$($room::SPELLINGS),*];
+        const FAMILIES: &[&[CommandSpec]] = &[$($module::SPELLINGS),*];
     };
 }
 
@@ -96,17 +96,17 @@ families! {
     Compare CompareCommand compare "Runs a benchmark comparison.";
     Exam ExamCommand exam "Runs an exam trial.";
     Lab LabCommand lab "Acts on the whole lab.";
-    Aimed AimedCommand for_group "Targets one of several groups.";
+    Aimed GroupCommand for_group "Targets one of several groups.";
 }
 
 /// The table of all commands: parsing, help, completion and docs use it.
-pub fn spellings() -> impl Iterator<Item = &'static Spelling> {
+pub fn spellings() -> impl Iterator<Item = &'static CommandSpec> {
     FAMILIES.iter().copied().flatten()
 }
 
 /// Why a text is not a command. The message says what was expected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadCommand {
+pub enum ParseCommandError {
     /// Nothing was typed.
     #[error("type a command, for example `stop s1`")]
     Empty,
@@ -139,27 +139,27 @@ impl Command {
     pub const VERIFY: Self = Self::Lab(LabCommand::Verify);
 
     /// Whether a text begins with a verb. Unlike parsing, this doesn't search for a similar one.
-    pub fn is_verb_of(text: &str) -> bool {
+    pub fn starts_with_verb(text: &str) -> bool {
         let verb = text.split_whitespace().next().map(standard_name);
         spellings().any(|s| Some(s.verb) == verb)
     }
 }
 
 impl FromStr for Command {
-    type Err = BadCommand;
+    type Err = ParseCommandError;
 
-    fn from_str(text: &str) -> Result<Self, BadCommand> {
+    fn from_str(text: &str) -> Result<Self, ParseCommandError> {
         let text = text.trim();
         let (verb, args) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
         if verb.is_empty() {
-            return Err(BadCommand::Empty);
+            return Err(ParseCommandError::Empty);
         }
         match spellings().find(|s| s.verb == standard_name(verb)) {
             Some(s) => {
                 let command = (s.parse)(args.trim()).or_else(|| for_group::read(text));
-                command.ok_or(BadCommand::Usage { verb: s.verb, usage: s.usage, help: s.help })
+                command.ok_or(ParseCommandError::Usage { verb: s.verb, usage: s.usage, help: s.help })
             }
-            None => Err(BadCommand::Verb {
+            None => Err(ParseCommandError::Verb {
                 verb: verb.chars().take(20).collect(),
                 near: nearest(verb, spellings().map(|s| s.verb)),
             }),
@@ -168,9 +168,9 @@ impl FromStr for Command {
 }
 
 impl TryFrom<String> for Command {
-    type Error = BadCommand;
+    type Error = ParseCommandError;
 
-    fn try_from(text: String) -> Result<Self, BadCommand> {
+    fn try_from(text: String) -> Result<Self, ParseCommandError> {
         text.parse()
     }
 }
@@ -182,9 +182,9 @@ impl From<Command> for String {
 }
 
 /// The word of `among` most similar to `word`, if it is close enough to be a typing error.
-pub fn nearest<'a>(word: &str, among: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let word: String = word.chars().take(40).collect();
-    let near = among.map(|w| (strsim::levenshtein(&word, w), w)).min();
+    let near = candidates.map(|w| (strsim::levenshtein(&word, w), w)).min();
     near.filter(|(d, w)| *d <= 1 + w.len() / 4).map(|(_, w)| w)
 }
 
@@ -192,12 +192,14 @@ pub fn nearest<'a>(word: &str, among: impl Iterator<Item = &'a str>) -> Option<&
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Origin {
     /// The user, by key or at the prompt.
-    You,
+    #[serde(rename = "You")]
+User,
     /// A step of a lesson.
     Script,
     /// The lab itself.
     #[default]
     Lab,
     /// Another program, through the lab's socket (`replab do`), with the number of its request.
-    Outside(u64),
+    #[serde(rename = "Outside")]
+External(u64),
 }

@@ -2,7 +2,7 @@
 
 pub mod fault_log;
 pub(crate) mod faults;
-pub(crate) mod first_state;
+pub(crate) mod initial_state;
 pub mod groups;
 pub mod journal;
 pub mod messages;

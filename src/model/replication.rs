@@ -1,6 +1,6 @@
 //! How standbys replicate from their primary, and the commits that wait for them.
 
-mod rule_in_words;
+mod rule_description;
 pub mod status;
 pub mod sync_candidates;
 pub mod sync_rule;

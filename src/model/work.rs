@@ -3,7 +3,7 @@
 pub(crate) mod client_limit;
 pub mod client_log;
 pub mod comparison;
-pub mod durability_promise;
+pub mod durability_guarantee;
 pub mod exam;
 pub mod history;
 pub mod ledger;

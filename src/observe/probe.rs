@@ -10,47 +10,47 @@ use crate::model::NodeName;
 use crate::model::failover::detector::Probe;
 use crate::model::lab::messages::Msg;
 use crate::pg::Secret;
-use crate::pg::probe::{NoLine, ProbeLine};
+use crate::pg::probe::{ProbeError, ProbeConnection};
 
-const LOG_IN_LIMIT: Duration = Duration::from_secs(1);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// A connection without an answer for this long may never answer again: it is replaced.
-const HANGS: Duration = Duration::from_secs(5);
+const HANG_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a broken connection: short, so that a dead server is noticed quickly.
-const AGAIN: Duration = Duration::from_millis(2);
+const RECONNECT_DELAY: Duration = Duration::from_millis(2);
 /// After this many consecutive connections close without a response, the port has no server behind it.
-const WORDLESS: u32 = 3;
+const MAX_SILENT_CLOSES: u32 = 3;
 
 /// Probes a node for ever. `address` is called before each connection.
 pub async fn probe<F>(node: &NodeName, every: Duration, key: &Secret, address: impl Fn() -> F, out: &mpsc::Sender<Msg>)
 where
     F: Future<Output = Option<SocketAddr>>,
 {
-    let mut wordless = 0;
+    let mut silent_closes = 0;
     loop {
         let Some(address) = address().await else {
             sleep(every).await;
             continue;
         };
-        let line = timeout(LOG_IN_LIMIT, ProbeLine::connect(address, key)).await;
-        let line = line.unwrap_or_else(|_| Err(NoLine::NotNow("no answer to the log-in".to_owned())));
-        wordless = if matches!(line, Err(NoLine::Closed)) { wordless + 1 } else { 0 };
-        let pause = if line.is_ok() || (1..WORDLESS).contains(&wordless) { AGAIN } else { every };
+        let line = timeout(LOGIN_TIMEOUT, ProbeConnection::connect(address, key)).await;
+        let line = line.unwrap_or_else(|_| Err(ProbeError::Unavailable("no answer to the log-in".to_owned())));
+        silent_closes = if matches!(line, Err(ProbeError::Closed)) { silent_closes + 1 } else { 0 };
+        let pause = if line.is_ok() || (1..MAX_SILENT_CLOSES).contains(&silent_closes) { RECONNECT_DELAY } else { every };
         match line {
-            Ok(line) => follow(line, node, every, out).await,
-            Err(NoLine::Closed) if wordless < WORDLESS => {}
-            Err(NoLine::Closed) => tell(out, node, Probe::Refused("closed without a word".to_owned())).await,
-            Err(NoLine::Refused(why)) => tell(out, node, Probe::Refused(why)).await,
-            Err(NoLine::Full(why)) => tell(out, node, Probe::Full(why)).await,
-            Err(NoLine::NotNow(why)) => tracing::debug!(%node, why, "no probe"),
+            Ok(line) => poll_connection(line, node, every, out).await,
+            Err(ProbeError::Closed) if silent_closes < MAX_SILENT_CLOSES => {}
+            Err(ProbeError::Closed) => report(out, node, Probe::Refused("closed without a word".to_owned())).await,
+            Err(ProbeError::Refused(why)) => report(out, node, Probe::Refused(why)).await,
+            Err(ProbeError::Full(why)) => report(out, node, Probe::Full(why)).await,
+            Err(ProbeError::Unavailable(why)) => tracing::debug!(%node, why, "no probe"),
         }
         sleep(pause).await;
     }
 }
 
-async fn follow(mut line: ProbeLine, node: &NodeName, every: Duration, out: &mpsc::Sender<Msg>) {
+async fn poll_connection(mut line: ProbeConnection, node: &NodeName, every: Duration, out: &mpsc::Sender<Msg>) {
     while !line.has_ended() {
-        match timeout(HANGS, line.ask()).await {
-            Ok(Ok(Some(seen))) => tell(out, node, seen).await,
+        match timeout(HANG_TIMEOUT, line.probe()).await {
+            Ok(Ok(Some(seen))) => report(out, node, seen).await,
             Ok(Ok(None)) => {}
             Ok(Err(_)) | Err(_) => return,
         }
@@ -61,7 +61,7 @@ async fn follow(mut line: ProbeLine, node: &NodeName, every: Duration, out: &mps
     }
 }
 
-async fn tell(out: &mpsc::Sender<Msg>, node: &NodeName, probe: Probe) {
+async fn report(out: &mpsc::Sender<Msg>, node: &NodeName, probe: Probe) {
     // The receiver is gone only when the lab is shutting down.
     drop(out.send(Msg::Probed(node.clone(), probe)).await);
 }

@@ -10,7 +10,7 @@ use crate::model::work::ledger::Ack;
 use crate::pg::control::ServerError;
 
 /// The routine that says that a commit no longer waits for a standby (syncrep.c). The message is translated, this name isn't.
-const WAIT_ENDED: &str = "SyncRepWaitForLSN";
+const SYNC_REP_WAIT_ROUTINE: &str = "SyncRepWaitForLSN";
 /// One row, inserted (manual, "Message Formats", `CommandComplete`).
 const EXPECTED_TAG: &[u8] = b"INSERT 0 1\0";
 
@@ -25,10 +25,10 @@ pub struct Frame<'a> {
 
 /// The outcome of one write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outcome {
+pub struct WriteOutcome {
     pub ack: Ack,
     /// The server's error, or its last warning.
-    pub said: Option<Box<ServerError>>,
+    pub diagnostic: Option<Box<ServerError>>,
 }
 
 /// Reads the answer to one write.
@@ -37,25 +37,25 @@ pub struct Classifier {
     inserted: bool,
     cancelled: bool,
     error: bool,
-    said: Option<Box<ServerError>>,
+    diagnostic: Option<Box<ServerError>>,
 }
 
 impl Classifier {
     /// Consumes the next message. Some: the write is decided, whatever comes later.
-    pub fn take(&mut self, frame: Frame<'_>) -> Option<Outcome> {
+    pub fn feed(&mut self, frame: Frame<'_>) -> Option<WriteOutcome> {
         match frame.tag {
             b'C' => self.inserted = frame.body == EXPECTED_TAG,
             b'N' => {
                 let notice = read_fields(frame.body);
                 if notice.severity == "WARNING" {
-                    self.cancelled |= notice.routine == WAIT_ENDED;
-                    self.said = Some(Box::new(notice));
+                    self.cancelled |= notice.routine == SYNC_REP_WAIT_ROUTINE;
+                    self.diagnostic = Some(Box::new(notice));
                 }
             }
             b'E' => {
                 let error = read_fields(frame.body);
                 self.error = error.severity == "ERROR";
-                self.said = Some(Box::new(error));
+                self.diagnostic = Some(Box::new(error));
                 // FATAL and PANIC end the session: nothing more can decide this write.
                 return (!self.error).then(|| self.outcome(Ack::Unknown));
             }
@@ -67,7 +67,7 @@ impl Classifier {
     }
 
     /// The connection ended before `ReadyForQuery`.
-    pub fn closed(mut self) -> Outcome {
+    pub fn closed(mut self) -> WriteOutcome {
         self.outcome(Ack::Unknown)
     }
 
@@ -81,8 +81,8 @@ impl Classifier {
         }
     }
 
-    fn outcome(&mut self, ack: Ack) -> Outcome {
-        Outcome { ack, said: self.said.take() }
+    fn outcome(&mut self, ack: Ack) -> WriteOutcome {
+        WriteOutcome { ack, diagnostic: self.diagnostic.take() }
     }
 }
 
@@ -117,7 +117,7 @@ mod tests {
             "N" | "E" => {
                 let mut words = rest.splitn(3, ' ');
                 let mut word = || words.next().unwrap();
-                let routine = if rest.contains("synchron") { WAIT_ENDED } else { "elsewhere" };
+                let routine = if rest.contains("synchron") { SYNC_REP_WAIT_ROUTINE } else { "elsewhere" };
                 format!("SIrgendwas\0V{}\0C{}\0M{}\0R{routine}\0\0", word(), word(), word()).into_bytes()
             }
             _ => rest.as_bytes().to_vec(),
@@ -130,7 +130,7 @@ mod tests {
         let mut classifier = Classifier::default();
         for message in messages {
             let (tag, body) = frame(message);
-            if let Some(outcome) = classifier.take(Frame { tag, body: &body }) {
+            if let Some(outcome) = classifier.feed(Frame { tag, body: &body }) {
                 return outcome.ack;
             }
         }
@@ -142,7 +142,7 @@ mod tests {
         "N WARNING 57P01 canceling the wait for synchronous replication and terminating connection";
 
     #[test]
-    fn the_table() {
+    fn message_sequences_are_classified() {
         let table: &[(&[&str], Ack)] = &[
             (&["2", "C INSERT 0 1", "Z I"], Ack::Acked),
             (&["2", "C INSERT 0 1", CANCELLED, "Z I"], Ack::AckedWithWarning),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_read_and_made_safe() {
+    fn error_fields_are_parsed_and_sanitized() {
         let error = read_fields(b"SFEHLER\0VERROR\0C22012\0Mdivision\x1b[2J\0Dd\0Hh\0\0");
         assert_eq!((error.severity.as_str(), error.code.as_str()), ("ERROR", "22012"));
         assert_eq!(error.message, "division\\u{1b}[2J");

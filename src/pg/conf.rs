@@ -7,7 +7,7 @@ use crate::model::{Lsn, NodeName};
 use crate::pg::quote::{conninfo_value, is_setting_name, passfile_field};
 use crate::pg::secret::{Passwords, Secret, TemplateKey};
 use crate::pg::sql;
-use crate::runtime::{Job, NodeFile, NodePath, Template};
+use crate::runtime::{NodeJob, NodeFile, NodePath, TemplateSpec};
 
 /// The name of the [`passfile`] in a node's private directory.
 pub const PASSFILE: &str = "passfile";
@@ -66,15 +66,15 @@ host  replication replab_repl all          scram-sha-256
 host  all         all         all          scram-sha-256
 ";
 
-const HBA_CUT_OFF: &str = "\
+const HBA_ISOLATED: &str = "\
 # Laid down by replab: this server is only read, and nobody may follow it.
 host  lab,postgres replab all scram-sha-256
 ";
 
 /// The template of all labs that share `key`. Each group has its own, so that no two groups of a lab have the same system identifier.
-pub fn template(key: &TemplateKey, group: usize) -> Template {
+pub fn template(key: &TemplateKey, group: usize) -> TemplateSpec {
     let initdb = ["--wal-segsize=1", "--encoding=UTF8", "--locale=C", "--no-sync", "--no-instructions"];
-    Template {
+    TemplateSpec {
         initdb: initdb.map(str::to_owned).to_vec(),
         conf: if group == 0 { CONF.to_owned() } else { format!("{CONF}# Group {}.\n", group + 1) },
         hba: HBA.to_owned(),
@@ -92,15 +92,15 @@ pub struct Setting {
 /// The text can't be a setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` can't be a setting: write name=value, on one line")]
-pub struct BadSetting(String);
+pub struct InvalidSetting(String);
 
 impl Setting {
     /// Checks the shape of the name, and that the value is one line. With a setting that PostgreSQL doesn't know, the server doesn't start.
-    pub fn new(name: &str, value: &str) -> Result<Self, BadSetting> {
+    pub fn new(name: &str, value: &str) -> Result<Self, InvalidSetting> {
         if is_setting_name(name) && !value.chars().any(char::is_control) {
             Ok(Self { name: name.to_ascii_lowercase(), value: value.to_owned() })
         } else {
-            Err(BadSetting(format!("{name}={value}").chars().take(80).collect()))
+            Err(InvalidSetting(format!("{name}={value}").chars().take(80).collect()))
         }
     }
 
@@ -124,10 +124,10 @@ fn lines(settings: &[Setting]) -> String {
 }
 
 impl std::str::FromStr for Setting {
-    type Err = BadSetting;
+    type Err = InvalidSetting;
 
-    fn from_str(text: &str) -> Result<Self, BadSetting> {
-        let (name, value) = text.split_once('=').ok_or_else(|| BadSetting(text.chars().take(80).collect()))?;
+    fn from_str(text: &str) -> Result<Self, InvalidSetting> {
+        let (name, value) = text.split_once('=').ok_or_else(|| InvalidSetting(text.chars().take(80).collect()))?;
         Self::new(name.trim(), value.trim())
     }
 }
@@ -174,7 +174,7 @@ pub fn subscription_conninfo(publisher: &Upstream, passfile: &str) -> String {
 }
 
 /// The server's address and the replication role, for use within a quoted value in postgresql.conf.
-pub fn way_in_a_line(upstream: &Upstream, passfile: &str) -> String {
+pub fn escaped_conninfo(upstream: &Upstream, passfile: &str) -> String {
     let quoted = conf_value(&login_with_passfile(upstream, passfile));
     quoted[1..quoted.len() - 1].to_owned()
 }
@@ -207,9 +207,9 @@ pub fn standby_files(
 /// The files of a server that is started only to be read: a standby without an upstream, for the lab's own connections. Whatever its history, it
 /// never becomes a primary. It stays on its own timeline: after it began to follow another one, it may have that one's history file, and would
 /// refuse to start ("requested timeline ... is not a child", facts).
-pub fn cut_off_files(node: &NodeName, lab: &[Setting], own: &[Setting]) -> Vec<NodeFile> {
+pub fn isolated_files(node: &NodeName, lab: &[Setting], own: &[Setting]) -> Vec<NodeFile> {
     let auto_conf = auto_conf(node, &(lines(own) + &line("recovery_target_timeline", "current")));
-    vec![data("standby.signal", ""), overrides_file(lab), auto_conf, data("pg_hba.conf", HBA_CUT_OFF)]
+    vec![data("standby.signal", ""), overrides_file(lab), auto_conf, data("pg_hba.conf", HBA_ISOLATED)]
 }
 
 /// `pg_hba.conf` as on every server of the lab.
@@ -218,7 +218,7 @@ pub fn hba_file() -> NodeFile {
 }
 
 /// A server's own settings, kept in its private directory while its data directory may not have them. [`own_settings`] reads it.
-pub fn kept_file(own: &[Setting]) -> NodeFile {
+pub fn saved_settings_file(own: &[Setting]) -> NodeFile {
     private("settings", lines(own))
 }
 
@@ -231,7 +231,7 @@ pub fn own_settings(auto_conf: &str) -> Vec<Setting> {
         let value = inside.replace("''", "'").replace("\\\\", "\\");
         Setting::new(name.trim(), &value).ok()
     };
-    // The last is what [`cut_off_files`] adds for a while: left behind, it would keep a standby from ever following a promotion.
+    // The last is what [`isolated_files`] adds for a while: left behind, it would keep a standby from ever following a promotion.
     let ours = [
         "cluster_name",
         "primary_conninfo",
@@ -257,9 +257,9 @@ pub fn raised_file(auto_conf: &str, settings: &[Setting]) -> NodeFile {
 }
 
 /// Prints the control file of a server that is down.
-pub fn control_data_job() -> Job {
+pub fn control_data_job() -> NodeJob {
     let env = vec![("LC_ALL".to_owned(), "C".to_owned())];
-    Job { env, ..job("pg_controldata", &["-D", "{data}"], Duration::from_secs(20)) }
+    NodeJob { env, ..job("pg_controldata", &["-D", "{data}"], Duration::from_secs(20)) }
 }
 
 /// What [`control_data_job`] printed: whether the server was shut down, and where its last checkpoint record is.
@@ -281,7 +281,7 @@ pub fn passfile(replication: &Secret) -> NodeFile {
 }
 
 /// The text of a passfile for external applications: they have the rights of a lesson.
-pub fn program_passfile(lesson: &Secret) -> String {
+pub fn application_passfile(lesson: &Secret) -> String {
     passfile_line(sql::LESSON_ROLE, lesson)
 }
 
@@ -290,16 +290,16 @@ fn passfile_line(role: &str, password: &Secret) -> String {
 }
 
 fn data(name: &str, text: impl Into<String>) -> NodeFile {
-    NodeFile { place: NodePath::Data(name.to_owned()), text: text.into() }
+    NodeFile { path: NodePath::Data(name.to_owned()), text: text.into() }
 }
 
 fn private(name: &str, text: String) -> NodeFile {
-    NodeFile { place: NodePath::Private(name.to_owned()), text }
+    NodeFile { path: NodePath::Private(name.to_owned()), text }
 }
 
 /// Fills an empty data directory from a running server (manual, `pg_basebackup`): WAL streamed, checkpoint at once, no manifest. The slot, if any,
 /// must exist. The node's files are to be written afterwards.
-pub fn base_backup_job(upstream: &Upstream) -> Job {
+pub fn base_backup_job(upstream: &Upstream) -> NodeJob {
     // `pg_basebackup` ignores the name of the database.
     let server = format!("--dbname={} dbname=replication {CONNINFO_OPTIONS}", upstream.login());
     let args =
@@ -312,27 +312,27 @@ pub fn base_backup_job(upstream: &Upstream) -> Job {
 /// Takes a stopped, diverged server back to where it can follow `source` (manual, `pg_rewind`). Before that, a killed server must be started and
 /// cleanly stopped, and the source needs a CHECKPOINT: on PostgreSQL 15 `pg_rewind` says "no rewind required" until the source's first checkpoint
 /// after its promotion (facts).
-pub fn rewind_job(source: &Upstream) -> Job {
+pub fn rewind_job(source: &Upstream) -> NodeJob {
     let server = format!("--source-server={} dbname=postgres {CONNINFO_OPTIONS}", source.login());
     copy_job("pg_rewind", &["--target-pgdata={data}", &server, "--no-sync", "--progress"])
 }
 
 /// A program that copies from another server. `PGPASSFILE` has the password.
-fn copy_job(program: &str, args: &[&str]) -> Job {
+fn copy_job(program: &str, args: &[&str]) -> NodeJob {
     let env = vec![("PGPASSFILE".to_owned(), format!("{{private}}/{PASSFILE}"))];
-    Job { env, silent: true, ..job(program, args, Duration::from_mins(5)) }
+    NodeJob { env, silent: true, ..job(program, args, Duration::from_mins(5)) }
 }
 
-fn job(program: &str, args: &[&str], limit: Duration) -> Job {
-    Job { program: program.to_owned(), args: args.iter().map(ToString::to_string).collect(), limit, ..Job::default() }
+fn job(program: &str, args: &[&str], limit: Duration) -> NodeJob {
+    NodeJob { program: program.to_owned(), args: args.iter().map(ToString::to_string).collect(), limit, ..NodeJob::default() }
 }
 
 /// Creates a cluster with a system identifier of its own (`add x fresh`). It needs [`superuser_file`] before and [`fresh_files`] after.
-pub fn initdb_job(key: &TemplateKey) -> Job {
+pub fn initdb_job(key: &TemplateKey) -> NodeJob {
     let (user, file) = (format!("--username={}", sql::CONTROL_ROLE), format!("--pwfile={{private}}/{SUPERUSER_FILE}"));
     let mut initdb = job("initdb", &["-D", "{data}", &user, &file, "--auth=scram-sha-256"], Duration::from_mins(1));
     initdb.args.extend(template(key, 0).initdb);
-    Job { silent: true, ..initdb }
+    NodeJob { silent: true, ..initdb }
 }
 
 /// The password that [`initdb_job`] gives its superuser.
@@ -356,12 +356,12 @@ mod tests {
     }
 
     fn file<'a>(files: &'a [NodeFile], name: &str) -> &'a str {
-        let is = |f: &&NodeFile| matches!(&f.place, NodePath::Data(n) | NodePath::Private(n) if n == name);
+        let is = |f: &&NodeFile| matches!(&f.path, NodePath::Data(n) | NodePath::Private(n) if n == name);
         &files.iter().find(is).unwrap().text
     }
 
     #[test]
-    fn a_standby_is_told_its_upstream_without_a_password() {
+    fn primary_conninfo_contains_no_password() {
         let passwords = Passwords::random().unwrap();
         let node: NodeName = "s1".parse().unwrap();
         let own = [Setting::new("recovery_min_apply_delay", "4s").unwrap()];
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_keeps_its_own_settings_and_no_other() {
+    fn own_settings_exclude_managed_ones() {
         let text = "# comment = 'x'\ncluster_name = 'p'\nprimary_conninfo = 'host=a'\nwork_mem = '8MB'\n\
                     archive_command = 'it''s a\\\\b'\nsynchronous_standby_names = ''\n\
                     sync_replication_slots = 'on'\n";
@@ -393,17 +393,17 @@ mod tests {
         ];
         assert_eq!(pairs, kept);
         let node: NodeName = "p".parse().unwrap();
-        let files = cut_off_files(&node, &[], &own);
+        let files = isolated_files(&node, &[], &own);
         let auto = file(&files, "postgresql.auto.conf");
         assert!(!auto.contains("primary_conninfo") && auto.contains(r"'it''s a\\b'"), "{auto}");
         assert!(auto.contains("recovery_target_timeline = 'current'"), "{auto}");
         assert_eq!(own_settings(auto), own, "temporary settings are not kept");
-        assert_eq!(own_settings(&kept_file(&own).text), own);
+        assert_eq!(own_settings(&saved_settings_file(&own).text), own);
         assert!(!file(&files, "pg_hba.conf").contains("replication"));
     }
 
     #[test]
-    fn what_a_standby_may_not_have_lower_is_raised_and_nothing_else() {
+    fn only_limits_below_the_primary_are_raised() {
         let set = |pairs: &[(&str, &str)]| pairs.iter().map(|(n, v)| Setting::new(n, v).unwrap()).collect::<Vec<_>>();
         let own = set(&[("work_mem", "8MB"), ("max_connections", "200"), ("max_wal_senders", "50")]);
         let needed = set(&[("max_connections", "300"), ("max_wal_senders", "45"), ("max_worker_processes", "60")]);
@@ -416,7 +416,7 @@ mod tests {
         assert_eq!(at_least(own, &needed), raised);
         assert_eq!(raised_file("a = '1'\n", &needed[..1]).text, "a = '1'\nmax_connections = '300'\n");
         // The last one is PostgreSQL's default.
-        for (name, value) in &crate::model::nodes::limits::AT_START[..3] {
+        for (name, value) in &crate::model::nodes::limits::INITIAL_LIMITS[..3] {
             assert!(CONF.contains(&format!("\n{name} = {value}\n")), "{name}");
         }
     }
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_name_places_not_paths() {
+    fn jobs_use_path_placeholders() {
         let key = TemplateKey::random().unwrap();
         for job in [base_backup_job(&upstream()), rewind_job(&upstream()), initdb_job(&key)] {
             assert!(job.args.iter().any(|arg| arg.contains("{data}")), "{job:?}");

@@ -12,7 +12,7 @@ use crate::pg::secret::Secret;
 
 /// A logged-in client. Dropping it ends the connection.
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(super) struct PgConnection {
     /// Drives the connection. It ends at the first error: a call then fails instead of hanging (facts).
     pub(super) task: AbortOnDropHandle<()>,
     client: Client,
@@ -20,27 +20,27 @@ pub(super) struct Connection {
 
 /// Why there is no connection.
 #[derive(Debug)]
-pub(super) enum NoConnection {
+pub(super) enum ConnectError {
     /// Nothing accepts connections there.
     Unreachable(Error),
     /// The server refused the log-in, or ended the connection.
     Refused(tokio_postgres::Error),
 }
 
-impl Connection {
+impl PgConnection {
     /// Connects and logs in.
     pub(super) async fn open(
         address: SocketAddr,
         (user, password): (&str, &Secret),
         database: &str,
         application: &str,
-    ) -> Result<Self, NoConnection> {
-        let stream = TcpStream::connect(address).await.map_err(NoConnection::Unreachable)?;
+    ) -> Result<Self, ConnectError> {
+        let stream = TcpStream::connect(address).await.map_err(ConnectError::Unreachable)?;
         // This fails only where the other side has closed the connection.
-        stream.set_nodelay(true).map_err(|_| NoConnection::Unreachable(ErrorKind::ConnectionReset.into()))?;
+        stream.set_nodelay(true).map_err(|_| ConnectError::Unreachable(ErrorKind::ConnectionReset.into()))?;
         let mut config = Config::new();
         config.user(user).password(password.reveal()).dbname(database).application_name(application);
-        let (client, connection) = config.connect_raw(stream, NoTls).await.map_err(NoConnection::Refused)?;
+        let (client, connection) = config.connect_raw(stream, NoTls).await.map_err(ConnectError::Refused)?;
         let task = tokio::spawn(async move {
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "a connection ended");
@@ -50,7 +50,7 @@ impl Connection {
     }
 }
 
-impl Deref for Connection {
+impl Deref for PgConnection {
     type Target = Client;
 
     fn deref(&self) -> &Client {

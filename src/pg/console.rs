@@ -11,14 +11,14 @@ use postgres_protocol::message::frontend;
 use super::classify::{Frame, read_fields};
 use super::control::{Control, ControlError, ServerError};
 use super::secret::Secret;
-use super::sql::{self, rows::Texts};
+use super::sql::{self, rows::TextRows};
 use super::wire::{Login, Wire, WireError, row_values};
 use crate::model::nodes::sql_result::SessionState;
 use crate::model::safe_text;
 
 /// How much of an answer is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct QueryLimits {
     /// Rows of each result.
     pub rows: usize,
     /// Characters of each value.
@@ -27,7 +27,7 @@ pub struct Limits {
     pub time: Duration,
 }
 
-impl Default for Limits {
+impl Default for QueryLimits {
     fn default() -> Self {
         Self { rows: 200, value: 2_000, time: Duration::from_secs(20) }
     }
@@ -35,13 +35,13 @@ impl Default for Limits {
 
 /// One server message, sanitized for a terminal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Said {
+pub enum ServerMessage {
     /// A result.
     Rows {
         /// Names of the columns.
         columns: Vec<String>,
         /// The first rows; None is NULL.
-        rows: Texts,
+        rows: TextRows,
         /// How many more rows there were.
         more: u64,
     },
@@ -55,26 +55,26 @@ pub enum Said {
 
 /// The server's complete response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Answer {
+pub struct QueryResponse {
     /// In order of arrival.
-    pub said: Vec<Said>,
+    pub messages: Vec<ServerMessage>,
     /// The request timed out, or the connection was lost, before the server was ready. The statement may still be running, and may commit.
     pub unfinished: bool,
     /// Why the connection was lost, if it was.
     pub lost: Option<String>,
     /// The transaction's state afterwards (manual, "Message Formats", `ReadyForQuery`).
-    pub standing: SessionState,
+    pub session_state: SessionState,
 }
 
-impl Answer {
+impl QueryResponse {
     /// The rows of each result, in order. Else the server's error, or None if it didn't answer in time.
-    pub fn results(self) -> Result<Vec<Texts>, Option<ServerError>> {
+    pub fn results(self) -> Result<Vec<TextRows>, Option<ServerError>> {
         let mut results = Vec::new();
-        for said in self.said {
-            match said {
-                Said::Rows { rows, .. } => results.push(rows),
-                Said::Error(error) => return Err(Some(error)),
-                Said::Tag(_) | Said::Notice(_) => {}
+        for message in self.messages {
+            match message {
+                ServerMessage::Rows { rows, .. } => results.push(rows),
+                ServerMessage::Error(error) => return Err(Some(error)),
+                ServerMessage::Tag(_) | ServerMessage::Notice(_) => {}
             }
         }
         if self.unfinished { Err(None) } else { Ok(results) }
@@ -89,7 +89,7 @@ pub struct Console {
 
 /// The rights of a session.
 #[derive(Clone, Copy, Debug)]
-pub enum Rights<'a> {
+pub enum Privileges<'a> {
     /// The user's: unrestricted.
     Owner,
     /// A lesson's, with its role's password: the role owns only what it creates in the lab's database.
@@ -98,33 +98,33 @@ pub enum Rights<'a> {
 
 impl Control {
     /// Runs one or several statements in database `lab` with these rights.
-    pub async fn run_text(&self, rights: Rights<'_>, text: &str, limits: Limits) -> Result<Answer, ControlError> {
-        let began = Instant::now();
+    pub async fn run_text(&self, rights: Privileges<'_>, text: &str, limits: QueryLimits) -> Result<QueryResponse, ControlError> {
+        let started = Instant::now();
         match tokio::time::timeout(limits.time, self.console(rights, limits.time)).await {
             Ok(console) => {
-                let time = limits.time.saturating_sub(began.elapsed());
-                console?.run(text, Limits { time, ..limits }).await
+                let time = limits.time.saturating_sub(started.elapsed());
+                console?.run(text, QueryLimits { time, ..limits }).await
             }
-            Err(_) => Ok(Answer { unfinished: true, ..Answer::default() }),
+            Err(_) => Ok(QueryResponse { unfinished: true, ..QueryResponse::default() }),
         }
     }
 
     /// Opens a session in database `lab`. The server ends every statement that runs longer than `statement`.
-    pub async fn console(&self, rights: Rights<'_>, statement: Duration) -> Result<Console, ControlError> {
+    pub async fn console(&self, rights: Privileges<'_>, statement: Duration) -> Result<Console, ControlError> {
         let wire = self.log_in(rights, &statement.as_millis().to_string()).await;
         Ok(Console { wire: wire.map_err(|error| ControlError::from(error).while_connecting(self.address()))? })
     }
 
     /// Logs in with the first password that works. The user gets database `postgres` where there is no `lab`.
-    async fn log_in(&self, rights: Rights<'_>, timeout: &str) -> Result<Wire, WireError> {
+    async fn log_in(&self, rights: Privileges<'_>, timeout: &str) -> Result<Wire, WireError> {
         let mut settings = vec![("statement_timeout", timeout), ("datestyle", "iso")];
         let (user, application, passwords, databases) = match rights {
-            Rights::Owner => {
+            Privileges::Owner => {
                 // A user who types `orders` gets the table that lessons see by that name, not one of the lab's own.
                 settings.push(("search_path", "public, replab"));
-                (sql::CONTROL_ROLE, "replab prompt", self.keys(), vec![sql::DATABASE, sql::DATABASE_OF_ALL])
+                (sql::CONTROL_ROLE, "replab prompt", self.passwords(), vec![sql::DATABASE, sql::MAINTENANCE_DATABASE])
             }
-            Rights::Lesson(password) => {
+            Privileges::Lesson(password) => {
                 (sql::LESSON_ROLE, "replab lesson", vec![password.clone()], vec![sql::DATABASE])
             }
         };
@@ -147,14 +147,14 @@ impl Control {
 
 impl Console {
     /// Runs one or several statements. After an error or an unfinished answer the session can't be used any more.
-    pub async fn run(&mut self, text: &str, limits: Limits) -> Result<Answer, ControlError> {
-        let mut answer = Answer::default();
-        match tokio::time::timeout(limits.time, self.ask(text, limits, &mut answer)).await {
+    pub async fn run(&mut self, text: &str, limits: QueryLimits) -> Result<QueryResponse, ControlError> {
+        let mut answer = QueryResponse::default();
+        match tokio::time::timeout(limits.time, self.query(text, limits, &mut answer)).await {
             Ok(Ok(())) => Ok(answer),
-            Ok(Err(error)) if answer.said.is_empty() => Err(error),
+            Ok(Err(error)) if answer.messages.is_empty() => Err(error),
             // The server ended the session after sending messages: they are the response.
-            Ok(Err(error)) => Ok(Answer { unfinished: true, lost: Some(error.to_string()), ..answer }),
-            Err(_) => Ok(Answer { unfinished: true, ..answer }),
+            Ok(Err(error)) => Ok(QueryResponse { unfinished: true, lost: Some(error.to_string()), ..answer }),
+            Err(_) => Ok(QueryResponse { unfinished: true, ..answer }),
         }
     }
 
@@ -162,12 +162,12 @@ impl Console {
     pub async fn ended(&mut self) -> Option<String> {
         match self.wire.ended().await {
             WireError::Lost(_) => None,
-            said => Some(ControlError::from(said).to_string()),
+            error => Some(ControlError::from(error).to_string()),
         }
     }
 
-    async fn ask(&mut self, text: &str, limits: Limits, answer: &mut Answer) -> Result<(), ControlError> {
-        let shape = |error: std::io::Error| ControlError::Shape(safe_text(&error.to_string()));
+    async fn query(&mut self, text: &str, limits: QueryLimits, answer: &mut QueryResponse) -> Result<(), ControlError> {
+        let shape = |error: std::io::Error| ControlError::Malformed(safe_text(&error.to_string()));
         let mut out = BytesMut::new();
         frontend::query(text, &mut out).map_err(shape)?;
         self.wire.send(&out).await?;
@@ -175,7 +175,7 @@ impl Console {
             let frame = self.wire.next().await?;
             match frame.tag {
                 b'Z' => {
-                    answer.standing = match frame.body.first() {
+                    answer.session_state = match frame.body.first() {
                         Some(b'T') => SessionState::InTransaction,
                         Some(b'E') => SessionState::Failed,
                         _ => SessionState::Idle,
@@ -199,22 +199,22 @@ impl From<WireError> for ControlError {
         match error {
             WireError::Server(error) => Self::Server(error),
             WireError::Lost(why) => Self::Lost(why),
-            other @ WireError::Protocol(_) => Self::Shape(other.to_string()),
+            other @ WireError::Protocol(_) => Self::Malformed(other.to_string()),
         }
     }
 }
 
-fn add_message(frame: Frame<'_>, limits: Limits, answer: &mut Answer) {
+fn add_message(frame: Frame<'_>, limits: QueryLimits, answer: &mut QueryResponse) {
     match frame.tag {
-        b'T' => answer.said.push(Said::Rows { columns: columns(frame.body), rows: Vec::new(), more: 0 }),
-        b'D' => match answer.said.last_mut() {
-            Some(Said::Rows { rows, .. }) if rows.len() < limits.rows => rows.push(values(frame.body, limits.value)),
-            Some(Said::Rows { more, .. }) => *more += 1,
+        b'T' => answer.messages.push(ServerMessage::Rows { columns: columns(frame.body), rows: Vec::new(), more: 0 }),
+        b'D' => match answer.messages.last_mut() {
+            Some(ServerMessage::Rows { rows, .. }) if rows.len() < limits.rows => rows.push(values(frame.body, limits.value)),
+            Some(ServerMessage::Rows { more, .. }) => *more += 1,
             _ => {}
         },
-        b'C' => answer.said.push(Said::Tag(text_of(frame.body, limits.value))),
-        b'N' => answer.said.push(Said::Notice(read_fields(frame.body))),
-        b'E' => answer.said.push(Said::Error(read_fields(frame.body))),
+        b'C' => answer.messages.push(ServerMessage::Tag(text_of(frame.body, limits.value))),
+        b'N' => answer.messages.push(ServerMessage::Notice(read_fields(frame.body))),
+        b'E' => answer.messages.push(ServerMessage::Error(read_fields(frame.body))),
         _ => {}
     }
 }
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_are_read_and_cut() {
+    fn rows_are_parsed_and_truncated() {
         let description = [&[0, 2][..], b"a\0", &[0; 18], b"b\x1b\0", &[0; 18]].concat();
         assert_eq!(columns(&description), ["a", "b\\u{1b}"]);
         let row = [&[0, 2][..], &[0xff; 4], &[0, 0, 0, 5], b"hello"].concat();

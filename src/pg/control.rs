@@ -5,7 +5,7 @@
 //! - It connects when first needed. During the backoff after a failure, calls fail at once with the last reason.
 //! - Slow operations (CHECKPOINT, reading all writes) use a separate connection, so that sampling continues.
 
-mod acts;
+mod commands;
 mod error;
 mod record;
 mod sample;
@@ -20,50 +20,50 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex as AsyncMutex;
 
 pub use error::{ControlError, ServerError};
-use session::Session;
+use session::ControlSession;
 
 use super::secret::Secret;
 use crate::model::locked;
 
 /// How long a call may take.
-const DEADLINE: Duration = Duration::from_secs(2);
-const BUSY_DEADLINE: Duration = Duration::from_secs(20);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+const LONG_CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long connecting may take, log-in included.
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The connect timeout for slow operations: a loaded machine is slow to open a session, and they aren't retried.
-const LONG_CONNECT_LIMIT: Duration = Duration::from_secs(10);
+const LONG_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// More frequent attempts would slow the server's startup: each one forks a process.
-const TRY_EVERY: Duration = Duration::from_millis(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// A server that has no free connection slot for this long is up, and serves others.
-const FULL_LIMIT: Duration = Duration::from_secs(3);
+const SERVER_FULL_GRACE: Duration = Duration::from_secs(3);
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
 /// One server's control connection. Cheap to clone; the clones share the connection.
 #[derive(Clone, Debug)]
 pub struct Control {
-    shared: Arc<Shared>,
+    shared: Arc<ControlInner>,
     deadline: Duration,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct ControlInner {
     /// Held only briefly.
-    access: Mutex<Access>,
+    access: Mutex<ConnectParams>,
     /// Locked while connecting, so that two callers don't both connect.
-    line: AsyncMutex<Line>,
+    state: AsyncMutex<ConnectionState>,
 }
 
 #[derive(Debug)]
-struct Access {
+struct ConnectParams {
     address: SocketAddr,
     /// Passwords in the order to be tried: the one that worked last comes first.
-    keys: Vec<Secret>,
+    passwords: Vec<Secret>,
 }
 
 #[derive(Debug, Default)]
-struct Line {
-    session: Option<Arc<Session>>,
+struct ConnectionState {
+    session: Option<Arc<ControlSession>>,
     /// There is no new attempt before this time. Until then calls fail with this reason.
     wait: Option<(Instant, ControlError)>,
     backoff: Duration,
@@ -72,15 +72,15 @@ struct Line {
 impl Control {
     /// Connects to `address` when first needed. `passwords` are those of role `replab`, tried in order. For a copy of the template they are the
     /// template's key and the lab's password (see [`secret`](super::secret)).
-    pub fn new(address: SocketAddr, keys: Vec<Secret>) -> Self {
-        let access = Mutex::new(Access { address, keys });
-        Self { shared: Arc::new(Shared { access, line: AsyncMutex::default() }), deadline: DEADLINE }
+    pub fn new(address: SocketAddr, passwords: Vec<Secret>) -> Self {
+        let access = Mutex::new(ConnectParams { address, passwords });
+        Self { shared: Arc::new(ControlInner { access, state: AsyncMutex::default() }), deadline: CALL_TIMEOUT }
     }
 
     /// The same connection with a longer deadline: while a lab starts, its servers have to share the machine.
     #[must_use]
-    pub fn patient(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared), deadline: BUSY_DEADLINE }
+    pub fn with_long_timeout(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), deadline: LONG_CALL_TIMEOUT }
     }
 
     /// Sets a new address (a container's port changes when it restarts) and drops the connection.
@@ -93,63 +93,63 @@ impl Control {
         self.access().address
     }
 
-    pub(super) fn keys(&self) -> Vec<Secret> {
-        self.access().keys.clone()
+    pub(super) fn passwords(&self) -> Vec<Secret> {
+        self.access().passwords.clone()
     }
 
     /// Drops the connection and forgets the backoff: the next call connects at once.
     pub async fn reset(&self) {
-        *self.shared.line.lock().await = Line::default();
+        *self.shared.state.lock().await = ConnectionState::default();
     }
 
     /// Returns as soon as the server answers, or fails with the last reason after `limit`. Tries every 10 ms, as nothing can wake a client before
     /// the server listens. A server without a free connection slot answers, too.
-    pub async fn until_ready(&self, limit: Duration) -> Result<(), ControlError> {
-        let (began, end) = (Instant::now(), Instant::now() + limit);
+    pub async fn wait_until_ready(&self, limit: Duration) -> Result<(), ControlError> {
+        let (started, end) = (Instant::now(), Instant::now() + limit);
         loop {
             self.reset().await;
             match self.session().await {
                 Ok(_) => return Ok(()),
-                Err(error) if error.is_full() && began.elapsed() >= FULL_LIMIT => return Ok(()),
-                Err(error) if Instant::now() >= end || error.is_hopeless() => return Err(error),
-                Err(_) => tokio::time::sleep(TRY_EVERY).await,
+                Err(error) if error.is_full() && started.elapsed() >= SERVER_FULL_GRACE => return Ok(()),
+                Err(error) if Instant::now() >= end || error.is_permanent() => return Err(error),
+                Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
             }
         }
     }
 
-    async fn session(&self) -> Result<Arc<Session>, ControlError> {
-        let mut line = self.shared.line.lock().await;
-        if let Some(session) = line.session.as_ref().filter(|session| session.is_alive()) {
+    async fn session(&self) -> Result<Arc<ControlSession>, ControlError> {
+        let mut state = self.shared.state.lock().await;
+        if let Some(session) = state.session.as_ref().filter(|session| session.is_alive()) {
             return Ok(Arc::clone(session));
         }
-        line.session = None;
-        if let Some((until, why)) = line.wait.as_ref().filter(|(until, _)| *until > Instant::now()) {
+        state.session = None;
+        if let Some((until, why)) = state.wait.as_ref().filter(|(until, _)| *until > Instant::now()) {
             tracing::trace!(?until, "still backing off");
             return Err(why.clone());
         }
-        match self.connect(CONNECT_LIMIT).await {
+        match self.connect(CONNECT_TIMEOUT).await {
             Ok(session) => {
                 let session = Arc::new(session);
-                *line = Line { session: Some(Arc::clone(&session)), ..Line::default() };
+                *state = ConnectionState { session: Some(Arc::clone(&session)), ..ConnectionState::default() };
                 Ok(session)
             }
             Err(error) => {
-                line.backoff = (line.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
-                line.wait = Some((Instant::now() + line.backoff, error.clone()));
+                state.backoff = (state.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
+                state.wait = Some((Instant::now() + state.backoff, error.clone()));
                 Err(error)
             }
         }
     }
 
     /// A new session, with the first password that works. The first is tried again at the end: a standby may have replayed the change of password.
-    async fn connect(&self, limit: Duration) -> Result<Session, ControlError> {
-        let (address, keys) = (self.address(), self.keys());
-        let mut refused = ControlError::Shape("no password to log in with".to_owned());
-        let again = keys.first().filter(|_| keys.len() > 1).cloned();
-        for key in keys.into_iter().chain(again) {
-            match Session::connect(address, &key, limit).await {
+    async fn connect(&self, limit: Duration) -> Result<ControlSession, ControlError> {
+        let (address, passwords) = (self.address(), self.passwords());
+        let mut refused = ControlError::Malformed("no password to log in with".to_owned());
+        let again = passwords.first().filter(|_| passwords.len() > 1).cloned();
+        for password in passwords.into_iter().chain(again) {
+            match ControlSession::connect(address, &password, limit).await {
                 Ok(session) => {
-                    self.prefer(&key);
+                    self.prefer(&password);
                     return Ok(session);
                 }
                 Err(error) if error.is_wrong_password() => refused = error,
@@ -160,18 +160,18 @@ impl Control {
     }
 
     /// Puts a password that works first, so that the server's log doesn't fill with refused log-ins.
-    fn prefer(&self, key: &Secret) {
-        let keys = &mut self.access().keys;
-        keys.retain(|other| other != key);
-        keys.insert(0, key.clone());
+    fn prefer(&self, password: &Secret) {
+        let passwords = &mut self.access().passwords;
+        passwords.retain(|other| other != password);
+        passwords.insert(0, password.clone());
     }
 
     /// Runs `work` on the shared session within the deadline. After a missed deadline or a broken connection the session is discarded.
-    async fn call<T>(&self, work: impl AsyncFnOnce(&Session) -> Result<T, ControlError>) -> Result<T, ControlError> {
+    async fn call<T>(&self, work: impl AsyncFnOnce(&ControlSession) -> Result<T, ControlError>) -> Result<T, ControlError> {
         let session = self.session().await?;
-        let result = within(self.deadline, work(&session)).await;
+        let result = with_timeout(self.deadline, work(&session)).await;
         if let Err(error) = &result
-            && !error.leaves_connection()
+            && !error.keeps_connection_usable()
         {
             self.discard(&session).await;
         }
@@ -179,28 +179,28 @@ impl Control {
     }
 
     /// Runs long `work` on a session of its own.
-    async fn apart<T>(
+    async fn call_dedicated<T>(
         &self,
         limit: Duration,
-        work: impl AsyncFnOnce(&Session) -> Result<T, ControlError>,
+        work: impl AsyncFnOnce(&ControlSession) -> Result<T, ControlError>,
     ) -> Result<T, ControlError> {
-        let session = self.connect(LONG_CONNECT_LIMIT.min(limit)).await?;
-        within(limit, work(&session)).await
+        let session = self.connect(LONG_CONNECT_TIMEOUT.min(limit)).await?;
+        with_timeout(limit, work(&session)).await
     }
 
-    async fn discard(&self, session: &Arc<Session>) {
+    async fn discard(&self, session: &Arc<ControlSession>) {
         session.close();
-        let mut line = self.shared.line.lock().await;
-        if line.session.as_ref().is_some_and(|current| Arc::ptr_eq(current, session)) {
-            line.session = None;
+        let mut state = self.shared.state.lock().await;
+        if state.session.as_ref().is_some_and(|current| Arc::ptr_eq(current, session)) {
+            state.session = None;
         }
     }
 
-    fn access(&self) -> MutexGuard<'_, Access> {
+    fn access(&self) -> MutexGuard<'_, ConnectParams> {
         locked(&self.shared.access)
     }
 }
 
-async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, ControlError>>) -> Result<T, ControlError> {
-    tokio::time::timeout(limit, work).await.unwrap_or(Err(ControlError::Deadline(limit)))
+async fn with_timeout<T>(limit: Duration, work: impl Future<Output = Result<T, ControlError>>) -> Result<T, ControlError> {
+    tokio::time::timeout(limit, work).await.unwrap_or(Err(ControlError::Timeout(limit)))
 }

@@ -3,11 +3,11 @@
 use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use crate::exam::{Seen, Writes};
+use crate::exam::{WireEvent, TransactionWrites};
 use crate::pg::framing::Framer;
 
 /// The maximum number of bytes inspected per message.
-const KEPT: usize = 64 << 10;
+const MAX_INSPECTED_BYTES: usize = 64 << 10;
 /// The codes of `SSLRequest` and `GSSENCRequest`.
 const ENCRYPTION: [[u8; 4]; 2] = [80_877_103_u32.to_be_bytes(), 80_877_104_u32.to_be_bytes()];
 /// The first byte of a TLS handshake, with which `sslnegotiation=direct` begins.
@@ -16,20 +16,20 @@ const WRITES: [&str; 5] = ["insert", "update", "delete", "merge", "call"];
 
 /// One connection.
 #[derive(Debug, Default)]
-pub struct Conversation {
+pub struct ProtocolTracker {
     /// Functions that write, in lower case: the wire doesn't reveal whether a query writes.
     functions: Vec<String>,
     up: MessageReader,
     down: MessageReader,
     /// Whether the start-up message has passed: messages have a type from then on.
-    has_begun: bool,
+    has_started: bool,
     wants_encryption: bool,
     was_denied: bool,
-    prepared: HashMap<Vec<u8>, Statement>,
-    portals: HashMap<Vec<u8>, Statement>,
+    prepared: HashMap<Vec<u8>, StatementInfo>,
+    portals: HashMap<Vec<u8>, StatementInfo>,
     /// Requests that await a response.
-    asked: VecDeque<Request>,
-    writes: Option<Writes>,
+    pending: VecDeque<PendingQuery>,
+    writes: Option<TransactionWrites>,
     /// The hash of the last write: a query with several writes counts once.
     last: u64,
     in_transaction: bool,
@@ -37,15 +37,15 @@ pub struct Conversation {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Request {
-    Query(Statement),
-    Execute(Statement),
+enum PendingQuery {
+    Query(StatementInfo),
+    Execute(StatementInfo),
     Sync,
 }
 
 /// What the words of a statement suggest. The server's answer decides where it can.
 #[derive(Clone, Copy, Debug, Default)]
-struct Statement {
+struct StatementInfo {
     hash: u64,
     /// A hash of its words without their values.
     shape: u64,
@@ -81,7 +81,7 @@ fn code(mut text: &str) -> String {
     code
 }
 
-impl Statement {
+impl StatementInfo {
     fn of(text: &[u8], functions: &[String]) -> Self {
         let code = code(&String::from_utf8_lossy(text));
         let words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
@@ -105,13 +105,13 @@ impl Statement {
     }
 }
 
-impl Request {
-    fn statement(self) -> Option<Statement> {
+impl PendingQuery {
+    fn statement(self) -> Option<StatementInfo> {
         if let Self::Query(statement) | Self::Execute(statement) = self { Some(statement) } else { None }
     }
 }
 
-impl Conversation {
+impl ProtocolTracker {
     /// A query that calls one of these functions counts as a write.
     pub fn new(functions: &[String]) -> Self {
         let bare = |name: &String| name.rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
@@ -119,61 +119,61 @@ impl Conversation {
     }
 
     /// Consumes bytes sent by the client.
-    pub fn client_says(&mut self, mut bytes: &[u8]) -> Vec<Seen> {
-        if !self.has_begun && self.up.framer.is_at_boundary() && bytes.first() == Some(&HANDSHAKE) {
+    pub fn on_client_bytes(&mut self, mut bytes: &[u8]) -> Vec<WireEvent> {
+        if !self.has_started && self.up.framer.is_at_boundary() && bytes.first() == Some(&HANDSHAKE) {
             self.was_denied = true;
         }
-        while let Some((kind, body)) = self.up.next(&mut bytes, self.has_begun) {
+        while let Some((kind, body)) = self.up.next(&mut bytes, self.has_started) {
             let (name, rest) = string(&body);
             match kind {
-                _ if !self.has_begun => {
+                _ if !self.has_started => {
                     self.wants_encryption = ENCRYPTION.iter().any(|code| body.starts_with(code));
-                    self.has_begun = !self.wants_encryption;
+                    self.has_started = !self.wants_encryption;
                 }
-                b'Q' => self.asked.push_back(Request::Query(Statement::of(name, &self.functions))),
-                b'P' => drop(self.prepared.insert(name.to_vec(), Statement::of(string(rest).0, &self.functions))),
+                b'Q' => self.pending.push_back(PendingQuery::Query(StatementInfo::of(name, &self.functions))),
+                b'P' => drop(self.prepared.insert(name.to_vec(), StatementInfo::of(string(rest).0, &self.functions))),
                 b'B' => {
                     let (prepared, parameters) = string(rest);
                     let statement = self.prepared.get(prepared).copied().unwrap_or_default();
                     let hash = hash((statement.hash, values(parameters)));
-                    self.portals.insert(name.to_vec(), Statement { hash, ..statement });
+                    self.portals.insert(name.to_vec(), StatementInfo { hash, ..statement });
                 }
-                b'E' => self.asked.push_back(Request::Execute(self.portals.remove(name).unwrap_or_default())),
+                b'E' => self.pending.push_back(PendingQuery::Execute(self.portals.remove(name).unwrap_or_default())),
                 b'C' => drop(name.strip_prefix(b"S").map(|name| self.prepared.remove(name))),
-                b'S' | b'F' => self.asked.push_back(Request::Sync),
+                b'S' | b'F' => self.pending.push_back(PendingQuery::Sync),
                 // The server has ignored each Sync since the COPY began.
-                b'c' | b'f' => drop(self.asked.pop_back_if(|last| matches!(last, Request::Sync))),
+                b'c' | b'f' => drop(self.pending.pop_back_if(|last| matches!(last, PendingQuery::Sync))),
                 _ => {}
             }
         }
-        vec![Seen::Asked]
+        vec![WireEvent::RequestSent]
     }
 
     /// Consumes bytes sent by the server.
-    pub fn server_says(&mut self, mut bytes: &[u8]) -> Vec<Seen> {
-        let mut seen = Vec::new();
+    pub fn on_server_bytes(&mut self, mut bytes: &[u8]) -> Vec<WireEvent> {
+        let mut events = Vec::new();
         if std::mem::take(&mut self.wants_encryption) {
             // The lab's servers answer with one letter, N.
             (self.was_denied, bytes) = (true, bytes.strip_prefix(b"N").unwrap_or(bytes));
         }
         while let Some((kind, body)) = self.down.next(&mut bytes, true) {
             match kind {
-                b'C' | b'I' | b's' => seen.extend(self.completed(&String::from_utf8_lossy(string(&body).0))),
+                b'C' | b'I' | b's' => events.extend(self.completed(&String::from_utf8_lossy(string(&body).0))),
                 b'E' => {
                     let state = body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(b"C"));
-                    seen.push(Seen::Error(String::from_utf8_lossy(state.unwrap_or_default()).into_owned()));
+                    events.push(WireEvent::Error(String::from_utf8_lossy(state.unwrap_or_default()).into_owned()));
                     self.is_rolled_back = true;
                 }
-                b'Z' => self.ready(body.first().copied(), &mut seen),
+                b'Z' => self.ready(body.first().copied(), &mut events),
                 _ => {}
             }
         }
-        seen
+        events
     }
 
-    fn completed(&mut self, tag: &str) -> Option<Seen> {
-        let statement = self.asked.front().and_then(|request| request.statement()).unwrap_or_default();
-        self.asked.pop_front_if(|request| matches!(request, Request::Execute(_)));
+    fn completed(&mut self, tag: &str) -> Option<WireEvent> {
+        let statement = self.pending.front().and_then(|request| request.statement()).unwrap_or_default();
+        self.pending.pop_front_if(|request| matches!(request, PendingQuery::Execute(_)));
         let verb = tag.split(' ').next().unwrap_or_default().to_lowercase();
         self.is_rolled_back = verb == "rollback";
         // A portal that is suspended has no tag.
@@ -183,13 +183,13 @@ impl Conversation {
             return None;
         }
         match verb.as_str() {
-            "commit" => self.writes.take().map(Seen::Committed),
-            "create" | "alter" | "drop" => Some(Seen::Altered),
-            _ => (has_rows && statement.reads).then_some(Seen::Read(statement.shape)),
+            "commit" => self.writes.take().map(WireEvent::Committed),
+            "create" | "alter" | "drop" => Some(WireEvent::Altered),
+            _ => (has_rows && statement.reads).then_some(WireEvent::Read(statement.shape)),
         }
     }
 
-    fn wrote(&mut self, statement: Statement) -> &mut Writes {
+    fn wrote(&mut self, statement: StatementInfo) -> &mut TransactionWrites {
         let is_new = std::mem::replace(&mut self.last, statement.hash) != statement.hash || self.writes.is_none();
         let writes = self.writes.get_or_insert_default();
         if is_new {
@@ -198,31 +198,31 @@ impl Conversation {
         writes
     }
 
-    fn ready(&mut self, status: Option<u8>, seen: &mut Vec<Seen>) {
-        while matches!(self.asked.pop_front(), Some(Request::Execute(_))) {}
+    fn ready(&mut self, status: Option<u8>, events: &mut Vec<WireEvent>) {
+        while matches!(self.pending.pop_front(), Some(PendingQuery::Execute(_))) {}
         self.in_transaction = status != Some(b'I');
         match status {
-            Some(b'I') => seen.extend(self.writes.take().filter(|_| !self.is_rolled_back).map(Seen::Committed)),
-            Some(b'T') => seen.extend(self.writes.map(|_| Seen::InTransaction)),
+            Some(b'I') => events.extend(self.writes.take().filter(|_| !self.is_rolled_back).map(WireEvent::Committed)),
+            Some(b'T') => events.extend(self.writes.map(|_| WireEvent::InTransaction)),
             _ => {}
         }
-        seen.extend(self.asked.is_empty().then_some(Seen::Answered));
+        events.extend(self.pending.is_empty().then_some(WireEvent::Answered));
     }
 
     /// The connection has closed: reports the unanswered requests.
-    pub fn end(&mut self) -> Vec<Seen> {
-        let mut seen = Vec::from_iter((self.was_denied && !self.has_begun).then_some(Seen::NeedsEncryption));
-        for request in std::mem::take(&mut self.asked) {
+    pub fn end(&mut self) -> Vec<WireEvent> {
+        let mut events = Vec::from_iter((self.was_denied && !self.has_started).then_some(WireEvent::NeedsEncryption));
+        for request in std::mem::take(&mut self.pending) {
             let statement = request.statement().unwrap_or_default();
             if statement.writes {
                 self.wrote(statement);
             }
             self.in_transaction = (self.in_transaction || statement.begins) && !statement.commits;
-            if !self.in_transaction && !matches!(request, Request::Execute(_)) {
-                seen.extend(self.writes.take().map(Seen::Unknown));
+            if !self.in_transaction && !matches!(request, PendingQuery::Execute(_)) {
+                events.extend(self.writes.take().map(WireEvent::Unknown));
             }
         }
-        seen
+        events
     }
 }
 
@@ -253,7 +253,7 @@ impl MessageReader {
         }
         let (_, body) = self.current.as_mut()?;
         let piece = self.framer.body(bytes);
-        body.extend(&piece[..piece.len().min(KEPT - body.len())]);
+        body.extend(&piece[..piece.len().min(MAX_INSPECTED_BYTES - body.len())]);
         self.current.take_if(|_| !self.framer.is_in_body())
     }
 }

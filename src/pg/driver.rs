@@ -7,21 +7,20 @@ use futures_util::future::try_join_all;
 use futures_util::{SinkExt as _, pin_mut};
 pub use tokio_postgres::Statement;
 
-use crate::pg::connect::Connection;
+use crate::pg::connect::PgConnection;
 use crate::pg::control::ControlError;
 use crate::pg::secret::Secret;
 use crate::pg::sql::{self, compare};
 
 /// Logging in over a long distance may take this long.
-const LOG_IN: Duration = Duration::from_secs(5);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A logged-in client. Dropping it ends the connection.
 #[derive(Debug)]
-pub struct Driver(Connection);
+pub struct Driver(PgConnection);
 
 /// Methods to write or read 100 rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each is described in TECHNIQUES")]
 pub enum Technique {
     Single,
     Transaction,
@@ -48,10 +47,10 @@ pub const TECHNIQUES: [(Technique, &str, &str); 8] = [
 impl Driver {
     /// Connects and logs in; `level` is the session's `synchronous_commit`.
     pub async fn connect(address: SocketAddr, password: &Secret, level: &str) -> Result<Self, ControlError> {
-        let login = Connection::open(address, (sql::LESSON_ROLE, password), sql::DATABASE, "replab compare");
-        let made = tokio::time::timeout(LOG_IN, login).await.map_err(|_| ControlError::Deadline(LOG_IN))?;
-        let driver = Self(made.map_err(|why| ControlError::no_connection(address, why))?);
-        driver.run(&sql::set_level(level)).await?;
+        let login = PgConnection::open(address, (sql::LESSON_ROLE, password), sql::DATABASE, "replab compare");
+        let connected = tokio::time::timeout(LOGIN_TIMEOUT, login).await.map_err(|_| ControlError::Timeout(LOGIN_TIMEOUT))?;
+        let driver = Self(connected.map_err(|why| ControlError::from_connect_error(address, why))?);
+        driver.run(&sql::set_synchronous_commit(level)).await?;
         Ok(driver)
     }
 
@@ -70,8 +69,8 @@ impl Driver {
     }
 
     /// Writes or reads 100 rows with this method. Returns the statement that it prepared, if any: dropping it sends one more message.
-    pub async fn go(&self, way: Technique) -> Result<Option<Statement>, ControlError> {
-        match way {
+    pub async fn run_technique(&self, technique: Technique) -> Result<Option<Statement>, ControlError> {
+        match technique {
             Technique::Single => self.each(compare::insert).await?,
             Technique::Transaction => {
                 self.run("BEGIN").await?;
@@ -95,7 +94,7 @@ impl Driver {
                 let copy = self.prepare(compare::COPY).await?;
                 let sink = self.0.copy_in(&copy).await?;
                 pin_mut!(sink);
-                sink.send(bytes::Bytes::from(compare::copied())).await?;
+                sink.send(bytes::Bytes::from(compare::copy_data())).await?;
                 sink.finish().await?;
                 return Ok(Some(copy));
             }

@@ -10,13 +10,13 @@ use tokio_postgres::types::PgLsn;
 use crate::model::failover::detector::Probe;
 use crate::model::nodes::sample::Role;
 use crate::model::{Lsn, safe_text};
-use crate::pg::connect::{Connection, NoConnection};
+use crate::pg::connect::{PgConnection, ConnectError};
 use crate::pg::secret::Secret;
 use crate::pg::sql;
 
 /// Why there is no connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NoLine {
+pub enum ProbeError {
     /// Nothing is listening.
     Refused(String),
     /// The connection was accepted and closed without a response: the server behind the port has stopped or is stopping.
@@ -24,35 +24,35 @@ pub enum NoLine {
     /// The server works, but has no free connection slot.
     Full(String),
     /// The server is starting or shutting down, or the network is failing.
-    NotNow(String),
+    Unavailable(String),
 }
 
 /// A logged-in connection.
 #[derive(Debug)]
-pub struct ProbeLine {
-    client: Connection,
-    question: Statement,
+pub struct ProbeConnection {
+    client: PgConnection,
+    statement: Statement,
 }
 
-impl ProbeLine {
+impl ProbeConnection {
     /// Connects and logs in.
-    pub async fn connect(address: SocketAddr, key: &Secret) -> Result<Self, NoLine> {
-        let client = Connection::open(address, (sql::CONTROL_ROLE, key), sql::DATABASE, "replab detector").await;
+    pub async fn connect(address: SocketAddr, password: &Secret) -> Result<Self, ProbeError> {
+        let client = PgConnection::open(address, (sql::CONTROL_ROLE, password), sql::DATABASE, "replab detector").await;
         let client = client.map_err(|why| match why {
-            NoConnection::Refused(error) => error.into(),
-            NoConnection::Unreachable(error) => match error.kind() {
-                ErrorKind::ConnectionRefused => NoLine::Refused(safe_text(&error.to_string())),
-                ErrorKind::ConnectionReset => NoLine::Closed,
-                _ => NoLine::NotNow(safe_text(&error.to_string())),
+            ConnectError::Refused(error) => error.into(),
+            ConnectError::Unreachable(error) => match error.kind() {
+                ErrorKind::ConnectionRefused => ProbeError::Refused(safe_text(&error.to_string())),
+                ErrorKind::ConnectionReset => ProbeError::Closed,
+                _ => ProbeError::Unavailable(safe_text(&error.to_string())),
             },
         })?;
-        let question = client.prepare(sql::PROBE).await?;
-        Ok(Self { client, question })
+        let statement = client.prepare(sql::PROBE).await?;
+        Ok(Self { client, statement })
     }
 
     /// Probes once. None: the server answered with an error, as it does when it is promoted during the question.
-    pub async fn ask(&self) -> Result<Option<Probe>, NoLine> {
-        let row = match self.client.query_one(&self.question, &[]).await {
+    pub async fn probe(&self) -> Result<Option<Probe>, ProbeError> {
+        let row = match self.client.query_one(&self.statement, &[]).await {
             Ok(row) => row,
             Err(error) if error.as_db_error().is_some_and(|e| e.severity() == "ERROR") => return Ok(None),
             Err(error) => return Err(error.into()),
@@ -74,11 +74,11 @@ impl ProbeLine {
     }
 }
 
-impl From<tokio_postgres::Error> for NoLine {
+impl From<tokio_postgres::Error> for ProbeError {
     fn from(error: tokio_postgres::Error) -> Self {
         match error.as_db_error() {
             Some(db) if *db.code() == SqlState::TOO_MANY_CONNECTIONS => Self::Full(safe_text(db.message())),
-            Some(db) => Self::NotNow(safe_text(db.message())),
+            Some(db) => Self::Unavailable(safe_text(db.message())),
             None => Self::Closed,
         }
     }

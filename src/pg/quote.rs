@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quotes_are_doubled_or_escaped_as_each_language_wants() {
+    fn each_syntax_is_quoted_correctly() {
         assert_eq!(ident("a\"b"), "\"a\"\"b\"");
         assert_eq!(literal("it's"), "'it''s'");
         assert_eq!(literal(r"a\'b"), r"E'a\\''b'");
@@ -36,7 +36,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_settings() {
+    fn setting_names_are_validated() {
         for good in ["work_mem", "DateStyle", "pg_stat_statements.max", "_x"] {
             assert!(is_setting_name(good), "{good}");
         }

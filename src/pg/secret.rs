@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_file_is_private_and_stays() {
+    fn key_file_is_private_and_persistent() {
         let dir = tempfile::tempdir().unwrap();
         let cache = dir.path().join("cache");
         let first = TemplateKey::load_or_create(&cache).unwrap();

@@ -22,7 +22,7 @@ pub const LESSON_ROLE: &str = "replab_lesson";
 /// The database with the lab's tables.
 pub const DATABASE: &str = "lab";
 /// A database that every server has.
-pub const DATABASE_OF_ALL: &str = "postgres";
+pub const MAINTENANCE_DATABASE: &str = "postgres";
 /// `application_name` of the control connection.
 pub const CONTROL_NAME: &str = "replab control";
 
@@ -85,13 +85,13 @@ pub(super) fn set_verifier(role: &str, verifier: &str) -> String {
 }
 
 /// Sets the language of messages for new sessions in the lab's database.
-pub fn speak(language: &str) -> String {
+pub fn set_message_language(language: &str) -> String {
     format!("ALTER DATABASE {DATABASE} SET lc_messages = {};", literal(language))
 }
 
 /// How every control session starts. `synchronous_commit = local`: the lab's own statements never wait for a standby. `search_path` has nothing that
 /// a lesson's SQL can make: this role must call PostgreSQL's own functions. No `jit`, no parallel workers: the statements are small, and compiling
-/// them would cost more than running them. These aren't startup options, which would appear where [`DEFAULT_LEVEL`] looks for the server's own.
+/// them would cost more than running them. These aren't startup options, which would appear where [`DEFAULT_SYNCHRONOUS_COMMIT`] looks for the server's own.
 pub(super) const SESSION: &str = "\
 SET synchronous_commit = local; SET statement_timeout = '60s'; SET lock_timeout = '5s'; \
 SET idle_in_transaction_session_timeout = '60s'; SET search_path = pg_catalog, pg_temp; SET jit = off; SET max_parallel_workers_per_gather = 0; \
@@ -194,7 +194,7 @@ SELECT (SELECT system_identifier FROM pg_control_system()),
 
 /// The `synchronous_commit` of new sessions (this session has set its own). It costs 0.5 ms, because it goes through all settings: it is read at
 /// connect and after a reload. Not from the view `pg_settings`, whose definition a server that has just started would have to read first.
-pub(super) const DEFAULT_LEVEL: &str = "SELECT reset_val FROM pg_show_all_settings() WHERE name = 'synchronous_commit'";
+pub(super) const DEFAULT_SYNCHRONOUS_COMMIT: &str = "SELECT reset_val FROM pg_show_all_settings() WHERE name = 'synchronous_commit'";
 
 pub(super) const HAS_TABLES: &str = "SELECT to_regclass('replab.marker') IS NOT NULL";
 /// The marker row: it names the lab and the group.
@@ -240,19 +240,19 @@ pub fn disable_on_error(name: &str, on: bool) -> String {
     format!("ALTER SUBSCRIPTION {} SET (disable_on_error = {on})", ident(name))
 }
 /// Makes the primary log its running transactions (from 16 on), as it does every 15 seconds: from such a record on a standby keeps a copy of a slot.
-pub const LOG_RUNNING: &str = "SELECT pg_log_standby_snapshot()";
+pub const LOG_STANDBY_SNAPSHOT: &str = "SELECT pg_log_standby_snapshot()";
 /// The logical slots that would survive a promotion.
-pub const RIPE_SLOTS: &str =
+pub const PERSISTENT_LOGICAL_SLOTS: &str =
     "SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary";
 /// A row if this slot is the copy that the server kept, as a standby, of its upstream's.
-pub fn is_copy(slot: &str) -> String {
+pub fn is_synced_slot(slot: &str) -> String {
     let slot = literal(slot);
     format!(
         "SELECT slot_name::text FROM pg_replication_slots s WHERE slot_name = {slot} AND to_jsonb(s) ->> 'synced' = 'true'"
     )
 }
 /// Drops a subscription without asking its publisher, which may be gone: the slot stays there.
-pub fn end_subscription(name: &str) -> String {
+pub fn drop_subscription(name: &str) -> String {
     let name = ident(name);
     format!(
         "ALTER SUBSCRIPTION {name} DISABLE; ALTER SUBSCRIPTION {name} SET (slot_name = NONE); DROP SUBSCRIPTION {name}"
@@ -264,7 +264,7 @@ pub fn skip_transaction(name: &str, end: Lsn) -> String {
 }
 /// A row while the checkpointer would take up a new rule: it waits for work, or between two writes. Commits wait by the rule that it has read, and it
 /// reads none while it makes files durable (facts "Lag and detection"). A stopped checkpointer isn't noticed.
-pub const CHECKPOINTER_LISTENS: &str = "SELECT backend_type::text FROM pg_stat_activity \
+pub const CHECKPOINTER_RESPONSIVE: &str = "SELECT backend_type::text FROM pg_stat_activity \
 WHERE backend_type = 'checkpointer' AND wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay')";
 /// A row if nothing is left to skip: PostgreSQL clears the request once it is done (manual, pg_subscription, `subskiplsn`).
 pub fn has_skipped(name: &str) -> String {
@@ -275,7 +275,7 @@ pub fn has_passed(name: &str, lsn: Lsn) -> String {
     format!("SELECT o.external_id FROM {PROGRESS} WHERE s.subname = {} AND o.remote_lsn > '{lsn}'", literal(name))
 }
 /// Terminates a subscription's worker. A row if there was one.
-pub fn end_worker(name: &str) -> String {
+pub fn terminate_worker(name: &str) -> String {
     format!(
         "SELECT pg_terminate_backend(pid) FROM pg_stat_subscription WHERE subname = {} AND pid IS NOT NULL",
         literal(name)
@@ -285,7 +285,7 @@ pub(super) fn has_subscription(name: &str) -> String {
     format!("SELECT subname::text FROM pg_subscription WHERE subname = {}", literal(name))
 }
 /// Makes a subscription receive its publisher's changes again from `to` on (manual, "Replication Progress Tracking"). It must be disabled.
-pub fn turn_back(name: &str, to: Lsn) -> String {
+pub fn rewind_origin(name: &str, to: Lsn) -> String {
     format!(
         "SELECT pg_replication_origin_advance(o.external_id, '{to}') FROM {PROGRESS} WHERE s.subname = {}",
         literal(name)
@@ -353,7 +353,7 @@ pub fn free_slot(name: &str) -> String {
     )
 }
 /// Cancels the wait of all commits for a standby, or ends their sessions, and counts them. The commits stay, locally (facts, first table).
-pub fn end_waits(terminate: bool) -> String {
+pub fn cancel_sync_waits(terminate: bool) -> String {
     let function = if terminate { "pg_terminate_backend" } else { "pg_cancel_backend" };
     format!(
         "SELECT count(*) FROM (SELECT {function}(pid) AS done FROM pg_stat_activity \
@@ -428,6 +428,6 @@ pub fn alter_system(name: &str, value: Option<&str>) -> String {
     }
 }
 
-pub(super) fn set_level(level: &str) -> String {
+pub(super) fn set_synchronous_commit(level: &str) -> String {
     format!("SET synchronous_commit = {}", literal(level))
 }

@@ -12,20 +12,20 @@ use postgres_protocol::message::frontend;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::model::primaries::row_changes::Mix;
+use crate::model::primaries::row_changes::WriteMix;
 use crate::model::safe_text;
-use crate::pg::classify::{Classifier, Frame, Outcome, read_fields};
+use crate::pg::classify::{Classifier, Frame, WriteOutcome, read_fields};
 use crate::pg::control::ServerError;
 use crate::pg::secret::Secret;
 use crate::pg::sql;
 
-const MESSAGE_MAX: usize = 64 * 1024 * 1024;
+const MAX_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 /// SQLSTATE of the warning with which a server ends its sessions when one of its processes has died (`crash_shutdown`).
 const CRASH_SHUTDOWN: &str = "57P02";
 /// The writers' prepared statement.
-const STATEMENT: &str = "w";
+const WRITE_STATEMENT: &str = "w";
 /// The readers' prepared statement.
-const READING: &str = "r";
+const READ_STATEMENT: &str = "r";
 
 /// Where to connect, and as what.
 #[derive(Clone, Debug)]
@@ -79,25 +79,25 @@ impl Inbox {
     }
 
     /// The length of the first message, with its type byte and length word; None while it is incomplete.
-    fn whole(&self) -> Result<Option<usize>, WireError> {
+    fn complete_len(&self) -> Result<Option<usize>, WireError> {
         let held = &self.bytes[self.from..self.to];
         let Some(word) = held.get(1..5) else { return Ok(None) };
         let length = 1 + word.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte));
         match length {
-            0..5 | MESSAGE_MAX.. => Err(WireError::Protocol(format!("a message of {length} bytes"))),
+            0..5 | MAX_MESSAGE_BYTES.. => Err(WireError::Protocol(format!("a message of {length} bytes"))),
             _ => Ok((held.len() >= length).then_some(length)),
         }
     }
 
     fn take(&mut self) -> Result<Option<Frame<'_>>, WireError> {
-        let Some(length) = self.whole()? else { return Ok(None) };
+        let Some(length) = self.complete_len()? else { return Ok(None) };
         let message = &self.bytes[self.from..self.from + length];
         self.from += length;
         Ok(Some(Frame { tag: message[0], body: &message[5..] }))
     }
 
     /// Space to receive into: the whole buffer when nothing is held, so that a short read shows the socket to be empty.
-    fn room(&mut self) -> &mut [u8] {
+    fn spare_capacity(&mut self) -> &mut [u8] {
         if self.from == self.to {
             (self.from, self.to) = (0, 0);
         } else if self.from > 0 {
@@ -164,7 +164,7 @@ impl Wire {
 
     /// Waits for the next message.
     pub async fn next(&mut self) -> Result<Frame<'_>, WireError> {
-        while self.inbox.whole()?.is_none() {
+        while self.inbox.complete_len()?.is_none() {
             self.receive().await?;
         }
         // Complete, as the loop has seen.
@@ -172,7 +172,7 @@ impl Wire {
     }
 
     async fn receive(&mut self) -> Result<(), WireError> {
-        let count = self.stream.read(self.inbox.room()).await?;
+        let count = self.stream.read(self.inbox.spare_capacity()).await?;
         if count == 0 {
             return Err(WireError::Lost("the server closed the connection".to_owned()));
         }
@@ -181,10 +181,10 @@ impl Wire {
     }
 
     /// Waits for the answer to one write; after an error [`Classifier::closed`] gives the outcome. If this is dropped early, drop the connection.
-    pub async fn answer(&mut self, classifier: &mut Classifier) -> Result<Outcome, WireError> {
+    pub async fn read_outcome(&mut self, classifier: &mut Classifier) -> Result<WriteOutcome, WireError> {
         loop {
             while let Some(frame) = self.inbox.take()? {
-                if let Some(outcome) = classifier.take(frame) {
+                if let Some(outcome) = classifier.feed(frame) {
                     return Ok(outcome);
                 }
             }
@@ -195,38 +195,38 @@ impl Wire {
     /// Waits, while idle, for the server to end the connection, and returns why. Ignores all messages but the error or the warning that
     /// comes last: a server that ends all its sessions, because one of its processes died, warns them.
     pub async fn ended(&mut self) -> WireError {
-        let mut last_words = None;
+        let mut last_warning = None;
         loop {
             match self.next().await {
                 Ok(frame) if frame.tag == b'E' => return WireError::server(frame),
                 Ok(frame) if frame.tag == b'N' => {
-                    last_words = (read_fields(frame.body).code == CRASH_SHUTDOWN).then(|| WireError::server(frame));
+                    last_warning = (read_fields(frame.body).code == CRASH_SHUTDOWN).then(|| WireError::server(frame));
                 }
                 Ok(_) => {}
-                Err(error) => return last_words.unwrap_or(error),
+                Err(error) => return last_warning.unwrap_or(error),
             }
         }
     }
 
     /// Prepares the writers' statement with int4, int8 and text parameters, replacing the previous one.
-    pub async fn prepare_write(&mut self, mix: Option<Mix>) -> Result<(), WireError> {
-        frontend::close(b'S', STATEMENT, &mut self.outbox)?;
-        frontend::parse(STATEMENT, &sql::shared_rows::write(mix), [23, 20, 25], &mut self.outbox)?;
+    pub async fn prepare_write(&mut self, mix: Option<WriteMix>) -> Result<(), WireError> {
+        frontend::close(b'S', WRITE_STATEMENT, &mut self.outbox)?;
+        frontend::parse(WRITE_STATEMENT, &sql::shared_rows::write(mix), [23, 20, 25], &mut self.outbox)?;
         frontend::sync(&mut self.outbox);
-        self.ask().await.map(drop)
+        self.round_trip().await.map(drop)
     }
 
     /// Prepares the readers' statement.
     pub async fn prepare_read(&mut self) -> Result<(), WireError> {
-        frontend::parse(READING, sql::NEWEST, [23], &mut self.outbox)?;
+        frontend::parse(READ_STATEMENT, sql::NEWEST, [23], &mut self.outbox)?;
         frontend::sync(&mut self.outbox);
-        self.ask().await.map(drop)
+        self.round_trip().await.map(drop)
     }
 
     /// The number of a client's newest row; None: it has none. Needs [`Wire::prepare_read`].
     pub async fn newest(&mut self, client: u32) -> Result<Option<u64>, WireError> {
-        bind_and_execute(READING, [&client.to_be_bytes()], &mut self.outbox)?;
-        let value = self.ask().await?;
+        bind_and_execute(READ_STATEMENT, [&client.to_be_bytes()], &mut self.outbox)?;
+        let value = self.round_trip().await?;
         Ok(value.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes))
     }
 
@@ -242,18 +242,18 @@ impl Wire {
 
     /// Whether the server has replayed up to `lsn`. PostgreSQL 19 answers when it has, or after a second.
     pub async fn has_replayed(&mut self, lsn: &str) -> Result<bool, WireError> {
-        let said = self.first_value(&sql::has_replayed(lsn, self.major)).await?.unwrap_or_default();
-        Ok(!["f", "timeout"].contains(&said.as_str()))
+        let value = self.first_value(&sql::has_replayed(lsn, self.major)).await?.unwrap_or_default();
+        Ok(!["f", "timeout"].contains(&value.as_str()))
     }
 
     /// The first column of the first row, as text.
     async fn first_value(&mut self, statement: &str) -> Result<Option<String>, WireError> {
         frontend::query(statement, &mut self.outbox)?;
-        Ok(self.ask().await?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+        Ok(self.round_trip().await?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }
 
     /// Sends the outbox, and waits until the server is ready again. Returns the first column of the first row as it came, if there is one.
-    async fn ask(&mut self) -> Result<Option<Vec<u8>>, WireError> {
+    async fn round_trip(&mut self) -> Result<Option<Vec<u8>>, WireError> {
         self.flush().await?;
         let (mut value, mut error) = (None, None);
         loop {
@@ -268,8 +268,8 @@ impl Wire {
     }
 
     /// Sets `synchronous_commit` for this session.
-    pub async fn set_level(&mut self, level: &str) -> Result<(), WireError> {
-        self.first_value(&sql::set_level(level)).await.map(drop)
+    pub async fn set_synchronous_commit(&mut self, level: &str) -> Result<(), WireError> {
+        self.first_value(&sql::set_synchronous_commit(level)).await.map(drop)
     }
 }
 
@@ -294,14 +294,14 @@ fn authenticate(body: &[u8], password: &Secret, scram: &mut Option<ScramSha256>)
     match (i32::from_be_bytes(*kind), scram) {
         (0, _) => {}
         (10, scram) if rest.split(|b| *b == 0).any(|name| name == SCRAM_SHA_256.as_bytes()) => {
-            let begun = scram.insert(ScramSha256::new(password.reveal().as_bytes(), ChannelBinding::unsupported()));
-            frontend::sasl_initial_response(SCRAM_SHA_256, begun.message(), &mut reply)?;
+            let exchange = scram.insert(ScramSha256::new(password.reveal().as_bytes(), ChannelBinding::unsupported()));
+            frontend::sasl_initial_response(SCRAM_SHA_256, exchange.message(), &mut reply)?;
         }
-        (11, Some(begun)) => {
-            begun.update(rest)?;
-            frontend::sasl_response(begun.message(), &mut reply)?;
+        (11, Some(exchange)) => {
+            exchange.update(rest)?;
+            frontend::sasl_response(exchange.message(), &mut reply)?;
         }
-        (12, Some(begun)) => begun.finish(rest)?,
+        (12, Some(exchange)) => exchange.finish(rest)?,
         (other, _) => return Err(WireError::Protocol(format!("authentication request {other}"))),
     }
     Ok(reply)
@@ -336,14 +336,14 @@ impl Insert {
         let client = client.to_be_bytes();
         let values: [&[u8]; 3] = [&client, &MARK, payload.as_bytes()];
         let mut bytes = BytesMut::new();
-        bind_and_execute(STATEMENT, values, &mut bytes)?;
+        bind_and_execute(WRITE_STATEMENT, values, &mut bytes)?;
         let found = bytes.windows(MARK.len()).position(|window| window == MARK);
         let seq_at = found.ok_or_else(|| io::Error::other("the number isn't in its own message"))?;
         Ok(Self { bytes, seq_at })
     }
 
     /// The message for this number.
-    pub fn with(&mut self, seq: u64) -> &[u8] {
+    pub fn with_seq(&mut self, seq: u64) -> &[u8] {
         self.bytes[self.seq_at..self.seq_at + 8].copy_from_slice(&seq.to_be_bytes());
         &self.bytes
     }
@@ -362,9 +362,9 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn only_the_number_changes() {
+    fn insert_messages_differ_only_in_seq() {
         let mut insert = Insert::new(7, "abc").unwrap();
-        let (one, two) = (insert.with(1).to_vec(), insert.with(0x0102_0304_0506_0708).to_vec());
+        let (one, two) = (insert.with_seq(1).to_vec(), insert.with_seq(0x0102_0304_0506_0708).to_vec());
         assert_eq!(one.len(), two.len());
         let at = insert.seq_at;
         assert_eq!(two[at..at + 8], [1, 2, 3, 4, 5, 6, 7, 8]);
@@ -373,10 +373,10 @@ mod tests {
     }
 
     #[test]
-    fn a_nonsense_length_is_refused() {
+    fn invalid_message_length_is_rejected() {
         let mut inbox = Inbox::new();
         for word in [[0, 0, 0, 0], [0, 0, 0, 3], [0xff; 4]] {
-            inbox.room()[..5].copy_from_slice(&[b'C', word[0], word[1], word[2], word[3]]);
+            inbox.spare_capacity()[..5].copy_from_slice(&[b'C', word[0], word[1], word[2], word[3]]);
             inbox.to = 5;
             assert!(inbox.take().is_err(), "{word:?}");
             (inbox.from, inbox.to) = (0, 0);
@@ -386,7 +386,7 @@ mod tests {
     proptest! {
         /// Any fragmentation of the stream yields the same messages.
         #[test]
-        fn pieces_make_no_difference(sizes in prop::collection::vec(0_usize..20_000, 1..8), cut in 1_usize..9_000) {
+        fn framing_is_independent_of_fragmentation(sizes in prop::collection::vec(0_usize..20_000, 1..8), cut in 1_usize..9_000) {
             let mut stream = Vec::new();
             for size in &sizes {
                 stream.push(b'd');
@@ -396,9 +396,9 @@ mod tests {
             let (mut inbox, mut seen) = (Inbox::new(), Vec::new());
             let mut rest = &stream[..];
             while !rest.is_empty() {
-                let room = inbox.room();
-                let count = cut.min(room.len()).min(rest.len());
-                room[..count].copy_from_slice(&rest[..count]);
+                let spare = inbox.spare_capacity();
+                let count = cut.min(spare.len()).min(rest.len());
+                spare[..count].copy_from_slice(&rest[..count]);
                 inbox.to += count;
                 rest = &rest[count..];
                 while let Some(frame) = inbox.take().unwrap() {

@@ -2,62 +2,62 @@
 
 use crate::model::commands::admit::admit;
 use crate::model::commands::{Command, Origin};
-use crate::model::lab::messages::{Msg, Opening, Playback};
+use crate::model::lab::messages::{Msg, LabConfig, Playback};
 use crate::model::work::verdict::Verdict;
-use crate::model::{Lab, OpId, Stage, Stamp, update};
+use crate::model::{Lab, OpId, LabStage, Stamp, update};
 use crate::recording::Header;
-use crate::scenario::draft::{Draft, Entry};
+use crate::scenario::draft::{Draft, DraftStep};
 
 /// The step limit, below that of scenarios in general.
-const STEPS_MAX: usize = 950;
+const MAX_STEPS: usize = 950;
 /// Shorter pauses are not worth a step.
 const PAUSE_MIN_MS: u64 = 50;
 
 /// A recording as a scenario.
 #[derive(Clone, Debug, PartialEq)]
-pub struct ByHand {
+pub struct ExtractedScenario {
     pub draft: Draft,
     /// The lesson that was played meanwhile; its own commands are not in the scenario.
     pub lesson: Option<String>,
     /// Whether there were more commands than a scenario may have.
-    pub cut: bool,
+    pub truncated: bool,
 }
 
 /// Builds the scenario; the error says why there is none.
-pub fn scenario(header: &Header, messages: impl Iterator<Item = (Stamp, Msg)>) -> Result<ByHand, String> {
+pub fn scenario(header: &Header, messages: impl Iterator<Item = (Stamp, Msg)>) -> Result<ExtractedScenario, String> {
     let mut transcript = Transcript::default();
     for (at, msg) in messages {
-        transcript.take(at, msg);
+        transcript.apply(at, msg);
     }
     transcript.close_batch();
     let opening = transcript.opening.ok_or("this recording is empty")?;
-    if transcript.entries.iter().all(|entry| !matches!(entry, Entry::Do { .. })) {
+    if transcript.entries.iter().all(|entry| !matches!(entry, DraftStep::Do { .. })) {
         return Err(match opening.script {
             Some(script) => format!("nothing was done by hand in this recording; it shows the lesson {}", script.name),
             None => "nothing was done by hand in this recording".to_owned(),
         });
     }
-    let cut = transcript.entries.len() > STEPS_MAX;
-    transcript.entries.truncate(STEPS_MAX);
+    let truncated = transcript.entries.len() > MAX_STEPS;
+    transcript.entries.truncate(MAX_STEPS);
     // If the recording has no verdict at its end, the new one must at least not be broken.
-    if !matches!(transcript.entries.last(), Some(Entry::Expect(_))) {
-        transcript.entries.push(Entry::Do { commands: vec![Command::VERIFY], together: false, may_fail: false });
-        transcript.entries.push(Entry::Expect("verdict != broken".to_owned()));
+    if !matches!(transcript.entries.last(), Some(DraftStep::Expect(_))) {
+        transcript.entries.push(DraftStep::Do { commands: vec![Command::VERIFY], together: false, may_fail: false });
+        transcript.entries.push(DraftStep::Expect("verdict != broken".to_owned()));
     }
     let draft = Draft {
-        title: format!("By hand, {}", header.began.get(..10).unwrap_or_default()),
+        title: format!("By hand, {}", header.started.get(..10).unwrap_or_default()),
         summary: format!("What was done by hand in lab {}", header.lab),
         topology: opening.topology,
         writer: opening.writer,
         entries: transcript.entries,
         command_within_ms: None,
     };
-    Ok(ByHand { draft, lesson: opening.script.map(|script| script.name), cut })
+    Ok(ExtractedScenario { draft, lesson: opening.script.map(|script| script.name), truncated })
 }
 
 /// Commands that were issued while the previous one was still in progress.
 #[derive(Default)]
-struct Batch {
+struct CommandBatch {
     commands: Vec<Command>,
     ops: Vec<OpId>,
     failed: bool,
@@ -69,20 +69,20 @@ struct Batch {
 #[derive(Default)]
 struct Transcript {
     lab: Lab,
-    opening: Option<Opening>,
-    entries: Vec<Entry>,
-    batch: Option<Batch>,
+    opening: Option<LabConfig>,
+    entries: Vec<DraftStep>,
+    batch: Option<CommandBatch>,
     /// Since when no command has run; None before the lab is up.
     idle: Option<Stamp>,
 }
 
 impl Transcript {
-    fn take(&mut self, at: Stamp, msg: Msg) {
+    fn apply(&mut self, at: Stamp, msg: Msg) {
         if let Msg::Open(opening) = &msg {
             self.opening = Some((**opening).clone());
         }
         let command = match &msg {
-            Msg::Command(command, Origin::You | Origin::Outside(_)) if admit(self.lab.first(), command).is_ok() => {
+            Msg::Command(command, Origin::User | Origin::External(_)) if admit(self.lab.first(), command).is_ok() => {
                 Some(command.clone())
             }
             // A jump in a lesson creates a new cluster.
@@ -99,8 +99,8 @@ impl Transcript {
         if let Some(command) = command {
             self.add_command(at, command, first);
         }
-        self.note_ended(at);
-        if self.idle.is_none() && self.lab.shared.stage == Stage::Live {
+        self.record_finished(at);
+        if self.idle.is_none() && self.lab.shared.stage == LabStage::Live {
             self.idle = Some(at);
         }
     }
@@ -108,7 +108,7 @@ impl Transcript {
     fn add_command(&mut self, at: Stamp, command: Command, first: u64) {
         let pause = self.idle.map_or(0, |since| at.ms_since(since));
         if self.batch.is_none() && pause >= PAUSE_MIN_MS {
-            self.entries.push(Entry::Pause(pause));
+            self.entries.push(DraftStep::Pause(pause));
         }
         let batch = self.batch.get_or_insert_default();
         batch.commands.push(command);
@@ -116,9 +116,9 @@ impl Transcript {
     }
 
     /// Records when the batch's operations finished, and whether one failed.
-    fn note_ended(&mut self, at: Stamp) {
+    fn record_finished(&mut self, at: Stamp) {
         let Some(batch) = self.batch.as_mut().filter(|batch| batch.ended.is_none()) else { return };
-        batch.failed |= batch.ops.iter().any(|id| self.lab.shared.ended.get(id).is_some_and(Option::is_some));
+        batch.failed |= batch.ops.iter().any(|id| self.lab.shared.finished_ops.get(id).is_some_and(Option::is_some));
         if !batch.ops.iter().any(|id| self.lab.shared.ops.contains_key(id)) {
             batch.ended = Some(at);
         }
@@ -131,9 +131,9 @@ impl Transcript {
         self.idle = batch.ended.or(self.idle);
         let verified = batch.commands.contains(&Command::VERIFY) && batch.ended.is_some();
         let together = batch.commands.len() > 1;
-        self.entries.push(Entry::Do { commands: batch.commands, together, may_fail });
+        self.entries.push(DraftStep::Do { commands: batch.commands, together, may_fail });
         if verified && let Some(found) = &self.lab.first().verification {
-            self.entries.push(Entry::Expect(expected(&found.verdict)));
+            self.entries.push(DraftStep::Expect(expected(&found.verdict)));
         }
     }
 }
@@ -149,8 +149,8 @@ fn expected(verdict: &Verdict) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::lab::messages::{Happened, Outcome};
-    use crate::model::nodes::sample::{Look, NodeState, Observation};
+    use crate::model::lab::messages::{OpOutput, OpOutcome};
+    use crate::model::nodes::sample::{NodeObservation, NodeState, Observation};
     use crate::recording::tests::{opening, up};
 
     fn open() -> Msg {
@@ -158,24 +158,24 @@ mod tests {
     }
 
     fn runs(node: &str) -> Msg {
-        Msg::Observed(Observation::Node(node.parse().unwrap(), Look::State(NodeState::Running)))
+        Msg::Observed(Observation::Node(node.parse().unwrap(), NodeObservation::State(NodeState::Running)))
     }
 
     fn you(text: &str) -> Msg {
-        Msg::Command(text.parse().unwrap(), Origin::You)
+        Msg::Command(text.parse().unwrap(), Origin::User)
     }
 
-    fn done(id: u64, result: Result<Happened, String>) -> Msg {
-        Msg::Done(OpId(id), Outcome { result, steps: Vec::new() })
+    fn done(id: u64, result: Result<OpOutput, String>) -> Msg {
+        Msg::Done(OpId(id), OpOutcome { result, steps: Vec::new() })
     }
 
-    fn of(messages: Vec<(u64, Msg)>) -> Result<ByHand, String> {
+    fn of(messages: Vec<(u64, Msg)>) -> Result<ExtractedScenario, String> {
         let all = messages.into_iter().map(|(ms, msg)| (Stamp(ms * 1_000), msg));
-        scenario(&Header { lab: "lab".into(), began: "2026-01-02T03:04".into(), ..Header::default() }, all)
+        scenario(&Header { lab: "lab".into(), started: "2026-01-02T03:04".into(), ..Header::default() }, all)
     }
 
-    fn doing(commands: &[&str], together: bool, may_fail: bool) -> Entry {
-        Entry::Do { commands: commands.iter().map(|c| c.parse().unwrap()).collect(), together, may_fail }
+    fn doing(commands: &[&str], together: bool, may_fail: bool) -> DraftStep {
+        DraftStep::Do { commands: commands.iter().map(|c| c.parse().unwrap()).collect(), together, may_fail }
     }
 
     #[test]
@@ -188,10 +188,10 @@ mod tests {
             (500, up(0)),
             (2_500, you("rate 50")),
             (2_600, Msg::Command(crate::model::commands::WorkloadCommand::Pause.into(), Origin::Lab)),
-            (3_400, Msg::Command("commit on".parse().unwrap(), Origin::Outside(7))),
+            (3_400, Msg::Command("commit on".parse().unwrap(), Origin::External(7))),
             (3_500, you("kill s1")),
             (3_600, you("kill p")),
-            (3_700, done(1, Ok(Happened::Plain))),
+            (3_700, done(1, Ok(OpOutput::Plain))),
             (3_900, done(2, Err("no".into()))),
             (5_900, you("resume")),
         ]);
@@ -199,22 +199,22 @@ mod tests {
         assert_eq!(
             entries,
             [
-                Entry::Pause(2_000),
+                DraftStep::Pause(2_000),
                 doing(&["rate 50"], false, false),
-                Entry::Pause(900),
+                DraftStep::Pause(900),
                 doing(&["commit on"], false, false),
-                Entry::Pause(100),
+                DraftStep::Pause(100),
                 doing(&["kill s1", "kill p"], true, true),
-                Entry::Pause(2_000),
+                DraftStep::Pause(2_000),
                 doing(&["resume"], false, false),
                 doing(&["verify"], false, false),
-                Entry::Expect("verdict != broken".into()),
+                DraftStep::Expect("verdict != broken".into()),
             ]
         );
     }
 
     #[test]
-    fn where_nothing_was_done_there_is_no_scenario() {
+    fn recording_without_commands_gives_no_scenario() {
         let why = of(vec![(0, open()), (500, up(0)), (600, you("thaw s1"))]).unwrap_err();
         assert_eq!(why, "nothing was done by hand in this recording");
     }

@@ -5,7 +5,7 @@ use flate2::Compression;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Chain, FORMAT, Header, head, json_line, lines, pack, unpack};
+use super::{ChainLink, FORMAT, Header, encode_header, json_line, lines, compress, decompress};
 use crate::model::ExactStep;
 
 mod command;
@@ -13,7 +13,7 @@ mod command;
 use command::Command;
 
 #[derive(Deserialize)]
-struct Head {
+struct Format1Header {
     #[serde(flatten)]
     header: Header,
     /// Whether a complete file ends with an empty member, which distinguishes it from a truncated one.
@@ -22,41 +22,41 @@ struct Head {
 }
 
 /// Converts a format 1 recording to the current format, and returns any other file unchanged. Stops at a corrupt member, which the reader reports.
-pub fn migrated(bytes: Vec<u8>) -> Vec<u8> {
-    let Some((old, mut from)) = read_head(&bytes) else { return bytes };
-    let mut film = head(&Header { replab_recording: FORMAT, ..old.header });
-    let mut chain = Chain::of(&film);
+pub fn migrate(bytes: Vec<u8>) -> Vec<u8> {
+    let Some((old, mut from)) = read_old_header(&bytes) else { return bytes };
+    let mut converted = encode_header(&Header { replab_recording: FORMAT, ..old.header });
+    let mut chain = ChainLink::of(&converted);
     while from < bytes.len()
-        && let Ok((old_text, len)) = unpack(&bytes[from..])
+        && let Ok((old_text, len)) = decompress(&bytes[from..])
     {
         let mut text = json_line(&chain);
         for line in lines(&old_text) {
-            text.extend(translated(line));
+            text.extend(convert_line(line));
             text.push(b'\n');
         }
-        let member = pack(&text, Compression::fast());
+        let member = compress(&text, Compression::fast());
         chain.add(&member);
-        film.extend(member);
+        converted.extend(member);
         from += len;
     }
     if from == bytes.len() && !old.end_marked {
-        film.extend(chain.tail());
+        converted.extend(chain.tail());
     }
-    film.extend(&bytes[from..]);
-    film
+    converted.extend(&bytes[from..]);
+    converted
 }
 
-fn read_head(bytes: &[u8]) -> Option<(Head, usize)> {
-    let (text, len) = unpack(bytes).ok()?;
-    let head: Head = serde_json::from_slice(&text).ok()?;
+fn read_old_header(bytes: &[u8]) -> Option<(Format1Header, usize)> {
+    let (text, len) = decompress(bytes).ok()?;
+    let head: Format1Header = serde_json::from_slice(&text).ok()?;
     (head.header.replab_recording == 1).then_some((head, len))
 }
 
 /// Converts a line `[microseconds, message]`. A line that can't be read stays as it is: the reader of the recording says why.
-fn translated(line: &[u8]) -> Vec<u8> {
+fn convert_line(line: &[u8]) -> Vec<u8> {
     let Ok(mut value) = serde_json::from_slice::<Value>(line) else { return line.to_vec() };
     if let Some(command) = value.pointer_mut("/1/Command/0") {
-        reword(command);
+        convert_command(command);
     }
     for step in array(&mut value, "/1/Done/1/steps") {
         if let Value::String(text) = step {
@@ -65,7 +65,7 @@ fn translated(line: &[u8]) -> Vec<u8> {
     }
     for step in array(&mut value, "/1/Open/script/steps") {
         for kind in ["/kind/Do", "/kind/Together"] {
-            array(step, kind).iter_mut().for_each(reword);
+            array(step, kind).iter_mut().for_each(convert_command);
         }
         if let Some(query) = step.pointer_mut("/kind/Sql").and_then(Value::as_object_mut)
             && let Some(sql) = query.get_mut("command").and_then(|command| command.get_mut("Sql")).map(Value::take)
@@ -76,11 +76,11 @@ fn translated(line: &[u8]) -> Vec<u8> {
     value.to_string().into_bytes()
 }
 
-fn array<'a>(value: &'a mut Value, place: &str) -> &'a mut [Value] {
-    value.pointer_mut(place).and_then(Value::as_array_mut).map_or(&mut [], Vec::as_mut_slice)
+fn array<'a>(value: &'a mut Value, pointer: &str) -> &'a mut [Value] {
+    value.pointer_mut(pointer).and_then(Value::as_array_mut).map_or(&mut [], Vec::as_mut_slice)
 }
 
-fn reword(command: &mut Value) {
+fn convert_command(command: &mut Value) {
     if let Ok(known) = Command::deserialize(&*command) {
         *command = Value::String(known.to_string());
     }

@@ -3,30 +3,30 @@
 
 use flate2::Compression;
 
-use crate::model::lab::journal::Who;
+use crate::model::lab::journal::Actor;
 use crate::model::lab::messages::Msg;
-use crate::model::{Lab, Shared, Stage, Stamp, update};
-use crate::recording::{Chain, Header, NotReadable, PartIndex, Read, pack, read_head, read_part, unpack};
+use crate::model::{Lab, Shared, LabStage, Stamp, update};
+use crate::recording::{ChainLink, Header, RecordingError, ChunkLocation, DecodedChunk, compress, read_header, read_chunk, decompress};
 
 /// Each keyframe takes tens of kilobytes; more of them make seeks faster.
-const KEYFRAMES: usize = 256;
+const MAX_KEYFRAMES: usize = 256;
 /// The initial number of chunks between two keyframes.
-const SPACING: usize = 8;
+const INITIAL_SPACING: usize = 8;
 /// The player replays forward up to this many milliseconds; for a longer seek it starts from a keyframe.
 const NEAR_MS: u64 = 20_000;
 
 const NO_END: &str = "it has no end: the lab still runs, or replab was killed, or the file was cut off";
 
 /// The bytes of a recording, in memory or in a file.
-pub trait Film {
+pub trait RecordingSource {
     /// The bytes of one chunk.
-    fn part(&self, place: &PartIndex) -> std::io::Result<Vec<u8>>;
+    fn chunk(&self, location: &ChunkLocation) -> std::io::Result<Vec<u8>>;
 }
 
-impl Film for Vec<u8> {
-    fn part(&self, place: &PartIndex) -> std::io::Result<Vec<u8>> {
-        let from = usize::try_from(place.offset).unwrap_or(usize::MAX);
-        let end = from.saturating_add(place.len);
+impl RecordingSource for Vec<u8> {
+    fn chunk(&self, location: &ChunkLocation) -> std::io::Result<Vec<u8>> {
+        let from = usize::try_from(location.offset).unwrap_or(usize::MAX);
+        let end = from.saturating_add(location.len);
         self.get(from..end).map(<[u8]>::to_vec).ok_or_else(|| std::io::Error::other("the recording was truncated"))
     }
 }
@@ -43,21 +43,21 @@ pub struct Mark {
 /// The model before a chunk.
 #[derive(Clone, Debug)]
 struct Keyframe {
-    part: usize,
-    packed: Box<[u8]>,
+    chunk: usize,
+    compressed: Box<[u8]>,
 }
 
 /// The chunks of a recording, its keyframes and its marks. Grows while a lab runs.
 #[derive(Clone, Debug, Default)]
-pub struct Reel {
+pub struct RecordingIndex {
     pub header: Header,
     /// Where it is damaged, and how, if it is: nothing after that can be shown.
     pub damage: Option<String>,
     /// The length of the undamaged prefix, in bytes.
-    pub whole: usize,
+    pub valid_len: usize,
     /// Positions to jump to, oldest first.
     pub marks: Vec<Mark>,
-    pub(super) places: Vec<PartIndex>,
+    pub(super) chunks: Vec<ChunkLocation>,
     keyframes: Vec<Keyframe>,
     /// How often every other keyframe was dropped.
     thinned: u32,
@@ -66,99 +66,99 @@ pub struct Reel {
     chapters_seen: usize,
 }
 
-impl Reel {
+impl RecordingIndex {
     pub fn new(header: Header) -> Self {
         Self { header, ..Self::default() }
     }
 
     /// Reads a whole recording in the current format, up to the first damage; also returns the final state.
-    pub fn load(bytes: &[u8]) -> Result<(Self, Lab), NotReadable> {
-        let (header, mut offset) = read_head(bytes)?;
-        let (mut reel, mut model) = (Self::new(header), Lab::default());
-        let mut chain = Chain::of(&bytes[..offset]);
+    pub fn load(bytes: &[u8]) -> Result<(Self, Lab), RecordingError> {
+        let (header, mut offset) = read_header(bytes)?;
+        let (mut index, mut lab) = (Self::new(header), Lab::default());
+        let mut chain = ChainLink::of(&bytes[..offset]);
         let mut ended = false;
         while offset < bytes.len() {
-            let part = read_part(&bytes[offset..]).and_then(|Read { tie, messages, len }| {
+            let chunk = read_chunk(&bytes[offset..]).and_then(|DecodedChunk { link: tie, messages, len }| {
                 chain.check(&tie)?;
                 let span = messages.first().zip(messages.last()).map(|((from, _), (to, _))| (*from, *to));
-                Ok((span, apply_part(&model, messages)?, len))
+                Ok((span, apply_chunk(&lab, messages)?, len))
             });
-            let (span, after, len) = match part {
-                Ok(part) => part,
+            let (span, after, len) = match chunk {
+                Ok(chunk) => chunk,
                 Err(why) => {
-                    reel.damage = Some(format!("part {} is damaged: {why}", chain.member));
+                    index.damage = Some(format!("part {} is damaged: {why}", chain.member));
                     break;
                 }
             };
             ended = span.is_none();
             if let Some((from, to)) = span {
-                reel.begin(&model);
-                reel.push(PartIndex { from, to, offset: offset as u64, len });
+                index.start_chunk(&lab);
+                index.push(ChunkLocation { from, to, offset: offset as u64, len });
             }
-            model = after;
-            reel.note(&model.shared);
+            lab = after;
+            index.update_marks(&lab.shared);
             chain.add(&bytes[offset..offset + len]);
             offset += len;
         }
-        reel.whole = offset;
+        index.valid_len = offset;
         if !ended {
-            reel.damage.get_or_insert_with(|| NO_END.to_owned());
+            index.damage.get_or_insert_with(|| NO_END.to_owned());
         }
-        Ok((reel, model))
+        Ok((index, lab))
     }
 
     /// Starts the next chunk. `before` is the state before the chunk's first message.
-    pub fn begin(&mut self, before: &Lab) {
-        let part = self.places.len();
-        if !part.is_multiple_of(SPACING << self.thinned)
-            || self.keyframes.last().is_some_and(|frame| frame.part == part)
+    pub fn start_chunk(&mut self, before: &Lab) {
+        let chunk = self.chunks.len();
+        if !chunk.is_multiple_of(INITIAL_SPACING << self.thinned)
+            || self.keyframes.last().is_some_and(|frame| frame.chunk == chunk)
         {
             return;
         }
-        if self.keyframes.len() == KEYFRAMES {
+        if self.keyframes.len() == MAX_KEYFRAMES {
             self.thinned += 1;
-            let spacing = SPACING << self.thinned;
-            self.keyframes.retain(|frame| frame.part.is_multiple_of(spacing));
-            if !part.is_multiple_of(spacing) {
+            let spacing = INITIAL_SPACING << self.thinned;
+            self.keyframes.retain(|frame| frame.chunk.is_multiple_of(spacing));
+            if !chunk.is_multiple_of(spacing) {
                 return;
             }
         }
         match serde_json::to_vec(before) {
-            Ok(text) => self.keyframes.push(Keyframe { part, packed: pack(&text, Compression::fast()).into() }),
+            Ok(text) => self.keyframes.push(Keyframe { chunk, compressed: compress(&text, Compression::fast()).into() }),
             // A seek then starts from the previous keyframe, and takes longer.
             Err(error) => tracing::warn!(%error, "no keyframe"),
         }
     }
 
     /// Adds the chunk that was started, with its location in the file.
-    pub fn push(&mut self, place: PartIndex) {
-        self.places.push(place);
+    pub fn push(&mut self, location: ChunkLocation) {
+        self.chunks.push(location);
     }
 
     /// Adds marks for new journal entries, and for chapters of the lesson that have started.
-    pub fn note(&mut self, lab: &Shared) {
+    pub fn update_marks(&mut self, lab: &Shared) {
         let known = self.marks.len();
-        let asked = lab.journal.since(self.entries_seen).filter(|entry| entry.who != Who::Lab);
-        self.marks.extend(asked.map(|entry| Mark { at: entry.at, text: entry.text.clone(), is_chapter: false }));
+        let commands = lab.journal.since(self.entries_seen).filter(|entry| entry.actor != Actor::Lab);
+        self.marks.extend(commands.map(|entry| Mark { at: entry.at, text: entry.text.clone(), is_chapter: false }));
         self.entries_seen = lab.journal.written();
         if let Some(script) = &lab.script {
-            let new = script.chapters_begun.iter().skip(self.chapters_seen);
+            let new = script.chapter_starts.iter().skip(self.chapters_seen);
             let named = new.filter_map(|(step, at)| Some((script.chapter_of(*step)?, *at)));
             let mark = |((n, name), at)| Mark { at, text: format!("chapter {n}: {name}"), is_chapter: true };
             self.marks.extend(named.map(mark));
-            self.chapters_seen = script.chapters_begun.len();
+            self.chapters_seen = script.chapter_starts.len();
         }
         self.marks[known..].sort_by_key(|mark| mark.at);
     }
 
     /// The time of the last message.
     pub fn end(&self) -> Stamp {
-        self.places.last().map_or(Stamp(0), |place| place.to)
+        self.chunks.last().map_or(Stamp(0), |location| location.to)
     }
 
     /// How many bytes of memory the keyframes take.
-    pub fn kept_bytes(&self) -> usize {
-        self.keyframes.iter().map(|frame| frame.packed.len()).sum()
+    pub fn keyframe_bytes(&self) -> usize {
+        self.keyframes.iter().map(|frame| frame.compressed.len()).sum()
     }
 
     /// The next mark after a position, or the last one before it.
@@ -172,30 +172,30 @@ impl Reel {
 
     /// The last keyframe at or before `at`: the number of the chunk that it precedes, and the model.
     fn keyframe(&self, at: Stamp) -> (usize, Lab) {
-        let part = self.places.partition_point(|place| place.from <= at).saturating_sub(1);
-        let mut frames = self.keyframes.iter().rev().filter(|frame| frame.part <= part);
+        let chunk = self.chunks.partition_point(|location| location.from <= at).saturating_sub(1);
+        let mut frames = self.keyframes.iter().rev().filter(|frame| frame.chunk <= chunk);
         let read = |frame: &Keyframe| {
-            let (text, _) = unpack(&frame.packed).ok()?;
-            Some((frame.part, serde_json::from_slice(&text).ok()?))
+            let (text, _) = decompress(&frame.compressed).ok()?;
+            Some((frame.chunk, serde_json::from_slice(&text).ok()?))
         };
         frames.find_map(read).unwrap_or_default()
     }
 }
 
 /// Applies a chunk's messages, or says why they are invalid: time never goes back, and ledger totals decrease only at startup or on a reset.
-fn apply_part(before: &Lab, messages: Vec<(Stamp, Msg)>) -> Result<Lab, String> {
-    let mut model = before.clone();
+fn apply_chunk(before: &Lab, messages: Vec<(Stamp, Msg)>) -> Result<Lab, String> {
+    let mut lab = before.clone();
     for (at, msg) in messages {
-        if at < model.shared.now {
-            return Err(format!("its time goes backward, from {} to {} ms", model.shared.now.0 / 1_000, at.0 / 1_000));
+        if at < lab.shared.now {
+            return Err(format!("its time goes backward, from {} to {} ms", lab.shared.now.0 / 1_000, at.0 / 1_000));
         }
-        let (sums, anew) = (ledger_sums(&model), model.shared.stage == Stage::Starting || model.shared.is_resetting());
-        update(&mut model, at, msg);
-        if !anew && sums.iter().zip(ledger_sums(&model)).any(|(before, now)| now < *before) {
+        let (sums, is_restarting) = (ledger_sums(&lab), lab.shared.stage == LabStage::Starting || lab.shared.is_resetting());
+        update(&mut lab, at, msg);
+        if !is_restarting && sums.iter().zip(ledger_sums(&lab)).any(|(before, now)| now < *before) {
             return Err("a ledger total decreases without a reset".to_owned());
         }
     }
-    Ok(model)
+    Ok(lab)
 }
 
 fn ledger_sums(lab: &Lab) -> [u64; 5] {
@@ -205,56 +205,56 @@ fn ledger_sums(lab: &Lab) -> [u64; 5] {
 
 /// A position in a recording, and the lab's state at that time. Defaults to the start.
 #[derive(Debug, Default)]
-pub struct Player {
-    pub model: Lab,
+pub struct RecordingPlayer {
+    pub lab: Lab,
     at: Stamp,
     /// The next chunk to read, and (`rest`) what is left of the current one, last message first.
     next: usize,
     rest: Vec<(Stamp, Msg)>,
 }
 
-impl Player {
+impl RecordingPlayer {
     pub fn at(&self) -> Stamp {
         self.at
     }
 
     /// Seeks to a position, clamped to the recording's end.
-    pub fn seek(&mut self, reel: &Reel, film: &impl Film, to: Stamp) -> Result<(), String> {
-        let to = to.min(reel.end());
+    pub fn seek(&mut self, index: &RecordingIndex, source: &impl RecordingSource, to: Stamp) -> Result<(), String> {
+        let to = to.min(index.end());
         if to < self.at || to.ms_since(self.at) > NEAR_MS {
-            (self.next, self.model) = reel.keyframe(to);
+            (self.next, self.lab) = index.keyframe(to);
             self.rest = Vec::new();
         }
-        while let Some((at, msg)) = self.next_message(reel, film)? {
+        while let Some((at, msg)) = self.next_message(index, source)? {
             if at > to {
                 self.rest.push((at, msg));
                 break;
             }
-            update(&mut self.model, at, msg);
+            update(&mut self.lab, at, msg);
         }
-        self.model.pass_time(to);
+        self.lab.advance_clock(to);
         self.at = to;
         Ok(())
     }
 
     /// Advances to the next message that changes more than the clock and the charts; false where there is none.
-    pub fn step(&mut self, reel: &Reel, film: &impl Film) -> Result<bool, String> {
-        while let Some((at, msg)) = self.next_message(reel, film)? {
-            let news = !msg.is_routine();
-            update(&mut self.model, at, msg);
+    pub fn step(&mut self, index: &RecordingIndex, source: &impl RecordingSource) -> Result<bool, String> {
+        while let Some((at, msg)) = self.next_message(index, source)? {
+            let is_notable = !msg.is_routine();
+            update(&mut self.lab, at, msg);
             self.at = at;
-            if news {
+            if is_notable {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    fn next_message(&mut self, reel: &Reel, film: &impl Film) -> Result<Option<(Stamp, Msg)>, String> {
+    fn next_message(&mut self, index: &RecordingIndex, source: &impl RecordingSource) -> Result<Option<(Stamp, Msg)>, String> {
         while self.rest.is_empty() {
-            let Some(place) = reel.places.get(self.next) else { return Ok(None) };
-            let bytes = film.part(place).map_err(|error| error.to_string())?;
-            self.rest = read_part(&bytes)?.messages;
+            let Some(location) = index.chunks.get(self.next) else { return Ok(None) };
+            let bytes = source.chunk(location).map_err(|error| error.to_string())?;
+            self.rest = read_chunk(&bytes)?.messages;
             self.rest.reverse();
             self.next += 1;
         }

@@ -1,6 +1,6 @@
 //! Recordings that ship with the program, for machines where nothing is installed. `assets/recordings/record.sh` creates them.
 
-use crate::scenario::is_called;
+use crate::scenario::matches_name;
 
 macro_rules! shipped {
     ($($name:literal),* $(,)?) => {
@@ -14,5 +14,5 @@ shipped!["01-first-steps", "07-async-failover-loses", "23-split-brain", "28-conf
 
 /// Finds a shipped recording by its lesson's number, its whole name or its words.
 pub fn named(name: &str) -> Option<(&'static str, &'static [u8])> {
-    SHIPPED.iter().copied().find(|(lesson, _)| is_called(lesson, name))
+    SHIPPED.iter().copied().find(|(lesson, _)| matches_name(lesson, name))
 }

@@ -1,18 +1,18 @@
 //! Tests of writing, reading, corrupting and seeking recordings, without a server.
 
-use keyframes::Film as _;
+use keyframes::RecordingSource as _;
 use proptest::prelude::*;
 
 use crate::model::commands::{Command, LabCommand, Origin};
-use crate::model::lab::messages::{Happened, Opening, Outcome, Platform, WriterPlan};
-use crate::model::nodes::sample::{Look, NodeState, Observation};
+use crate::model::lab::messages::{OpOutput, LabConfig, OpOutcome, Platform, WriterPlan};
+use crate::model::nodes::sample::{NodeObservation, NodeState, Observation};
 use crate::model::nodes::topology::Topology;
 use crate::model::work::ledger::{Ack, IdRange};
 use crate::model::{Lab, NodeName, OpId, update};
 use crate::recording::*;
 
-pub(super) fn opening(standbys: u32) -> Opening {
-    Opening {
+pub(super) fn opening(standbys: u32) -> LabConfig {
+    LabConfig {
         lab: "lab".into(),
         runtime: "fake".into(),
         source: String::new(),
@@ -25,14 +25,14 @@ pub(super) fn opening(standbys: u32) -> Opening {
 }
 
 pub(super) fn up(id: u64) -> Msg {
-    let up = Happened::BroughtUp {
+    let up = OpOutput::BroughtUp {
         ms: 500,
         postgres: "18.6".into(),
         system_identifier: 7,
         others: Vec::new(),
         platform: Platform::default(),
     };
-    Msg::Done(OpId(id), Outcome { result: Ok(up), steps: Vec::new() })
+    Msg::Done(OpId(id), OpOutcome { result: Ok(up), steps: Vec::new() })
 }
 
 /// The messages of a lab that writes continuously, with a user command every ten seconds.
@@ -47,19 +47,19 @@ fn messages(seconds: u64) -> Vec<(Stamp, Msg)> {
         if tenth % 100 == 0 {
             let s1: NodeName = "s1".parse().unwrap();
             let state = if tenth % 200 == 0 { NodeState::Frozen } else { NodeState::Running };
-            all.push((at, Msg::Command(LabCommand::Heartbeat(tenth % 200 == 0).into(), Origin::You)));
-            all.push((at, Msg::Observed(Observation::Node(s1, Look::State(state)))));
+            all.push((at, Msg::Command(LabCommand::Heartbeat(tenth % 200 == 0).into(), Origin::User)));
+            all.push((at, Msg::Observed(Observation::Node(s1, NodeObservation::State(state)))));
         }
     }
     all
 }
 
 fn file(messages: &[(Stamp, Msg)]) -> Vec<u8> {
-    let mut bytes = head(&Header { replab_recording: FORMAT, lab: "lab".into(), ..Header::default() });
-    let (mut part, mut chain) = (Part::default(), Chain::of(&bytes));
+    let mut bytes = encode_header(&Header { replab_recording: FORMAT, lab: "lab".into(), ..Header::default() });
+    let (mut chunk, mut chain) = (RecordingChunk::default(), ChainLink::of(&bytes));
     for (n, (at, msg)) in messages.iter().enumerate() {
-        if part.add(*at, msg).unwrap() || n + 1 == messages.len() {
-            let member = part.seal(0, &chain).unwrap().1;
+        if chunk.add(*at, msg).unwrap() || n + 1 == messages.len() {
+            let member = chunk.seal(0, &chain).unwrap().1;
             chain.add(&member);
             bytes.extend(member);
         }
@@ -73,7 +73,7 @@ fn model_of(messages: &[(Stamp, Msg)], until: Stamp) -> Lab {
     for (at, msg) in messages.iter().take_while(|(at, _)| *at <= until) {
         update(&mut model, *at, msg.clone());
     }
-    model.pass_time(until);
+    model.advance_clock(until);
     model
 }
 
@@ -88,40 +88,40 @@ fn is_of_a_prefix(model: &Lab, messages: &[(Stamp, Msg)]) -> bool {
 }
 
 #[test]
-fn what_is_replayed_is_what_was() {
+fn replay_reproduces_model() {
     let messages = messages(30);
     let bytes = file(&messages);
-    let (reel, end) = Reel::load(&bytes).unwrap();
-    assert_eq!((reel.damage.clone(), reel.end()), (None, messages.last().unwrap().0));
-    assert_eq!(end, model_of(&messages, reel.end()));
+    let (index, end) = RecordingIndex::load(&bytes).unwrap();
+    assert_eq!((index.damage.clone(), index.end()), (None, messages.last().unwrap().0));
+    assert_eq!(end, model_of(&messages, index.end()));
     assert_eq!(end.first().ledger.counts().acked, 294);
 }
 
 #[test]
-fn any_moment_is_found_again() {
+fn seek_reaches_any_position() {
     let messages = messages(400);
     let bytes = file(&messages);
-    let (reel, _) = Reel::load(&bytes).unwrap();
-    let mut player = Player::default();
+    let (index, _) = RecordingIndex::load(&bytes).unwrap();
+    let mut player = RecordingPlayer::default();
     for second in [399, 3, 200, 201, 40, 39, 0, 398] {
         let at = Stamp(second * 1_000_000 + 50_000);
-        player.seek(&reel, &bytes, at).unwrap();
+        player.seek(&index, &bytes, at).unwrap();
         assert_eq!(player.at(), at);
-        assert_eq!(player.model, model_of(&messages, at), "at {second} s");
+        assert_eq!(player.lab, model_of(&messages, at), "at {second} s");
     }
 }
 
 #[test]
-fn steps_stop_at_what_matters_and_marks_are_what_was_asked() {
+fn step_skips_routine_messages_and_commands_are_marks() {
     let bytes = file(&messages(45));
-    let (reel, _) = Reel::load(&bytes).unwrap();
-    let seconds: Vec<u64> = reel.marks.iter().map(|mark| mark.at.0 / 1_000_000).collect();
+    let (index, _) = RecordingIndex::load(&bytes).unwrap();
+    let seconds: Vec<u64> = index.marks.iter().map(|mark| mark.at.0 / 1_000_000).collect();
     assert_eq!(seconds, [10, 20, 30, 40]);
-    assert_eq!(reel.mark(Stamp(10_000_000), true).unwrap().at, Stamp(20_000_000));
-    assert_eq!(reel.mark(Stamp(10_000_000), false), None);
-    let mut player = Player::default();
-    player.seek(&reel, &bytes, Stamp(5_000_000)).unwrap();
-    assert!(player.step(&reel, &bytes).unwrap());
+    assert_eq!(index.mark(Stamp(10_000_000), true).unwrap().at, Stamp(20_000_000));
+    assert_eq!(index.mark(Stamp(10_000_000), false), None);
+    let mut player = RecordingPlayer::default();
+    player.seek(&index, &bytes, Stamp(5_000_000)).unwrap();
+    assert!(player.step(&index, &bytes).unwrap());
     assert_eq!(player.at(), Stamp(10_000_000));
 }
 
@@ -131,74 +131,74 @@ fn chapters_of_a_lesson_are_marks_too() {
                 [[step]]\nchapter = \"Two\"\nsay = \"Hello\"\n";
     let mut messages = messages(45);
     let script = crate::scenario::parse("t", text).unwrap().script;
-    messages[0].1 = Msg::Open(Box::new(Opening { script: Some(script), ..opening(2) }));
-    let (reel, _) = Reel::load(&file(&messages)).unwrap();
-    let chapters: Vec<(u64, &str)> = reel
+    messages[0].1 = Msg::Open(Box::new(LabConfig { script: Some(script), ..opening(2) }));
+    let (index, _) = RecordingIndex::load(&file(&messages)).unwrap();
+    let chapters: Vec<(u64, &str)> = index
         .marks
         .iter()
         .filter(|mark| mark.text.starts_with("chapter"))
         .map(|mark| (mark.at.0 / 1_000_000, mark.text.as_str()))
         .collect();
     assert_eq!(chapters, [(0, "chapter 1: One"), (6, "chapter 2: Two")]);
-    assert!(reel.marks.is_sorted_by_key(|mark| mark.at));
+    assert!(index.marks.is_sorted_by_key(|mark| mark.at));
 }
 
 #[test]
 fn a_day_keeps_few_keyframes() {
-    let mut reel = Reel::new(Header::default());
+    let mut index = RecordingIndex::new(Header::default());
     let model = model_of(&messages(20), Stamp(20_000_000));
     let one = {
-        reel.begin(&model);
-        reel.kept_bytes()
+        index.start_chunk(&model);
+        index.keyframe_bytes()
     };
-    for part in 0..43_200_u64 {
-        reel.begin(&model);
-        let (from, to) = (Stamp(part * 2_000_000), Stamp(part * 2_000_000 + 1_999_999));
-        reel.push(PartIndex { from, to, offset: part * 100, len: 100 });
+    for chunk in 0..43_200_u64 {
+        index.start_chunk(&model);
+        let (from, to) = (Stamp(chunk * 2_000_000), Stamp(chunk * 2_000_000 + 1_999_999));
+        index.push(ChunkLocation { from, to, offset: chunk * 100, len: 100 });
     }
-    assert!(reel.kept_bytes() <= 256 * one, "{} bytes", reel.kept_bytes());
-    assert!(reel.kept_bytes() >= 128 * one, "{} bytes", reel.kept_bytes());
+    assert!(index.keyframe_bytes() <= 256 * one, "{} bytes", index.keyframe_bytes());
+    assert!(index.keyframe_bytes() >= 128 * one, "{} bytes", index.keyframe_bytes());
 }
 
 #[test]
 fn foreign_and_newer_files_are_refused() {
-    for bytes in [&b""[..], b"hello", &pack(b"hello", Compression::fast()), &pack(b"{}", Compression::fast())] {
-        assert_eq!(read_head(bytes).unwrap_err(), NotReadable::Foreign);
+    for bytes in [&b""[..], b"hello", &compress(b"hello", Compression::fast()), &compress(b"{}", Compression::fast())] {
+        assert_eq!(read_header(bytes).unwrap_err(), RecordingError::Foreign);
     }
-    let newer = head(&Header { replab_recording: FORMAT + 1, ..Header::default() });
-    assert_eq!(read_head(&newer).unwrap_err(), NotReadable::Newer(FORMAT + 1));
+    let newer = encode_header(&Header { replab_recording: FORMAT + 1, ..Header::default() });
+    assert_eq!(read_header(&newer).unwrap_err(), RecordingError::Newer(FORMAT + 1));
 }
 
 #[test]
-fn a_film_that_became_shorter_is_an_error() {
+fn truncated_source_is_an_error() {
     let short: Vec<u8> = vec![0; 10];
-    let place = PartIndex { from: Stamp(0), to: Stamp(1), offset: 8, len: 4 };
-    assert!(short.part(&place).is_err());
+    let location = ChunkLocation { from: Stamp(0), to: Stamp(1), offset: 8, len: 4 };
+    assert!(short.chunk(&location).is_err());
 }
 
 proptest! {
     /// After truncation or corruption anywhere, the prefix is replayed and the damage is reported.
     #[test]
-    fn damage_costs_only_what_comes_after(at in 0.0..1.0_f64, cut in any::<bool>(), flip in 1..=255_u8) {
+    fn damage_loses_only_later_chunks(at in 0.0..1.0_f64, cut in any::<bool>(), flip in 1..=255_u8) {
         let messages = messages(12);
-        let whole = file(&messages);
-        let mut bytes = whole.clone();
-        let place = (at * bytes.len() as f64) as usize;
-        if cut { bytes.truncate(place) } else { bytes[place] ^= flip }
+        let intact = file(&messages);
+        let mut bytes = intact.clone();
+        let location = (at * bytes.len() as f64) as usize;
+        if cut { bytes.truncate(location) } else { bytes[location] ^= flip }
         // A corrupt header makes the file unreadable; the checksum doesn't cover all of a gzip header (its timestamp, for example).
-        if let Ok((reel, model)) = Reel::load(&bytes) {
+        if let Ok((index, model)) = RecordingIndex::load(&bytes) {
             prop_assert!(is_of_a_prefix(&model, &messages), "the replay is a prefix of the original");
-            let all = reel.end() == messages.last().unwrap().0;
-            prop_assert!(reel.damage.is_some() || (all && !cut) || bytes == whole);
+            let all = index.end() == messages.last().unwrap().0;
+            prop_assert!(index.damage.is_some() || (all && !cut) || bytes == intact);
         }
     }
 }
 
 /// The bytes of each member: the header, the chunks and the end marker.
-fn parts(bytes: &[u8]) -> Vec<Vec<u8>> {
-    let (reel, _) = Reel::load(bytes).unwrap();
-    let mut cuts: Vec<usize> = reel.places.iter().map(|place| place.offset as usize).collect();
-    let last = reel.places.last().unwrap();
+fn chunks(bytes: &[u8]) -> Vec<Vec<u8>> {
+    let (index, _) = RecordingIndex::load(bytes).unwrap();
+    let mut cuts: Vec<usize> = index.chunks.iter().map(|location| location.offset as usize).collect();
+    let last = index.chunks.last().unwrap();
     cuts.push(last.offset as usize + last.len);
     let all: Vec<usize> = std::iter::once(0).chain(cuts).chain([bytes.len()]).collect();
     all.windows(2).map(|ends| bytes[ends[0]..ends[1]].to_vec()).collect()
@@ -206,30 +206,30 @@ fn parts(bytes: &[u8]) -> Vec<Vec<u8>> {
 
 /// Each chunk links to the previous one: the first missing, duplicated or misplaced chunk is damage, as is everything after it.
 #[test]
-fn a_part_that_is_missing_doubled_or_swapped_is_damage() {
+fn missing_duplicated_or_swapped_chunk_is_damage() {
     let messages = messages(30);
-    let whole = parts(&file(&messages));
-    assert!(whole.len() > 10, "{} parts", whole.len());
-    for at in 1..whole.len() {
-        let (mut missing, mut doubled, mut swapped) = (whole.clone(), whole.clone(), whole.clone());
+    let intact = chunks(&file(&messages));
+    assert!(intact.len() > 10, "{} parts", intact.len());
+    for at in 1..intact.len() {
+        let (mut missing, mut doubled, mut swapped) = (intact.clone(), intact.clone(), intact.clone());
         missing.remove(at);
-        doubled.insert(at + 1, whole[at].clone());
-        swapped.swap(at, (at + 1).min(whole.len() - 1));
-        for (what, parts) in [("missing", missing), ("doubled", doubled), ("swapped", swapped)] {
-            if parts == whole {
+        doubled.insert(at + 1, intact[at].clone());
+        swapped.swap(at, (at + 1).min(intact.len() - 1));
+        for (what, chunks) in [("missing", missing), ("doubled", doubled), ("swapped", swapped)] {
+            if chunks == intact {
                 continue;
             }
-            let (reel, model) = Reel::load(&parts.concat()).unwrap();
-            let damage = reel.damage.unwrap_or_default();
-            let told = damage.contains("belongs") || (what == "missing" && damage.contains("no end"));
-            assert!(told, "{what} at {at}: {damage}");
+            let (index, model) = RecordingIndex::load(&chunks.concat()).unwrap();
+            let damage = index.damage.unwrap_or_default();
+            let reported = damage.contains("belongs") || (what == "missing" && damage.contains("no end"));
+            assert!(reported, "{what} at {at}: {damage}");
             assert!(is_of_a_prefix(&model, &messages), "{what} at {at}: what comes before is shown");
         }
     }
     // A chunk with the same number from another recording.
-    let mut strange = whole.clone();
-    strange[3] = parts(&file(&self::messages(31)[4..]))[3].clone();
-    let damage = Reel::load(&strange.concat()).unwrap().0.damage.unwrap();
+    let mut foreign = intact.clone();
+    foreign[3] = chunks(&file(&self::messages(31)[4..]))[3].clone();
+    let damage = RecordingIndex::load(&foreign.concat()).unwrap().0.damage.unwrap();
     assert!(damage.contains("not what was written"), "{damage}");
 }
 
@@ -237,32 +237,32 @@ fn a_part_that_is_missing_doubled_or_swapped_is_damage() {
 fn a_recording_whose_time_goes_backward_is_damaged() {
     let mut back = messages(30);
     back[100].0 = Stamp(1);
-    assert!(Reel::load(&file(&back)).unwrap().0.damage.unwrap().contains("its time goes backward"));
+    assert!(RecordingIndex::load(&file(&back)).unwrap().0.damage.unwrap().contains("its time goes backward"));
 }
 
 /// The ledger restarts only at startup or on a reset.
 #[test]
 fn a_recording_whose_ledger_shrinks_is_damaged() {
-    let (reset, end) = (Msg::Command(Command::RESET, Origin::You), Stamp(30_000_000));
-    let mut honest = messages(30);
-    honest.extend([(end, reset), (end, up(1))]);
-    let (reel, model) = Reel::load(&file(&honest)).unwrap();
-    assert_eq!((reel.damage, model.first().ledger.counts().tried), (None, 0), "a reset empties the ledger");
+    let (reset, end) = (Msg::Command(Command::RESET, Origin::User), Stamp(30_000_000));
+    let mut valid = messages(30);
+    valid.extend([(end, reset), (end, up(1))]);
+    let (index, model) = RecordingIndex::load(&file(&valid)).unwrap();
+    assert_eq!((index.damage, model.first().ledger.counts().tried), (None, 0), "a reset empties the ledger");
     let mut false_start = messages(30);
     false_start.extend([(end, Msg::Open(Box::new(opening(2)))), (end, up(1))]);
-    let damage = Reel::load(&file(&false_start)).unwrap().0.damage.unwrap();
+    let damage = RecordingIndex::load(&file(&false_start)).unwrap().0.damage.unwrap();
     assert!(damage.contains("a ledger total decreases"), "{damage}");
 }
 
 #[test]
-fn one_cut_off_between_two_parts_has_no_end() {
-    let whole = file(&messages(12));
-    let (reel, _) = Reel::load(&whole).unwrap();
-    for place in &reel.places {
-        let (cut, _) = Reel::load(&whole[..place.offset as usize]).unwrap();
-        assert!(cut.damage.unwrap().contains("no end"), "cut at {}", place.offset);
+fn truncation_between_chunks_is_detected() {
+    let intact = file(&messages(12));
+    let (index, _) = RecordingIndex::load(&intact).unwrap();
+    for location in &index.chunks {
+        let (cut, _) = RecordingIndex::load(&intact[..location.offset as usize]).unwrap();
+        assert!(cut.damage.unwrap().contains("no end"), "cut at {}", location.offset);
     }
-    let last = parts(&whole).pop().unwrap().len();
-    let (cut, _) = Reel::load(&whole[..whole.len() - last]).unwrap();
+    let last = chunks(&intact).pop().unwrap().len();
+    let (cut, _) = RecordingIndex::load(&intact[..intact.len() - last]).unwrap();
     assert!(cut.damage.is_some());
 }

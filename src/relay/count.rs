@@ -4,17 +4,17 @@ use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::network::links::Passed;
+use crate::model::network::links::DirectionTraffic;
 use crate::relay::locked;
-use crate::relay::talk::{Direction, Heard};
+use crate::relay::protocol::{Direction, WireActivity};
 
 /// A snapshot of a relay's counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reading {
+pub struct RelayStats {
     /// From the connecting side to the upstream.
-    pub up: Passed,
+    pub up: DirectionTraffic,
     /// From the upstream to the connecting side.
-    pub down: Passed,
+    pub down: DirectionTraffic,
     /// How often bytes from the upstream followed bytes to it: a request and its response.
     pub round_trips: u64,
     /// Connections ever accepted.
@@ -25,7 +25,7 @@ pub struct Reading {
     pub waiting: u64,
 }
 
-impl Reading {
+impl RelayStats {
     /// Adds the counts from `before`, when another helper ran the relay. The connections of that time have ended.
     pub(super) fn after(self, before: &Self) -> Self {
         Self {
@@ -40,55 +40,55 @@ impl Reading {
 
 /// The running counts of one relay.
 #[derive(Debug)]
-pub(super) struct Counts(Mutex<Reading>);
+pub(super) struct TrafficCounters(Mutex<RelayStats>);
 
-impl Default for Counts {
+impl Default for TrafficCounters {
     fn default() -> Self {
-        let nothing = Passed { bytes: 0, messages: Some(0) };
-        Self(Mutex::new(Reading { up: nothing, down: nothing, ..Reading::default() }))
+        let nothing = DirectionTraffic { bytes: 0, messages: Some(0) };
+        Self(Mutex::new(RelayStats { up: nothing, down: nothing, ..RelayStats::default() }))
     }
 }
 
-impl Counts {
-    pub(super) fn reading(&self) -> Reading {
+impl TrafficCounters {
+    pub(super) fn snapshot(&self) -> RelayStats {
         *locked(&self.0)
     }
 
     /// Takes over the counts of a relay in the helper.
-    pub(super) fn set(&self, reading: Reading) {
+    pub(super) fn set(&self, reading: RelayStats) {
         *locked(&self.0) = reading;
     }
 
     /// Counts a connection as open until the result is dropped.
-    pub(super) fn open(&self) -> Open<'_> {
+    pub(super) fn open(&self) -> OpenGuard<'_> {
         let mut counts = locked(&self.0);
         counts.opened += 1;
         counts.open += 1;
-        Open(self)
+        OpenGuard(self)
     }
 
-    pub(super) fn passed(&self, direction: Direction, bytes: usize, heard: Heard) {
+    pub(super) fn record(&self, direction: Direction, bytes: usize, activity: WireActivity) {
         let mut counts = locked(&self.0);
         let passed = if direction == Direction::Up { &mut counts.up } else { &mut counts.down };
-        *passed = sum(*passed, Passed { bytes: bytes as u64, messages: heard.messages });
-        counts.round_trips += u64::from(heard.turn);
-        counts.waiting = counts.waiting + u64::from(heard.asks) - u64::from(heard.turn);
+        *passed = sum(*passed, DirectionTraffic { bytes: bytes as u64, messages: activity.messages });
+        counts.round_trips += u64::from(activity.completes_round_trip);
+        counts.waiting = counts.waiting + u64::from(activity.starts_request) - u64::from(activity.completes_round_trip);
     }
 
     /// Records that a connection closed with a request unanswered.
-    pub(super) fn gives_up(&self) {
+    pub(super) fn abandon_request(&self) {
         locked(&self.0).waiting -= 1;
     }
 }
 
-pub(super) struct Open<'a>(&'a Counts);
+pub(super) struct OpenGuard<'a>(&'a TrafficCounters);
 
-impl Drop for Open<'_> {
+impl Drop for OpenGuard<'_> {
     fn drop(&mut self) {
         locked(&self.0.0).open -= 1;
     }
 }
 
-fn sum(a: Passed, b: Passed) -> Passed {
-    Passed { bytes: a.bytes + b.bytes, messages: a.messages.zip(b.messages).map(|(a, b)| a + b) }
+fn sum(a: DirectionTraffic, b: DirectionTraffic) -> DirectionTraffic {
+    DirectionTraffic { bytes: a.bytes + b.bytes, messages: a.messages.zip(b.messages).map(|(a, b)| a + b) }
 }

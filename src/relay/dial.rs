@@ -16,49 +16,49 @@ use super::streams::{Tunnel, Tunnels};
 
 /// How long connecting may take. An address that is just going away (a container's, during a restart) may never answer, and a standby waits for its
 /// relay indefinitely. After this time its connection is closed, and it tries again.
-pub(super) const DIAL_LIMIT: Duration = Duration::from_secs(1);
+pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where an upstream listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Dialled {
+pub enum DialTarget {
     Tcp(SocketAddr),
     /// At a Unix socket of this machine.
-    File(PathBuf),
+    Unix(PathBuf),
     /// At an address that is reached through the helper.
-    Beside(Tunnels, SocketAddr),
+    Sidecar(Tunnels, SocketAddr),
     /// Nowhere: the upstream is down, and another server may have its address by now.
-    Nowhere,
+    Down,
 }
 
-impl From<SocketAddr> for Dialled {
+impl From<SocketAddr> for DialTarget {
     fn from(address: SocketAddr) -> Self {
         Self::Tcp(address)
     }
 }
 
-pub(super) type Far = Either<TcpStream, Either<UnixStream, Tunnel>>;
+pub(super) type UpstreamStream = Either<TcpStream, Either<UnixStream, Tunnel>>;
 
-impl Dialled {
-    async fn connect(&self) -> io::Result<Far> {
+impl DialTarget {
+    async fn connect(&self) -> io::Result<UpstreamStream> {
         Ok(match self {
-            Self::Tcp(address) => Far::Left(tcp(*address).await?),
-            Self::File(path) => Far::Right(Either::Left(UnixStream::connect(path).await?)),
-            Self::Beside(tunnels, address) => Far::Right(Either::Right(tunnels.connect(*address).await?)),
-            Self::Nowhere => return Err(io::ErrorKind::ConnectionRefused.into()),
+            Self::Tcp(address) => UpstreamStream::Left(tcp(*address).await?),
+            Self::Unix(path) => UpstreamStream::Right(Either::Left(UnixStream::connect(path).await?)),
+            Self::Sidecar(tunnels, address) => UpstreamStream::Right(Either::Right(tunnels.connect(*address).await?)),
+            Self::Down => return Err(io::ErrorKind::ConnectionRefused.into()),
         })
     }
 }
 
 /// Connects to the upstream as soon as its address is known; None: the relay is gone. A change of address ends the attempt: what an engine's bridge
 /// couldn't deliver yet would go to the next server with the old address.
-pub(super) async fn reach(mut upstream: watch::Receiver<Option<Dialled>>) -> io::Result<Option<Far>> {
+pub(super) async fn connect_upstream(mut upstream: watch::Receiver<Option<DialTarget>>) -> io::Result<Option<UpstreamStream>> {
     loop {
-        let dialled = upstream.wait_for(Option::is_some).await.ok().and_then(|dialled| dialled.clone());
-        let Some(there) = dialled else { return Ok(None) };
+        let dial_target = upstream.wait_for(Option::is_some).await.ok().and_then(|dial_target| dial_target.clone());
+        let Some(target) = dial_target else { return Ok(None) };
         tokio::select! {
             biased;
             Ok(()) = upstream.changed() => {}
-            far = timeout(DIAL_LIMIT, there.connect()) => return far?.map(Some),
+            far = timeout(DIAL_TIMEOUT, target.connect()) => return far?.map(Some),
         }
     }
 }

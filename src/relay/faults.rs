@@ -8,21 +8,21 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::model::network::links::Lane;
+use crate::model::network::links::DirectionFaults;
 
 /// The faults of one link. The default is a healthy link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Faults {
+pub struct RelayFaults {
     /// From the connecting side to the upstream. Refusal and expiry are taken from here alone.
-    pub up: Lane,
+    pub up: DirectionFaults,
     /// From the upstream to the connecting side.
-    pub down: Lane,
+    pub down: DirectionFaults,
 }
 
-impl Faults {
+impl RelayFaults {
     /// Cuts both directions.
     pub fn cut() -> Self {
-        let lane = Lane { cut: true, ..Lane::default() };
+        let lane = DirectionFaults { cut: true, ..DirectionFaults::default() };
         Self { up: lane, down: lane }
     }
 
@@ -37,18 +37,18 @@ impl Faults {
     }
 
     pub(super) fn round_trip(&self) -> Duration {
-        let delay = |lane: &Lane| lane.slow.map_or(0, |slow| slow.delay_us);
+        let delay = |lane: &DirectionFaults| lane.slow.map_or(0, |slow| slow.delay_us);
         Duration::from_micros(delay(&self.up) + delay(&self.down))
     }
 }
 
 /// Returns when `holds` is true of the faults.
-pub(super) async fn until(faults: &watch::Sender<Faults>, holds: impl Fn(&Faults) -> bool) {
+pub(super) async fn until(faults: &watch::Sender<RelayFaults>, holds: impl Fn(&RelayFaults) -> bool) {
     drop(faults.subscribe().wait_for(holds).await);
 }
 
 /// Returns `wait` after `since`, by the newest faults. Keeps waiting while `wait` gives None.
-async fn until_due(faults: &watch::Sender<Faults>, since: Instant, wait: impl Fn(&Faults) -> Option<Duration>) {
+async fn until_due(faults: &watch::Sender<RelayFaults>, since: Instant, wait: impl Fn(&RelayFaults) -> Option<Duration>) {
     let mut changes = faults.subscribe();
     loop {
         let wait = wait(&changes.borrow_and_update());
@@ -66,12 +66,12 @@ async fn until_due(faults: &watch::Sender<Faults>, since: Instant, wait: impl Fn
 }
 
 /// Waits as long as TCP's handshake would take: until nothing is cut, and for the round trip's delay.
-pub(super) async fn handshake(faults: &watch::Sender<Faults>) {
+pub(super) async fn handshake(faults: &watch::Sender<RelayFaults>) {
     until_due(faults, Instant::now(), |now| (!now.is_cut()).then(|| now.round_trip())).await;
 }
 
 /// Returns when a connection that opens now is too old, as for some firewalls. Not during a cut: the reset couldn't reach the peers.
-pub(super) async fn expiry(faults: &watch::Sender<Faults>) {
+pub(super) async fn expiry(faults: &watch::Sender<RelayFaults>) {
     until_due(faults, Instant::now(), |now| now.up.expires_us.filter(|_| !now.is_cut()).map(Duration::from_micros))
         .await;
 }

@@ -18,29 +18,29 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use yamux::Mode;
 
-use crate::relay::dial::Dialled;
-use crate::relay::streams::{Tunnels, share};
-use crate::relay::{Link, Reading, locked, thread};
-use orders::{Order, Report, Upstream, Wanted};
+use crate::relay::dial::DialTarget;
+use crate::relay::streams::{Tunnels, multiplex};
+use crate::relay::{LinkState, RelayStats, locked, thread};
+use messages::{HelperRequest, HelperReport, RelayUpstream, DesiredRelayState};
 
-mod orders;
+mod messages;
 mod server;
 
 pub use server::main;
 
 /// The first port of a relay in the helper. Nothing else listens in its container.
 const FIRST_PORT: u16 = 10_000;
-const HEARD_LIMIT: Duration = Duration::from_secs(1);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A handle to the relay sidecar, whether or not it is running.
 #[derive(Clone, Debug, Default)]
-pub struct Helper(Arc<Inner>);
+pub struct RelayHelper(Arc<HelperState>);
 
 #[derive(Debug, Default)]
-struct Inner {
-    relays: Mutex<BTreeMap<u16, Arc<Link>>>,
+struct HelperState {
+    relays: Mutex<BTreeMap<u16, Arc<LinkState>>>,
     /// Number of relays ever added.
-    begun: AtomicU16,
+    added: AtomicU16,
     /// Incremented on each relay change and each sync request.
     changes: watch::Sender<u64>,
     /// Sequence numbers of the last sync request and the last acknowledged one.
@@ -49,10 +49,10 @@ struct Inner {
     tunnels: Tunnels,
 }
 
-impl Helper {
+impl RelayHelper {
     /// Controls the helper at the other end of this stream until it ends, on the relays' thread. The stream is opened on that thread too: otherwise
     /// another thread would have to wake it for everything that arrives.
-    pub fn steer<S>(
+    pub fn control<S>(
         &self,
         stream: impl Future<Output = io::Result<S>> + Send + 'static,
     ) -> io::Result<JoinHandle<io::Result<()>>>
@@ -61,13 +61,13 @@ impl Helper {
     {
         let helper = self.clone();
         Ok(thread()?.spawn(async move {
-            let (opener, _, shared) = share(stream.await?, Mode::Client);
+            let (opener, _, shared) = multiplex(stream.await?, Mode::Client);
             let work = async {
                 let (read, mut write) = split(opener.open().await?);
-                write.write_u8(orders::ORDERS).await?;
+                write.write_u8(messages::CONTROL_STREAM).await?;
                 helper.0.tunnels.set_opener(Some(opener));
                 tokio::select! {
-                    done = helper.send_orders(write) => done,
+                    done = helper.send_requests(write) => done,
                     done = helper.receive_counts(read) => done,
                 }
             };
@@ -78,18 +78,18 @@ impl Helper {
             helper.0.tunnels.set_opener(None);
             // The helper's connections have ended with it.
             for link in helper.relays().values() {
-                link.counts.set(Reading { open: 0, waiting: 0, ..link.counts.reading() });
+                link.counts.set(RelayStats { open: 0, waiting: 0, ..link.counts.snapshot() });
             }
             done
         }))
     }
 
     /// An address that only the helper reaches, as the upstream of a relay in this process.
-    pub fn reaches(&self, address: SocketAddr) -> Dialled {
-        Dialled::Beside(self.0.tunnels.clone(), address)
+    pub fn dial_target(&self, address: SocketAddr) -> DialTarget {
+        DialTarget::Sidecar(self.0.tunnels.clone(), address)
     }
 
-    fn relays(&self) -> MutexGuard<'_, BTreeMap<u16, Arc<Link>>> {
+    fn relays(&self) -> MutexGuard<'_, BTreeMap<u16, Arc<LinkState>>> {
         locked(&self.0.relays)
     }
 
@@ -98,11 +98,11 @@ impl Helper {
     }
 
     /// Adds a relay. Returns its port in the helper, and the task that reports its changes; the relay ends with that task.
-    pub(super) fn add_relay(&self, link: &Arc<Link>) -> io::Result<(u16, JoinHandle<()>)> {
+    pub(super) fn add_relay(&self, link: &Arc<LinkState>) -> io::Result<(u16, JoinHandle<()>)> {
         let port = {
             let mut relays = self.relays();
             // Not the port of a relay that has just ended: something may still connect to it.
-            let next = || FIRST_PORT + self.0.begun.fetch_add(1, Ordering::Relaxed) % (u16::MAX - FIRST_PORT);
+            let next = || FIRST_PORT + self.0.added.fetch_add(1, Ordering::Relaxed) % (u16::MAX - FIRST_PORT);
             let free = repeat_with(next).take(usize::from(u16::MAX)).find(|port| !relays.contains_key(port));
             let port = free.ok_or(io::ErrorKind::AddrInUse)?;
             relays.insert(port, Arc::clone(link));
@@ -113,31 +113,31 @@ impl Helper {
     }
 
     /// Returns true once the helper has applied all changes so far, false if it is down.
-    pub async fn heard(&self) -> bool {
+    pub async fn sync(&self) -> bool {
         let number = self.0.asked.fetch_add(1, Ordering::Relaxed) + 1;
         let mut answered = self.0.answered.subscribe();
         self.changed();
-        timeout(HEARD_LIMIT, answered.wait_for(|last| *last >= number)).await.is_ok()
+        timeout(SYNC_TIMEOUT, answered.wait_for(|last| *last >= number)).await.is_ok()
     }
 
-    async fn send_orders(&self, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
+    async fn send_requests(&self, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
         let (mut sent, mut asked) = (BTreeMap::new(), 0);
         let mut changes = self.0.changes.subscribe();
         loop {
             changes.borrow_and_update();
             // Read before the relay states, so that they include every change made before the sync request.
-            let question = self.0.asked.load(Ordering::Relaxed);
-            let wanted: BTreeMap<u16, Wanted> =
-                self.relays().iter().map(|(port, link)| (*port, Wanted::of(link))).collect();
-            let gone = sent.keys().filter(|port| !wanted.contains_key(port)).map(|port| Order::Relay(*port, None));
-            let new = wanted.iter().filter(|(port, now)| sent.get(*port) != Some(*now));
-            let mut orders: Vec<Order> = gone.collect();
-            orders.extend(new.map(|(port, now)| Order::Relay(*port, Some(now.clone()))));
-            if question > asked {
-                orders.push(Order::Count(question));
+            let sync_number = self.0.asked.load(Ordering::Relaxed);
+            let desired: BTreeMap<u16, DesiredRelayState> =
+                self.relays().iter().map(|(port, link)| (*port, DesiredRelayState::of(link))).collect();
+            let gone = sent.keys().filter(|port| !desired.contains_key(port)).map(|port| HelperRequest::Relay(*port, None));
+            let new = desired.iter().filter(|(port, now)| sent.get(*port) != Some(*now));
+            let mut orders: Vec<HelperRequest> = gone.collect();
+            orders.extend(new.map(|(port, now)| HelperRequest::Relay(*port, Some(now.clone()))));
+            if sync_number > asked {
+                orders.push(HelperRequest::Count(sync_number));
             }
-            orders::send(&mut to, &orders).await?;
-            (sent, asked) = (wanted, question);
+            messages::send(&mut to, &orders).await?;
+            (sent, asked) = (desired, sync_number);
             if changes.changed().await.is_err() {
                 return Ok(());
             }
@@ -146,17 +146,17 @@ impl Helper {
 
     /// Receives the counters. A restarted helper counts from zero, so earlier totals are added.
     async fn receive_counts(&self, from: impl AsyncRead + Unpin) -> io::Result<()> {
-        let before: BTreeMap<u16, Reading> =
-            self.relays().iter().map(|(port, link)| (*port, link.counts.reading())).collect();
+        let before: BTreeMap<u16, RelayStats> =
+            self.relays().iter().map(|(port, link)| (*port, link.counts.snapshot())).collect();
         let mut lines = BufReader::new(from).lines();
         while let Some(line) = lines.next_line().await? {
             match serde_json::from_str(&line)? {
-                Report::Passed(port, reading) => {
+                HelperReport::Passed(port, reading) => {
                     if let Some(link) = self.relays().get(&port) {
                         link.counts.set(before.get(&port).map_or(reading, |before| reading.after(before)));
                     }
                 }
-                Report::Counted(number) => drop(self.0.answered.send_replace(number)),
+                HelperReport::Counted(number) => drop(self.0.answered.send_replace(number)),
             }
         }
         Ok(())
@@ -165,12 +165,12 @@ impl Helper {
 
 /// Keeps a relay in the helper until this is dropped.
 struct Registration {
-    helper: Helper,
+    helper: RelayHelper,
     port: u16,
 }
 
 impl Registration {
-    async fn report_changes(self, link: Arc<Link>) {
+    async fn report_changes(self, link: Arc<LinkState>) {
         let (mut upstream, mut faults) = (link.upstream.clone(), link.faults.subscribe());
         let (mut answers, mut hung_up) = (link.answers.subscribe(), link.hung_up.subscribe());
         loop {
@@ -192,12 +192,12 @@ impl Drop for Registration {
     }
 }
 
-impl Wanted {
-    fn of(link: &Link) -> Self {
+impl DesiredRelayState {
+    fn of(link: &LinkState) -> Self {
         let upstream = link.upstream.borrow().as_ref().map(|dialled| match dialled {
-            Dialled::Tcp(address) | Dialled::Beside(_, address) => Upstream::At(*address),
+            DialTarget::Tcp(address) | DialTarget::Sidecar(_, address) => RelayUpstream::At(*address),
             // The helper has no Unix sockets of this machine.
-            Dialled::File(_) | Dialled::Nowhere => Upstream::Nowhere,
+            DialTarget::Unix(_) | DialTarget::Down => RelayUpstream::Down,
         });
         let (faults, answers, hung_up) = (*link.faults.borrow(), *link.answers.borrow(), *link.hung_up.borrow());
         Self { faults, upstream, answers, hung_up }

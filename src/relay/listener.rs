@@ -14,24 +14,24 @@ use tokio::time::sleep;
 use super::faults::reset;
 use super::limit_buffers;
 
-const RETRY: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// An address to listen at, and the connections that are accepted there. Port 0 lets the system choose one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Door {
+pub struct ListenAddress {
     at: SocketAddr,
-    guests: Guests,
-    shuts: bool,
+    peers: PeerFilter,
+    closes_when_down: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Guests {
+enum PeerFilter {
     All,
     /// Any peer on any interface: the process is attached only to the lab's own network.
-    Neighbours,
+    LabNetwork,
     /// Peers whose source address equals the destination address.
-    Own,
-    Of(Subnet),
+    SameAddress,
+    Subnet(Subnet),
 }
 
 /// A subnet, written like "172.18.0.0/16".
@@ -42,7 +42,7 @@ pub struct Subnet {
 }
 
 impl Subnet {
-    pub fn holds(&self, address: IpAddr) -> bool {
+    pub fn contains(&self, address: IpAddr) -> bool {
         let differ = match (self.first, address.to_canonical()) {
             (IpAddr::V4(first), IpAddr::V4(other)) => u128::from(first.to_bits() ^ other.to_bits()) << 96,
             (IpAddr::V6(first), IpAddr::V6(other)) => first.to_bits() ^ other.to_bits(),
@@ -67,46 +67,46 @@ impl FromStr for Subnet {
     }
 }
 
-impl Door {
+impl ListenAddress {
     /// At an address of the loopback, which nothing beyond this machine reaches. The unspecified address means all of this machine's own:
     /// connections by another interface than the loopback aren't accepted.
     pub fn at(at: SocketAddr) -> Self {
-        Self { at, guests: Guests::All, shuts: false }
+        Self { at, peers: PeerFilter::All, closes_when_down: false }
     }
 
     /// At this machine's address in a network of its own, for connections from that network. An address of one interface is reached by all of them,
     /// so others may arrive too: they are reset. A forged sender address gets no connection, because the answer goes to the real one. The address
     /// may become this machine's later: some engines create a network's bridge with its first container.
-    pub fn near(at: SocketAddr, network: Subnet) -> Self {
-        Self { at, guests: Guests::Of(network), shuts: false }
+    pub fn for_subnet(at: SocketAddr, network: Subnet) -> Self {
+        Self { at, peers: PeerFilter::Subnet(network), closes_when_down: false }
     }
 
     /// At an address of this machine that other machines may reach too, or at all of them (the unspecified address). Only connections that come from
     /// the very address they go to are accepted, the others are reset. Between two programs of one machine both ends have the same address, unless a
     /// program chooses another; and the kernel takes nothing from outside that claims to come from here.
-    pub fn own(at: SocketAddr) -> Self {
-        Self { at, guests: Guests::Own, shuts: false }
+    pub fn local_only(at: SocketAddr) -> Self {
+        Self { at, peers: PeerFilter::SameAddress, closes_when_down: false }
     }
 
     /// At all addresses of a container that is on the lab's network and on no other.
     pub(super) fn of_container(port: u16) -> Self {
-        Self { at: SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), guests: Guests::Neighbours, shuts: false }
+        Self { at: SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), peers: PeerFilter::LabNetwork, closes_when_down: false }
     }
 
     /// Closes the listener while the upstream is known to be down, so that connections are refused as by a stopped server. Only after a
     /// refusal do multi-host drivers try the next host.
     #[must_use]
-    pub fn shutting(self) -> Self {
-        Self { shuts: true, ..self }
+    pub fn close_when_down(self) -> Self {
+        Self { closes_when_down: true, ..self }
     }
 
     /// The same policy at the local address of this connection, with port 0.
     #[must_use]
-    pub fn where_came(self, guest: &TcpStream) -> Self {
+    pub fn at_local_addr(self, peer: &TcpStream) -> Self {
         let here = SocketAddr::new(self.at.ip(), 0);
-        match guest.local_addr() {
-            Ok(at) if self.is_own() && !at.ip().is_loopback() => Self { at: SocketAddr::new(at.ip(), 0), ..self },
-            _ if self.is_own() => Self::at(here),
+        match peer.local_addr() {
+            Ok(at) if self.is_local_only() && !at.ip().is_loopback() => Self { at: SocketAddr::new(at.ip(), 0), ..self },
+            _ if self.is_local_only() => Self::at(here),
             _ => Self { at: here, ..self },
         }
     }
@@ -116,17 +116,17 @@ impl Door {
     }
 
     /// Whether other machines may reach the address.
-    pub fn is_own(&self) -> bool {
-        self.guests == Guests::Own
+    pub fn is_local_only(&self) -> bool {
+        self.peers == PeerFilter::SameAddress
     }
 
     /// Whether this connection is accepted.
-    pub fn lets_in(&self, guest: &TcpStream) -> bool {
-        let both = || Ok::<_, io::Error>((guest.local_addr()?.ip(), guest.peer_addr()?.ip()));
-        match self.guests {
-            Guests::All | Guests::Neighbours => true,
-            Guests::Own => both().is_ok_and(|(here, there)| here == there),
-            Guests::Of(network) => both().is_ok_and(|(_, there)| network.holds(there)),
+    pub fn accepts(&self, peer: &TcpStream) -> bool {
+        let both = || Ok::<_, io::Error>((peer.local_addr()?.ip(), peer.peer_addr()?.ip()));
+        match self.peers {
+            PeerFilter::All | PeerFilter::LabNetwork => true,
+            PeerFilter::SameAddress => both().is_ok_and(|(here, there)| here == there),
+            PeerFilter::Subnet(network) => both().is_ok_and(|(_, there)| network.contains(there)),
         }
     }
 
@@ -136,7 +136,7 @@ impl Door {
         socket.set_reuseaddr(true)?;
         // Two sockets share the port: one listens while the upstream is up, the other reserves the port.
         #[cfg(unix)]
-        socket.set_reuseport(self.shuts)?;
+        socket.set_reuseport(self.closes_when_down)?;
         self.bind(&socket)?;
         Ok(socket)
     }
@@ -144,7 +144,7 @@ impl Door {
     #[cfg(target_os = "linux")]
     fn bind(&self, socket: &TcpSocket) -> io::Result<()> {
         match self.at.ip() {
-            _ if self.is_own() || self.guests == Guests::Neighbours => {}
+            _ if self.is_local_only() || self.peers == PeerFilter::LabNetwork => {}
             ip if ip.is_unspecified() => socket.bind_device(Some(b"lo"))?,
             IpAddr::V4(_) => rustix::net::sockopt::set_ip_freebind(socket, true)?,
             IpAddr::V6(_) => rustix::net::sockopt::set_ipv6_freebind(socket, true)?,
@@ -162,59 +162,59 @@ impl Door {
 
 /// Listens at an address and owns the connection tasks, which end when it is dropped.
 pub(super) struct Listener {
-    door: Door,
+    listen_address: ListenAddress,
     /// None while closed.
     open: Option<TcpListener>,
     /// Reserves the port while the listener is closed. Never listens.
-    _keeper: Option<TcpSocket>,
+    _reservation: Option<TcpSocket>,
     connections: JoinSet<()>,
 }
 
 impl Listener {
-    pub(super) fn bind(mut door: Door) -> io::Result<Self> {
-        let open = listen(door)?;
-        door.at = open.local_addr()?;
-        let keeper = door.shuts.then(|| door.socket()).transpose()?;
-        Ok(Self { door, open: Some(open), _keeper: keeper, connections: JoinSet::new() })
+    pub(super) fn bind(mut listen_address: ListenAddress) -> io::Result<Self> {
+        let open = listen(listen_address)?;
+        listen_address.at = open.local_addr()?;
+        let reservation = listen_address.closes_when_down.then(|| listen_address.socket()).transpose()?;
+        Ok(Self { listen_address, open: Some(open), _reservation: reservation, connections: JoinSet::new() })
     }
 
     pub(super) fn address(&self) -> SocketAddr {
-        self.door.at
+        self.listen_address.at
     }
 
-    pub(super) fn shuts(&self) -> bool {
-        self.door.shuts
+    pub(super) fn closes_when_down(&self) -> bool {
+        self.listen_address.closes_when_down
     }
 
     /// From now on the system refuses new connections.
-    pub(super) fn shut(&mut self) {
+    pub(super) fn close(&mut self) {
         self.open = None;
     }
 
     /// Listens again if it was closed.
     pub(super) async fn reopen(&mut self) -> &TcpListener {
         loop {
-            match self.open.take().map_or_else(|| listen(self.door), Ok) {
+            match self.open.take().map_or_else(|| listen(self.listen_address), Ok) {
                 Ok(open) => return self.open.insert(open),
                 Err(error) => tracing::warn!(%error, "relay can't listen again"),
             }
-            sleep(RETRY).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
     /// Runs `carry` for each new connection, forever. Cancel-safe: open connections continue.
-    pub(super) async fn accept<F: Future<Output = ()> + Send + 'static>(&mut self, carry: impl Fn(TcpStream) -> F) {
+    pub(super) async fn accept<F: Future<Output = ()> + Send + 'static>(&mut self, handle: impl Fn(TcpStream) -> F) {
         self.reopen().await;
         while let Some(open) = &self.open {
             tokio::select! {
                 accepted = open.accept() => match accepted {
                     // From another machine: rejected and not counted.
-                    Ok((stream, _)) if !self.door.lets_in(&stream) => reset(stream),
-                    Ok((stream, _)) => drop(self.connections.spawn(carry(stream))),
+                    Ok((stream, _)) if !self.listen_address.accepts(&stream) => reset(stream),
+                    Ok((stream, _)) => drop(self.connections.spawn(handle(stream))),
                     Err(error) => {
                         // Out of file descriptors, most likely. One becomes free when a connection ends; nothing else can be awaited.
                         tracing::warn!(%error, "relay can't accept");
-                        sleep(RETRY).await;
+                        sleep(RETRY_DELAY).await;
                     }
                 },
                 Some(_) = self.connections.join_next() => {}
@@ -223,8 +223,8 @@ impl Listener {
     }
 }
 
-fn listen(door: Door) -> io::Result<TcpListener> {
-    let socket = door.socket()?;
+fn listen(listen_address: ListenAddress) -> io::Result<TcpListener> {
+    let socket = listen_address.socket()?;
     // Accepted connections inherit the sizes.
     limit_buffers(&socket)?;
     socket.listen(256)
@@ -236,8 +236,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn doors_are_for_this_machine_alone() {
-        let all = Door::at((Ipv4Addr::UNSPECIFIED, 0).into()).socket().expect("bound");
+    async fn listeners_bind_locally() {
+        let all = ListenAddress::at((Ipv4Addr::UNSPECIFIED, 0).into()).socket().expect("bound");
         assert_eq!(all.device().expect("known").as_deref(), Some(&b"lo"[..]));
         let port = all.local_addr().expect("bound").port();
         let listener = all.listen(1).expect("it listens");
@@ -245,13 +245,13 @@ mod tests {
         assert!(came.is_ok() && went.is_ok());
         // A bridge that isn't there yet (RFC 5737: reserved for documentation).
         let late = "203.0.113.0/24".parse().unwrap();
-        assert!(Door::near((Ipv4Addr::new(203, 0, 113, 7), 0).into(), late).socket().is_ok());
+        assert!(ListenAddress::for_subnet((Ipv4Addr::new(203, 0, 113, 7), 0).into(), late).socket().is_ok());
     }
 
     #[test]
-    fn a_subnet_holds_its_own_addresses() {
+    fn subnet_contains_its_addresses() {
         let subnet = |text: &str| text.parse::<Subnet>();
-        let holds = |text: &str, address: &str| subnet(text).unwrap().holds(address.parse().unwrap());
+        let contains = |text: &str, address: &str| subnet(text).unwrap().contains(address.parse().unwrap());
         for (text, inside, outside) in [
             ("172.18.0.0/16", "172.18.255.1", "172.19.0.1"),
             ("172.18.0.1/16", "172.18.0.2", "172.17.255.255"),
@@ -263,7 +263,7 @@ mod tests {
             ("0.0.0.0/0", "192.0.2.1", "fd00::1"),
             ("::/0", "fd00::1", "192.0.2.1"),
         ] {
-            assert!(holds(text, inside) && !holds(text, outside), "{text}");
+            assert!(contains(text, inside) && !contains(text, outside), "{text}");
         }
         for no in ["", "172.18.0.0", "172.18.0.0/33", "172.18.0.0/-1", "172.18.0.0/", "/16", "fd00::/129", "x/8"] {
             assert!(subnet(no).is_err(), "{no:?}");
@@ -271,37 +271,37 @@ mod tests {
     }
 
     /// Which of the source addresses are accepted at this listen address.
-    async fn let_in(door: Door, here: Ipv4Addr, from: [Ipv4Addr; 3]) -> [bool; 3] {
-        let socket = door.socket().expect("bound");
+    async fn accepted_from(listen_address: ListenAddress, here: Ipv4Addr, from: [Ipv4Addr; 3]) -> [bool; 3] {
+        let socket = listen_address.socket().expect("bound");
         assert_eq!(socket.device().expect("known"), None);
         let port = socket.local_addr().expect("bound").port();
         let listener = socket.listen(2).expect("it listens");
-        let mut may = [false; 3];
-        for (from, may) in from.into_iter().zip(&mut may) {
-            let guest = TcpSocket::new_v4().expect("a socket");
-            guest.bind((from, 0).into()).expect("bound");
-            let (came, went) = tokio::join!(listener.accept(), guest.connect((here, port).into()));
+        let mut accepted = [false; 3];
+        for (from, accepted) in from.into_iter().zip(&mut accepted) {
+            let peer = TcpSocket::new_v4().expect("a socket");
+            peer.bind((from, 0).into()).expect("bound");
+            let (came, went) = tokio::join!(listener.accept(), peer.connect((here, port).into()));
             let (came, _) = came.expect("it came");
-            *may = door.lets_in(&came);
-            assert_eq!(door.where_came(&came).lets_in(&came), *may || here.is_loopback() && door.is_own());
+            *accepted = listen_address.accepts(&came);
+            assert_eq!(listen_address.at_local_addr(&came).accepts(&came), *accepted || here.is_loopback() && listen_address.is_local_only());
             drop(went.expect("it went"));
         }
-        may
+        accepted
     }
 
     /// A remote peer has a different source address.
     #[tokio::test]
-    async fn an_own_address_lets_in_who_comes_from_it() {
+    async fn local_only_listener_rejects_other_sources() {
         let [here, other, third] = [7, 8, 1].map(|last| Ipv4Addr::new(127, 0, 0, last));
-        let door = Door::own((Ipv4Addr::UNSPECIFIED, 0).into());
-        assert_eq!(let_in(door, here, [here, other, third]).await, [true, false, false]);
+        let listen_address = ListenAddress::local_only((Ipv4Addr::UNSPECIFIED, 0).into());
+        assert_eq!(accepted_from(listen_address, here, [here, other, third]).await, [true, false, false]);
     }
 
     /// An interface's address is reachable through every other interface, from outside its network.
     #[tokio::test]
-    async fn a_networks_address_lets_in_who_comes_from_the_network() {
-        let [here, beside, beyond] = [7, 2, 8].map(|last| Ipv4Addr::new(127, 0, 0, last));
-        let door = Door::near((here, 0).into(), "127.0.0.0/29".parse().unwrap());
-        assert_eq!(let_in(door, here, [here, beside, beyond]).await, [true, true, false]);
+    async fn subnet_listener_rejects_outside_sources() {
+        let [here, inside, beyond] = [7, 2, 8].map(|last| Ipv4Addr::new(127, 0, 0, last));
+        let listen_address = ListenAddress::for_subnet((here, 0).into(), "127.0.0.0/29".parse().unwrap());
+        assert_eq!(accepted_from(listen_address, here, [here, inside, beyond]).await, [true, true, false]);
     }
 }

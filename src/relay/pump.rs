@@ -15,25 +15,25 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until};
 
-use super::delay::{DelayLine, Piece};
-use super::dial::Far;
-use super::faults::{self, Faults};
-use super::talk::{Direction, Talk};
-use super::{Link, locked};
+use super::delay::{DelayLine, Segment};
+use super::dial::UpstreamStream;
+use super::faults::{self, RelayFaults};
+use super::protocol::{Direction, MessageCounter};
+use super::{LinkState, locked};
 
 const CHUNK: usize = 32 * 1024;
 /// A server that answers one connection answers all of them within this time.
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Carries both directions until both have ended, or until the failure of one side has reached the other.
-pub(super) async fn both_ways(
-    near: &mut TcpStream,
-    far: &mut Far,
-    link: &Link,
+pub(super) async fn copy_bidirectional(
+    downstream: &mut TcpStream,
+    upstream: &mut UpstreamStream,
+    link: &LinkState,
     hung_up: watch::Receiver<u64>,
 ) -> io::Result<()> {
-    let connection = Connection { talk: Mutex::new(Talk::new()), link, hung_up };
-    let ((near_in, near_out), (far_in, far_out)) = (near.split(), split(far));
+    let connection = RelayedConnection { tracker: Mutex::new(MessageCounter::new()), link, hung_up };
+    let ((near_in, near_out), (far_in, far_out)) = (downstream.split(), split(upstream));
     let (up, down) =
         (connection.pump(Direction::Up, near_in, far_out), connection.pump(Direction::Down, far_in, near_out));
     tokio::select! {
@@ -43,31 +43,31 @@ pub(super) async fn both_ways(
 }
 
 /// Dropping it removes its unanswered request from the waiting count.
-struct Connection<'a> {
-    talk: Mutex<Talk>,
-    link: &'a Link,
+struct RelayedConnection<'a> {
+    tracker: Mutex<MessageCounter>,
+    link: &'a LinkState,
     hung_up: watch::Receiver<u64>,
 }
 
-impl Drop for Connection<'_> {
+impl Drop for RelayedConnection<'_> {
     fn drop(&mut self) {
-        if locked(&self.talk).asked {
-            self.link.counts.gives_up();
+        if locked(&self.tracker).request_pending {
+            self.link.counts.abandon_request();
         }
     }
 }
 
-impl Connection<'_> {
+impl RelayedConnection<'_> {
     /// Returns when the upstream answers others but has never answered this connection, though no fault holds the answer back.
     async fn never_answered(&self) {
         let mut answers = self.link.answers.subscribe();
         while answers.changed().await.is_ok() {
-            let wait = ANSWER_LIMIT + self.link.faults.borrow().round_trip();
+            let wait = RESPONSE_TIMEOUT + self.link.faults.borrow().round_trip();
             sleep(wait).await;
             faults::until(&self.link.faults, |now| !now.is_cut()).await;
             // An answer that the cut held back arrives now.
             sleep(wait).await;
-            if !locked(&self.talk).answered {
+            if !locked(&self.tracker).answered {
                 return;
             }
         }
@@ -82,33 +82,33 @@ impl Connection<'_> {
         let (mut chunk, mut line) = (vec![0_u8; CHUNK], DelayLine::default());
         let (mut faults, mut hung_up) = (self.link.faults.subscribe(), self.hung_up.clone());
         let bucket = &self.link.buckets[direction as usize];
-        let own_lane = |faults: &Faults| if direction == Direction::Up { faults.up } else { faults.down };
+        let own_lane = |faults: &RelayFaults| if direction == Direction::Up { faults.up } else { faults.down };
         loop {
             let now = own_lane(&faults.borrow_and_update());
             if now.cut {
                 _ = faults.changed().await;
                 continue;
             }
-            let (reads, allowed) = (line.takes_more(now.slow), bucket.allows(now.rate, CHUNK));
+            let (reads, allowed) = (line.has_capacity(now.slow), bucket.available(now.rate, CHUNK));
             tokio::select! {
                 biased;
                 // A cut takes priority: it hides that the other end is gone.
                 _ = faults.changed() => line.retime(own_lane(&faults.borrow()).slow),
                 _ = hung_up.changed() => return to.shutdown().await,
-                written = hand_on(&mut to, &line), if !line.is_empty() => {
+                written = write_when_due(&mut to, &line), if !line.is_empty() => {
                     // The other direction detects the error itself, after delivering what is still in flight.
                     let Ok(count) = written else { return Ok(()) };
                     if let Some((_, Some(bytes))) = line.next() {
                         self.count(direction, &bytes[..count]);
                     }
-                    if let Some(Piece::End(end)) = line.handed_on(count) {
+                    if let Some(Segment::End(end)) = line.advance(count) {
                         end?;
                         return to.shutdown().await;
                     }
                 }
                 read = from.read(&mut chunk[..allowed.unwrap_or(0)]), if reads && allowed.is_ok() => match read {
                     Ok(count @ 1..) => {
-                        bucket.took(now.rate, count);
+                        bucket.consume(now.rate, count);
                         // Write immediately if there is no delay and nothing is queued.
                         let free = now.slow.is_none() && line.is_empty() && !faults.has_changed().unwrap_or(true);
                         let written = if free { to.write(&chunk[..count]).now_or_never() } else { None };
@@ -116,10 +116,10 @@ impl Connection<'_> {
                         let sent = written.and_then(io::Result::ok).unwrap_or(0);
                         self.count(direction, &chunk[..sent]);
                         if sent < count {
-                            line.push(Piece::Bytes(chunk[sent..count].to_vec()), now.slow);
+                            line.push(Segment::Bytes(chunk[sent..count].to_vec()), now.slow);
                         }
                     }
-                    end => line.push(Piece::End(end.map(drop)), now.slow),
+                    end => line.push(Segment::End(end.map(drop)), now.slow),
                 },
                 () = async { if let Err(when) = allowed { sleep_until(when).await } }, if reads && allowed.is_err() => {}
             }
@@ -128,12 +128,12 @@ impl Connection<'_> {
 
     fn count(&self, direction: Direction, bytes: &[u8]) {
         if !bytes.is_empty() {
-            self.link.counts.passed(direction, bytes.len(), locked(&self.talk).hear(direction, bytes));
+            self.link.counts.record(direction, bytes.len(), locked(&self.tracker).observe(direction, bytes));
         }
     }
 }
 
-async fn hand_on(to: &mut (impl AsyncWrite + Unpin), line: &DelayLine) -> io::Result<usize> {
+async fn write_when_due(to: &mut (impl AsyncWrite + Unpin), line: &DelayLine) -> io::Result<usize> {
     let Some((due, bytes)) = line.next() else { return std::future::pending().await };
     sleep_until(due).await;
     match bytes {

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// One end of a connection.
 #[derive(Clone, Copy, Debug)]
-pub struct Socket {
+pub struct SocketEntry {
     pub local: SocketAddr,
     pub peer: SocketAddr,
     /// Bytes that it has sent or is to send, and that aren't acknowledged.
@@ -14,14 +14,14 @@ pub struct Socket {
 }
 
 /// All established connections; none on other systems. The list may miss one while others come and go.
-pub fn established() -> Vec<Socket> {
+pub fn established() -> Vec<SocketEntry> {
     let table =
         ["/proc/net/tcp", "/proc/net/tcp6"].map(|file| std::fs::read_to_string(file).unwrap_or_default()).concat();
     let socket = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let [_, local, peer, "01", queues, _, _, _, _, inode, ..] = fields[..] else { return None };
         let unacknowledged = u64::from_str_radix(queues.split_once(':')?.0, 16).ok()?;
-        Some(Socket { local: address(local)?, peer: address(peer)?, unacknowledged, inode: inode.parse().ok()? })
+        Some(SocketEntry { local: address(local)?, peer: address(peer)?, unacknowledged, inode: inode.parse().ok()? })
     };
     table.lines().filter_map(socket).collect()
 }

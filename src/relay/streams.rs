@@ -15,11 +15,11 @@ use yamux::{Config, Connection, Mode};
 pub type Tunnel = Compat<yamux::Stream>;
 
 /// The most connections at once: more than the servers of a lab accept.
-const MOST: usize = 16 * 1024;
+const MAX_STREAMS: usize = 16 * 1024;
 /// How many new connections may wait to be taken.
-const WAITING: usize = 256;
+const BACKLOG: usize = 256;
 /// A frame's header and payload are written together, because each write costs the engine a round trip.
-const PIECE: usize = 64 * 1024;
+const BUFFER_SIZE: usize = 64 * 1024;
 
 /// Opens connections. Only the lab does that.
 #[derive(Clone, Debug)]
@@ -66,16 +66,16 @@ impl Tunnels {
 }
 
 /// Shares a stream. Returns what opens connections, the connections that the other side opens, and the work, which ends with the stream.
-pub(super) fn share<T: AsyncRead + AsyncWrite + Unpin>(
+pub(super) fn multiplex<T: AsyncRead + AsyncWrite + Unpin>(
     stream: T,
     mode: Mode,
 ) -> (Opener, mpsc::Receiver<Tunnel>, impl Future<Output = io::Result<()>>) {
-    let (ask, asked) = mpsc::channel(WAITING);
-    let (give, given) = mpsc::channel(WAITING);
-    let stream = BufStream::with_capacity(PIECE, PIECE, stream);
+    let (ask, asked) = mpsc::channel(BACKLOG);
+    let (give, given) = mpsc::channel(BACKLOG);
+    let stream = BufStream::with_capacity(BUFFER_SIZE, BUFFER_SIZE, stream);
     let mut config = Config::default();
     // One connection above the limit would end them all. The windows grow by what is really read.
-    config.set_max_connection_receive_window(None).set_max_num_streams(MOST);
+    config.set_max_connection_receive_window(None).set_max_num_streams(MAX_STREAMS);
     (Opener(ask), given, work(Connection::new(stream.compat(), config, mode), asked, give))
 }
 
@@ -88,22 +88,22 @@ async fn work<T: AsyncRead + AsyncWrite + Unpin>(
     poll_fn(|context| {
         loop {
             if next.is_none()
-                && let Poll::Ready(Some(asker)) = asked.poll_recv(context)
+                && let Poll::Ready(Some(reply)) = asked.poll_recv(context)
             {
-                next = Some(asker);
+                next = Some(reply);
             }
             if next.is_some()
                 && let Poll::Ready(opened) = connection.poll_new_outbound(context)
             {
                 let opened = opened.map_err(io::Error::other)?;
                 // The caller may have gone: then the connection goes too.
-                drop(next.take().map(|asker| asker.send(opened.compat())));
+                drop(next.take().map(|reply| reply.send(opened.compat())));
                 continue;
             }
             match connection.poll_next_inbound(context) {
                 Poll::Ready(None) => return Poll::Ready(Ok(())),
                 // Closed at once where too many wait already.
-                Poll::Ready(Some(came)) => drop(give.try_send(came.map_err(io::Error::other)?.compat())),
+                Poll::Ready(Some(inbound)) => drop(give.try_send(inbound.map_err(io::Error::other)?.compat())),
                 Poll::Pending => return Poll::Pending,
             }
         }

@@ -17,25 +17,25 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::listener::{Door, Listener};
-use super::sockets::{self, Socket};
+use super::listener::{ListenAddress, Listener};
+use super::sockets::{self, SocketEntry};
 use super::{faults, locked};
-use crate::exam::Seen;
-use crate::exam::judge::Evidence;
+use crate::exam::WireEvent;
+use crate::exam::evidence::Evidence;
 use crate::model::NodeName;
-use crate::pg::conversation::Conversation;
+use crate::pg::conversation::ProtocolTracker;
 
 /// The tap that leads to a standby. A tap has the name of its variable.
 pub const STANDBY: &str = "REPLAB_STANDBY";
 /// The tap that leads to the primary.
 pub const PRIMARY: &str = "REPLAB_PRIMARY";
 /// Interval for polling the application's sockets during a cut.
-const LOOK: Duration = Duration::from_millis(200);
+const SOCKET_POLL_INTERVAL: Duration = Duration::from_millis(200);
 const CHUNK: usize = 32 << 10;
 
 /// The network as the application sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Network {
+pub struct TapNetwork {
     /// The node that each tap leads to, by the tap's name.
     pub routes: BTreeMap<String, NodeName>,
     /// Where the nodes are.
@@ -67,20 +67,20 @@ pub enum Trap {
 #[derive(Debug)]
 pub struct Taps {
     /// Changes apply immediately.
-    pub network: watch::Sender<Network>,
+    pub network: watch::Sender<TapNetwork>,
     evidence: Mutex<Evidence>,
-    began: Instant,
+    started: Instant,
     connections: AtomicU64,
     functions: Vec<String>,
     /// The last snapshot of this machine's sockets, which all connections behind a cut share.
-    sockets: Mutex<Option<(Instant, Vec<Socket>)>>,
+    sockets: Mutex<Option<(Instant, Vec<SocketEntry>)>>,
 }
 
 impl Taps {
     /// A query that calls one of these functions counts as a write.
     pub fn new(functions: Vec<String>) -> Self {
         let (network, evidence, connections, sockets) = Default::default();
-        Self { network, evidence, began: Instant::now(), connections, functions, sockets }
+        Self { network, evidence, started: Instant::now(), connections, functions, sockets }
     }
 
     /// What the taps have seen.
@@ -90,21 +90,21 @@ impl Taps {
 
     /// The clock of the evidence, in milliseconds.
     pub fn now(&self) -> u64 {
-        self.began.elapsed().as_millis() as u64
+        self.started.elapsed().as_millis() as u64
     }
 
     /// The application's end of a connection, while it keeps that open.
-    fn other_end(&self, near: &TcpStream) -> Option<Socket> {
+    fn other_end(&self, near: &TcpStream) -> Option<SocketEntry> {
         let ends = (near.peer_addr().ok()?, near.local_addr().ok()?);
         let mut last = locked(&self.sockets);
-        last.take_if(|(at, _)| at.elapsed() >= LOOK);
+        last.take_if(|(at, _)| at.elapsed() >= SOCKET_POLL_INTERVAL);
         let (_, all) = last.get_or_insert_with(|| (Instant::now(), sockets::established()));
         all.iter().find(|socket| (socket.local, socket.peer) == ends).copied()
     }
 
     /// Opens the tap of this name, where port 0 lets the system choose one. Dropping the handle closes it with all its connections.
     pub fn tap(self: &Arc<Self>, name: &str, at: SocketAddr) -> io::Result<(SocketAddr, AbortOnDropHandle<()>)> {
-        let listener = Listener::bind(Door::at(at).shutting())?;
+        let listener = Listener::bind(ListenAddress::at(at).close_when_down())?;
         let at = listener.address();
         Ok((at, AbortOnDropHandle::new(tokio::spawn(Arc::clone(self).serve(name.to_owned(), listener)))))
     }
@@ -115,18 +115,18 @@ impl Taps {
             let network = changes.borrow_and_update().clone();
             let Some(node) = network.routes.get(&name) else { return };
             let is_cut = network.cut.as_ref() == Some(node);
-            let carry = |near| {
+            let forward = |near| {
                 self.evidence().uses_standby |= name == STANDBY;
-                Connection::new(&self, node).carry(near)
+                TapConnection::new(&self, node).forward(near)
             };
             let accept = async {
                 if network.down.contains(node) && !is_cut {
                     // Drivers try their next host only after a refusal.
-                    listener.shut();
+                    listener.close();
                     return pending().await;
                 }
                 drop_packets(&listener.reopen().await.into(), is_cut);
-                listener.accept(carry).await;
+                listener.accept(forward).await;
             };
             tokio::select! {
                 biased;
@@ -148,75 +148,75 @@ fn drop_packets(socket: &SockRef<'_>, drops: bool) {
 #[cfg(not(target_os = "linux"))]
 fn drop_packets(_: &SockRef<'_>, _: bool) {}
 
-struct Connection {
+struct TapConnection {
     taps: Arc<Taps>,
     number: u64,
     node: NodeName,
-    talk: Mutex<Conversation>,
+    conversation: Mutex<ProtocolTracker>,
 }
 
-impl Connection {
+impl TapConnection {
     fn new(taps: &Arc<Taps>, node: &NodeName) -> Self {
         let number = taps.connections.fetch_add(1, Ordering::Relaxed);
-        let talk = Mutex::new(Conversation::new(&taps.functions));
-        Self { taps: Arc::clone(taps), number, node: node.clone(), talk }
+        let conversation = Mutex::new(ProtocolTracker::new(&taps.functions));
+        Self { taps: Arc::clone(taps), number, node: node.clone(), conversation }
     }
 
-    fn note(&self, seen: Vec<Seen>) {
+    fn record(&self, seen: Vec<WireEvent>) {
         let mut evidence = self.taps.evidence();
         for seen in seen {
-            evidence.note(self.taps.now(), self.number, &self.node, seen);
+            evidence.record(self.taps.now(), self.number, &self.node, seen);
         }
     }
 
-    async fn until(&self, holds: impl Fn(&Network) -> bool) {
+    async fn until(&self, holds: impl Fn(&TapNetwork) -> bool) {
         drop(self.taps.network.subscribe().wait_for(holds).await);
     }
 
-    async fn carry(self, mut near: TcpStream) {
-        self.note(vec![Seen::Opened]);
-        let is_cut = |network: &Network| network.cut.as_ref() == Some(&self.node);
+    async fn forward(self, mut near: TcpStream) {
+        self.record(vec![WireEvent::Opened]);
+        let is_cut = |network: &TapNetwork| network.cut.as_ref() == Some(&self.node);
         tokio::select! {
-            _ = self.both_ways(&mut near) => {}
+            _ = self.copy_bidirectional(&mut near) => {}
             () = self.until(is_cut) => {}
         }
-        let ended = locked(&self.talk).end();
-        self.note(ended);
+        let ended = locked(&self.conversation).end();
+        self.record(ended);
         if is_cut(&self.taps.network.borrow()) {
             drop_packets(&(&near).into(), true);
             tokio::select! {
-                () = self.watch_program(&near) => {}
+                () = self.watch_application(&near) => {}
                 () = self.until(|network| !is_cut(network)) => {}
             }
             drop_packets(&(&near).into(), false);
             faults::reset(near);
         }
-        self.note(vec![Seen::Closed]);
+        self.record(vec![WireEvent::Closed]);
     }
 
     /// No packets arrive during a cut, but the application's socket is on this machine. Returns when the application closes it.
-    async fn watch_program(&self, near: &TcpStream) {
+    async fn watch_application(&self, near: &TcpStream) {
         let mut missed = 0;
         while missed < 3 {
             let socket = self.taps.other_end(near);
             missed = if socket.is_some() { 0 } else { missed + 1 };
             if socket.is_some_and(|socket| socket.unacknowledged > 0) {
-                self.note(vec![Seen::Asked]);
+                self.record(vec![WireEvent::RequestSent]);
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(SOCKET_POLL_INTERVAL).await;
         }
     }
 
-    async fn both_ways(&self, near: &mut TcpStream) -> io::Result<()> {
+    async fn copy_bidirectional(&self, near: &mut TcpStream) -> io::Result<()> {
         let address = self.taps.network.borrow().nodes.get(&self.node).copied().ok_or(io::ErrorKind::NotFound)?;
         let mut far = TcpStream::connect(address).await?;
         near.set_nodelay(true).and(far.set_nodelay(true))?;
-        let ((mut questions, mut to_program), (mut answers, mut to_server)) = (near.split(), far.split());
+        let ((mut requests, mut to_program), (mut responses, mut to_server)) = (near.split(), far.split());
         let up = async {
             let mut chunk = vec![0; CHUNK];
-            while let count @ 1.. = questions.read(&mut chunk).await? {
-                let seen = locked(&self.talk).client_says(&chunk[..count]);
-                self.note(seen);
+            while let count @ 1.. = requests.read(&mut chunk).await? {
+                let seen = locked(&self.conversation).on_client_bytes(&chunk[..count]);
+                self.record(seen);
                 // The server's final messages may still be in flight.
                 drop(to_server.write_all(&chunk[..count]).await);
             }
@@ -224,9 +224,9 @@ impl Connection {
         };
         let down = async {
             let mut chunk = vec![0; CHUNK];
-            while let count @ 1.. = answers.read(&mut chunk).await? {
-                let seen = locked(&self.talk).server_says(&chunk[..count]);
-                match self.spring(seen) {
+            while let count @ 1.. = responses.read(&mut chunk).await? {
+                let seen = locked(&self.conversation).on_server_bytes(&chunk[..count]);
+                match self.trigger_trap(seen) {
                     None => {}
                     Some(Trap::CutAfterCommit) => drop_packets(&to_program.as_ref().into(), true),
                     Some(Trap::HoldTransaction) => self.until(|network| !network.holds).await,
@@ -246,26 +246,26 @@ impl Connection {
     }
 
     /// Records a response and returns the trap that it triggered.
-    fn spring(&self, seen: Vec<Seen>) -> Option<Trap> {
-        let commit = seen.iter().find_map(|seen| if let Seen::Committed(writes) = seen { Some(*writes) } else { None });
+    fn trigger_trap(&self, seen: Vec<WireEvent>) -> Option<Trap> {
+        let commit = seen.iter().find_map(|seen| if let WireEvent::Committed(writes) = seen { Some(*writes) } else { None });
         let fits = |(node, trap): &mut (NodeName, Trap)| match trap {
             _ if *node != self.node => false,
-            Trap::HoldTransaction => seen.contains(&Seen::InTransaction),
+            Trap::HoldTransaction => seen.contains(&WireEvent::InTransaction),
             Trap::LoseInsert => commit.is_some_and(|writes| writes.inserts),
             Trap::LoseCommit | Trap::CutAfterCommit => commit.is_some(),
         };
-        let mut sprung = None;
+        let mut triggered = None;
         self.taps.network.send_if_modified(|network| {
-            sprung = network.trap.take_if(fits).map(|(_, trap)| trap);
-            match sprung {
+            triggered = network.trap.take_if(fits).map(|(_, trap)| trap);
+            match triggered {
                 Some(Trap::CutAfterCommit) => network.cut = Some(self.node.clone()),
                 Some(_) => network.holds = true,
                 None => {}
             }
-            sprung.is_some()
+            triggered.is_some()
         });
-        let withheld = commit.filter(|_| matches!(sprung, Some(Trap::LoseCommit | Trap::LoseInsert)));
-        self.note(withheld.map_or(seen, |writes| vec![Seen::Withheld(writes)]));
-        sprung
+        let withheld = commit.filter(|_| matches!(triggered, Some(Trap::LoseCommit | Trap::LoseInsert)));
+        self.record(withheld.map_or(seen, |writes| vec![WireEvent::Withheld(writes)]));
+        triggered
     }
 }

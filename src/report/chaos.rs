@@ -39,11 +39,14 @@ pub struct RoundReport {
     /// The kinds of its faults.
     pub kinds: Vec<String>,
     /// The commands that injected the faults.
-    pub acts: Vec<ActReport>,
+    #[serde(rename = "acts")]
+pub actions: Vec<ActionReport>,
     /// The commands that repaired the cluster.
-    pub mends: Vec<ActReport>,
+    #[serde(rename = "mends")]
+pub repairs: Vec<ActionReport>,
     /// From the heal until all standbys streamed and writes resumed; null if that didn't happen.
-    pub whole_after_ms: Option<u64>,
+    #[serde(rename = "whole_after_ms")]
+pub recovered_after_ms: Option<u64>,
     /// Whether a node had to be rebuilt.
     pub rebuilt: bool,
     /// Writes acknowledged so far.
@@ -52,14 +55,15 @@ pub struct RoundReport {
     pub lost: u64,
     /// Those of `acked` that a synchronous rule guaranteed to keep, so that their loss would be found.
     #[serde(default)]
-    pub promised: u64,
+    #[serde(rename = "promised")]
+pub guaranteed: u64,
     /// "sound", "unknown" or "broken"; null if the round was aborted first.
     pub verdict: Option<String>,
 }
 
 /// A command of a round.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct ActReport {
+pub struct ActionReport {
     /// When it was asked for, in milliseconds since the lab was opened.
     pub at_ms: u64,
     /// The command.
@@ -75,17 +79,17 @@ pub struct ActReport {
 impl RoundReport {
     /// The round in a line.
     pub fn line(&self) -> String {
-        let act = |a: &ActReport| match a.outcome.as_str() {
+        let describe = |a: &ActionReport| match a.outcome.as_str() {
             "done" => a.command.clone(),
             outcome => format!("{} ({outcome})", a.command),
         };
-        let acts = self.acts.iter().map(act).collect::<Vec<_>>().join("; ");
-        let whole = self.whole_after_ms.map_or("not recovered".to_owned(), |ms| {
+        let actions = self.actions.iter().map(describe).collect::<Vec<_>>().join("; ");
+        let recovery = self.recovered_after_ms.map_or("not recovered".to_owned(), |ms| {
             format!("recovered after {:.2} s{}", ms as f64 / 1e3, if self.rebuilt { " with a rebuild" } else { "" })
         });
         let verdict = self.verdict.as_deref().unwrap_or("no verdict");
         format!(
-            "round {:>3} {:>7.1} s  {}, {}: {acts}\n                    {whole}; {} acknowledged, {} of them not on the primary, {verdict}",
+            "round {:>3} {:>7.1} s  {}, {}: {actions}\n                    {recovery}; {} acknowledged, {} of them not on the primary, {verdict}",
             self.number,
             self.at_ms as f64 / 1e3,
             self.rule,
@@ -104,15 +108,15 @@ impl ChaosReport {
 
     /// The run in a line.
     pub fn summary(&self) -> String {
-        let done = |a: &&ActReport| a.outcome == "done";
-        let acts: usize = self.rounds.iter().map(|r| r.acts.iter().filter(done).count()).sum();
+        let done = |a: &&ActionReport| a.outcome == "done";
+        let actions: usize = self.rounds.iter().map(|r| r.actions.iter().filter(done).count()).sum();
         let rebuilt = self.rounds.iter().filter(|r| r.rebuilt).count();
-        let slowest = self.rounds.iter().filter_map(|r| r.whole_after_ms).max().unwrap_or_default();
+        let slowest = self.rounds.iter().filter_map(|r| r.recovered_after_ms).max().unwrap_or_default();
         format!(
             "seed {}: {}, {}, {} with a rebuild, recovered within {:.2} s: {}",
             self.seed,
             plural(self.rounds.len() as u64, "round"),
-            plural(acts as u64, "command"),
+            plural(actions as u64, "command"),
             plural(rebuilt as u64, "round"),
             slowest as f64 / 1e3,
             if self.failure.is_some() { "failed" } else { "passed" }

@@ -110,18 +110,18 @@ impl Chart {
             let (x, y) = (format!("{:.1}", self.x(seconds)), BOTTOM + 18.0);
             // Centred, the last one would not fit into the picture.
             let anchor = if n == 6 { "end" } else { "middle" };
-            page.leaf("text", &[("x", &x), ("y", &y), ("text-anchor", &anchor)], &moment(seconds, self.end));
+            page.leaf("text", &[("x", &x), ("y", &y), ("text-anchor", &anchor)], &time_label(seconds, self.end));
         }
     }
 
     /// A line breaks where a value is missing.
     fn lines(&self, page: &mut Markup) {
-        let place =
+        let coordinates =
             |&(at, value): &(Stamp, Option<f64>)| Some(format!("{:.1},{:.1}", self.x(seconds(at)), self.y(value?)));
         for (n, series) in self.series.iter().enumerate() {
             for piece in series.points.split(|(_, value)| value.is_none()).filter(|piece| !piece.is_empty()) {
-                let places: Vec<String> = piece.iter().filter_map(place).collect();
-                page.empty("polyline", &[("class", &format!("line s{}", n % 6)), ("points", &places.join(" "))]);
+                let points: Vec<String> = piece.iter().filter_map(coordinates).collect();
+                page.empty("polyline", &[("class", &format!("line s{}", n % 6)), ("points", &points.join(" "))]);
             }
         }
     }
@@ -137,7 +137,7 @@ impl Chart {
     }
 }
 
-fn moment(seconds: f64, end: f64) -> String {
+fn time_label(seconds: f64, end: f64) -> String {
     match end {
         0.0..20.0 => format!("{seconds:.1} s"),
         20.0..300.0 => format!("{seconds:.0} s"),

@@ -3,7 +3,7 @@
 use crate::model::NodeName;
 use crate::model::basics::text::conf_value;
 use crate::model::nodes::limits::ORIGINS;
-use crate::model::nodes::snapshot::Snapshot;
+use crate::model::nodes::snapshot::ClusterSnapshot;
 use crate::model::nodes::topology::{NodePlan, Topology};
 
 /// The first node's port on this machine; each other node has the next one.
@@ -17,7 +17,7 @@ const SPARE: u64 = 2;
 
 /// A file to write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct File {
+pub struct EjectedFile {
     /// Its path in the output directory.
     pub path: String,
     /// Its whole text.
@@ -28,9 +28,9 @@ pub struct File {
 
 /// The input from which the files are generated.
 #[derive(Clone, Copy, Debug)]
-pub struct Plan<'a> {
+pub struct EjectPlan<'a> {
     /// The cluster, its rules and the settings of single nodes.
-    pub cluster: &'a Snapshot,
+    pub cluster: &'a ClusterSnapshot,
     /// The project's name in Docker Compose. Another cluster needs another one: its volumes have other passwords.
     pub project: &'a str,
     /// PostgreSQL's major version.
@@ -41,7 +41,7 @@ pub struct Plan<'a> {
     pub image: &'a str,
 }
 
-impl Plan<'_> {
+impl EjectPlan<'_> {
     fn topology(&self) -> &Topology {
         &self.cluster.topology
     }
@@ -51,12 +51,12 @@ impl Plan<'_> {
     }
 
     fn has_settings(&self, node: &NodePlan) -> bool {
-        node.upstream.is_none() || self.cluster.own.contains_key(&node.name)
+        node.upstream.is_none() || self.cluster.node_settings.contains_key(&node.name)
     }
 
     /// All files.
-    pub fn files(&self) -> Vec<File> {
-        let file = |path: &str, mode, text: String| File { path: path.to_owned(), text, mode };
+    pub fn files(&self) -> Vec<EjectedFile> {
+        let file = |path: &str, mode, text: String| EjectedFile { path: path.to_owned(), text, mode };
         let [superuser, replication] = self.passwords;
         let secrets = format!(
             "COMPOSE_PROJECT_NAME={}\nPOSTGRES_PASSWORD={superuser}\nREPLICATION_PASSWORD={replication}\n",
@@ -94,7 +94,7 @@ impl Plan<'_> {
             line("wal_keep_size", "64MB");
             self.topology().settings.iter().for_each(|(name, value)| line(name, value));
         }
-        self.cluster.own.get(&node.name).into_iter().flatten().for_each(|(name, value)| line(name, value));
+        self.cluster.node_settings.get(&node.name).into_iter().flatten().for_each(|(name, value)| line(name, value));
         if let Some(names) = self.cluster.rules.get(&node.name) {
             line("synchronous_standby_names", names);
         }
@@ -219,13 +219,13 @@ mod tests {
     use super::*;
 
     fn text_of(topology: Topology, major: u32, path: &str) -> String {
-        let cluster = Snapshot { topology, ..Snapshot::default() };
-        let plan = Plan { cluster: &cluster, project: "trial", major, passwords: ["a", "b"], image: "postgres" };
+        let cluster = ClusterSnapshot { topology, ..ClusterSnapshot::default() };
+        let plan = EjectPlan { cluster: &cluster, project: "trial", major, passwords: ["a", "b"], image: "postgres" };
         plan.files().into_iter().find(|file| file.path == path).map(|file| file.text).expect("it is written")
     }
 
     #[test]
-    fn a_mesh_tells_what_a_new_table_needs_by_its_real_names() {
+    fn mesh_readme_explains_new_tables_with_real_names() {
         let readme = text_of(Topology::with_primaries(2, 1), 18, "README.md");
         for node in ["a", "b"] {
             assert!(readme.contains(&format!("exec {node} psql -U postgres -c 'CREATE TABLE ")), "{readme}");
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_mesh_has_the_workers_and_origins_that_it_needs() {
+    fn large_mesh_has_enough_workers_and_origins() {
         let [new, old, small] =
             [(12, 18), (12, 17), (3, 18)].map(|(n, major)| text_of(Topology::with_primaries(n, 0), major, "a.conf"));
         assert!(
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_know_their_first_primary_and_selinux_lets_them_read() {
+    fn compose_sets_group_and_selinux_labels() {
         let compose = text_of(Topology::with_primaries(2, 1), 17, "compose.yaml");
         assert!(compose.contains("      NAME: b1\n      GROUP: b\n      UPSTREAM: b\n"), "{compose}");
         assert!(!compose.contains(":ro\n") && compose.contains(":ro,z\n"), "{compose}");

@@ -1,8 +1,8 @@
 //! Renders an exam result in each report format.
 
-use super::junit::{self, Case, Fate};
-use super::sections::{Row, Sheet, section};
-use super::{Form, html, markdown};
+use super::junit::{self, JunitCase, TestStatus};
+use super::sections::{ReportRow, ReportDocument, section};
+use super::{ReportFormat, html, markdown};
 use crate::exam::{ExamReport, TrialReport};
 use crate::model::lab::journal::Tone;
 use crate::model::work::exam::Grade;
@@ -13,9 +13,9 @@ pub const HEAD: [&str; 5] = ["trial", "result", "outage", "recovery time", "erro
 /// A trial's row in the table.
 pub fn cells(report: &TrialReport) -> [String; 5] {
     let seconds = |ms: u64| format!("{:.1} s", ms as f64 / 1e3);
-    let figures = &report.figures;
-    let errors: Vec<String> = figures.errors.iter().map(|(state, count)| format!("{state} ({count})")).collect();
-    let times = [seconds(figures.outage_ms), figures.recovered_ms.map_or("never".to_owned(), seconds)];
+    let metrics = &report.metrics;
+    let errors: Vec<String> = metrics.errors.iter().map(|(state, count)| format!("{state} ({count})")).collect();
+    let times = [seconds(metrics.outage_ms), metrics.recovered_ms.map_or("never".to_owned(), seconds)];
     let [outage, recovered] = if report.grade == Grade::Skipped { Default::default() } else { times };
     [report.trial.to_string(), report.grade.word().to_owned(), outage, recovered, errors.join(", ")]
 }
@@ -28,28 +28,28 @@ pub fn summary(report: &ExamReport) -> String {
 }
 
 /// The report in this format.
-pub fn text(report: &ExamReport, form: Form) -> String {
+pub fn text(report: &ExamReport, form: ReportFormat) -> String {
     match form {
-        Form::Json => format!("{:#}\n", serde_json::json!(report)),
-        Form::Junit => junit_page(report),
-        Form::Markdown => markdown::page(&sheet(report)),
-        Form::Html => {
+        ReportFormat::Json => format!("{:#}\n", serde_json::json!(report)),
+        ReportFormat::Junit => junit_page(report),
+        ReportFormat::Markdown => markdown::page(&sheet(report)),
+        ReportFormat::Html => {
             let sheet = sheet(report);
-            let mut page = html::begin(&sheet, "");
+            let mut page = html::start_page(&sheet, "");
             html::table(&mut page, &sheet.sections[0]);
             page.finish()
         }
     }
 }
 
-fn sheet(report: &ExamReport) -> Sheet {
+fn sheet(report: &ExamReport) -> ReportDocument {
     let row = |trial: &TrialReport| {
         let words = [trial.trial.description().to_owned(), format!("{} {}", trial.why, trial.advice)];
-        Row::new(trial.grade.tone(), cells(trial).into_iter().chain(words))
+        ReportRow::new(trial.grade.tone(), cells(trial).into_iter().chain(words))
     };
     let head = [&HEAD[..], &["what happens", "why"]].concat();
     let is_good = report.error.is_none() && report.count(Grade::Failed) == 0;
-    Sheet {
+    ReportDocument {
         title: format!("Exam of {}", report.program),
         verdict: (if is_good { Tone::Good } else { Tone::Bad }, summary(report)),
         findings: report.error.iter().cloned().collect(),
@@ -59,17 +59,17 @@ fn sheet(report: &ExamReport) -> Sheet {
 
 fn junit_page(report: &ExamReport) -> String {
     let case = |trial: &TrialReport| {
-        let (why, figures) = (trial.why.clone(), &trial.figures);
-        let (fate, waited) = match trial.grade {
-            Grade::Passed => (Fate::Passed, 0),
-            Grade::Failed => (Fate::Failed { message: why, more: trial.advice.clone() }, report.recover_ms),
-            Grade::Running | Grade::Skipped => (Fate::Skipped(why), 0),
+        let (why, metrics) = (trial.why.clone(), &trial.metrics);
+        let (status, waited) = match trial.grade {
+            Grade::Passed => (TestStatus::Passed, 0),
+            Grade::Failed => (TestStatus::Failed { message: why, details: trial.advice.clone() }, report.recover_ms),
+            Grade::Running | Grade::Skipped => (TestStatus::Skipped(why), 0),
         };
-        Case::new(trial.trial.to_string(), figures.outage_ms + figures.recovered_ms.unwrap_or(waited), fate)
+        JunitCase::new(trial.trial.to_string(), metrics.outage_ms + metrics.recovered_ms.unwrap_or(waited), status)
     };
-    let error = report.error.clone().map(|why| Case::new("exam", 0, Fate::Error(why)));
-    let cases: Vec<Case> = report.trials.iter().map(case).chain(error).collect();
+    let error = report.error.clone().map(|why| JunitCase::new("exam", 0, TestStatus::Error(why)));
+    let cases: Vec<JunitCase> = report.trials.iter().map(case).chain(error).collect();
     let properties =
         [("program", report.program.clone()), ("postgres", report.postgres.clone()), ("seed", report.seed.to_string())];
-    junit::begin("exam", &cases, cases.iter().map(|case| case.seconds).sum(), &properties).finish()
+    junit::start_suite("exam", &cases, cases.iter().map(|case| case.seconds).sum(), &properties).finish()
 }

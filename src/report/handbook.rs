@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use crate::model::basics::text::first_up;
-use crate::model::lessons::script::{Query, Question, Script, Step, StepKind};
+use crate::model::basics::text::capitalize;
+use crate::model::lessons::script::{LessonQuery, QuizQuestion, Script, Step, StepKind};
 use crate::scenario::Scenario;
 
 /// The list of all pages.
@@ -13,7 +13,7 @@ pub fn contents(lessons: &[Scenario]) -> String {
                     play these exercises first. There are no lessons 35 to 40.\n"
         .to_owned();
     for part in lessons.chunk_by(|a, b| a.level == b.level) {
-        let _ = writeln!(text, "\n## {}\n\n| | | min |\n|---|---|---|", first_up(&part[0].level));
+        let _ = writeln!(text, "\n## {}\n\n| | | min |\n|---|---|---|", capitalize(&part[0].level));
         for lesson in part {
             let Script { name, title, summary, .. } = &lesson.script;
             let minutes = lesson.minutes.map_or(String::new(), |n| n.to_string());
@@ -32,9 +32,9 @@ pub fn page(lesson: &Scenario) -> String {
         "# {number} {}\n\n{}\n\n{}{minutes}. On the screen: `replab play {number}`\n",
         script.title,
         script.summary,
-        first_up(&lesson.level)
+        capitalize(&lesson.level)
     );
-    let mut ways = 0;
+    let mut solution_steps = 0;
     for step in &script.steps {
         if let Some(chapter) = &step.chapter {
             let _ = writeln!(text, "\n## {chapter}");
@@ -42,8 +42,8 @@ pub fn page(lesson: &Scenario) -> String {
         if let Some(note) = &step.note {
             let _ = writeln!(text, "\n> For the teacher: {}", note.replace('\n', "\n> "));
         }
-        ways = if step.solves { ways + 1 } else { 0 };
-        if ways == 1 {
+        solution_steps = if step.is_solution { solution_steps + 1 } else { 0 };
+        if solution_steps == 1 {
             text += "\nOne solution:\n";
         }
         text += &step_text(script, step);
@@ -54,19 +54,19 @@ pub fn page(lesson: &Scenario) -> String {
 fn step_text(script: &Script, step: &Step) -> String {
     let codes = step.commands().iter().map(|c| format!("`{c}`")).collect::<Vec<_>>().join(", ");
     match &step.kind {
-        StepKind::Say(text) | StepKind::Look(text) | StepKind::Task(text) => format!("\n{}\n", lowered(text)),
-        StepKind::Do(_) if step.solves && step.may_fail => format!("\n→ if needed: {codes}\n"),
+        StepKind::Say(text) | StepKind::Highlight(text) | StepKind::Task(text) => format!("\n{}\n", demote_headings(text)),
+        StepKind::Do(_) if step.is_solution && step.may_fail => format!("\n→ if needed: {codes}\n"),
         StepKind::Do(_) if step.name.starts_with("if ") => format!("\n→ {}: {codes}\n", step.name),
         StepKind::Do(_) => format!("\n→ {codes}\n"),
         StepKind::Together(_) => format!("\n→ at once: {codes}\n"),
-        StepKind::Sql(Query { sql, .. }) => format!("\n→ on {}:\n\n```sql\n{}\n```\n", sql.node, sql.text),
+        StepKind::Sql(LessonQuery { sql, .. }) => format!("\n→ on {}:\n\n```sql\n{}\n```\n", sql.node, sql.text),
         StepKind::Ask(question) => {
-            format!("\n**Question.** {}\n\n{}", lowered(&question.text), numbered(&question.choices))
+            format!("\n**Question.** {}\n\n{}", demote_headings(&question.text), numbered(&question.choices))
         }
         StepKind::Reveal(of) => script.question(*of).map_or(String::new(), answered),
         StepKind::Goal { conditions, .. } => {
             let goal = conditions.iter().map(|c| format!("`{}`", c.text)).collect::<Vec<_>>().join(" and ");
-            let hints = if step.hints.is_empty() { String::new() } else { hidden("Hints", &numbered(&step.hints)) };
+            let hints = if step.hints.is_empty() { String::new() } else { collapsed("Hints", &numbered(&step.hints)) };
             format!("\nThe goal is reached when {goal}.\n{hints}")
         }
         StepKind::Wait { .. } | StepKind::Expect { .. } | StepKind::Pause(_) => String::new(),
@@ -77,16 +77,16 @@ fn numbered(items: &[String]) -> String {
     (1..).zip(items).map(|(n, item)| format!("{n}. {item}\n")).collect()
 }
 
-fn answered(question: &Question) -> String {
-    hidden("Answer", &format!("**{}**\n\n{}\n", question.right(), lowered(&question.why)))
+fn answered(question: &QuizQuestion) -> String {
+    collapsed("Answer", &format!("**{}**\n\n{}\n", question.correct_choice(), demote_headings(&question.why)))
 }
 
-fn hidden(title: &str, text: &str) -> String {
+fn collapsed(title: &str, text: &str) -> String {
     format!("\n<details><summary>{title}</summary>\n\n{text}\n</details>\n")
 }
 
 /// Moves headings two levels down, below those of the chapters.
-fn lowered(text: &str) -> String {
+fn demote_headings(text: &str) -> String {
     let line = |line: &str| if line.starts_with('#') { format!("##{line}") } else { line.to_owned() };
     text.lines().map(line).collect::<Vec<_>>().join("\n")
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use crate::model::basics::text::size;
 use crate::model::lab::journal::Tone;
-use crate::model::work::history::Point;
+use crate::model::work::history::ChartPoint;
 use crate::model::{Lab, Model, NodeName};
 use crate::report::Report;
 use crate::report::chart::{Chart, Scale, Series};
 use crate::report::markup::Markup;
-use crate::report::sections::{self, Row, Section, Sheet};
+use crate::report::sections::{self, ReportRow, ReportSection, ReportDocument};
 
 const STYLE: &str = "
 :root { color-scheme: light dark; --ground: #fbfaf6; --text: #1d2530; --dim: #66707d; --line: #d5dae1; --good: #00755a; --warn: #965600;
@@ -39,10 +39,10 @@ const SHORT: usize = 16;
 const FOLDED: [&str; 2] = ["Steps and expectations", "What happened"];
 
 /// The last argument is the player of the lab's recording, with its style sheet.
-pub(crate) fn page(report: &Report, lab: &Lab, film: Option<(Markup, &'static str)>) -> String {
-    let sheet = sections::of(report, lab);
-    let (player, style) = film.unwrap_or_default();
-    let mut page = begin(&sheet, style);
+pub(crate) fn page(report: &Report, lab: &Lab, playback: Option<(Markup, &'static str)>) -> String {
+    let sheet = sections::build(report, lab);
+    let (player, style) = playback.unwrap_or_default();
+    let mut page = start_page(&sheet, style);
     page.append(player);
     for section in &sheet.sections {
         table(&mut page, section);
@@ -56,8 +56,8 @@ pub(crate) fn page(report: &Report, lab: &Lab, film: Option<(Markup, &'static st
 }
 
 /// A page with title, verdict and findings.
-pub(super) fn begin(sheet: &Sheet, style: &'static str) -> Markup {
-    let mut page = Markup::beginning("<!DOCTYPE html>\n");
+pub(super) fn start_page(sheet: &ReportDocument, style: &'static str) -> Markup {
+    let mut page = Markup::with_prologue("<!DOCTYPE html>\n");
     page.open("html", &[("lang", &"en"), ("xmlns", &"http://www.w3.org/1999/xhtml")]);
     page.open("head", &[]).empty("meta", &[("charset", &"utf-8")]);
     page.empty("meta", &[("name", &"viewport"), ("content", &"width=device-width, initial-scale=1")]);
@@ -84,7 +84,7 @@ fn class(tone: Tone) -> &'static str {
     }
 }
 
-pub(super) fn table(page: &mut Markup, section: &Section) {
+pub(super) fn table(page: &mut Markup, section: &ReportSection) {
     let is_log = section.title.ends_with("logged last");
     if is_log || FOLDED.contains(&section.title.as_str()) {
         page.open("details", &[("class", &"folded")]).open("summary", &[]).leaf("h2", &[], &section.title).close();
@@ -107,7 +107,7 @@ pub(super) fn table(page: &mut Markup, section: &Section) {
     page.close().close().close().close();
 }
 
-fn cells(page: &mut Markup, row: &Row) {
+fn cells(page: &mut Markup, row: &ReportRow) {
     page.open("tr", &[("class", &class(row.tone))]);
     let last = row.cells.len().saturating_sub(1);
     for (n, cell) in row.cells.iter().enumerate() {
@@ -118,9 +118,9 @@ fn cells(page: &mut Markup, row: &Row) {
         } else {
             page.text(cell);
         }
-        if n == last && !row.more.is_empty() {
+        if n == last && !row.details.is_empty() {
             page.open("details", &[]).leaf("summary", &[], "the exact steps");
-            page.leaf("pre", &[], &row.more.join("\n")).close();
+            page.leaf("pre", &[], &row.details.join("\n")).close();
         }
         page.close();
     }
@@ -128,11 +128,11 @@ fn cells(page: &mut Markup, row: &Row) {
 }
 
 fn charts(page: &mut Markup, model: Model) {
-    let points: Vec<&Point> = model.history.whole().collect();
+    let points: Vec<&ChartPoint> = model.history.whole().collect();
     if points.is_empty() {
         return;
     }
-    let group_suffix = model.called.as_ref().map_or(String::new(), |group| format!(": group {group}"));
+    let group_suffix = model.group_name.as_ref().map_or(String::new(), |group| format!(": group {group}"));
     page.leaf("h2", &[], &format!("Over time{group_suffix}"));
     if !model.fault_log.is_empty() {
         page.leaf("p", &[], "A shaded band is a fault while it lasted.");
@@ -159,12 +159,12 @@ fn charts(page: &mut Markup, model: Model) {
     }
 }
 
-fn series(name: &str, points: &[&Point], value: impl Fn(&Point) -> Option<f64>) -> Series {
+fn series(name: &str, points: &[&ChartPoint], value: impl Fn(&ChartPoint) -> Option<f64>) -> Series {
     Series { name: name.to_owned(), points: points.iter().map(|point| (point.at, value(point))).collect() }
 }
 
 /// One line for each node that ever was a standby.
-fn lags(model: Model, points: &[&Point]) -> Vec<Series> {
+fn lags(model: Model, points: &[&ChartPoint]) -> Vec<Series> {
     let mut seen = BTreeSet::new();
     let names = model.names().chain(points.iter().flat_map(|point| &point.behind).map(|(name, _)| name));
     let of = |name: &NodeName| {

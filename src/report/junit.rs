@@ -6,44 +6,44 @@ use super::markup::{Attribute, Markup};
 use super::sections::moment;
 use crate::model::{Lab, Shared};
 
-pub(super) enum Fate {
+pub(super) enum TestStatus {
     Passed,
     Skipped(String),
-    Failed { message: String, more: String },
+    Failed { message: String, details: String },
     Error(String),
 }
 
-pub(super) struct Case {
+pub(super) struct JunitCase {
     name: String,
     pub seconds: f64,
-    fate: Fate,
+    status: TestStatus,
 }
 
-impl Case {
-    pub(super) fn new(name: impl Into<String>, ms: u64, fate: Fate) -> Self {
-        Self { name: name.into(), seconds: ms as f64 / 1e3, fate }
+impl JunitCase {
+    pub(super) fn new(name: impl Into<String>, ms: u64, status: TestStatus) -> Self {
+        Self { name: name.into(), seconds: ms as f64 / 1e3, status }
     }
 }
 
 pub(super) fn page(report: &Report, lab: &Lab) -> String {
     let suite = report.scenario.as_deref().unwrap_or(if report.chaos.is_some() { "chaos" } else { "lab" });
-    let mut page = begin(suite, &cases(report, &lab.shared), lab.shared.now.0 as f64 / 1e6, &properties(report));
-    let journal = lab.shared.journal.entries().map(|e| format!("{}  {}  {}", moment(e.at), e.who.word(), e.text));
+    let mut page = start_suite(suite, &cases(report, &lab.shared), lab.shared.now.0 as f64 / 1e6, &properties(report));
+    let journal = lab.shared.journal.entries().map(|e| format!("{}  {}  {}", moment(e.at), e.actor.word(), e.text));
     page.leaf("system-out", &[], &journal.collect::<Vec<_>>().join("\n"));
     page.finish()
 }
 
 /// A suite with its cases, still open.
-pub(super) fn begin(suite: &str, cases: &[Case], seconds: f64, properties: &[(&str, String)]) -> Markup {
-    let count = |is: fn(&Fate) -> bool| cases.iter().filter(|case| is(&case.fate)).count();
-    let mut page = Markup::beginning("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
+pub(super) fn start_suite(suite: &str, cases: &[JunitCase], seconds: f64, properties: &[(&str, String)]) -> Markup {
+    let count = |is: fn(&TestStatus) -> bool| cases.iter().filter(|case| is(&case.status)).count();
+    let mut page = Markup::with_prologue("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
     for (element, name) in [("testsuites", "replab"), ("testsuite", suite)] {
         let totals: [Attribute<'_>; 6] = [
             ("name", &name),
             ("tests", &cases.len()),
-            ("failures", &count(|fate| matches!(fate, Fate::Failed { .. }))),
-            ("errors", &count(|fate| matches!(fate, Fate::Error(_)))),
-            ("skipped", &count(|fate| matches!(fate, Fate::Skipped(_)))),
+            ("failures", &count(|fate| matches!(fate, TestStatus::Failed { .. }))),
+            ("errors", &count(|fate| matches!(fate, TestStatus::Error(_)))),
+            ("skipped", &count(|fate| matches!(fate, TestStatus::Skipped(_)))),
             ("time", &format!("{seconds:.3}")),
         ];
         page.open(element, &totals);
@@ -75,52 +75,52 @@ fn properties(report: &Report) -> [(&'static str, String); 10] {
     ]
 }
 
-fn cases(report: &Report, lab: &Shared) -> Vec<Case> {
-    let error = report.error.clone().map(Fate::Error);
+fn cases(report: &Report, lab: &Shared) -> Vec<JunitCase> {
+    let error = report.error.clone().map(TestStatus::Error);
     let (at_start, later) = if report.bring_up_ms.is_none() { (error, None) } else { (None, error) };
-    let mut cases = vec![Case::new("bring-up", report.bring_up_ms.unwrap_or(0), at_start.unwrap_or(Fate::Passed))];
+    let mut cases = vec![JunitCase::new("bring-up", report.bring_up_ms.unwrap_or(0), at_start.unwrap_or(TestStatus::Passed))];
     for (n, step) in (1..).zip(&report.steps) {
         // `detail` has what was logged at that moment.
-        let fate =
-            if step.ok { Fate::Passed } else { Fate::Failed { message: step.detail.clone(), more: String::new() } };
-        cases.push(Case::new(format!("{n:02} {}: {}", step.kind, step.name), step.ms, fate));
+        let status =
+            if step.ok { TestStatus::Passed } else { TestStatus::Failed { message: step.detail.clone(), details: String::new() } };
+        cases.push(JunitCase::new(format!("{n:02} {}: {}", step.kind, step.name), step.ms, status));
     }
     for (n, step) in (1..).zip(lab.lesson().into_iter().flat_map(|script| &script.steps)).skip(report.steps.len()) {
-        let fate = Fate::Skipped("the lesson ended before this step".to_owned());
-        cases.push(Case::new(format!("{n:02} {}: {}", step.word(), step.name), 0, fate));
+        let status = TestStatus::Skipped("the lesson ended before this step".to_owned());
+        cases.push(JunitCase::new(format!("{n:02} {}: {}", step.word(), step.name), 0, status));
     }
     cases.extend(report.chaos.iter().flat_map(rounds));
-    cases.extend(later.map(|fate| Case::new("run", 0, fate)));
+    cases.extend(later.map(|fate| JunitCase::new("run", 0, fate)));
     cases.push(verdict(report));
     cases
 }
 
-fn rounds(chaos: &ChaosReport) -> impl Iterator<Item = Case> {
+fn rounds(chaos: &ChaosReport) -> impl Iterator<Item = JunitCase> {
     chaos.rounds_with_failure().map(|(round, failure)| {
         let name = format!("round {} of seed {}: {}", round.number, chaos.seed, round.kinds.join(", "));
-        let fate = failure.map_or(Fate::Passed, |why| Fate::Failed { message: why.to_owned(), more: round.line() });
-        Case::new(name, round.whole_after_ms.unwrap_or(0), fate)
+        let status = failure.map_or(TestStatus::Passed, |why| TestStatus::Failed { message: why.to_owned(), details: round.line() });
+        JunitCase::new(name, round.recovered_after_ms.unwrap_or(0), status)
     })
 }
 
-fn verdict(report: &Report) -> Case {
+fn verdict(report: &Report) -> JunitCase {
     let found = report.findings.join("; ");
-    let fate = match report.verdict.as_str() {
-        "broken" => Fate::Failed { message: found, more: report.losses.clone() },
-        "sound" => Fate::Passed,
-        other => Fate::Skipped(format!("{other}: {found}")),
+    let status = match report.verdict.as_str() {
+        "broken" => TestStatus::Failed { message: found, details: report.losses.clone() },
+        "sound" => TestStatus::Passed,
+        other => TestStatus::Skipped(format!("{other}: {found}")),
     };
-    Case::new("verdict", 0, fate)
+    JunitCase::new("verdict", 0, status)
 }
 
-fn write(page: &mut Markup, suite: &str, case: &Case) {
+fn write(page: &mut Markup, suite: &str, case: &JunitCase) {
     let seconds = format!("{:.3}", case.seconds);
     page.open("testcase", &[("classname", &format!("replab.{suite}")), ("name", &case.name), ("time", &seconds)]);
-    match &case.fate {
-        Fate::Passed => {}
-        Fate::Skipped(why) => drop(page.empty("skipped", &[("message", why)])),
-        Fate::Error(why) => drop(page.leaf("error", &[("message", why), ("type", &case.name)], why)),
-        Fate::Failed { message, more } => {
+    match &case.status {
+        TestStatus::Passed => {}
+        TestStatus::Skipped(why) => drop(page.empty("skipped", &[("message", why)])),
+        TestStatus::Error(why) => drop(page.leaf("error", &[("message", why), ("type", &case.name)], why)),
+        TestStatus::Failed { message, details: more } => {
             let kind = if case.name == "verdict" { "promise" } else { "expectation" };
             page.leaf("failure", &[("message", message), ("type", &kind)], &format!("{message}\n{more}"));
         }

@@ -1,9 +1,9 @@
 //! The report as Markdown, with tables as GitHub and GitLab show them.
 
-use crate::report::markup::shown;
-use crate::report::sections::Sheet;
+use crate::report::markup::printable;
+use crate::report::sections::ReportDocument;
 
-pub(super) fn page(sheet: &Sheet) -> String {
+pub(super) fn page(sheet: &ReportDocument) -> String {
     let mut text = format!("# {}\n\n**{}**\n\n", cell(&sheet.title), cell(&sheet.verdict.1));
     text.extend(sheet.findings.iter().map(|finding| format!("- {}\n", cell(finding))));
     for section in &sheet.sections {
@@ -27,7 +27,7 @@ fn prose(text: &str) -> String {
 /// Escapes a text and puts it on one line.
 fn cell(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
-    for c in shown(text.trim()) {
+    for c in printable(text.trim()) {
         match c {
             '\n' => safe.push(' '),
             '<' => safe.push_str("&lt;"),

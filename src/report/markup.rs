@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use pulldown_cmark::{Event, Parser, TagEnd};
 
-use crate::model::basics::text::is_risky;
+use crate::model::basics::text::is_unsafe_char;
 
 /// An attribute: its name, and a value that will be escaped.
 pub(crate) type Attribute<'a> = (&'static str, &'a dyn Display);
@@ -18,7 +18,7 @@ pub(crate) struct Markup {
 
 impl Markup {
     /// Starts with this line, unescaped.
-    pub(crate) fn beginning(line: &'static str) -> Self {
+    pub(crate) fn with_prologue(line: &'static str) -> Self {
         Self { text: line.to_owned(), open: Vec::new() }
     }
 
@@ -57,7 +57,7 @@ impl Markup {
     }
 
     fn markdown(&mut self, markdown: &str, line_break: char, element: fn(TagEnd) -> Option<&'static str>) -> &mut Self {
-        let kept: String = shown(markdown).collect();
+        let kept: String = printable(markdown).collect();
         for event in Parser::new(&kept) {
             match event {
                 Event::Start(tag) if let Some(name) = element(tag.to_end()) => self.tag(name, &[], ">"),
@@ -130,7 +130,7 @@ fn element(of: TagEnd) -> Option<&'static str> {
 /// Escapes a text. Characters that can't be shown, or turn the reading direction, are dropped: XML can't express them.
 fn escape(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
-    for c in shown(text) {
+    for c in printable(text) {
         match c {
             '<' => safe.push_str("&lt;"),
             '>' => safe.push_str("&gt;"),
@@ -144,7 +144,7 @@ fn escape(text: &str) -> String {
 }
 
 /// The characters of a text that can be shown; tabs become spaces, line breaks stay.
-pub(crate) fn shown(text: &str) -> impl Iterator<Item = char> {
+pub(crate) fn printable(text: &str) -> impl Iterator<Item = char> {
     let kept = text.chars().map(|c| if c == '\t' { ' ' } else { c });
-    kept.filter(|c| *c == '\n' || !(is_risky(*c) || matches!(c, '\u{FFFE}' | '\u{FFFF}')))
+    kept.filter(|c| *c == '\n' || !(is_unsafe_char(*c) || matches!(c, '\u{FFFE}' | '\u{FFFF}')))
 }

@@ -2,13 +2,13 @@
 
 use std::iter::{once, repeat_n};
 
-use crate::model::lab::journal::{Entry, Tone};
+use crate::model::lab::journal::{JournalEntry, Tone};
 use crate::model::lessons::script::{Script, Step, StepKind};
-use crate::model::work::comparison::{Case, Comparison};
+use crate::model::work::comparison::{ComparisonCase, ComparisonTable};
 use crate::model::work::ledger;
-use crate::model::work::readers::Tally;
+use crate::model::work::readers::ReadStats;
 use crate::model::work::verdict::{Verdict, Verification};
-use crate::model::{Lab, Logged, Model, Node, NodeName, Stamp};
+use crate::model::{Lab, LogEntry, Model, Node, NodeName, Stamp};
 use crate::report::chaos::{ChaosReport, RoundReport};
 use crate::report::{
     FaultReport, HandoverReport, NodeReport, RejoinReport, Report, SideReport, StepReport, TimelineReport,
@@ -16,34 +16,34 @@ use crate::report::{
 
 const LOG_LINES: usize = 20;
 
-pub(super) struct Sheet {
+pub(super) struct ReportDocument {
     pub title: String,
     /// The verdict and its colour.
     pub verdict: (Tone, String),
     /// The sentences that explain it.
     pub findings: Vec<String>,
-    pub sections: Vec<Section>,
+    pub sections: Vec<ReportSection>,
 }
 
 /// A table with a title.
-pub(super) struct Section {
+pub(super) struct ReportSection {
     pub title: String,
     pub head: Vec<&'static str>,
-    pub rows: Vec<Row>,
+    pub rows: Vec<ReportRow>,
 }
 
-pub(super) struct Row {
+pub(super) struct ReportRow {
     pub tone: Tone,
     pub cells: Vec<String>,
     /// Whether the cells are a lesson's Markdown.
     pub prose: bool,
     /// The exact steps behind it, one a line.
-    pub more: Vec<String>,
+    pub details: Vec<String>,
 }
 
-impl Row {
+impl ReportRow {
     pub(super) fn new(tone: Tone, cells: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self { tone, cells: cells.into_iter().map(Into::into).collect(), prose: false, more: Vec::new() }
+        Self { tone, cells: cells.into_iter().map(Into::into).collect(), prose: false, details: Vec::new() }
     }
 
     fn plain(cells: impl IntoIterator<Item = impl Into<String>>) -> Self {
@@ -51,11 +51,11 @@ impl Row {
     }
 }
 
-pub(super) fn section(title: &str, head: &[&'static str], rows: impl Iterator<Item = Row>) -> Section {
-    Section { title: title.to_owned(), head: head.into(), rows: rows.collect() }
+pub(super) fn section(title: &str, head: &[&'static str], rows: impl Iterator<Item = ReportRow>) -> ReportSection {
+    ReportSection { title: title.to_owned(), head: head.into(), rows: rows.collect() }
 }
 
-pub(super) fn of(report: &Report, lab: &Lab) -> Sheet {
+pub(super) fn build(report: &Report, lab: &Lab) -> ReportDocument {
     let script = lab.shared.lesson();
     let title = match (script, &report.chaos) {
         (Some(script), _) => script.title.clone(),
@@ -64,28 +64,28 @@ pub(super) fn of(report: &Report, lab: &Lab) -> Sheet {
     };
     let failed = report.steps.iter().filter(|s| !s.ok).map(|s| format!("failed: {} ({})", s.name, s.detail));
     let losses = Some(report.losses.clone()).filter(|losses| !losses.is_empty());
-    let findings = failed.chain(report.broke_off()).chain(losses).collect();
+    let findings = failed.chain(report.error_message()).chain(losses).collect();
     let mut sections = Vec::new();
-    sections.extend(script.map(to_remember));
+    sections.extend(script.map(takeaways));
     sections.extend(script.map(questions));
     sections.push(about(report, lab));
     sections.extend(script.map(chapters));
     sections.push(steps(report));
     sections.extend(report.chaos.as_ref().map(rounds));
-    sections.extend(report.each().iter().zip(lab.iter()).map(|(of_group, model)| writes(of_group, model)));
+    sections.extend(report.group_reports().iter().zip(lab.iter()).map(|(of_group, model)| writes(of_group, model)));
     sections.extend(lab.iter().map(reads));
-    sections.extend(lab.shared.measured.iter().map(compared));
+    sections.extend(lab.shared.comparisons.iter().map(compared));
     sections.extend([nodes(report), handovers(report), faults(report)]);
     sections.extend((report.timelines.len() > 1).then(|| timelines(report)));
     sections.extend([rejoins(report), sides(report), journal(lab), logs(lab)]);
     sections.retain(|section| !section.rows.is_empty());
-    Sheet { title, verdict: verdicts(lab), findings, sections }
+    ReportDocument { title, verdict: verdicts(lab), findings, sections }
 }
 
 fn verdicts(lab: &Lab) -> (Tone, String) {
     let of = |model: Model| {
         let (tone, text) = verdict(model.verification.as_ref());
-        (tone, model.called.as_ref().map_or(text.clone(), |group| format!("{group}: {text}")))
+        (tone, model.group_name.as_ref().map_or(text.clone(), |group| format!("{group}: {text}")))
     };
     let (tones, texts): (Vec<Tone>, Vec<String>) = lab.iter().map(of).unzip();
     let worst = [Tone::Bad, Tone::Warn].into_iter().find(|tone| tones.contains(tone)).unwrap_or(Tone::Good);
@@ -98,11 +98,11 @@ fn verdict(verification: Option<&Verification>) -> (Tone, String) {
         return (Tone::Warn, "Unknown whether writes are lost: the nodes were not read".to_owned());
     };
     let tone = match v.verdict {
-        Verdict::Sound if v.is_well() => Tone::Good,
+        Verdict::Sound if v.is_healthy() => Tone::Good,
         Verdict::Sound | Verdict::Unknown(_) => Tone::Warn,
         Verdict::Broken(_) => Tone::Bad,
     };
-    (tone, v.promises_in_words())
+    (tone, v.describe_guarantee())
 }
 
 fn seconds(ms: u64) -> String {
@@ -117,7 +117,7 @@ fn or_empty(value: Option<&impl ToString>) -> String {
     value.map(ToString::to_string).unwrap_or_default()
 }
 
-fn about(report: &Report, lab: &Lab) -> Section {
+fn about(report: &Report, lab: &Lab) -> ReportSection {
     let nodes = lab.iter().flat_map(|model| &model.group.nodes).map(|n| n.name.as_str()).collect::<Vec<_>>().join(", ");
     let expectations = match (report.expectations.passed, report.expectations.failed) {
         (0, 0) => String::new(),
@@ -133,60 +133,60 @@ fn about(report: &Report, lab: &Lab) -> Section {
         ("Expectations", expectations),
         ("replab", report.replab.clone()),
     ];
-    let row = |(name, value): (&str, String)| Row { prose: name == "Summary", ..Row::plain([name, &value]) };
+    let row = |(name, value): (&str, String)| ReportRow { prose: name == "Summary", ..ReportRow::plain([name, &value]) };
     section("The lab", &["", ""], all.into_iter().filter(|(_, value)| !value.is_empty()).map(row))
 }
 
 /// The rules at the lesson's end, if it got so far.
-fn to_remember(script: &Script) -> Section {
+fn takeaways(script: &Script) -> ReportSection {
     const TITLE: &str = "What to remember";
-    let reached = script.steps.iter().take(script.stands_at() + 1);
+    let reached = script.steps.iter().take(script.current_index() + 1);
     let texts = reached.filter(|step| step.headline() == TITLE).filter_map(|step| match &step.kind {
         StepKind::Say(text) => Some(text.split_once('\n')?.1),
         _ => None,
     });
     let rules = texts.flat_map(|text| text.split("\n- ")).map(str::trim).filter(|rule| !rule.is_empty());
-    section(TITLE, &[""], rules.map(|rule| Row { prose: true, ..Row::plain([rule]) }))
+    section(TITLE, &[""], rules.map(|rule| ReportRow { prose: true, ..ReportRow::plain([rule]) }))
 }
 
-fn chapters(script: &Script) -> Section {
-    let rows = script.chapters_begun.iter().zip(&script.scenes).map(|((step, began), scene)| {
+fn chapters(script: &Script) -> ReportSection {
+    let rows = script.chapter_starts.iter().zip(&script.scenes).map(|((step, began), scene)| {
         let name = script.chapter_of(*step).map_or("", |(_, name)| name);
-        Row::plain([name, &moment(*began), scene])
+        ReportRow::plain([name, &moment(*began), scene])
     });
     section("Chapters", &["Chapter", "Started at", "The cluster then"], rows)
 }
 
 /// The questions whose answers were shown, with what the learner answered.
-fn questions(script: &Script) -> Section {
+fn questions(script: &Script) -> ReportSection {
     let row = |step: usize| {
         let question = script.question(step)?;
-        let tone = script.is_answered_rightly(step).map_or(Tone::Plain, |is| if is { Tone::Good } else { Tone::Warn });
+        let tone = script.is_answered_correctly(step).map_or(Tone::Plain, |is| if is { Tone::Good } else { Tone::Warn });
         let answer = script.answers.get(&step).map_or("–", |n| question.choices.get(*n).map_or("", String::as_str));
         let asked = question.text.trim_start_matches(['#', ' ']);
-        Some(Row { prose: true, ..Row::new(tone, [asked, answer, question.right(), &question.why]) })
+        Some(ReportRow { prose: true, ..ReportRow::new(tone, [asked, answer, question.correct_choice(), &question.why]) })
     };
     let revealed = script.steps.iter().take(script.results.len()).filter_map(Step::reveals);
     section("Questions and answers", &["Question", "Answered", "Correct", "Why"], revealed.filter_map(row))
 }
 
-fn steps(report: &Report) -> Section {
+fn steps(report: &Report) -> ReportSection {
     let row = |(number, step): (usize, &StepReport)| {
         let (tone, result) = if step.ok { (Tone::Good, "ok") } else { (Tone::Bad, "FAILED") };
         let row =
-            Row::new(tone, [&number.to_string(), &step.kind, &step.name, result, &seconds(step.ms), &step.detail]);
-        Row { prose: ["say", "ask", "reveal"].contains(&step.kind.as_str()), ..row }
+            ReportRow::new(tone, [&number.to_string(), &step.kind, &step.name, result, &seconds(step.ms), &step.detail]);
+        ReportRow { prose: ["say", "ask", "reveal"].contains(&step.kind.as_str()), ..row }
     };
     let shown = (1..).zip(&report.steps).filter(|(_, step)| step.kind != "say" || !step.ok);
     section("Steps and expectations", &["#", "Kind", "Step", "Result", "Took", "Evidence"], shown.map(row))
 }
 
 fn of_group(title: &str, model: Model) -> String {
-    model.called.as_ref().map_or(title.to_owned(), |group| format!("{title} of group {group}"))
+    model.group_name.as_ref().map_or(title.to_owned(), |group| format!("{title} of group {group}"))
 }
 
 /// Lost writes are on no node. Those that only the primary lacks may still be on a node that wasn't read.
-fn writes(report: &Report, model: Model) -> Section {
+fn writes(report: &Report, model: Model) -> ReportSection {
     let w = &report.writes;
     let mut all = vec![
         ("tried", w.tried, Tone::Plain),
@@ -200,18 +200,18 @@ fn writes(report: &Report, model: Model) -> Section {
     let gone = model.verification.as_ref().and_then(Verification::gone);
     all.extend(gone.map(|gone| ("of those, lost, on no node", gone, Tone::Bad)));
     let row = |(name, count, tone): (&str, u64, Tone)| {
-        Row::new(if count > 0 { tone } else { Tone::Plain }, [name, &count.to_string()])
+        ReportRow::new(if count > 0 { tone } else { Tone::Plain }, [name, &count.to_string()])
     };
     section(&of_group("Writes", model), &["", "Writes"], all.into_iter().map(row))
 }
 
-fn reads(model: Model) -> Section {
+fn reads(model: Model) -> ReportSection {
     let ms = |us: u64| format!("{:.1} ms", us as f64 / 1e3);
-    let row = |(node, t): (&NodeName, &Tally)| {
-        let shown = t.shown_after(99).map_or("–".to_owned(), ms);
+    let row = |(node, t): (&NodeName, &ReadStats)| {
+        let shown = t.visible_after(99).map_or("–".to_owned(), ms);
         let counts = [t.reads, t.stale, t.own, t.back, t.most].map(|n| n.to_string());
         let tone = if t.stale > 0 { Tone::Warn } else { Tone::Plain };
-        Row::new(tone, once(node.to_string()).chain(counts).chain([ms(t.oldest_us), shown]))
+        ReportRow::new(tone, once(node.to_string()).chain(counts).chain([ms(t.oldest_us), shown]))
     };
     let head = [
         "Server",
@@ -227,28 +227,28 @@ fn reads(model: Model) -> Section {
 }
 
 /// A table of `compare`. Notes on how to read the numbers come last.
-fn compared(table: &Comparison) -> Section {
+fn compared(table: &ComparisonTable) -> ReportSection {
     let columns = table.columns();
     let row =
-        |case: &Case| Row::plain(once(case.label.clone()).chain(columns.iter().map(|column| case.shown(*column))));
-    let note = |note: &String| Row::plain(once(note.as_str()).chain(repeat_n("", columns.len())));
+        |case: &ComparisonCase| ReportRow::plain(once(case.label.clone()).chain(columns.iter().map(|column| case.format_value(*column))));
+    let note = |note: &String| ReportRow::plain(once(note.as_str()).chain(repeat_n("", columns.len())));
     let rows = table.cases.iter().map(row).chain(table.notes.iter().map(note));
     let head: Vec<&str> = once("").chain(columns.iter().map(|column| column.description())).collect();
     section(&format!("Compared: {}", table.subject.description()), &head, rows)
 }
 
-fn nodes(report: &Report) -> Section {
+fn nodes(report: &Report) -> ReportSection {
     let row = |n: &NodeReport| {
-        let figure = |count: u64| if n.unreadable.is_some() { "–".to_owned() } else { count.to_string() };
+        let value = |count: u64| if n.unreadable.is_some() { "–".to_owned() } else { count.to_string() };
         let tone = if n.missing > 0 || n.unreadable.is_some() { Tone::Warn } else { Tone::Plain };
         let unreadable = or_empty(n.unreadable.as_ref());
-        Row::new(tone, [n.node.clone(), figure(n.rows), figure(n.present), figure(n.missing), unreadable])
+        ReportRow::new(tone, [n.node.clone(), value(n.rows), value(n.present), value(n.missing), unreadable])
     };
     let head = ["Node", "Rows of the writer", "Acknowledged and present", "Missing", "Could not be read"];
     section("Each node at the last reading", &head, report.nodes.iter().map(row))
 }
 
-fn handovers(report: &Report) -> Section {
+fn handovers(report: &Report) -> ReportSection {
     let part = |ms: Option<f64>| ms.map_or("–".to_owned(), |ms| format!("{ms:.0} ms"));
     let row = |h: &HandoverReport| {
         let [old, new] = [&h.old, &h.new].map(|name| name.as_deref().unwrap_or("none"));
@@ -256,75 +256,75 @@ fn handovers(report: &Report) -> Section {
         let mut cells = vec![h.kind.clone(), h.cause.clone(), format!("{old} → {new}"), h.from.clone()];
         cells.extend([s.detection_ms, s.election_ms, s.promotion_ms, s.first_ack_ms, s.rto_ms, s.repoint_ms].map(part));
         cells.push(or_empty(h.failed.as_ref()));
-        Row::new(if h.failed.is_some() { Tone::Bad } else { Tone::Plain }, cells)
+        ReportRow::new(if h.failed.is_some() { Tone::Bad } else { Tone::Plain }, cells)
     };
     let times = ["Detection", "Election", "Promotion", "First write", "RTO", "Others follow"];
     let head = [&["Kind", "Cause", "Primary", "Counted from"][..], &times, &["Failed"]].concat();
     section("Handovers", &head, report.handovers.iter().map(row))
 }
 
-fn faults(report: &Report) -> Section {
+fn faults(report: &Report) -> ReportSection {
     let row = |f: &FaultReport| {
-        Row::plain([&f.kind, &f.what, &seconds(f.from_ms), &f.to_ms.map_or("to the end".to_owned(), seconds)])
+        ReportRow::plain([&f.kind, &f.what, &seconds(f.from_ms), &f.to_ms.map_or("to the end".to_owned(), seconds)])
     };
     section("Faults", &["Kind", "What", "From", "To"], report.faults.iter().map(row))
 }
 
-fn timelines(report: &Report) -> Section {
+fn timelines(report: &Report) -> ReportSection {
     let row = |t: &TimelineReport| {
         let (parent, fork) = (or_empty(t.parent.as_ref()), or_empty(t.fork.as_ref()));
-        Row::plain([t.id.to_string(), parent, fork, t.node.clone(), seconds(t.at_ms)])
+        ReportRow::plain([t.id.to_string(), parent, fork, t.node.clone(), seconds(t.at_ms)])
     };
     section("Timelines", &["Timeline", "Parent", "Forked at", "Node", "At"], report.timelines.iter().map(row))
 }
 
-fn rejoins(report: &Report) -> Section {
+fn rejoins(report: &Report) -> ReportSection {
     let row = |r: &RejoinReport| {
-        let away =
-            r.thrown_away.as_ref().map_or("could not be counted".to_owned(), |ids| ledger::count(ids).to_string());
-        Row::plain([&r.node, &seconds(r.at_ms), &r.road, &away, &or_empty(r.detour.as_ref())])
+        let discarded =
+            r.discarded.as_ref().map_or("could not be counted".to_owned(), |ids| ledger::count(ids).to_string());
+        ReportRow::plain([&r.node, &seconds(r.at_ms), &r.method, &discarded, &or_empty(r.fallback_reason.as_ref())])
     };
     let head = ["Node", "At", "How", "Rows of the writer discarded", "Fallback reason"];
     section("Rejoined nodes", &head, report.rejoins.iter().map(row))
 }
 
-fn sides(report: &Report) -> Section {
+fn sides(report: &Report) -> ReportSection {
     let row = |s: &SideReport| {
-        Row::new(Tone::Warn, [s.node.clone(), ledger::count(&s.only).to_string(), s.lost_if_it_loses.to_string()])
+        ReportRow::new(Tone::Warn, [s.node.clone(), ledger::count(&s.only).to_string(), s.lost_if_it_loses.to_string()])
     };
     let head = ["Primary", "Rows of the writer only it has", "Acknowledged ones lost if another wins"];
     section("Two primaries", &head, report.sides.iter().map(row))
 }
 
-fn rounds(chaos: &ChaosReport) -> Section {
-    let row = |(r, failure): (&RoundReport, Option<&str>)| Row {
+fn rounds(chaos: &ChaosReport) -> ReportSection {
+    let row = |(r, failure): (&RoundReport, Option<&str>)| ReportRow {
         tone: if failure.is_some() { Tone::Bad } else { Tone::Good },
         cells: vec![
             r.number.to_string(),
             seconds(r.at_ms),
             format!("{}, {}", r.rule, r.level),
-            r.acts.iter().map(|a| format!("{} ({})", a.command, a.outcome)).collect::<Vec<_>>().join("; "),
-            r.whole_after_ms.map_or("never".to_owned(), seconds),
+            r.actions.iter().map(|a| format!("{} ({})", a.command, a.outcome)).collect::<Vec<_>>().join("; "),
+            r.recovered_after_ms.map_or("never".to_owned(), seconds),
             or_empty(r.verdict.as_ref()),
         ],
         prose: false,
-        more: r.mends.iter().map(|a| format!("{} {}: {}", seconds(a.at_ms), a.command, a.outcome)).collect(),
+        details: r.repairs.iter().map(|a| format!("{} {}: {}", seconds(a.at_ms), a.command, a.outcome)).collect(),
     };
-    let failure = chaos.failure.as_deref().map(|why| Row::new(Tone::Bad, ["failed", "", "", why, "", ""]));
+    let failure = chaos.failure.as_deref().map(|why| ReportRow::new(Tone::Bad, ["failed", "", "", why, "", ""]));
     let head = ["Round", "At", "Rule", "Faults", "Recovered after", "Verdict"];
     section("Rounds of chaos", &head, chaos.rounds_with_failure().map(row).chain(failure))
 }
 
-fn journal(lab: &Lab) -> Section {
-    let row = |e: &Entry| Row {
-        more: e.steps.iter().map(ToString::to_string).collect(),
-        ..Row::new(e.tone, [&moment(e.at), e.who.word(), &e.text])
+fn journal(lab: &Lab) -> ReportSection {
+    let row = |e: &JournalEntry| ReportRow {
+        details: e.steps.iter().map(ToString::to_string).collect(),
+        ..ReportRow::new(e.tone, [&moment(e.at), e.actor.word(), &e.text])
     };
     section("What happened", &["At", "Who", "What"], lab.shared.journal.entries().map(row))
 }
 
-fn logs(lab: &Lab) -> Section {
-    let row = |node: &Node, l: &Logged| Row::plain([node.name.as_str(), &moment(l.at), &l.line.severity, &l.line.text]);
+fn logs(lab: &Lab) -> ReportSection {
+    let row = |node: &Node, l: &LogEntry| ReportRow::plain([node.name.as_str(), &moment(l.at), &l.line.severity, &l.line.text]);
     let rows = lab.iter().flat_map(|model| &model.group.nodes).flat_map(|node| {
         node.logs.iter().skip(node.logs.len().saturating_sub(LOG_LINES)).map(move |logged| row(node, logged))
     });

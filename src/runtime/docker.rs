@@ -9,15 +9,15 @@ use tokio::task::JoinHandle;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::model::NodeName;
-use crate::runtime::events::Events;
+use crate::runtime::events::EventSender;
 use crate::runtime::{Owner, Result, RuntimeEvent, locked};
-use archive::Pack;
+use archive::TarArchive;
 use container::Container;
 use failure::plain;
 use network::PendingNetwork;
 use reachability::Reachability;
 use relay_container::RelayContainer;
-use table::{Node, Table};
+use table::{ContainerNode, NodeTable};
 use template::TemplateImage;
 
 mod archive;
@@ -46,7 +46,7 @@ mod pull;
 mod reachability;
 mod recipe;
 mod relay_container;
-mod relay_place;
+mod relay_mode;
 #[cfg(test)]
 mod scripted;
 mod ssh;
@@ -63,7 +63,7 @@ pub use image::{Image, ImageChoice, find_image};
 pub use leftovers::{leftovers, remove, templates};
 pub use pull::pull;
 pub use recipe::{build, build_command, build_refusal};
-pub use relay_place::{NO_PORTS, NO_WAY, Relays};
+pub use relay_mode::{NO_PORTS, NO_ROUTE, RelayMode};
 pub use ssh::{FORWARD, abandoned_forwards, remove_forward};
 
 /// Runs one lab's nodes as containers.
@@ -72,7 +72,7 @@ pub struct DockerRuntime {
     engine: Engine,
     owner: Owner,
     image: Image,
-    nodes: Table,
+    nodes: NodeTable,
     /// The engine's data directory, if this machine can see it; asked once.
     root: OnceCell<Option<PathBuf>>,
     /// Tasks that create or remove resources. They must finish before the lab is torn down.
@@ -81,7 +81,7 @@ pub struct DockerRuntime {
     any_started: tokio::sync::Mutex<bool>,
     prepared: Mutex<Option<Prepared>>,
     reachability: tokio::sync::Mutex<Option<Reachability>>,
-    relays: Relays,
+    relays: RelayMode,
     /// The program that runs relays in a container, if it isn't this one.
     program: Option<PathBuf>,
     relay_container: Mutex<Option<RelayContainer>>,
@@ -90,7 +90,7 @@ pub struct DockerRuntime {
     /// The removal of the container that tried the connections (`reachability`).
     probe_removal: tokio::sync::Mutex<Option<JoinHandle<()>>>,
     /// For events that the watch can't see: those of kept containers and of the relay container.
-    events: Events,
+    events: EventSender,
     receiver: Mutex<Option<mpsc::Receiver<RuntimeEvent>>>,
     _watch: AbortOnDropHandle<()>,
 }
@@ -108,8 +108,8 @@ struct Prepared {
 impl DockerRuntime {
     /// A lab on this engine with nodes created from this image. Starts to watch the engine, so call it inside tokio.
     pub fn new(owner: Owner, engine: Engine, image: Image) -> Self {
-        let (nodes, (events, receiver)) = (Table::default(), Events::new());
-        let watch = watch::Watch::new(engine.docker.clone(), &owner.lab, nodes.clone(), events.clone());
+        let (nodes, (events, receiver)) = (NodeTable::default(), EventSender::new());
+        let watch = watch::EngineWatch::new(engine.docker.clone(), &owner.lab, nodes.clone(), events.clone());
         Self {
             engine,
             owner,
@@ -120,7 +120,7 @@ impl DockerRuntime {
             any_started: tokio::sync::Mutex::default(),
             prepared: Mutex::default(),
             reachability: tokio::sync::Mutex::default(),
-            relays: Relays::default(),
+            relays: RelayMode::default(),
             program: None,
             relay_container: Mutex::default(),
             early_network: Mutex::default(),
@@ -140,7 +140,7 @@ impl DockerRuntime {
     pub async fn free_bytes_from_inside(&self) -> Option<u64> {
         for id in self.nodes.ids() {
             // A frozen or stopped container refuses; another one will do.
-            if let Some(free) = free_space::ask(&self.engine.docker, &id).await {
+            if let Some(free) = free_space::query(&self.engine.docker, &id).await {
                 return Some(free);
             }
         }
@@ -152,11 +152,11 @@ impl DockerRuntime {
     }
 
     /// An empty archive whose files will belong to the server's account.
-    fn pack(&self, what: &str) -> Result<Pack> {
-        Ok(Pack::new(self.prepared(what)?.template.account))
+    fn pack(&self, what: &str) -> Result<TarArchive> {
+        Ok(TarArchive::new(self.prepared(what)?.template.account))
     }
 
-    fn node(&self, name: &NodeName, what: &str) -> Result<(Node, Container)> {
+    fn node(&self, name: &NodeName, what: &str) -> Result<(ContainerNode, Container)> {
         let node = self.nodes.get(name).ok_or_else(|| plain(what, format!("there is no node {name}")))?;
         let container = Container::new(&self.engine.docker, &node.id, what);
         Ok((node, container))

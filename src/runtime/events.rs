@@ -7,19 +7,19 @@ use crate::model::nodes::sample::{LogLine, NodeState};
 use crate::runtime::RuntimeEvent;
 
 /// How many events may wait. When the queue is full, the logs of containers wait in the engine.
-const ROOM: usize = 1024;
+const CAPACITY: usize = 1024;
 /// `log` keeps this much of the queue free.
-const FOR_STATES: usize = 512;
+const RESERVED_FOR_STATES: usize = 512;
 /// Larger batches of log lines are thinned.
 const BATCH: usize = 200;
 
 /// The sending side of the stream.
 #[derive(Clone, Debug)]
-pub struct Events(mpsc::Sender<RuntimeEvent>);
+pub struct EventSender(mpsc::Sender<RuntimeEvent>);
 
-impl Events {
+impl EventSender {
     pub fn new() -> (Self, mpsc::Receiver<RuntimeEvent>) {
-        let (sender, receiver) = mpsc::channel(ROOM);
+        let (sender, receiver) = mpsc::channel(CAPACITY);
         (Self(sender), receiver)
     }
 
@@ -38,7 +38,7 @@ impl Events {
         if lines.is_empty() {
             return;
         }
-        if self.0.capacity() <= FOR_STATES {
+        if self.0.capacity() <= RESERVED_FOR_STATES {
             *thinned += lines.len();
             return;
         }
@@ -61,15 +61,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_flood_is_thinned_and_states_still_fit() {
-        let (events, mut receiver) = Events::new();
+    async fn log_flood_leaves_capacity_for_states() {
+        let (events, mut receiver) = EventSender::new();
         let node: NodeName = "s1".parse().expect("a name");
         let mut thinned = 0;
-        for _ in 0..2 * ROOM {
+        for _ in 0..2 * CAPACITY {
             events.log(&node, lines(1), &mut thinned);
         }
         events.state(&node, NodeState::Frozen).await;
-        assert_eq!(thinned, 2 * ROOM - FOR_STATES);
+        assert_eq!(thinned, 2 * CAPACITY - RESERVED_FOR_STATES);
         while receiver.len() > 1 {
             receiver.recv().await;
         }
@@ -77,6 +77,6 @@ mod tests {
         events.log(&node, lines(BATCH + 1), &mut thinned);
         let Some(RuntimeEvent::Log(_, batch)) = receiver.recv().await else { panic!("a batch") };
         assert_eq!(batch.len(), BATCH + 1);
-        assert!(batch[0].text.contains(&(2 * ROOM - FOR_STATES + 1).to_string()), "{}", batch[0].text);
+        assert!(batch[0].text.contains(&(2 * CAPACITY - RESERVED_FOR_STATES + 1).to_string()), "{}", batch[0].text);
     }
 }

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 /// A package manager: its program, its command that installs, its package of PostgreSQL, and that of Docker if it has one.
-type Manager = (&'static str, &'static str, &'static str, Option<&'static str>);
+type PackageManager = (&'static str, &'static str, &'static str, Option<&'static str>);
 
-const MANAGERS: [Manager; 6] = [
+const MANAGERS: [PackageManager; 6] = [
     ("apt-get", "sudo apt-get install", "postgresql", Some("docker.io")),
     ("dnf", "sudo dnf install", "postgresql-server", None),
     ("zypper", "sudo zypper install", "postgresql-server", Some("docker")),
@@ -19,10 +19,10 @@ const MANAGERS: [Manager; 6] = [
 /// The path of a program that the shell would find.
 pub fn on_path(program: &str) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
-    env::split_paths(&path).map(|folder| folder.join(program)).find(|file| file.is_file())
+    env::split_paths(&path).map(|dir| dir.join(program)).find(|file| file.is_file())
 }
 
-fn manager() -> Option<Manager> {
+fn manager() -> Option<PackageManager> {
     MANAGERS.into_iter().find(|(program, ..)| on_path(program).is_some())
 }
 

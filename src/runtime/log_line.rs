@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn the_prefix_is_taken_off() {
+    fn prefix_is_stripped() {
         check("2026-11-23 14:05:21.123 UTC [1] LOG:  listening on :  x\n", "LOG", "listening on :  x");
         check("2026-11-23 14:05:21.123 UTC [7] postgres@app FATAL:  no", "FATAL", "no");
         check("LOG:  plain", "LOG", "plain");
@@ -58,14 +58,14 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_severity_stays_whole() {
+    fn line_without_severity_is_unchanged() {
         check("pg_ctl: server is running", "", "pg_ctl: server is running");
         check("\tERROR:  quoted", "", " ERROR:  quoted");
         check("", "", "");
     }
 
     #[test]
-    fn nothing_moves_the_cursor() {
+    fn control_characters_are_escaped() {
         check("LOG:  a\u{1b}[2J\u{202e}b\u{9b}\r", "LOG", "a\\u{1b}[2J\\u{202e}b\\u{9b}");
     }
 

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use super::{NodePath, Result, RuntimeError};
 use crate::model::NodeName;
 use crate::model::nodes::sample::{LogLine, NodeState};
-use crate::relay::{Dialled, Site};
+use crate::relay::{DialTarget, RelaySite};
 
 /// Something that happened to a node or to the engine, spontaneously or on request. Events come in order, and only log lines may be left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,19 +48,19 @@ pub trait Nodes: Debug + Send + Sync + 'static {
     }
     /// Where a relay connects to the node: its socket file if this machine has it, else the container's own
     /// address if this host reaches it, else the control address.
-    fn peer_address(&self, node: &NodeName) -> impl Future<Output = Result<Dialled>> + Send;
+    fn peer_address(&self, node: &NodeName) -> impl Future<Output = Result<DialTarget>> + Send;
     /// The address and port that other nodes use to reach this one without a relay.
     fn direct_address(&self, node: &NodeName) -> impl Future<Output = Result<(String, u16)>> + Send;
     /// Where relays must listen so that nodes reach them, and the host name or address that nodes use. An
     /// error (nodes can't reach this host) makes links direct.
-    fn relay_host(&self) -> impl Future<Output = Result<(Site, String)>> + Send;
+    fn relay_host(&self) -> impl Future<Output = Result<(RelaySite, String)>> + Send;
     /// Runs relays in a container on the nodes' network from now on, because nodes can't reach this host (`why`). An error says why that fails.
     fn move_relays(&self, why: &str) -> impl Future<Output = Result<()>> + Send {
         let refusal = RuntimeError::new("run relays in a sidecar", why);
         async { Err(refusal) }
     }
     /// Why relays run in a container and not in this process, if they do.
-    fn relays_beside(&self) -> Option<String> {
+    fn sidecar_reason(&self) -> Option<String> {
         None
     }
     /// The command that lets nodes reach this host through its firewall, if one may block them.
@@ -68,7 +68,7 @@ pub trait Nodes: Debug + Send + Sync + 'static {
         None
     }
     /// The real path of a node's file as the server sees it (for `passfile=` in primary_conninfo).
-    fn path(&self, node: &NodeName, place: &NodePath) -> String;
+    fn path(&self, node: &NodeName, node_path: &NodePath) -> String;
     /// Bytes free where the nodes' data is; None if that can't be found out.
     fn free_bytes(&self) -> impl Future<Output = Option<u64>> + Send;
     /// The stream of events; None from the second call on.

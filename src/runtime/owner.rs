@@ -42,7 +42,7 @@ pub fn current(lab: impl Into<String>) -> Owner {
     Owner {
         lab: lab.into(),
         pid,
-        pid_start: Stat::of_living(pid).map_or(0, |stat| stat.start),
+        pid_start: ProcStat::of_living(pid).map_or(0, |stat| stat.start),
         boot_id: boot_id(),
         pid_ns: pid_namespace(),
         machine: machine(),
@@ -70,7 +70,7 @@ pub fn alive(owner: &Owner) -> bool {
     if is_known_to_differ(&owner.pid_ns, &pid_namespace()) {
         return pid_namespace() != FIRST_NAMESPACE || runs_in_inner_namespace(Path::new("/proc"), owner);
     }
-    Stat::of_living(owner.pid).is_some_and(|stat| stat.start == owner.pid_start)
+    ProcStat::of_living(owner.pid).is_some_and(|stat| stat.start == owner.pid_start)
 }
 
 /// The initial PID namespace, which contains all others (`PROC_PID_INIT_INO`).
@@ -89,7 +89,7 @@ fn runs_in_inner_namespace(proc: &Path, owner: &Owner) -> bool {
         if inner_id(&read("status")) != Some(owner.pid) {
             return false;
         }
-        let Some(stat) = Stat::parse(&read("stat")).filter(|stat| !stat.is_dead()) else { return false };
+        let Some(stat) = ProcStat::parse(&read("stat")).filter(|stat| !stat.is_dead()) else { return false };
         let namespace = || fs::read_link(one.path().join("ns/pid")).unwrap_or_default();
         stat.start == owner.pid_start || namespace().as_os_str() == owner.pid_ns.as_str()
     })
@@ -159,7 +159,7 @@ fn exists(pid: i32) -> bool {
 
 /// Fields of `/proc/PID/stat` (proc(5)).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Stat {
+pub struct ProcStat {
     /// Field 2: the program's name, at most 15 bytes.
     pub name: String,
     /// Field 3: R, S, D, T (stopped), Z (zombie) and so on.
@@ -174,7 +174,7 @@ pub struct Stat {
     pub start: u64,
 }
 
-impl Stat {
+impl ProcStat {
     /// None if the process is gone, a zombie, or unreadable.
     pub(super) fn of_living(pid: i32) -> Option<Self> {
         Self::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?).filter(|stat| !stat.is_dead())
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_lives_and_a_changed_start_time_does_not() {
+    fn liveness_depends_on_start_time() {
         let me = current(new_lab_id());
         assert!(alive(&me));
         if cfg!(target_os = "linux") {
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_in_a_container_is_looked_for_by_its_id_there() {
+    fn containerized_owner_is_found_by_inner_pid() {
         let owner = Owner { pid: 7, pid_start: 99, pid_ns: "pid:[5]".to_owned(), ..current(new_lab_id()) };
         let here = ("1", "1", 0, FIRST_NAMESPACE);
         for (other, lives) in [
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_in_another_namespace_is_seen_from_the_first_alone() {
+    fn other_namespaces_are_visible_only_from_initial_one() {
         let me = current(new_lab_id());
         if me.pid_ns.is_empty() {
             return;
@@ -292,9 +292,9 @@ mod tests {
     #[test]
     fn a_name_with_brackets_does_not_shift_the_fields() {
         let line = "7 (a) S 1) T 42 7 7 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 987 0 0";
-        let stat = Stat::parse(line).expect("a stat line");
+        let stat = ProcStat::parse(line).expect("a stat line");
         assert_eq!((stat.name.as_str(), stat.state, stat.parent, stat.start), ("a) S 1", 'T', 42, 987));
         assert_eq!((stat.group, stat.session), (7, 7));
-        assert_eq!(Stat::parse("7 (short) S 1"), None);
+        assert_eq!(ProcStat::parse("7 (short) S 1"), None);
     }
 }

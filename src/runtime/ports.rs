@@ -12,8 +12,8 @@ use super::{Result, RuntimeError, locked};
 
 const TRIES: usize = 500;
 /// A program that holds a port for longer isn't about to release it.
-const FREED_LIMIT: Duration = Duration::from_secs(5);
-const FREED_EVERY: Duration = Duration::from_millis(50);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The first port that Linux gives to outgoing connections by default (ip(7), ip_local_port_range).
 const OUTGOING: u16 = 32_768;
 
@@ -68,17 +68,17 @@ pub fn is_free(port: u16) -> bool {
 
 /// Waits until the port is free, but not for long. Podman's monitor of a killed container holds its port for up to some seconds more.
 pub async fn until_free(port: u16) {
-    let deadline = Instant::now() + FREED_LIMIT;
+    let deadline = Instant::now() + RELEASE_TIMEOUT;
     while !is_free(port) && Instant::now() < deadline {
-        sleep(FREED_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Ports below the range of outgoing connections, so that none of those takes one by chance.
 fn below_outgoing() -> Range<u16> {
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
-    let begin = range.split_whitespace().next().and_then(|port| port.parse().ok()).unwrap_or(OUTGOING);
-    if begin > 16_000 { 15_000..begin } else { 15_000..65_535 }
+    let start = range.split_whitespace().next().and_then(|port| port.parse().ok()).unwrap_or(OUTGOING);
+    if start > 16_000 { 15_000..start } else { 15_000..65_535 }
 }
 
 #[cfg(test)]
@@ -87,7 +87,7 @@ mod tests {
 
     /// Two labs share five ports, one of which is in use. A port is free again once its lab releases it or is dropped.
     #[test]
-    fn no_lab_takes_anothers_port() {
+    fn labs_never_share_a_port() {
         // Below those that other tests' labs take.
         let five = 14_990..14_995;
         let squatter = TcpListener::bind((Ipv4Addr::LOCALHOST, 14_992)).expect("free");
@@ -109,10 +109,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_that_is_let_go_soon_is_waited_for() {
+    async fn waits_for_port_to_be_released() {
         let held = TcpListener::bind((Ipv4Addr::LOCALHOST, 14_996)).expect("free");
         let waits = tokio::spawn(until_free(14_996));
-        sleep(3 * FREED_EVERY).await;
+        sleep(3 * POLL_INTERVAL).await;
         assert!(!waits.is_finished());
         drop(held);
         waits.await.unwrap();

@@ -25,7 +25,7 @@ pub trait Power: Nodes {
         None
     }
     /// Limits a node to this share of one processor, in thousandths; None removes the limit. False if this runtime can't do that.
-    fn share(&self, _node: &NodeName, _thousandths: Option<u32>) -> impl Future<Output = Result<bool>> + Send {
+    fn limit_cpu(&self, _node: &NodeName, _thousandths: Option<u32>) -> impl Future<Output = Result<bool>> + Send {
         async { Ok(false) }
     }
 }

@@ -13,19 +13,19 @@ use tokio::sync::mpsc;
 
 use crate::model::NodeName;
 use crate::model::basics::text::safe_prose;
-use crate::runtime::events::Events;
+use crate::runtime::events::EventSender;
 use crate::runtime::ports::Ports;
 use crate::runtime::{Dirs, Owner, Result, RuntimeError, RuntimeEvent, locked};
-use folders::LabFile;
-use node::Node;
-use os_user::Account;
+use directories::LabFile;
+use node::ProcessNode;
+use os_user::OsUser;
 pub use programs::{Programs, how_to_install};
 
 pub mod clean;
 mod copy;
 pub mod fetch;
 mod files;
-mod folders;
+mod directories;
 mod job;
 mod log;
 mod node;
@@ -37,14 +37,14 @@ mod provision;
 mod template;
 mod tree;
 
-const DROP_LIMIT: Duration = Duration::from_secs(2);
+const DROP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What the template and all nodes of a lab use of this machine.
 #[derive(Debug)]
 struct Machine {
     owner: Owner,
     programs: Programs,
-    account: Account,
+    account: OsUser,
     dirs: Dirs,
     ports: Mutex<Ports>,
 }
@@ -66,10 +66,10 @@ impl Machine {
 pub struct ProcessRuntime {
     machine: Arc<Machine>,
     lab: PathBuf,
-    templates: Mutex<Vec<template::Ready>>,
-    nodes: Mutex<BTreeMap<NodeName, Arc<Node>>>,
+    templates: Mutex<Vec<template::CachedTemplate>>,
+    nodes: Mutex<BTreeMap<NodeName, Arc<ProcessNode>>>,
     trash: Mutex<VecDeque<PathBuf>>,
-    events: Events,
+    events: EventSender,
     receiver: Mutex<Option<mpsc::Receiver<RuntimeEvent>>>,
     kept: AtomicBool,
 }
@@ -80,20 +80,20 @@ impl ProcessRuntime {
         if !super::owner::is_lab_id(&owner.lab) {
             return Err(failed("create the lab", "its id isn't 8 hexadecimal digits"));
         }
-        let account = Account::pick()?;
-        if !account.may_enter(programs.folder()).unwrap_or(false) {
-            let why = format!("the servers' user may not enter {}", programs.folder().display());
-            return Err(failed("create the lab", why).hinted("run replab as the user who owns these programs"));
+        let account = OsUser::pick()?;
+        if !account.may_enter(programs.dir()).unwrap_or(false) {
+            let why = format!("the servers' user may not enter {}", programs.dir().display());
+            return Err(failed("create the lab", why).with_hint("run replab as the user who owns these programs"));
         }
-        let dirs = folders::choose(dirs, &account)?;
-        let lab = folders::labs(&dirs).join(&owner.lab);
+        let dirs = directories::choose(dirs, &account)?;
+        let lab = directories::labs(&dirs).join(&owner.lab);
         let mode = account.open_mode();
-        folders::make_folder(&lab, mode).failed(format!("create {}", lab.display()))?;
+        directories::create_dir(&lab, mode).failed(format!("create {}", lab.display()))?;
         LabFile::write(&owner, &lab)?;
         for below in ["nodes", "trash"] {
-            folders::make_folder(&lab.join(below), mode).failed("create the lab's directories")?;
+            directories::create_dir(&lab.join(below), mode).failed("create the lab's directories")?;
         }
-        let (events, receiver) = Events::new();
+        let (events, receiver) = EventSender::new();
         Ok(Self {
             machine: Arc::new(Machine { owner, programs, account, dirs, ports: Mutex::default() }),
             lab,
@@ -106,11 +106,11 @@ impl ProcessRuntime {
         })
     }
 
-    pub fn folder(&self) -> &Path {
+    pub fn dir(&self) -> &Path {
         &self.lab
     }
 
-    fn node(&self, name: &NodeName) -> Result<Arc<Node>> {
+    fn node(&self, name: &NodeName) -> Result<Arc<ProcessNode>> {
         let nodes = locked(&self.nodes);
         nodes.get(name).cloned().ok_or_else(|| failed(format!("find {name}"), "this lab has no such node"))
     }
@@ -123,8 +123,8 @@ impl Drop for ProcessRuntime {
             return;
         }
         for node in locked(&self.nodes).values() {
-            tree::kill(&node.folders.data, DROP_LIMIT);
-            tree::release_shared_memory(&node.folders.data);
+            tree::kill(&node.dirs.data, DROP_TIMEOUT);
+            tree::release_shared_memory(&node.dirs.data);
         }
     }
 }
@@ -134,11 +134,11 @@ fn failed(what: impl Into<String>, why: impl Display) -> RuntimeError {
     RuntimeError::new(what, safe_prose(why.to_string().trim()))
 }
 
-trait Failed<T> {
+trait ProcessErrorContext<T> {
     fn failed(self, what: impl Into<String>) -> Result<T>;
 }
 
-impl<T, E: Display> Failed<T> for std::result::Result<T, E> {
+impl<T, E: Display> ProcessErrorContext<T> for std::result::Result<T, E> {
     fn failed(self, what: impl Into<String>) -> Result<T> {
         self.map_err(|error| failed(what, error))
     }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{Nodes, Progress, Result};
+use super::{Nodes, ProgressSender, Result};
 use crate::model::NodeName;
 
 /// Whether a server with this exit code failed on its own: 1 is a fatal error or a failed startup process, 2 a
@@ -17,7 +17,7 @@ pub(super) fn is_own_failure(code: i64) -> bool {
 /// A file to write into a node before it starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFile {
-    pub place: NodePath,
+    pub path: NodePath,
     pub text: String,
 }
 
@@ -45,7 +45,7 @@ impl NodePath {
 
 /// How the cluster template is built. Its hash is the cache key, together with the server's version and the recipe.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Template {
+pub struct TemplateSpec {
     /// Arguments for initdb besides the runtime's own (`-D`, `-U postgres`, `-A trust`, encoding, locale), e.g. `--wal-segsize=1`.
     pub initdb: Vec<String>,
     /// Lines appended to postgresql.conf.
@@ -59,7 +59,7 @@ pub struct Template {
 
 /// What a data directory starts as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum DataOrigin {
     /// A copy of the template with this number; all copies of it have the same system identifier.
     Template(usize),
     /// Empty: `run` fills it (pg_basebackup, initdb).
@@ -68,7 +68,7 @@ pub enum Origin {
 
 /// A PostgreSQL program to run once on a node whose server isn't running.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Job {
+pub struct NodeJob {
     /// E.g. `pg_basebackup`.
     pub program: String,
     /// Its arguments; `{data}` and `{private}` stand for the node's directories.
@@ -82,7 +82,7 @@ pub struct Job {
     /// Files to write into the node once it has succeeded.
     pub after: Vec<NodeFile>,
     /// `{data}` is a new, empty data directory: it replaces the node's on success and is removed on failure, so a failed job loses nothing.
-    pub anew: bool,
+    pub replaces_data: bool,
     /// Its output is needed only if it fails.
     pub silent: bool,
 }
@@ -99,21 +99,21 @@ pub struct JobOutput {
 /// Creates the nodes of a lab, fills and changes their files, and removes them.
 pub trait Provision: Nodes {
     /// Builds the templates that the cache lacks: one per version, settings and recipe.
-    fn prepare(&self, templates: &[Template], progress: &Progress) -> impl Future<Output = Result<()>> + Send;
+    fn prepare(&self, templates: &[TemplateSpec], progress: &ProgressSender) -> impl Future<Output = Result<()>> + Send;
     /// Creates a node with these files, but doesn't start it.
-    fn create(&self, node: &NodeName, origin: Origin, files: &[NodeFile]) -> impl Future<Output = Result<()>> + Send;
+    fn create(&self, node: &NodeName, origin: DataOrigin, files: &[NodeFile]) -> impl Future<Output = Result<()>> + Send;
     /// Adds or replaces files; the node may be running or not.
     fn put(&self, node: &NodeName, files: &[NodeFile]) -> impl Future<Output = Result<()>> + Send;
     /// Reads a file of a node; None when it isn't there.
-    fn read(&self, node: &NodeName, place: &NodePath) -> impl Future<Output = Result<Option<String>>> + Send;
+    fn read(&self, node: &NodeName, node_path: &NodePath) -> impl Future<Output = Result<Option<String>>> + Send;
     /// Runs a PostgreSQL program once while the node is not running.
-    fn run(&self, node: &NodeName, job: &Job) -> impl Future<Output = Result<JobOutput>> + Send;
+    fn run(&self, node: &NodeName, job: &NodeJob) -> impl Future<Output = Result<JobOutput>> + Send;
     /// Writes these files and starts the server for a moment: it will soon be stopped, worked on by `run`
     /// and started again, so a runtime may keep ready what that needs.
     fn start_to_rework(&self, node: &NodeName, files: &[NodeFile]) -> impl Future<Output = Result<()>> + Send;
     /// Whether the server that `start_to_rework` started has failed on its own: it ended with PostgreSQL's exit code of
     /// a failure, not by a signal or a clean stop, and the container, if it has one, still runs.
-    fn gave_up(&self, node: &NodeName) -> impl Future<Output = Result<bool>> + Send;
+    fn has_failed(&self, node: &NodeName) -> impl Future<Output = Result<bool>> + Send;
     /// Removes the node, running or not, with all its data.
     fn destroy(&self, node: &NodeName) -> impl Future<Output = Result<()>> + Send;
     /// Removes everything of this lab: nodes, network, directories. Templates and images stay.

@@ -4,38 +4,38 @@ use std::ops::RangeInclusive;
 
 /// The versions that the lab's SQL and settings support. Tested are 17, 18 and 19 (a release candidate) in
 /// containers and, as processes, the version that the machine has (15 on Debian 12). No test runs 16.
-pub const MADE_FOR: RangeInclusive<u32> = 15..=19;
+pub const SUPPORTED: RangeInclusive<u32> = 15..=19;
 
 /// The versions that the user accepts; all by default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct VersionRequirement {
     /// Only this major version.
     pub exact: Option<u32>,
     /// This major version or a newer one.
-    pub least: Option<u32>,
+    pub minimum: Option<u32>,
 }
 
-impl From<Option<u32>> for Wanted {
+impl From<Option<u32>> for VersionRequirement {
     fn from(exact: Option<u32>) -> Self {
-        Self { exact, least: None }
+        Self { exact, minimum: None }
     }
 }
 
-impl Wanted {
+impl VersionRequirement {
     /// Whether this major version is accepted.
-    pub fn fits(self, major: u32) -> bool {
-        self.exact.is_none_or(|exact| major == exact) && self.least.is_none_or(|least| major >= least)
+    pub fn accepts(self, major: u32) -> bool {
+        self.exact.is_none_or(|exact| major == exact) && self.minimum.is_none_or(|minimum| major >= minimum)
     }
 
     /// Whether any version that replab supports is accepted.
     pub fn is_known(self) -> bool {
-        MADE_FOR.clone().any(|major| self.fits(major))
+        SUPPORTED.clone().any(|major| self.accepts(major))
     }
 }
 
 /// Checks a major version: an error if it is too old, a warning if it is newer than the tested ones.
-pub fn judge(major: u32) -> Result<Option<String>, String> {
-    let (oldest, newest) = (MADE_FOR.start(), MADE_FOR.end());
+pub fn validate(major: u32) -> Result<Option<String>, String> {
+    let (oldest, newest) = (SUPPORTED.start(), SUPPORTED.end());
     if major < *oldest {
         Err(format!("PostgreSQL {major} is too old: replab needs {oldest} or newer"))
     } else if major > *newest {
@@ -62,14 +62,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wanted_is_a_version_or_the_least_of_them() {
-        assert!(Wanted::default().fits(15) && Wanted::from(Some(17)).fits(17) && !Wanted::from(Some(17)).fits(18));
-        let least = Wanted { least: Some(18), ..Wanted::default() };
-        assert!(!least.fits(17) && least.fits(18) && least.fits(19));
+    fn requirement_is_exact_or_minimum() {
+        assert!(VersionRequirement::default().accepts(15) && VersionRequirement::from(Some(17)).accepts(17) && !VersionRequirement::from(Some(17)).accepts(18));
+        let minimum = VersionRequirement { minimum: Some(18), ..VersionRequirement::default() };
+        assert!(!minimum.accepts(17) && minimum.accepts(18) && minimum.accepts(19));
     }
 
     #[test]
-    fn the_major_version_is_read_of_every_release() {
+    fn major_version_is_parsed_from_any_release() {
         for (version, major) in [("15.18", 15), ("18", 18), ("19rc1", 19), ("19beta2", 19), ("20devel", 20)] {
             assert_eq!(major_of(version), Some(major), "{version}");
         }
@@ -77,10 +77,10 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_judged() {
-        assert!(judge(14).is_err());
-        assert_eq!(judge(15), Ok(None));
-        assert_eq!(judge(19), Ok(None));
-        assert!(judge(20).expect("may work").is_some());
+    fn versions_are_validated() {
+        assert!(validate(14).is_err());
+        assert_eq!(validate(15), Ok(None));
+        assert_eq!(validate(19), Ok(None));
+        assert!(validate(20).expect("may work").is_some());
     }
 }

@@ -1,9 +1,9 @@
 //! Turns a file's tree into a topology: nodes with their groups, regions with their distances.
 
 use crate::model::NodeName;
-use crate::model::nodes::topology::{Distance, NodePlan, PlaceName, Subscription, Topology};
-use crate::scenario::table::{self, Span, Table};
-use crate::scenario::tree::Reader;
+use crate::model::nodes::topology::{Distance, NodePlan, RegionName, Subscription, Topology};
+use crate::scenario::table::{self, Span, TomlTable};
+use crate::scenario::tree::FileReader;
 
 /// A primary and sixteen standbys.
 const NODES_MAX: usize = 17;
@@ -11,14 +11,14 @@ const NODES_MAX: usize = 17;
 const ROUND_TRIP_MAX: u64 = 2_000;
 
 /// The cluster of a lesson, without its settings.
-pub fn read(reader: &mut Reader<'_>, file: &Table<'_>) -> Topology {
+pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Topology {
     let Some(cluster) = file.table("cluster") else { return Topology::primary_with(2) };
     if cluster.has("node") {
         if let Some(key) = cluster.key_span("standbys") {
-            reader.wrong(key, "either standbys = N or [[cluster.node]], not both");
+            reader.error(key, "either standbys = N or [[cluster.node]], not both");
         }
     } else if let Some(key) = ["clients", "distance", "subscription"].iter().find_map(|field| cluster.key_span(field)) {
-        reader.wrong(key, "regions and groups belong to nodes: [[cluster.node]] with region = \"eu\" or group = \"a\"");
+        reader.error(key, "regions and groups belong to nodes: [[cluster.node]] with region = \"eu\" or group = \"a\"");
     }
     match cluster.number("standbys") {
         None if cluster.has("node") => of_nodes(reader, &cluster),
@@ -27,38 +27,38 @@ pub fn read(reader: &mut Reader<'_>, file: &Table<'_>) -> Topology {
 }
 
 /// A cluster that is listed node by node.
-pub fn of_nodes(reader: &mut Reader<'_>, cluster: &Table<'_>) -> Topology {
+pub fn of_nodes(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Topology {
     let nodes = nodes(reader, cluster);
     let distances = distances(reader, cluster);
-    let clients = name(reader, cluster, "clients").map(|(place, _)| place);
+    let clients = name(reader, cluster, "clients").map(|(region, _)| region);
     let subscriptions = subscriptions(reader, cluster, &nodes);
     let topology = Topology { nodes, clients, distances, subscriptions, ..Topology::default() };
-    let place = cluster.text("clients").map(|t| t.span).or_else(|| cluster.key_span("node")).unwrap_or(0..0);
-    check_distances(reader, &topology, &place);
+    let span = cluster.text("clients").map(|t| t.span).or_else(|| cluster.key_span("node")).unwrap_or(0..0);
+    check_distances(reader, &topology, &span);
     topology
 }
 
 /// The name of a node, group or region in this field.
-fn name(reader: &mut Reader<'_>, table: &Table<'_>, field: &str) -> Option<(NodeName, Span)> {
+fn name(reader: &mut FileReader<'_>, table: &TomlTable<'_>, field: &str) -> Option<(NodeName, Span)> {
     reader.parse(table.text(field)?)
 }
 
-fn subscriptions(reader: &mut Reader<'_>, cluster: &Table<'_>, nodes: &[NodePlan]) -> Vec<Subscription> {
+fn subscriptions(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>, nodes: &[NodePlan]) -> Vec<Subscription> {
     let mut found: Vec<Subscription> = Vec::new();
     for item in cluster.tables("subscription") {
         let mut group = |field| {
             let (name, span) = name(reader, &item, field)?;
             if !nodes.iter().any(|node| node.group.as_ref() == Some(&name)) {
-                reader.wrong(span, format!("there is no group {name}: [[node]] with group = \"{name}\""));
+                reader.error(span, format!("there is no group {name}: [[node]] with group = \"{name}\""));
                 return None;
             }
             Some((name, span))
         };
-        let (Some((from, _)), Some((to, place))) = (group("from"), group("to")) else { continue };
+        let (Some((from, _)), Some((to, location))) = (group("from"), group("to")) else { continue };
         if from == to {
-            reader.wrong(place, format!("{to} subscribes to {from}: a group can't subscribe to itself"));
+            reader.error(location, format!("{to} subscribes to {from}: a group can't subscribe to itself"));
         } else if found.iter().any(|s| s.from == from && s.to == to) {
-            reader.wrong(place, format!("{to} subscribes to {from}: that subscription is already defined"));
+            reader.error(location, format!("{to} subscribes to {from}: that subscription is already defined"));
         } else {
             found.push(Subscription { from, to, forwards: item.text("origin").is_some_and(|t| t.text == "any") });
         }
@@ -66,25 +66,25 @@ fn subscriptions(reader: &mut Reader<'_>, cluster: &Table<'_>, nodes: &[NodePlan
     found
 }
 
-fn distances(reader: &mut Reader<'_>, cluster: &Table<'_>) -> Vec<Distance> {
+fn distances(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<Distance> {
     let mut found: Vec<Distance> = Vec::new();
     for item in cluster.tables("distance") {
-        let (texts, place) = (item.texts("between"), item.span("between").unwrap_or(0..0));
-        let places: Vec<PlaceName> = texts.iter().filter_map(|text| Some(reader.parse(text.clone())?.0)).collect();
-        let Ok([a, b]) = <[PlaceName; 2]>::try_from(places) else {
+        let (texts, span) = (item.texts("between"), item.span("between").unwrap_or(0..0));
+        let regions: Vec<RegionName> = texts.iter().filter_map(|text| Some(reader.parse(text.clone())?.0)).collect();
+        let Ok([a, b]) = <[RegionName; 2]>::try_from(regions) else {
             if texts.len() != 2 {
-                reader.wrong(place, "a distance is between two regions: between = [\"eu\", \"us\"]");
+                reader.error(span, "a distance is between two regions: between = [\"eu\", \"us\"]");
             }
             continue;
         };
         if a == b {
-            reader.wrong(place, format!("{a} and {b}: a region has no distance to itself"));
+            reader.error(span, format!("{a} and {b}: a region has no distance to itself"));
         } else if found.iter().any(|d| d.is_between(&a, &b)) {
-            reader.wrong(place, format!("{a} and {b}: their distance is already defined"));
+            reader.error(span, format!("{a} and {b}: their distance is already defined"));
         } else if let Some(round_trip) = item.text("round_trip") {
             match table::time(&round_trip.text) {
                 Some(ms @ 1..=ROUND_TRIP_MAX) => found.push(Distance { between: [a, b], round_trip_us: ms * 1_000 }),
-                Some(_) => reader.wrong(round_trip.span, "a round trip must be between 1ms and 2s"),
+                Some(_) => reader.error(round_trip.span, "a round trip must be between 1ms and 2s"),
                 None => {}
             }
         }
@@ -93,28 +93,28 @@ fn distances(reader: &mut Reader<'_>, cluster: &Table<'_>) -> Vec<Distance> {
 }
 
 /// If regions are used, every node has one, and every two of them a distance.
-fn check_distances(reader: &mut Reader<'_>, topology: &Topology, at: &Span) {
-    let mut places: Vec<&PlaceName> = Vec::new();
-    for place in topology.nodes.iter().filter_map(|n| n.place.as_ref()).chain(&topology.clients) {
-        if !places.contains(&place) {
-            places.push(place);
+fn check_distances(reader: &mut FileReader<'_>, topology: &Topology, at: &Span) {
+    let mut regions: Vec<&RegionName> = Vec::new();
+    for region in topology.nodes.iter().filter_map(|n| n.region.as_ref()).chain(&topology.clients) {
+        if !regions.contains(&region) {
+            regions.push(region);
         }
     }
-    let lost = topology.nodes.iter().find(|n| n.place.is_none()).filter(|_| !places.is_empty());
-    if let Some(node) = lost {
-        reader.wrong(at.clone(), format!("other nodes have a region, so {} needs one too: region = \"…\"", node.name));
+    let without_region = topology.nodes.iter().find(|n| n.region.is_none()).filter(|_| !regions.is_empty());
+    if let Some(node) = without_region {
+        reader.error(at.clone(), format!("other nodes have a region, so {} needs one too: region = \"…\"", node.name));
     }
-    let pairs = places.iter().enumerate().flat_map(|(i, a)| places[i + 1..].iter().map(move |b| (*a, *b)));
+    let pairs = regions.iter().enumerate().flat_map(|(i, a)| regions[i + 1..].iter().map(move |b| (*a, *b)));
     for (a, b) in pairs.filter(|(a, b)| !topology.distances.iter().any(|d| d.is_between(a, b))) {
         let example = format!("[[distance]] with between = [\"{a}\", \"{b}\"], round_trip = \"80ms\"");
-        reader.wrong(at.clone(), format!("the distance between {a} and {b} is missing: add {example}"));
+        reader.error(at.clone(), format!("the distance between {a} and {b} is missing: add {example}"));
     }
 }
 
-fn nodes(reader: &mut Reader<'_>, cluster: &Table<'_>) -> Vec<NodePlan> {
+fn nodes(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<NodePlan> {
     let mut plans: Vec<NodePlan> = Vec::new();
     if let Some(more) = cluster.items("node").get(NODES_MAX) {
-        reader.wrong(more.span(), format!("a lab starts with at most {NODES_MAX} nodes"));
+        reader.error(more.span(), format!("a lab starts with at most {NODES_MAX} nodes"));
         return plans;
     }
     for item in cluster.tables("node") {
@@ -122,7 +122,7 @@ fn nodes(reader: &mut Reader<'_>, cluster: &Table<'_>) -> Vec<NodePlan> {
             continue;
         };
         if plans.iter().any(|p| p.name == node) {
-            reader.wrong(span, format!("there are two nodes called {node}"));
+            reader.error(span, format!("there are two nodes called {node}"));
             continue;
         }
         let upstream = follows.as_ref().map(|(up, _)| up.clone());
@@ -132,20 +132,20 @@ fn nodes(reader: &mut Reader<'_>, cluster: &Table<'_>) -> Vec<NodePlan> {
         if item.text("follows").is_none() {
             if plans.iter().any(|p| p.upstream.is_none() && p.group == group) {
                 let why = "and its group already has a primary: add follows = \"…\", or another group = \"…\"";
-                reader.wrong(span, format!("{node} has no upstream, {why}"));
+                reader.error(span, format!("{node} has no upstream, {why}"));
             } else if plans.iter().any(|p| p.group.is_some() != group.is_some()) {
                 let why = format!("with several groups, each needs a name: {node} and others, group = \"…\"");
-                reader.wrong(span, why);
+                reader.error(span, why);
             }
         }
-        if let (Some((up, place)), None) = (follows, above) {
-            reader.wrong(place, format!("{node} follows {up}, which is not a node above it"));
+        if let (Some((up, up_span)), None) = (follows, above) {
+            reader.error(up_span, format!("{node} follows {up}, which is not a node above it"));
         }
-        if let (Some((own, place)), Some(up)) = (own_group, above.filter(|up| up.group != group)) {
-            reader.wrong(place, format!("{node} follows {}, which is not in the group {own}", up.name));
+        if let (Some((own, group_span)), Some(up)) = (own_group, above.filter(|up| up.group != group)) {
+            reader.error(group_span, format!("{node} follows {}, which is not in the group {own}", up.name));
         }
-        let place = name(reader, &item, "place").map(|(place, _)| place).or_else(|| above?.place.clone());
-        plans.push(NodePlan { name: node, upstream, group, place });
+        let place = name(reader, &item, "region").map(|(place, _)| place).or_else(|| above?.region.clone());
+        plans.push(NodePlan { name: node, upstream, group, region: place });
     }
     plans
 }

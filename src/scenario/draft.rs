@@ -6,11 +6,11 @@ use crate::model::NodeName;
 use crate::model::commands::{Command, Rate};
 use crate::model::lab::messages::WriterPlan;
 use crate::model::nodes::topology::{Distance, NodePlan, Subscription, Topology};
-use crate::scenario::{Weight, check, settings};
+use crate::scenario::{Severity, check, settings};
 
 /// One step.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Entry {
+pub enum DraftStep {
     /// Narration.
     Say(String),
     /// A pause in milliseconds.
@@ -47,7 +47,7 @@ pub struct Draft {
     /// The writer's first plan.
     pub writer: WriterPlan,
     /// The steps.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<DraftStep>,
     /// The time limit of each command, if it has one.
     pub command_within_ms: Option<u64>,
 }
@@ -63,15 +63,15 @@ impl Draft {
         let mut left_out = BTreeMap::new();
         loop {
             let (text, lines) = self.text_without(&left_out);
-            let complaints = check("export", &text).shown;
-            let Some(mistake) = complaints.iter().find(|c| c.weight == Weight::Mistake) else {
-                let reasons = left_out.iter().map(|(n, why)| format!("{}: {why}", in_words(&self.entries[*n])));
+            let diagnostics = check("export", &text).shown;
+            let Some(error) = diagnostics.iter().find(|c| c.severity == Severity::Error) else {
+                let reasons = left_out.iter().map(|(n, why)| format!("{}: {why}", describe(&self.entries[*n])));
                 return Ok((text, reasons.collect()));
             };
             // The last entry that starts before the error. Each is left out once, so the loop ends.
-            let entry = lines.partition_point(|first| *first <= mistake.line).checked_sub(1);
-            let entry = entry.filter(|n| !left_out.contains_key(n)).ok_or_else(|| mistake.to_string())?;
-            left_out.insert(entry, mistake.message.clone());
+            let entry = lines.partition_point(|first| *first <= error.line).checked_sub(1);
+            let entry = entry.filter(|n| !left_out.contains_key(n)).ok_or_else(|| error.to_string())?;
+            left_out.insert(entry, error.message.clone());
         }
     }
 
@@ -81,7 +81,7 @@ impl Draft {
         let (mut line, mut lines) = (text.lines().count() + 1, Vec::new());
         for (n, entry) in self.entries.iter().enumerate() {
             let piece = match left_out.get(&n) {
-                Some(why) => format!("# left out: {}\n# {}\n\n", one_line(&in_words(entry)), one_line(why)),
+                Some(why) => format!("# left out: {}\n# {}\n\n", one_line(&describe(entry)), one_line(why)),
                 None => step(entry, self.command_within_ms),
             };
             lines.push(line);
@@ -94,7 +94,7 @@ impl Draft {
     fn head(&self) -> String {
         let mut text = format!("title = {}\nsummary = {}\n\n", quoted(&self.title), quoted(&one_line(&self.summary)));
         let clients = self.topology.clients.as_ref();
-        text.push_str(&clients.map_or(String::new(), |place| format!("[cluster]\nclients = \"{place}\"\n\n")));
+        text.push_str(&clients.map_or(String::new(), |region| format!("[cluster]\nclients = \"{region}\"\n\n")));
         text.extend(self.topology.nodes.iter().map(node));
         text.extend(self.topology.distances.iter().map(distance));
         text.extend(self.topology.subscriptions.iter().map(subscription));
@@ -109,7 +109,7 @@ impl Draft {
 
 fn node(plan: &NodePlan) -> String {
     let line = |field, name: &Option<NodeName>| name.as_ref().map_or(String::new(), |n| format!("{field} = \"{n}\"\n"));
-    let lines = [line("follows", &plan.upstream), line("group", &plan.group), line("place", &plan.place)].concat();
+    let lines = [line("follows", &plan.upstream), line("group", &plan.group), line("region", &plan.region)].concat();
     format!("[[cluster.node]]\nname = \"{}\"\n{lines}\n", plan.name)
 }
 
@@ -137,19 +137,19 @@ fn writer(plan: &WriterPlan) -> String {
     format!("[writer]\nclients = {clients}\nrate = {rate}\ncommit = {level}\npaused = {paused}\n\n")
 }
 
-fn step(entry: &Entry, command_within_ms: Option<u64>) -> String {
+fn step(entry: &DraftStep, command_within_ms: Option<u64>) -> String {
     let body = match entry {
-        Entry::Say(text) => format!("say = {}", quoted(text)),
-        Entry::Pause(ms) => format!("pause = \"{ms}ms\""),
-        Entry::Do { commands, together, may_fail } => {
+        DraftStep::Say(text) => format!("say = {}", quoted(text)),
+        DraftStep::Pause(ms) => format!("pause = \"{ms}ms\""),
+        DraftStep::Do { commands, together, may_fail } => {
             let flag = |on: &bool, name: &str| if *on { format!("\n{name} = true") } else { String::new() };
             let within = command_within_ms.map_or(String::new(), |ms| format!("\nwithin = \"{ms}ms\""));
             format!("do = {}{}{}{within}", all(commands), flag(together, "together"), flag(may_fail, "may_fail"))
         }
-        Entry::Wait { condition, within_ms } => {
+        DraftStep::Wait { condition, within_ms } => {
             format!("wait = {}\nwithin = \"{within_ms}ms\"", quoted(condition))
         }
-        Entry::Expect(condition) => format!("expect = {}", quoted(condition)),
+        DraftStep::Expect(condition) => format!("expect = {}", quoted(condition)),
     };
     format!("[[step]]\n{body}\n\n")
 }
@@ -161,12 +161,12 @@ fn all(commands: &[Command]) -> String {
     }
 }
 
-fn in_words(entry: &Entry) -> String {
+fn describe(entry: &DraftStep) -> String {
     match entry {
-        Entry::Say(text) | Entry::Expect(text) => text.clone(),
-        Entry::Pause(ms) => format!("pause {ms}ms"),
-        Entry::Do { commands, .. } => commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "),
-        Entry::Wait { condition, .. } => condition.clone(),
+        DraftStep::Say(text) | DraftStep::Expect(text) => text.clone(),
+        DraftStep::Pause(ms) => format!("pause {ms}ms"),
+        DraftStep::Do { commands, .. } => commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "),
+        DraftStep::Wait { condition, .. } => condition.clone(),
     }
 }
 
@@ -183,10 +183,10 @@ fn quoted(text: &str) -> String {
 mod tests {
     use super::*;
     use crate::model::lessons::script::StepKind;
-    use crate::scenario::{Complaints, parse};
+    use crate::scenario::{Diagnostics, parse};
 
     fn draft(commands: &[&str]) -> Draft {
-        let entry = |text: &&str| Entry::Do { commands: vec![text.parse().unwrap()], together: false, may_fail: false };
+        let entry = |text: &&str| DraftStep::Do { commands: vec![text.parse().unwrap()], together: false, may_fail: false };
         Draft {
             title: "T".into(),
             summary: "S".into(),
@@ -197,11 +197,11 @@ mod tests {
     }
 
     #[test]
-    fn what_check_complains_of_is_left_out_and_said() {
+    fn invalid_steps_are_omitted_and_reported() {
         let draft =
             draft(&["set work_mem '8MB'", "start s1", "kill s1", "start s1", "set archive_command 'x'", "verify"]);
         let (text, out) = draft.checked().unwrap();
-        assert_eq!(check("export", &text), Complaints::default(), "{text}");
+        assert_eq!(check("export", &text), Diagnostics::default(), "{text}");
         assert!(
             out.len() == 2 && out[0].starts_with("start s1: ") && out[1].starts_with("set archive_command"),
             "{out:?}"
@@ -210,16 +210,16 @@ mod tests {
     }
 
     #[test]
-    fn texts_come_back_as_they_were() {
-        let said = "# A \"heading\"\n\nwith ${a} variable, a \\ and '''quotes''' and \"\"\"more\"\"\"";
+    fn texts_round_trip() {
+        let narration = "# A \"heading\"\n\nwith ${a} variable, a \\ and '''quotes''' and \"\"\"more\"\"\"";
         let command: Command = "sql p SELECT '${x}', E'\\n' \"q\"".parse().unwrap();
         let entries = vec![
-            Entry::Say(said.to_owned()),
-            Entry::Do { commands: vec![command.clone()], together: false, may_fail: true },
+            DraftStep::Say(narration.to_owned()),
+            DraftStep::Do { commands: vec![command.clone()], together: false, may_fail: true },
         ];
         let text = Draft { entries, ..draft(&[]) }.text();
         let lesson = parse("t", &text).unwrap_or_else(|e| panic!("{e}"));
         let kinds: Vec<_> = lesson.script.steps.iter().map(|s| s.kind.clone()).collect();
-        assert_eq!(kinds, [StepKind::Say(said.to_owned()), StepKind::Do(vec![command])]);
+        assert_eq!(kinds, [StepKind::Say(narration.to_owned()), StepKind::Do(vec![command])]);
     }
 }

@@ -6,11 +6,11 @@ use std::mem::take;
 
 use crate::model::POSTGRES;
 use crate::model::lessons::script::{Step, StepKind};
-use crate::scenario::fields::WAYS_MAX;
-use crate::scenario::placed::Placed;
-use crate::scenario::steps::{self, Parsed, STEPS_MAX, Trimmings};
-use crate::scenario::table::{Span, Table};
-use crate::scenario::tree::Reader;
+use crate::scenario::fields::SOLUTIONS_MAX;
+use crate::scenario::spanned::SpannedStep;
+use crate::scenario::steps::{self, ParsedStep, STEPS_MAX, Annotations};
+use crate::scenario::table::{Span, TomlTable};
+use crate::scenario::tree::FileReader;
 use crate::scenario::vars::Vars;
 
 /// At most this many versions of PostgreSQL may change a lesson's steps.
@@ -24,45 +24,45 @@ pub struct Edition {
     /// The major version of PostgreSQL.
     pub major: u32,
     /// The number of the built-in solution, from 1.
-    pub way: u32,
+    pub solution: u32,
 }
 
 impl Default for Edition {
     fn default() -> Self {
-        Self { major: POSTGRES, way: 1 }
+        Self { major: POSTGRES, solution: 1 }
     }
 }
 
 impl Edition {
-    fn has(self, step: &Table<'_>) -> bool {
+    fn has(self, step: &TomlTable<'_>) -> bool {
         step.number("since").is_none_or(|since| since <= self.major)
             && step.number("until").is_none_or(|until| self.major <= until)
-            && (!step.has("way") || step.numbers("way").contains(&self.way))
+            && (!step.has("solution") || step.numbers("solution").contains(&self.solution))
     }
 
     /// This edition first, and then all others of a lesson.
-    pub(super) fn and_others(self, majors: &BTreeSet<u32>, ways: u32) -> Vec<Self> {
+    pub(super) fn with_others(self, majors: &BTreeSet<u32>, solutions: u32) -> Vec<Self> {
         let majors = once(self.major).chain(majors.iter().copied().filter(|major| *major != self.major));
-        let ways = once(self.way).chain((1..=ways).filter(|way| *way != self.way));
-        ways.flat_map(|way| majors.clone().map(move |major| Self { major, way })).collect()
+        let solutions = once(self.solution).chain((1..=solutions).filter(|solution| *solution != self.solution));
+        solutions.flat_map(|solution| majors.clone().map(move |major| Self { major, solution })).collect()
     }
 }
 
 /// The major versions of PostgreSQL at which the steps change, and the one before the first change.
-pub(super) fn majors(reader: &mut Reader<'_>, steps: &[Table<'_>]) -> BTreeSet<u32> {
+pub(super) fn majors(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>]) -> BTreeSet<u32> {
     let mut majors = BTreeSet::new();
     for step in steps {
         let (since, until) = (step.number("since"), step.number("until"));
-        let place = step.key_span(if until.is_some() { "until" } else { "since" }).unwrap_or(0..0);
+        let span = step.key_span(if until.is_some() { "until" } else { "since" }).unwrap_or(0..0);
         if since.zip(until).is_some_and(|(since, until)| since > until) {
-            reader.wrong(place, "this step never runs: `until` is earlier than `since`");
+            reader.error(span, "this step never runs: `until` is earlier than `since`");
             continue;
         }
         // A number that is not a version was already reported by `check_shape`.
         let version = |number: &u32| (10..100).contains(number);
         majors.extend(since.filter(version).into_iter().chain(until.filter(version).map(|last| last + 1)));
         if majors.len() > CHANGES_MAX {
-            reader.wrong(place, format!("the steps change with {CHANGES_MAX} versions of PostgreSQL at most"));
+            reader.error(span, format!("the steps change with {CHANGES_MAX} versions of PostgreSQL at most"));
             return BTreeSet::new();
         }
     }
@@ -71,44 +71,44 @@ pub(super) fn majors(reader: &mut Reader<'_>, steps: &[Table<'_>]) -> BTreeSet<u
 }
 
 /// The number of built-in solutions. Reports an error if one of them has no steps.
-pub(super) fn ways(reader: &mut Reader<'_>, steps: &[Table<'_>]) -> u32 {
+pub(super) fn solution_count(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>]) -> u32 {
     let first = |field| steps.iter().find_map(|step| step.key_span(field));
-    let numbers: BTreeSet<u32> = steps.iter().flat_map(|step| step.numbers("way")).collect();
-    let last = numbers.last().copied().unwrap_or(0).min(WAYS_MAX);
-    if let Some(missing) = (1..last).find(|way| !numbers.contains(way)) {
-        reader.wrong(first("way").unwrap_or(0..0), format!("there is a solution {last} but no solution {missing}"));
+    let numbers: BTreeSet<u32> = steps.iter().flat_map(|step| step.numbers("solution")).collect();
+    let last = numbers.last().copied().unwrap_or(0).min(SOLUTIONS_MAX);
+    if let Some(missing) = (1..last).find(|solution| !numbers.contains(solution)) {
+        reader.error(first("solution").unwrap_or(0..0), format!("there is a solution {last} but no solution {missing}"));
     }
     if let (0, Some(task)) = (last, first("task")) {
-        reader.doubtful(task, "this task has no solution: add the steps that solve it, with solution = 1");
+        reader.warning(task, "this task has no solution: add the steps that solve it, with solution = 1");
     }
     last
 }
 
 /// Parses each step once, and gives it to the editions that have it. Returns no edition if the lesson is too long.
 pub(super) fn read(
-    reader: &mut Reader<'_>,
-    file: &Table<'_>,
+    reader: &mut FileReader<'_>,
+    file: &TomlTable<'_>,
     vars: &Vars,
     editions: Vec<Edition>,
-) -> Vec<(Edition, Vec<Placed>)> {
+) -> Vec<(Edition, Vec<SpannedStep>)> {
     let too_many = format!("a lesson has at most {STEPS_MAX} steps");
     if let Some(more) = file.items("step").get(2 * STEPS_MAX) {
-        reader.wrong(more.span(), too_many);
+        reader.error(more.span(), too_many);
         return Vec::new();
     }
-    let mut sequences: Vec<_> = editions.iter().map(|edition| (*edition, Sequence::default())).collect();
+    let mut sequences: Vec<_> = editions.iter().map(|edition| (*edition, StepSequence::default())).collect();
     for table in file.tables("step").iter().filter(|step| editions.iter().any(|edition| edition.has(step))) {
         for round in steps::rounds(reader, table) {
             let parsed = steps::parse(reader, table, vars, round);
             for (_, sequence) in sequences.iter_mut().filter(|(edition, _)| edition.has(table)) {
                 sequence.push(reader, parsed.clone());
                 if sequence.steps.len() > STEPS_MAX {
-                    reader.wrong(table.heading.clone(), too_many);
+                    reader.error(table.heading.clone(), too_many);
                     return Vec::new();
                 }
                 if sequence.bytes > TEXT_MAX {
                     let why = format!("with its repetitions a lesson has at most {} MiB of text", TEXT_MAX >> 20);
-                    reader.wrong(table.heading.clone(), why);
+                    reader.error(table.heading.clone(), why);
                     return Vec::new();
                 }
             }
@@ -119,36 +119,36 @@ pub(super) fn read(
 
 /// The steps of one edition so far, and the items still to be inserted.
 #[derive(Default)]
-struct Sequence {
-    steps: Vec<Placed>,
+struct StepSequence {
+    steps: Vec<SpannedStep>,
     bytes: usize,
     /// They wait for the next step with an action.
-    trimmings: Trimmings,
+    annotations: Annotations,
     /// The index of a question. Its answer comes right before the next text, so that the learner sees the fault and its evidence first.
     question: Option<usize>,
     /// The goal of a task. It comes after the built-in solution, and takes the task's hints.
-    goal: Option<Placed>,
+    goal: Option<SpannedStep>,
 }
 
-impl Sequence {
-    fn push(&mut self, reader: &mut Reader<'_>, parsed: Parsed) {
+impl StepSequence {
+    fn push(&mut self, reader: &mut FileReader<'_>, parsed: ParsedStep) {
         self.bytes += parsed.bytes;
-        self.trimmings.add(parsed.trimmings);
+        self.annotations.add(parsed.annotations);
         if !parsed.has_action {
             return;
         }
-        let Trimmings { chapter, hints, notes, .. } = take(&mut self.trimmings);
+        let Annotations { chapter, hints, notes, .. } = take(&mut self.annotations);
         let Some(mut placed) = parsed.placed else { return };
         let step = &mut placed.step;
         (step.chapter, step.hints, step.note) = (chapter, hints, (!notes.is_empty()).then(|| notes.join("\n\n")));
-        if !step.solves {
+        if !step.is_solution {
             self.steps.extend(self.goal.take());
         } else if self.goal.is_none() {
-            reader.wrong(placed.span.clone(), "this step is part of a solution, but there is no task before it");
+            reader.error(placed.span.clone(), "this step is part of a solution, but there is no task before it");
         }
         if step.is_text() {
-            if step.solves {
-                reader.wrong(placed.span.clone(), "a text in a solution is never shown: put it after the goal");
+            if step.is_solution {
+                reader.error(placed.span.clone(), "a text in a solution is never shown: put it after the goal");
             }
             self.reveal(Some(&placed.span));
         }
@@ -165,24 +165,24 @@ impl Sequence {
     /// Adds the answer to the open question, if there is one. It has the position of the text that follows, or else of the question.
     fn reveal(&mut self, next: Option<&Span>) {
         let Some(asked) = self.question.take() else { return };
-        let Placed { step: question, marks, span, .. } = &mut self.steps[asked];
+        let SpannedStep { step: question, marks, span, .. } = &mut self.steps[asked];
         let step = Step {
             show: question.show.clone(),
             // What the question points at is shown only after the fault.
-            at: take(&mut question.at),
+            highlights: take(&mut question.highlights),
             holds: question.holds.take(),
             ..Step::new(format!("answer to: {}", question.name), StepKind::Reveal(asked))
         };
-        let answer = Placed { marks: marks.clone(), ..Placed::implied(step, next.unwrap_or(span)) };
+        let answer = SpannedStep { marks: marks.clone(), ..SpannedStep::implied(step, next.unwrap_or(span)) };
         self.steps.push(answer);
     }
 
-    fn finish(mut self, reader: &mut Reader<'_>) -> Vec<Placed> {
+    fn finish(mut self, reader: &mut FileReader<'_>) -> Vec<SpannedStep> {
         self.steps.extend(self.goal.take());
         self.reveal(None);
-        let Trimmings { chapter, hints, notes, heading } = self.trimmings;
+        let Annotations { chapter, hints, notes, heading } = self.annotations;
         if chapter.is_some() || !hints.is_empty() || !notes.is_empty() {
-            reader.wrong(heading, "a chapter, hint or note belongs to the step after it, and there is none");
+            reader.error(heading, "a chapter, hint or note belongs to the step after it, and there is none");
         }
         self.steps
     }

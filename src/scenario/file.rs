@@ -2,71 +2,71 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::commands::{Rate, When};
+use crate::model::commands::{Rate, SettingContext};
 use crate::model::lab::messages::WriterPlan;
 use crate::model::lessons::script::Script;
 use crate::model::nodes::topology::Topology;
 use crate::scenario::edition::{self, Edition};
-use crate::scenario::table::{Table, scalar, unquoted};
-use crate::scenario::tree::Reader;
-use crate::scenario::{Complaints, Scenario, cluster, fields, flow, settings, vars};
+use crate::scenario::table::{TomlTable, scalar, unquoted};
+use crate::scenario::tree::FileReader;
+use crate::scenario::{Diagnostics, Scenario, cluster, fields, flow, settings, vars};
 
 /// Reads a lesson with the steps of this edition; None if there is an error. The diagnostics cover the steps of all editions:
 /// of every PostgreSQL version and of every built-in solution.
-pub fn scenario(name: &str, source: &str, edition: Edition) -> (Option<Scenario>, Complaints) {
-    let mut reader = Reader::new(name, source);
+pub fn scenario(name: &str, source: &str, edition: Edition) -> (Option<Scenario>, Diagnostics) {
+    let mut reader = FileReader::new(name, source);
     let tree = reader.tree(&fields::LESSON);
     let lesson =
-        tree.and_then(|tree| lesson(&mut reader, name, &Table { source, fields: &tree, heading: 0..0 }, edition));
+        tree.and_then(|tree| lesson(&mut reader, name, &TomlTable { source, fields: &tree, heading: 0..0 }, edition));
     reader.finish(lesson)
 }
 
-pub fn topology(name: &str, source: &str) -> Result<Topology, Complaints> {
-    let mut reader = Reader::new(name, source);
+pub fn topology(name: &str, source: &str) -> Result<Topology, Diagnostics> {
+    let mut reader = FileReader::new(name, source);
     let topology = reader.tree(&fields::TOPOLOGY).map(|tree| {
-        let file = Table { source, fields: &tree, heading: 0..0 };
+        let file = TomlTable { source, fields: &tree, heading: 0..0 };
         let topology = cluster::of_nodes(&mut reader, &file);
-        if topology.nodes.is_empty() && !reader.has_mistakes() {
-            reader.wrong(0..0, "a topology has at least one [[node]]");
+        if topology.nodes.is_empty() && !reader.has_errors() {
+            reader.error(0..0, "a topology has at least one [[node]]");
         }
         with_settings(&mut reader, &file, topology)
     });
-    let (topology, complaints) = reader.finish(topology);
-    topology.ok_or(complaints)
+    let (topology, diagnostics) = reader.finish(topology);
+    topology.ok_or(diagnostics)
 }
 
-fn lesson(reader: &mut Reader<'_>, name: &str, file: &Table<'_>, wanted: Edition) -> Option<Scenario> {
+fn lesson(reader: &mut FileReader<'_>, name: &str, file: &TomlTable<'_>, requested: Edition) -> Option<Scenario> {
     let topology = cluster::read(reader, file);
     let topology = with_settings(reader, file, topology);
     let vars = vars::read(reader, file);
     let steps = file.tables("step");
-    let (majors, ways) = (edition::majors(reader, &steps), edition::ways(reader, &steps));
+    let (majors, solutions) = (edition::majors(reader, &steps), edition::solution_count(reader, &steps));
     let [title, summary, level] = ["title", "summary", "level"].map(|f| file.text(f).map_or(String::new(), |t| t.text));
     let mut scripts = BTreeMap::new();
-    for (edition, mut steps) in edition::read(reader, file, &vars, wanted.and_others(&majors, ways)) {
+    for (edition, mut steps) in edition::read(reader, file, &vars, requested.with_others(&majors, solutions)) {
         flow::check(reader, &topology, &mut steps);
-        if edition.way == wanted.way {
+        if edition.solution == requested.solution {
             let steps = steps.into_iter().map(|placed| placed.step).collect();
             scripts.insert(edition.major, Script::new(name, &title, &summary, steps));
         }
     }
-    if steps.is_empty() && !reader.has_mistakes() {
-        reader.wrong(0..0, "a lesson without a [[step]] shows nothing");
+    if steps.is_empty() && !reader.has_errors() {
+        reader.error(0..0, "a lesson without a [[step]] shows nothing");
     }
     Some(Scenario {
         by_version: scripts.clone().into_iter().filter(|(major, _)| majors.contains(major)).collect(),
-        script: scripts.remove(&wanted.major)?,
+        script: scripts.remove(&requested.major)?,
         topology,
         writer: writer(file),
         level,
         minutes: file.number("minutes"),
         requires: file.number("requires"),
-        ways,
+        solutions,
     })
 }
 
 /// Adds the file's `[settings]` to its cluster, and checks them.
-fn with_settings(reader: &mut Reader<'_>, file: &Table<'_>, topology: Topology) -> Topology {
+fn with_settings(reader: &mut FileReader<'_>, file: &TomlTable<'_>, topology: Topology) -> Topology {
     let Some(given) = file.table("settings") else { return topology };
     let topology = Topology { settings: given.scalars(), ..topology };
     let too_low = topology.too_low();
@@ -76,21 +76,21 @@ fn with_settings(reader: &mut Reader<'_>, file: &Table<'_>, topology: Topology) 
         if reader.only_counts() && !settings::is_allowed(name) {
             reader.count_unshown();
         } else if let Err(why) = settings::check_name(name) {
-            reader.wrong(key.span(), why);
-        } else if let Err((weight, why)) = settings::check_value(name, &value, When::Start) {
-            reader.complain(span.clone(), why, weight);
+            reader.error(key.span(), why);
+        } else if let Err((severity, why)) = settings::check_value(name, &value, SettingContext::Start) {
+            reader.report(span.clone(), why, severity);
         }
         // A value that no server accepts was already reported.
         if let Some(low) = too_low.iter().find(|low| low.setting.eq_ignore_ascii_case(name))
-            && settings::check_value(name, &low.value.to_string(), When::Start).is_ok()
+            && settings::check_value(name, &low.value.to_string(), SettingContext::Start).is_ok()
         {
-            reader.wrong(span, low.to_string());
+            reader.error(span, low.to_string());
         }
     }
     topology
 }
 
-fn writer(file: &Table<'_>) -> WriterPlan {
+fn writer(file: &TomlTable<'_>) -> WriterPlan {
     let mut plan = WriterPlan::default();
     let Some(writer) = file.table("writer") else { return plan };
     plan.paused = writer.flag("paused");

@@ -8,16 +8,16 @@ use crate::model::commands::{Command, Sql, nearest};
 use crate::model::lessons::condition::Condition;
 use crate::model::lessons::script::StepKind;
 use crate::model::nodes::topology::Topology;
-use crate::scenario::placed::{Named, Placed};
+use crate::scenario::spanned::{NodeRef, SpannedStep};
 use crate::scenario::steps;
-use crate::scenario::tree::Reader;
+use crate::scenario::tree::FileReader;
 use dry_run::DryRun;
 
 mod dry_run;
 mod refusal;
 
-struct Walk<'r, 'a> {
-    reader: &'r mut Reader<'a>,
+struct FlowChecker<'r, 'a> {
+    reader: &'r mut FileReader<'a>,
     topology: &'r Topology,
     run: DryRun,
     /// The node of each session.
@@ -27,37 +27,37 @@ struct Walk<'r, 'a> {
 }
 
 /// Checks the steps. A step that names only its session gets the session's node.
-pub fn check(reader: &mut Reader<'_>, topology: &Topology, steps: &mut [Placed]) {
+pub fn check(reader: &mut FileReader<'_>, topology: &Topology, steps: &mut [SpannedStep]) {
     let run = DryRun::new(topology);
-    let mut walk = Walk { reader, topology, run, sessions: BTreeMap::new(), closed: BTreeSet::new() };
+    let mut checker = FlowChecker { reader, topology, run, sessions: BTreeMap::new(), closed: BTreeSet::new() };
     for placed in steps.iter_mut() {
-        walk.step(placed);
+        checker.step(placed);
     }
-    leaves_an_act(reader, steps);
+    check_learner_has_action(reader, steps);
 }
 
 /// Warns if a lesson has actions but leaves none of them to the learner.
-fn leaves_an_act(reader: &mut Reader<'_>, steps: &[Placed]) {
+fn check_learner_has_action(reader: &mut FileReader<'_>, steps: &[SpannedStep]) {
     let is_lesson = steps.iter().any(|placed| placed.step.is_text());
-    let is_played = |placed: &&Placed| placed.step.you || matches!(placed.step.kind, StepKind::Task(_));
+    let is_played = |placed: &&SpannedStep| placed.step.by_learner || matches!(placed.step.kind, StepKind::Task(_));
     let first = steps.iter().find(|placed| matches!(placed.step.kind, StepKind::Do(_)));
     if let Some(first) = first.filter(|_| is_lesson && !steps.iter().any(|placed| is_played(&placed))) {
         let text = "no action is left to the learner: add you = true to the `do` that matters most";
-        reader.doubtful(first.span.clone(), text);
+        reader.warning(first.span.clone(), text);
     }
 }
 
-impl Walk<'_, '_> {
-    fn step(&mut self, placed: &mut Placed) {
+impl FlowChecker<'_, '_> {
+    fn step(&mut self, placed: &mut SpannedStep) {
         let span = placed.span.clone();
         // A step that must be refused may be wrong.
         let may_be_wrong = placed.step.refused.is_some();
-        for Named { node, span, part } in placed.marks.named(&placed.step) {
+        for NodeRef { node, span, part } in placed.marks.named(&placed.step) {
             match part {
-                _ if self.run.ever.iter().any(|known| known.as_str() == node) => {}
+                _ if self.run.all_nodes.iter().any(|known| known.as_str() == node) => {}
                 Some(part) => {
                     let text = format!("there is no part of the screen called {node}; did you mean `{part}`?");
-                    self.reader.wrong(span, text);
+                    self.reader.error(span, text);
                 }
                 None => self.unknown_node(&node, &span),
             }
@@ -96,7 +96,7 @@ impl Walk<'_, '_> {
                 self.condition(condition, &span);
                 self.run.learn(condition);
                 if !placed.timed {
-                    self.reader.doubtful(span, "a wait without a deadline: add within = \"10s\", or what it may take");
+                    self.reader.warning(span, "a wait without a deadline: add within = \"10s\", or what it may take");
                 }
             }
             StepKind::Expect { condition, .. } => {
@@ -110,7 +110,7 @@ impl Walk<'_, '_> {
                 }
             }
             StepKind::Say(_)
-            | StepKind::Look(_)
+            | StepKind::Highlight(_)
             | StepKind::Ask(_)
             | StepKind::Reveal(_)
             | StepKind::Pause(_)
@@ -129,7 +129,7 @@ impl Walk<'_, '_> {
                     || "its first step says where: on = \"p\"".to_owned(),
                     |n| format!("did you mean `{n}`?"),
                 );
-                self.reader.wrong(span.clone(), format!("session {session} is used before it is opened; {hint}"));
+                self.reader.error(span.clone(), format!("session {session} is used before it is opened; {hint}"));
                 // One diagnostic is enough: assume from here on that it is on the primary.
                 if let Some(primary) = self.topology.primary() {
                     node.clone_from(primary);
@@ -137,36 +137,36 @@ impl Walk<'_, '_> {
                 }
             }
             (Some(at), false) => node.clone_from(at),
-            (Some(_), true) => self.stays(node, session, span),
+            (Some(_), true) => self.check_session_node(node, session, span),
         }
     }
 
     /// A session stays on its node until the server or the lesson ends it.
-    fn stays(&mut self, node: &NodeName, session: &NodeName, span: &Range<usize>) {
+    fn check_session_node(&mut self, node: &NodeName, session: &NodeName, span: &Range<usize>) {
         let closed = self.closed.remove(session);
         match self.sessions.get(session) {
             Some(at) if at != node && self.run.runs(at) && !closed => {
-                self.reader.wrong(span.clone(), format!("session {session} is on {at}, not on {node}"));
+                self.reader.error(span.clone(), format!("session {session} is on {at}, not on {node}"));
             }
             _ => drop(self.sessions.insert(session.clone(), node.clone())),
         }
     }
 
     fn condition(&mut self, condition: &Condition, span: &Range<usize>) {
-        if let Some(why) = condition.doubt().or_else(|| self.group(condition)) {
-            self.reader.wrong(span.clone(), why);
+        if let Some(why) = condition.lint().or_else(|| self.group(condition)) {
+            self.reader.error(span.clone(), why);
         }
         let node = condition.node().map(NodeName::as_str);
         for name in node.into_iter().chain(condition.named()) {
-            if !self.run.ever.iter().any(|known| known.as_str() == name) {
+            if !self.run.all_nodes.iter().any(|known| known.as_str() == name) {
                 self.unknown_node(name, span);
             }
         }
         if let Some(session) = condition.of_session() {
             if !self.sessions.contains_key(session) {
-                let place = self.reader.part(span, session.as_str());
-                self.reader.wrong(place, format!("session {session} is queried before it is opened"));
-            } else if condition.is() == Some("closed") {
+                let name_span = self.reader.span_of(span, session.as_str());
+                self.reader.error(name_span, format!("session {session} is queried before it is opened"));
+            } else if condition.expected_word() == Some("closed") {
                 self.closed.insert(session.clone());
             }
         }
@@ -182,7 +182,7 @@ impl Walk<'_, '_> {
             Some(name) if !names.contains(&name) => {
                 Some(format!("there is no group {name}; the groups are {}", names.join(", ")))
             }
-            None if condition.is_of_a_group() && !names.is_empty() => {
+            None if condition.is_per_group() && !names.is_empty() => {
                 let choices: Vec<String> = names.iter().map(|name| format!("`{quantity}({name})`")).collect();
                 Some(format!("of which group? {}", choices.join(" or ")))
             }
@@ -191,18 +191,18 @@ impl Walk<'_, '_> {
     }
 
     fn unknown_node(&mut self, node: &str, span: &Range<usize>) {
-        let place = self.reader.part(span, node);
+        let name_span = self.reader.span_of(span, node);
         let names: Vec<&str> = self.run.names().map(NodeName::as_str).collect();
         let near = nearest(node, names.iter().copied()).map_or(String::new(), |n| format!("; did you mean `{n}`?"));
         let node: String = node.chars().take(40).collect();
-        let gone = self.run.ever.iter().any(|known| known.as_str() == node);
+        let gone = self.run.all_nodes.iter().any(|known| known.as_str() == node);
         let gone = if gone { "no longer a node" } else { "no node" };
-        self.reader.wrong(place, format!("there is {gone} {node}; the nodes are {}{near}", names.join(", ")));
+        self.reader.error(name_span, format!("there is {gone} {node}; the nodes are {}{near}", names.join(", ")));
     }
 
     /// A command that may fail may name a node that was removed.
     fn node(&mut self, node: &NodeName, span: &Range<usize>, may_fail: bool) {
-        let gone = may_fail && self.run.ever.contains(node);
+        let gone = may_fail && self.run.all_nodes.contains(node);
         if !gone && !self.run.names().any(|name| name == node) {
             self.unknown_node(node.as_str(), span);
         }
@@ -217,13 +217,13 @@ impl Walk<'_, '_> {
             return;
         }
         if !may_fail && let Some(why) = refusal::certain_refusal(&self.run, command) {
-            return self.reader.wrong(span.clone(), why);
+            return self.reader.error(span.clone(), why);
         }
-        if *command == Command::HEAL && self.run.is_whole() {
-            self.reader.doubtful(span.clone(), "there is no fault to heal here");
+        if *command == Command::HEAL && self.run.is_fault_free() {
+            self.reader.warning(span.clone(), "there is no fault to heal here");
         }
         if let Some(Sql { node, session: Some(session), .. }) = command.sql() {
-            self.stays(node, session, span);
+            self.check_session_node(node, session, span);
         }
         if *command == Command::RESET {
             self.sessions.clear();

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::fields::{ACTIONS, ALIASES, Field, Kind, LESSON, Shape};
+use super::fields::{ACTIONS, ALIASES, Field, FieldKind, LESSON, TableSchema};
 
 const NEEDS: [(&str, &[&str]); 3] =
     [("ask", &["choices", "answer", "why"]), ("background", &["session"]), ("task", &["goal"])];
@@ -16,7 +16,7 @@ pub fn schema() -> Value {
     schema
 }
 
-fn table(shape: &Shape) -> Value {
+fn table(shape: &TableSchema) -> Value {
     let mut properties: Map<String, Value> = shape.fields.iter().map(|f| (f.name.to_owned(), field(f))).collect();
     for (alias, standard) in ALIASES {
         if let Some(mut property) = properties.get(standard).cloned() {
@@ -39,7 +39,7 @@ fn table(shape: &Shape) -> Value {
 }
 
 /// A step has one action, or none and belongs to the next step. Some fields go with some actions only.
-fn add_step_rules(schema: &mut Value, shape: &Shape) {
+fn add_step_rules(schema: &mut Value, shape: &TableSchema) {
     let each = |names: &[&str]| -> Vec<Value> {
         let aliases = ALIASES.iter().filter(|(_, standard)| names.contains(standard)).map(|(alias, _)| alias);
         names.iter().chain(aliases).map(|name| json!({ "required": [name] })).collect()
@@ -61,25 +61,25 @@ fn field(field: &Field) -> Value {
     schema
 }
 
-fn kind(of: Kind) -> Value {
+fn kind(of: FieldKind) -> Value {
     let scalar = json!({ "type": ["string", "number", "boolean"] });
     match of {
-        Kind::Text => json!({ "type": "string" }),
-        Kind::Time => json!({ "type": "string", "examples": ["5s", "250ms", "1m 30s"] }),
-        Kind::Texts => json!({ "anyOf": [{ "type": "string" }, kind(Kind::List)] }),
-        Kind::List => json!({ "type": "array", "items": { "type": "string" }, "minItems": 1 }),
-        Kind::Whole(from, to) => json!({ "type": "integer", "minimum": from, "maximum": to }),
-        Kind::Wholes(from, to) => {
-            let one = kind(Kind::Whole(from, to));
+        FieldKind::Text => json!({ "type": "string" }),
+        FieldKind::Time => json!({ "type": "string", "examples": ["5s", "250ms", "1m 30s"] }),
+        FieldKind::Texts => json!({ "anyOf": [{ "type": "string" }, kind(FieldKind::List)] }),
+        FieldKind::List => json!({ "type": "array", "items": { "type": "string" }, "minItems": 1 }),
+        FieldKind::Integer(from, to) => json!({ "type": "integer", "minimum": from, "maximum": to }),
+        FieldKind::Integers(from, to) => {
+            let one = kind(FieldKind::Integer(from, to));
             json!({ "anyOf": [one, { "type": "array", "items": one, "minItems": 1 }] })
         }
-        Kind::Flag => json!({ "type": "boolean" }),
-        Kind::Scalar => scalar,
-        Kind::Word(words) => json!({ "type": "string", "enum": words }),
-        Kind::Rate => json!({ "anyOf": [{ "const": "max" }, kind(Kind::Whole(1, 1_000_000))] }),
-        Kind::Rows => json!({ "type": "array", "items": { "type": "array", "items": scalar } }),
-        Kind::Scalars => json!({ "type": "object", "additionalProperties": scalar }),
-        Kind::Table(shape) => table(shape),
-        Kind::Tables(shape) => json!({ "type": "array", "items": table(shape) }),
+        FieldKind::Flag => json!({ "type": "boolean" }),
+        FieldKind::Scalar => scalar,
+        FieldKind::Word(words) => json!({ "type": "string", "enum": words }),
+        FieldKind::Rate => json!({ "anyOf": [{ "const": "max" }, kind(FieldKind::Integer(1, 1_000_000))] }),
+        FieldKind::Rows => json!({ "type": "array", "items": { "type": "array", "items": scalar } }),
+        FieldKind::Scalars => json!({ "type": "object", "additionalProperties": scalar }),
+        FieldKind::Table(shape) => table(shape),
+        FieldKind::Tables(shape) => json!({ "type": "array", "items": table(shape) }),
     }
 }

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use crate::model::basics::units::{self, SIZES, TIMES};
-use crate::model::commands::{When, nearest};
-use crate::scenario::complaint::Weight;
+use crate::model::commands::{SettingContext, nearest};
+use crate::scenario::diagnostic::Severity;
 
 const TABLE: &str = include_str!("settings.tsv");
 
-static SETTINGS: LazyLock<BTreeMap<&str, Setting<'_>>> = LazyLock::new(|| TABLE.lines().filter_map(read).collect());
+static SETTINGS: LazyLock<BTreeMap<&str, SettingInfo<'_>>> = LazyLock::new(|| TABLE.lines().filter_map(read).collect());
 
 /// Settings that a lesson may not change: they run programs, load code or move the server.
-const KEPT_FROM_LESSONS: &[&str] = &[
+const FORBIDDEN_SETTINGS: &[&str] = &[
     "archive_cleanup_command",
     "archive_command",
     "archive_library",
@@ -53,27 +53,27 @@ const KEPT_FROM_LESSONS: &[&str] = &[
 ];
 
 #[derive(Debug)]
-struct Setting<'a> {
+struct SettingInfo<'a> {
     kind: &'a str,
     unit: &'a str,
-    least: Option<f64>,
-    greatest: Option<f64>,
+    min: Option<f64>,
+    max: Option<f64>,
     /// "restart", "fixed", or empty where a reload is enough.
     change: &'a str,
     words: &'a str,
 }
 
-fn read(line: &str) -> Option<(&str, Setting<'_>)> {
+fn read(line: &str) -> Option<(&str, SettingInfo<'_>)> {
     let [name, kind, unit, least, greatest, change, words] = line.split('\t').collect::<Vec<_>>()[..] else {
         return None;
     };
-    Some((name, Setting { kind, unit, least: least.parse().ok(), greatest: greatest.parse().ok(), change, words }))
+    Some((name, SettingInfo { kind, unit, min: least.parse().ok(), max: greatest.parse().ok(), change, words }))
 }
 
 /// Like [`check_name`], but doesn't search for a similar name, which takes time.
 pub fn is_allowed(name: &str) -> bool {
     let lower = name.to_ascii_lowercase();
-    !KEPT_FROM_LESSONS.contains(&lower.as_str()) && (lower.contains('.') || SETTINGS.contains_key(lower.as_str()))
+    !FORBIDDEN_SETTINGS.contains(&lower.as_str()) && (lower.contains('.') || SETTINGS.contains_key(lower.as_str()))
 }
 
 /// Refuses settings that PostgreSQL doesn't have or a lesson may not change. A name with a dot belongs to an extension.
@@ -82,7 +82,7 @@ pub fn check_name(name: &str) -> Result<(), String> {
         return Ok(());
     }
     let lower = name.to_ascii_lowercase();
-    if KEPT_FROM_LESSONS.contains(&lower.as_str()) {
+    if FORBIDDEN_SETTINGS.contains(&lower.as_str()) {
         return Err(format!("`{name}` can't be set by a lesson: it runs programs, loads code or moves the server"));
     }
     Err(match nearest(&lower, SETTINGS.keys().copied()) {
@@ -92,22 +92,22 @@ pub fn check_name(name: &str) -> Result<(), String> {
 }
 
 /// Checks a value, as far as that is possible without a server.
-pub fn check_value(name: &str, value: &str, when: When) -> Result<(), (Weight, String)> {
+pub fn check_value(name: &str, value: &str, when: SettingContext) -> Result<(), (Severity, String)> {
     let name = name.to_ascii_lowercase();
     let Some(setting) = SETTINGS.get(name.as_str()) else { return Ok(()) };
-    let mistake = |why: &str| Err((Weight::Mistake, format!("`{name}` {why}")));
+    let error = |why: &str| Err((Severity::Error, format!("`{name}` {why}")));
     match (setting.change, when, setting.kind) {
-        ("fixed", ..) => mistake("can't be set: it is fixed when a server is built or initialised"),
-        ("restart", When::Reload, _) => {
-            mistake("changes with a restart only; give it in [settings], for the whole lesson")
+        ("fixed", ..) => error("can't be set: it is fixed when a server is built or initialised"),
+        ("restart", SettingContext::Reload, _) => {
+            error("changes with a restart only; give it in [settings], for the whole lesson")
         }
-        (.., "bool") if !is_bool(value) => mistake(&format!("is on or off, not `{value:.30}`")),
+        (.., "bool") if !is_bool(value) => error(&format!("is on or off, not `{value:.30}`")),
         (.., "integer" | "real") => {
-            setting.check_number(value.trim()).or_else(|wanted| mistake(&format!("is {wanted}, not `{value:.30}`")))
+            setting.check_number(value.trim()).or_else(|expected| error(&format!("is {expected}, not `{value:.30}`")))
         }
         // Only a warning: servers accept words that they don't list.
         (.., "enum") if !is_bool(value) && !setting.words.split(',').any(|word| word.eq_ignore_ascii_case(value)) => {
-            Err((Weight::Doubt, format!("`{name}` is one of {}, not `{value:.30}`", setting.words.replace(',', ", "))))
+            Err((Severity::Warning, format!("`{name}` is one of {}, not `{value:.30}`", setting.words.replace(',', ", "))))
         }
         _ => Ok(()),
     }
@@ -124,7 +124,7 @@ fn has_exponent(value: &str) -> bool {
     value.parse::<f64>().is_ok_and(f64::is_finite) && value.contains(['e', 'E'])
 }
 
-impl Setting<'_> {
+impl SettingInfo<'_> {
     /// The error says what the value should be.
     fn check_number(&self, value: &str) -> Result<(), String> {
         // Hexadecimal, octal or with an exponent: valid, but too rare to be checked.
@@ -144,10 +144,10 @@ impl Setting<'_> {
         };
         let Ok(number) = digits.parse::<f64>() else { return Err("a number".to_owned()) };
         // PostgreSQL rounds integers.
-        let (number, room) = (number * scale, if self.kind == "integer" { 0.5 } else { 0.0 });
-        let below = self.least.is_some_and(|least| number < least - room);
-        let above = self.greatest.is_some_and(|greatest| number > greatest + room);
-        let [least, greatest] = [self.least, self.greatest].map(|n| n.map_or(String::new(), |n| n.to_string()));
+        let (number, tolerance) = (number * scale, if self.kind == "integer" { 0.5 } else { 0.0 });
+        let below = self.min.is_some_and(|least| number < least - tolerance);
+        let above = self.max.is_some_and(|greatest| number > greatest + tolerance);
+        let [least, greatest] = [self.min, self.max].map(|n| n.map_or(String::new(), |n| n.to_string()));
         let unit = if self.unit.is_empty() { String::new() } else { format!(" (in {})", self.unit) };
         if below || above { Err(format!("from {least} to {greatest}{unit}")) } else { Ok(()) }
     }
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_whole() {
+    fn settings_table_is_well_formed() {
         assert_eq!(SETTINGS.len(), TABLE.lines().count(), "a line is no row, or a name comes twice");
         for line in TABLE.lines() {
             let fields: Vec<&str> = line.split('\t').collect();
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_held_against_their_kind_unit_and_range() {
+    fn values_are_checked_for_type_unit_and_range() {
         for (name, value, part) in [
             ("wal_sender_timeout", "5s", None),
             ("wal_sender_timeout", "banana", Some("one of us, ms, s, min, h, d, not `banana`")),
@@ -199,13 +199,13 @@ mod tests {
             ("cpu_tuple_cost", "1e-2", None),
             ("seq_page_cost", "fast", Some("a plain number")),
         ] {
-            let said = check_value(name, value, When::Reload).err().map(|(_, why)| why);
+            let message = check_value(name, value, SettingContext::Reload).err().map(|(_, why)| why);
             match part {
-                None => assert_eq!(said, None, "{name} = {value}"),
-                Some(part) => assert!(said.as_ref().is_some_and(|s| s.contains(part)), "{name} = {value}: {said:?}"),
+                None => assert_eq!(message, None, "{name} = {value}"),
+                Some(part) => assert!(message.as_ref().is_some_and(|s| s.contains(part)), "{name} = {value}: {message:?}"),
             }
         }
-        assert_eq!(check_value("shared_buffers", "16MB", When::Start), Ok(()));
-        assert_eq!(check_value("max_wal_senders", "20", When::Start), Ok(()));
+        assert_eq!(check_value("shared_buffers", "16MB", SettingContext::Start), Ok(()));
+        assert_eq!(check_value("max_wal_senders", "20", SettingContext::Start), Ok(()));
     }
 }

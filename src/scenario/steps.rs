@@ -5,14 +5,14 @@ use std::str::FromStr;
 use toml::de::DeValue;
 
 use crate::model::NodeName;
-use crate::model::commands::{Command, Sql, When};
-use crate::model::lessons::condition::BAD_SESSION;
-use crate::model::lessons::script::{Query, Question, Step, StepKind, Wanted};
-use crate::scenario::fields::{ACTIONS, Kind, STEP, TRIMMINGS};
-use crate::scenario::placed::{Marks, Placed};
+use crate::model::commands::{Command, Sql, SettingContext};
+use crate::model::lessons::condition::SESSION_NAME_RULE;
+use crate::model::lessons::script::{LessonQuery, QuizQuestion, Step, StepKind, ExpectedResult};
+use crate::scenario::fields::{ACTIONS, FieldKind, STEP, ANNOTATIONS};
+use crate::scenario::spanned::{TextSpans, SpannedStep};
 use crate::scenario::settings;
-use crate::scenario::table::{self, Span, Table, Text};
-use crate::scenario::tree::Reader;
+use crate::scenario::table::{self, Span, TomlTable, SpannedText};
+use crate::scenario::tree::FileReader;
 use crate::scenario::vars::{self, Vars};
 
 pub const STEPS_MAX: usize = 1_000;
@@ -23,27 +23,27 @@ const WITHIN_MS: u64 = 10_000;
 
 /// One round of a `[[step]]`.
 #[derive(Clone)]
-pub struct Parsed {
-    pub trimmings: Trimmings,
+pub struct ParsedStep {
+    pub annotations: Annotations,
     pub has_action: bool,
     /// None if it has no action, or an error.
-    pub placed: Option<Placed>,
+    pub placed: Option<SpannedStep>,
     /// For a task: the step that checks its goal.
-    pub goal: Option<Placed>,
+    pub goal: Option<SpannedStep>,
     /// The size of its texts, variables replaced.
     pub bytes: usize,
 }
 
 /// Fields that may stand alone in a step, and then belong to the next one.
 #[derive(Clone, Default)]
-pub struct Trimmings {
+pub struct Annotations {
     pub chapter: Option<String>,
     pub hints: Vec<String>,
     pub notes: Vec<String>,
     pub heading: Span,
 }
 
-impl Trimmings {
+impl Annotations {
     pub fn add(&mut self, later: Self) {
         self.chapter = later.chapter.or(self.chapter.take());
         self.hints.extend(later.hints);
@@ -53,12 +53,12 @@ impl Trimmings {
 }
 
 /// One repetition of a step. A repeated step has the variable `n` or `it`, with this value.
-type Round = Option<(&'static str, String)>;
+type Repetition = Option<(&'static str, String)>;
 
-pub fn rounds(reader: &mut Reader<'_>, step: &Table<'_>) -> Vec<Round> {
+pub fn rounds(reader: &mut FileReader<'_>, step: &TomlTable<'_>) -> Vec<Repetition> {
     match (step.number("repeat"), step.key_span("each")) {
         (Some(_), Some(each)) => {
-            reader.wrong(each, "either repeat or each, not both");
+            reader.error(each, "either repeat or each, not both");
             Vec::new()
         }
         // One more than a lesson may have is enough for the diagnostic.
@@ -74,11 +74,11 @@ pub fn rounds(reader: &mut Reader<'_>, step: &Table<'_>) -> Vec<Round> {
     }
 }
 
-pub fn parse(reader: &mut Reader<'_>, table: &Table<'_>, vars: &Vars, round: Round) -> Parsed {
+pub fn parse(reader: &mut FileReader<'_>, table: &TomlTable<'_>, vars: &Vars, round: Repetition) -> ParsedStep {
     let mut vars = vars.clone();
     vars.extend(round.map(|(name, value)| (name.into(), value.into())));
-    let mut parser = Parser { reader, table, vars, bytes: 0 };
-    let trimmings = Trimmings {
+    let mut parser = StepParser { reader, table, vars, bytes: 0 };
+    let annotations = Annotations {
         hints: parser.texts("hint").into_iter().map(|t| t.text).collect(),
         notes: parser.string("note").into_iter().collect(),
         chapter: parser.string("chapter"),
@@ -87,30 +87,30 @@ pub fn parse(reader: &mut Reader<'_>, table: &Table<'_>, vars: &Vars, round: Rou
     let placed = parser.step();
     let task = placed.as_ref().filter(|placed| matches!(placed.step.kind, StepKind::Task(_)));
     let goal = task.map(|task| parser.goal(&task.span));
-    Parsed { trimmings, has_action: ACTIONS.iter().any(|a| table.has(a)), placed, goal, bytes: parser.bytes }
+    ParsedStep { annotations, has_action: ACTIONS.iter().any(|a| table.has(a)), placed, goal, bytes: parser.bytes }
 }
 
 /// Reads the fields of one step, with variables replaced.
-struct Parser<'r, 'a> {
-    reader: &'r mut Reader<'a>,
-    table: &'r Table<'r>,
+struct StepParser<'r, 'a> {
+    reader: &'r mut FileReader<'a>,
+    table: &'r TomlTable<'r>,
     vars: Vars,
     bytes: usize,
 }
 
-impl Parser<'_, '_> {
-    fn expand(&mut self, Text { text, span }: Text) -> Option<Text> {
-        let wrong = |(name, why)| self.reader.wrong(self.reader.part(&span, name), why);
+impl StepParser<'_, '_> {
+    fn expand(&mut self, SpannedText { text, span }: SpannedText) -> Option<SpannedText> {
+        let wrong = |(name, why)| self.reader.error(self.reader.span_of(&span, name), why);
         let text = vars::expand(&text, &self.vars).map_err(wrong).ok()?;
         self.bytes += text.len();
-        Some(Text { text, span })
+        Some(SpannedText { text, span })
     }
 
-    fn text(&mut self, field: &str) -> Option<Text> {
+    fn text(&mut self, field: &str) -> Option<SpannedText> {
         self.expand(self.table.text(field)?)
     }
 
-    fn texts(&mut self, field: &str) -> Vec<Text> {
+    fn texts(&mut self, field: &str) -> Vec<SpannedText> {
         self.table.texts(field).into_iter().filter_map(|text| self.expand(text)).collect()
     }
 
@@ -127,7 +127,7 @@ impl Parser<'_, '_> {
         Some(self.reader.parse(text)?.0)
     }
 
-    fn values<T: FromStr<Err: ToString>>(&mut self, texts: Vec<Text>) -> (Vec<T>, Vec<Span>) {
+    fn values<T: FromStr<Err: ToString>>(&mut self, texts: Vec<SpannedText>) -> (Vec<T>, Vec<Span>) {
         texts.into_iter().filter_map(|text| self.reader.parse(text)).unzip()
     }
 
@@ -137,7 +137,7 @@ impl Parser<'_, '_> {
         let text = self.text(field)?;
         let time = table::time(&text.text);
         if time.is_none() && has_variables {
-            self.reader.wrong(text.span, format!("`{field}` is {}", Kind::Time.in_words()));
+            self.reader.error(text.span, format!("`{field}` is {}", FieldKind::Time.describe()));
         }
         time
     }
@@ -150,25 +150,25 @@ impl Parser<'_, '_> {
             let keys: Vec<&str> = table.fields.keys().map(|key| key.get_ref().as_ref()).collect();
             // An unknown field may be the action, misspelt: it was already reported.
             let misspelt = actions.is_empty() && keys.iter().any(|key| STEP.field(key).is_none());
-            let only_trimmings = !keys.is_empty() && keys.iter().all(|key| TRIMMINGS.contains(key));
-            if !misspelt && !only_trimmings {
+            let only_annotations = !keys.is_empty() && keys.iter().all(|key| ANNOTATIONS.contains(key));
+            if !misspelt && !only_annotations {
                 let second = actions.get(1).and_then(|action| table.key_span(action));
                 let what = if actions.is_empty() { "none of them".to_owned() } else { actions.join(" and ") };
                 let message = format!("a step is exactly one of {}; this one has {what}", ACTIONS.join(", "));
-                self.reader.wrong(second.unwrap_or(table.heading.clone()), message);
+                self.reader.error(second.unwrap_or(table.heading.clone()), message);
             }
             return None;
         };
         for key in table.fields.keys() {
             if let Some(field) = STEP.field(key.get_ref()).filter(|f| !f.with.is_empty() && !f.with.contains(&action)) {
                 let message = format!("`{}` belongs to {}, not to {action}", field.name, field.with.join(", "));
-                self.reader.wrong(key.span(), message);
+                self.reader.error(key.span(), message);
             }
         }
         Some(action)
     }
 
-    fn step(&mut self) -> Option<Placed> {
+    fn step(&mut self) -> Option<SpannedStep> {
         let (table, action) = (self.table, self.action()?);
         let span = table::unquoted(table.source, table.span(action)?);
         let mut spans = Vec::new();
@@ -176,11 +176,11 @@ impl Parser<'_, '_> {
             "say" => {
                 let text = self.trimmed("say")?;
                 if text.is_empty() {
-                    self.reader.doubtful(span.clone(), "there is nothing to read here");
+                    self.reader.warning(span.clone(), "there is nothing to read here");
                 }
                 StepKind::Say(text)
             }
-            "look" => StepKind::Look(self.trimmed("look")?),
+            "observe" => StepKind::Highlight(self.trimmed("observe")?),
             "do" => {
                 let commands;
                 (commands, spans) = self.commands()?;
@@ -208,39 +208,39 @@ impl Parser<'_, '_> {
             may_fail: table.flag("may_fail"),
             within_ms: if action == "do" { self.time("within") } else { None },
             holds: self.value("holds"),
-            you: table.flag("you"),
+            by_learner: table.flag("you"),
             tool: self.string("tool"),
-            solves: table.has("way"),
+            is_solution: table.has("solution"),
             hides_journal: table.flag("hides_journal"),
             ..Step::new(name, kind)
         };
-        if step.you && !matches!(&step.kind, StepKind::Do(commands) if commands.len() == 1) {
+        if step.by_learner && !matches!(&step.kind, StepKind::Do(commands) if commands.len() == 1) {
             let why = "the learner gives one command at a time: `you` belongs to a `do` with one";
-            self.reader.wrong(span.clone(), why);
+            self.reader.error(span.clone(), why);
         }
-        let mut marks = Marks { holds: table.text("holds").map_or(0..0, |text| text.span), ..Marks::default() };
+        let mut marks = TextSpans { holds: table.text("holds").map_or(0..0, |text| text.span), ..TextSpans::default() };
         let (at, show) = (self.texts("at"), self.texts("show"));
-        (step.at, marks.at) = self.values(at);
+        (step.highlights, marks.at) = self.values(at);
         (step.show, marks.show) = self.values(show);
         let [named, timed, names_node] = ["name", "within", "on"].map(|field| table.has(field));
-        Some(Placed { step, span, spans, marks, named, timed, names_node })
+        Some(SpannedStep { step, span, spans, marks, named, timed, names_node })
     }
 
-    fn goal(&mut self, task: &Span) -> Placed {
+    fn goal(&mut self, task: &Span) -> SpannedStep {
         let texts = self.texts("goal");
         if texts.is_empty() {
-            self.reader.wrong(task.clone(), "a task needs its goal: goal = \"waiting = 0\"");
+            self.reader.error(task.clone(), "a task needs its goal: goal = \"waiting = 0\"");
         }
         let (conditions, spans) = self.values(texts);
         let within_ms = self.time("within").unwrap_or(GOAL_WITHIN_MS);
         let kind = StepKind::Goal { conditions, within_ms, during_ms: self.time("during").unwrap_or(0) };
-        Placed { spans, ..Placed::implied(Step::new("the goal is reached", kind), task) }
+        SpannedStep { spans, ..SpannedStep::implied(Step::new("the goal is reached", kind), task) }
     }
 
     fn commands(&mut self) -> Option<(Vec<Command>, Vec<Span>)> {
         let texts = self.texts("do");
         if let Some(more) = texts.get(STEPS_MAX) {
-            self.reader.wrong(more.span.clone(), format!("a step has at most {STEPS_MAX} commands"));
+            self.reader.error(more.span.clone(), format!("a step has at most {STEPS_MAX} commands"));
             return None;
         }
         let count = texts.len();
@@ -248,8 +248,8 @@ impl Parser<'_, '_> {
         (commands.len() == count && count > 0).then_some((commands, spans))
     }
 
-    fn command(&mut self, text: Text) -> Option<(Command, Span)> {
-        if self.reader.only_counts() && !Command::is_verb_of(&text.text) {
+    fn command(&mut self, text: SpannedText) -> Option<(Command, Span)> {
+        if self.reader.only_counts() && !Command::starts_with_verb(&text.text) {
             self.reader.count_unshown();
             return None;
         }
@@ -260,48 +260,48 @@ impl Parser<'_, '_> {
         Some((command, span))
     }
 
-    fn check_setting(&mut self, span: &Span, (name, value, when): (&str, &str, When)) {
+    fn check_setting(&mut self, span: &Span, (name, value, when): (&str, &str, SettingContext)) {
         let may_be_wrong = self.table.has("refused") || self.table.has("may_fail");
         if let Err(why) = settings::check_name(name) {
-            self.reader.wrong(self.reader.part(span, name), why);
-        } else if !may_be_wrong && let Err((weight, why)) = settings::check_value(name, value, when) {
-            self.reader.complain(self.reader.part(span, value), why, weight);
+            self.reader.error(self.reader.span_of(span, name), why);
+        } else if !may_be_wrong && let Err((severity, why)) = settings::check_value(name, value, when) {
+            self.reader.report(self.reader.span_of(span, value), why, severity);
         }
     }
 
-    fn question(&mut self, span: &Span) -> Option<Question> {
+    fn question(&mut self, span: &Span) -> Option<QuizQuestion> {
         let text = self.trimmed("ask")?;
         let choices: Vec<String> = self.texts("choices").into_iter().map(|t| t.text).collect();
         let why = self.trimmed("why");
         if text.is_empty() {
-            self.reader.wrong(span.clone(), "the question is empty");
+            self.reader.error(span.clone(), "the question is empty");
         }
-        let lacks: Vec<&str> = ["choices", "answer", "why"].into_iter().filter(|f| !self.table.has(f)).collect();
-        if !lacks.is_empty() {
-            self.reader.wrong(span.clone(), format!("a question without {}", lacks.join(", ")));
+        let missing: Vec<&str> = ["choices", "answer", "why"].into_iter().filter(|f| !self.table.has(f)).collect();
+        if !missing.is_empty() {
+            self.reader.error(span.clone(), format!("a question without {}", missing.join(", ")));
         }
-        if let Some(place) = self.table.span("choices") {
+        if let Some(choices_span) = self.table.span("choices") {
             if let Some((_, twice)) = choices.iter().enumerate().find(|(n, choice)| choices[..*n].contains(choice)) {
-                self.reader.wrong(self.reader.part(&place, twice), "two choices are the same");
+                self.reader.error(self.reader.span_of(&choices_span, twice), "two choices are the same");
             }
             if !(2..=9).contains(&choices.len()) {
-                self.reader.wrong(place, "a question has 2 to 9 choices");
+                self.reader.error(choices_span, "a question has 2 to 9 choices");
             }
         }
         // The answer 0 was already reported by `check_shape`.
         let (answer, why) = (self.table.number("answer")?.checked_sub(1)? as usize, why?);
         if answer >= choices.len() {
             let message = format!("there are {} choices; answer is one of 1 to {0}", choices.len());
-            self.reader.wrong(self.table.span("answer")?, message);
+            self.reader.error(self.table.span("answer")?, message);
             return None;
         }
-        Some(Question { text, choices, answer, why })
+        Some(QuizQuestion { text, choices, answer, why })
     }
 
-    fn query(&mut self, span: &Span) -> Option<Query> {
+    fn query(&mut self, span: &Span) -> Option<LessonQuery> {
         let (table, text) = (self.table, self.trimmed("sql")?);
         if text.is_empty() {
-            self.reader.wrong(span.clone(), "there is no SQL here");
+            self.reader.error(span.clone(), "there is no SQL here");
             return None;
         }
         let session = self.session();
@@ -309,32 +309,32 @@ impl Parser<'_, '_> {
         let background = table.flag("background");
         if background && !table.has("session") {
             let why = "background SQL needs a session, so that it can be checked later";
-            self.reader.wrong(table.key_span("background")?, why);
+            self.reader.error(table.key_span("background")?, why);
         }
         if node.is_none() && !table.has("session") {
-            self.reader.wrong(span.clone(), "sql needs its node: on = \"p\"");
+            self.reader.error(span.clone(), "sql needs its node: on = \"p\"");
             return None;
         }
-        let wanted = self.wanted(span);
+        let wanted = self.expected_result(span);
         let expects = ["value", "rows", "error", "notice", "within"].iter().find_map(|field| table.key_span(field));
-        if background && let Some(place) = expects {
+        if background && let Some(key_span) = expects {
             let why = "check the result of background SQL in a later step: expect = \"session_value(a) = …\"";
-            self.reader.wrong(place, why);
+            self.reader.error(key_span, why);
         }
         // If only the session is named, `flow` fills in its node.
         let node = node.unwrap_or(session.clone())?;
-        Some(Query { sql: Sql { node, session, text }, background, within_ms: self.time("within"), wanted })
+        Some(LessonQuery { sql: Sql { node, session, text }, background, within_ms: self.time("within"), expected: wanted })
     }
 
     fn session(&mut self) -> Option<NodeName> {
-        let Text { text, span } = self.text("session")?;
-        text.parse().map_err(|_| self.reader.wrong(span, BAD_SESSION)).ok()
+        let SpannedText { text, span } = self.text("session")?;
+        text.parse().map_err(|_| self.reader.error(span, SESSION_NAME_RULE)).ok()
     }
 
-    fn wanted(&mut self, span: &Span) -> Wanted {
+    fn expected_result(&mut self, span: &Span) -> ExpectedResult {
         let (one, many) = (self.table.value("value"), self.table.value("rows").and_then(DeValue::as_array));
         if one.is_some() && many.is_some() {
-            self.reader.wrong(span.clone(), "either value or rows, not both");
+            self.reader.error(span.clone(), "either value or rows, not both");
         }
         let cells = |row: &DeValue<'_>| -> Vec<String> {
             row.as_array().into_iter().flatten().filter_map(|cell| table::cell(cell.get_ref())).collect()
@@ -343,21 +343,21 @@ impl Parser<'_, '_> {
             Some(value) => Some(vec![vec![value]]),
             None => many.map(|rows| rows.iter().map(|row| cells(row.get_ref())).collect()),
         };
-        let place = self.table.span("value").or(self.table.span("rows")).unwrap_or(span.clone());
+        let value_span = self.table.span("value").or(self.table.span("rows")).unwrap_or(span.clone());
         for cell in rows.iter_mut().flatten().flatten() {
-            let text = Text { text: std::mem::take(cell), span: place.clone() };
+            let text = SpannedText { text: std::mem::take(cell), span: value_span.clone() };
             *cell = self.expand(text).map_or(String::new(), |t| t.text);
         }
         let error = self.text("error");
-        if let Some(Text { text, span }) = &error {
+        if let Some(SpannedText { text, span }) = &error {
             if rows.is_some() {
-                self.reader.wrong(span.clone(), "a failing statement returns no rows: either error or value and rows");
+                self.reader.error(span.clone(), "a failing statement returns no rows: either error or value and rows");
             }
             if !is_sqlstate(text) {
-                self.reader.wrong(span.clone(), "an SQLSTATE has five of 0-9 and A-Z, like \"25006\"");
+                self.reader.error(span.clone(), "an SQLSTATE has five of 0-9 and A-Z, like \"25006\"");
             }
         }
-        Wanted { rows, error: error.map(|t| t.text), notice: self.string("notice") }
+        ExpectedResult { rows, error: error.map(|t| t.text), notice: self.string("notice") }
     }
 }
 
@@ -376,7 +376,7 @@ pub fn name_of_kind(kind: &StepKind) -> String {
     };
     let list = |commands: &[Command]| commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
     match kind {
-        StepKind::Say(text) | StepKind::Look(text) | StepKind::Task(text) => heading(text),
+        StepKind::Say(text) | StepKind::Highlight(text) | StepKind::Task(text) => heading(text),
         StepKind::Do(commands) | StepKind::Together(commands) => list(commands),
         StepKind::Wait { condition, .. } | StepKind::Expect { condition, .. } => condition.to_string(),
         StepKind::Pause(ms) => format!("pause of {ms} ms"),

@@ -1,4 +1,4 @@
-//! The tables and values of a file's TOML, with their positions. A field of the wrong kind reads as missing: `Reader::check_shape` reports it.
+//! The tables and values of a file's TOML, with their positions. A field of the wrong kind reads as missing: `FileReader::check_shape` reports it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +11,7 @@ pub type Span = Range<usize>;
 
 /// A text and its position.
 #[derive(Clone, Debug)]
-pub struct Text {
+pub struct SpannedText {
     pub text: String,
     /// Without the quotes.
     pub span: Span,
@@ -19,14 +19,14 @@ pub struct Text {
 
 /// The whole file, or a table in it.
 #[derive(Debug)]
-pub struct Table<'t> {
+pub struct TomlTable<'t> {
     /// The text of the whole file.
     pub source: &'t str,
     pub fields: &'t DeTable<'t>,
     pub heading: Span,
 }
 
-impl<'t> Table<'t> {
+impl<'t> TomlTable<'t> {
     pub fn has(&self, field: &str) -> bool {
         self.fields.contains_key(field)
     }
@@ -69,19 +69,19 @@ impl<'t> Table<'t> {
         Some(Self { source: self.source, fields: value.get_ref().as_table()?, heading: value.span() })
     }
 
-    pub fn text(&self, field: &str) -> Option<Text> {
+    pub fn text(&self, field: &str) -> Option<SpannedText> {
         self.as_text(self.fields.get(field)?)
     }
 
     /// One text, or several.
-    pub fn texts(&self, field: &str) -> Vec<Text> {
+    pub fn texts(&self, field: &str) -> Vec<SpannedText> {
         self.one_or_more(field).iter().filter_map(|item| self.as_text(item)).collect()
     }
 
-    fn as_text(&self, value: &Spanned<DeValue<'_>>) -> Option<Text> {
+    fn as_text(&self, value: &Spanned<DeValue<'_>>) -> Option<SpannedText> {
         // The file may have been written on Windows.
         let text = value.get_ref().as_str()?.replace("\r\n", "\n");
-        Some(Text { text, span: unquoted(self.source, value.span()) })
+        Some(SpannedText { text, span: unquoted(self.source, value.span()) })
     }
 
     pub fn number(&self, field: &str) -> Option<u32> {

@@ -6,35 +6,35 @@ use std::str::FromStr;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::model::basics::text::is_risky;
+use crate::model::basics::text::is_unsafe_char;
 use crate::model::commands::nearest;
-use crate::scenario::complaint::{Complaint, Complaints, Weight};
-use crate::scenario::fields::{ALIASES, Field, Kind, Shape};
-use crate::scenario::table::{Span, Text, number, scalar, time, unquoted};
+use crate::scenario::diagnostic::{Diagnostic, Diagnostics, Severity};
+use crate::scenario::fields::{ALIASES, Field, FieldKind, TableSchema};
+use crate::scenario::table::{Span, SpannedText, number, scalar, time, unquoted};
 
 /// Diagnostics shown for one file; more are only counted.
 const SHOWN_MAX: usize = 50;
 
 /// Reads a file and collects its diagnostics.
 #[derive(Debug)]
-pub struct Reader<'a> {
+pub struct FileReader<'a> {
     name: &'a str,
     text: &'a str,
-    complaints: Complaints,
+    diagnostics: Diagnostics,
     /// Position and message of each diagnostic: the repetitions and editions of a step would repeat it.
     seen: BTreeSet<(usize, String)>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> FileReader<'a> {
     pub fn new(name: &'a str, text: &'a str) -> Self {
-        Self { name, text, complaints: Complaints::default(), seen: BTreeSet::new() }
+        Self { name, text, diagnostics: Diagnostics::default(), seen: BTreeSet::new() }
     }
 
     /// The file's tree, checked against `shape`. None if it isn't TOML, with a diagnostic for each syntax error.
-    pub fn tree(&mut self, shape: &Shape) -> Option<DeTable<'a>> {
+    pub fn tree(&mut self, shape: &TableSchema) -> Option<DeTable<'a>> {
         let (tree, errors) = DeTable::parse_recoverable(self.text);
         for error in &errors {
-            self.wrong(error.span().unwrap_or(0..0), error.message());
+            self.error(error.span().unwrap_or(0..0), error.message());
         }
         let mut tree = errors.is_empty().then(|| tree.into_inner())?;
         resolve_aliases(&mut tree, shape);
@@ -43,67 +43,67 @@ impl<'a> Reader<'a> {
     }
 
     /// Adds an error: the file can't be played.
-    pub fn wrong(&mut self, span: Span, message: impl Into<String>) {
-        self.complain(span, message.into(), Weight::Mistake);
+    pub fn error(&mut self, span: Span, message: impl Into<String>) {
+        self.report(span, message.into(), Severity::Error);
     }
 
     /// Adds a warning: the file can be played, but may not mean this.
-    pub fn doubtful(&mut self, span: Span, message: impl Into<String>) {
-        self.complain(span, message.into(), Weight::Doubt);
+    pub fn warning(&mut self, span: Span, message: impl Into<String>) {
+        self.report(span, message.into(), Severity::Warning);
     }
 
     /// Adds a diagnostic, unless it is there already.
-    pub fn complain(&mut self, span: Span, message: String, weight: Weight) {
+    pub fn report(&mut self, span: Span, message: String, severity: Severity) {
         let key = (span.start, message);
         if self.seen.contains(&key) {
             return;
         }
-        if self.complaints.shown.len() >= SHOWN_MAX {
+        if self.diagnostics.shown.len() >= SHOWN_MAX {
             self.count_unshown();
             // The first error is shown in any case.
-            if weight == Weight::Doubt || self.has_mistakes() {
+            if severity == Severity::Warning || self.has_errors() {
                 return;
             }
-            self.complaints.shown.pop();
+            self.diagnostics.shown.pop();
         }
-        self.complaints.shown.push(Complaint::new(weight, self.name, self.text, span, &key.1));
+        self.diagnostics.shown.push(Diagnostic::new(severity, self.name, self.text, span, &key.1));
         // Only those that are shown: a damaged file may have very many long ones.
         self.seen.insert(key);
     }
 
-    pub fn has_mistakes(&self) -> bool {
-        self.complaints.refuse()
+    pub fn has_errors(&self) -> bool {
+        self.diagnostics.has_errors()
     }
 
     /// Whether further errors are only counted. They then need no message: the search for a similar name takes time.
     pub fn only_counts(&self) -> bool {
-        self.complaints.shown.len() >= SHOWN_MAX && self.has_mistakes()
+        self.diagnostics.shown.len() >= SHOWN_MAX && self.has_errors()
     }
 
     pub fn count_unshown(&mut self) {
-        self.complaints.more += 1;
+        self.diagnostics.more += 1;
     }
 
     /// What was read, unless the file has an error; and all diagnostics, in the order of the file.
-    pub fn finish<T>(mut self, read: Option<T>) -> (Option<T>, Complaints) {
-        self.complaints.shown.sort_by_key(|c| (c.line, c.column));
-        (read.filter(|_| !self.has_mistakes()), self.complaints)
+    pub fn finish<T>(mut self, read: Option<T>) -> (Option<T>, Diagnostics) {
+        self.diagnostics.shown.sort_by_key(|c| (c.line, c.column));
+        (read.filter(|_| !self.has_errors()), self.diagnostics)
     }
 
     /// Parses a text, or reports an error. Returns the value with the text's position.
-    pub fn parse<T: FromStr<Err: ToString>>(&mut self, Text { text, span }: Text) -> Option<(T, Span)> {
-        let value = text.parse().map_err(|why: T::Err| self.wrong(span.clone(), why.to_string())).ok()?;
+    pub fn parse<T: FromStr<Err: ToString>>(&mut self, SpannedText { text, span }: SpannedText) -> Option<(T, Span)> {
+        let value = text.parse().map_err(|why: T::Err| self.error(span.clone(), why.to_string())).ok()?;
         Some((value, span))
     }
 
     /// The position of a word in a text; that of the whole text if the file doesn't have the word like this.
-    pub fn part(&self, span: &Span, word: &str) -> Span {
+    pub fn span_of(&self, span: &Span, word: &str) -> Span {
         let found = self.text.get(span.clone()).filter(|_| !word.is_empty()).and_then(|raw| raw.find(word));
         found.map_or(span.clone(), |at| span.start + at..span.start + at + word.len())
     }
 
     /// Reports unknown fields, wrong values and missing fields. Missing ones are reported at `heading`.
-    fn check_shape(&mut self, table: &DeTable<'_>, shape: &Shape, heading: Span) {
+    fn check_shape(&mut self, table: &DeTable<'_>, shape: &TableSchema, heading: Span) {
         for (key, value) in table {
             let name = key.get_ref().as_ref();
             match shape.field(name) {
@@ -115,40 +115,40 @@ impl<'a> Reader<'a> {
                         Some(near) => format!("did you mean `{near}`?"),
                         None => format!("the fields are {}", names.collect::<Vec<_>>().join(", ")),
                     };
-                    self.wrong(key.span(), format!("{} has no field `{name:.40}`; {hint}", shape.what));
+                    self.error(key.span(), format!("{} has no field `{name:.40}`; {hint}", shape.what));
                 }
             }
         }
         for field in shape.fields.iter().filter(|f| f.required && !table.contains_key(f.name)) {
-            self.wrong(heading.clone(), format!("{} needs `{}`: {}", shape.what, field.name, field.help));
+            self.error(heading.clone(), format!("{} needs `{}`: {}", shape.what, field.name, field.help));
         }
     }
 
     fn check_kind(&mut self, field: &Field, value: &DeValue<'_>, span: Span) {
         self.check_printable(value, span.clone());
         match (field.kind, value) {
-            (Kind::Table(shape), DeValue::Table(table)) => self.check_shape(table, shape, span),
-            (Kind::Tables(shape), DeValue::Array(array)) => {
+            (FieldKind::Table(shape), DeValue::Table(table)) => self.check_shape(table, shape, span),
+            (FieldKind::Tables(shape), DeValue::Array(array)) => {
                 for item in array {
                     let value = item.get_ref();
                     match value.as_table() {
                         Some(table) => self.check_shape(table, shape, item.span()),
-                        None => self.wrong(item.span(), format!("{} is a table, not {}", shape.what, kind_of(value))),
+                        None => self.error(item.span(), format!("{} is a table, not {}", shape.what, kind_of(value))),
                     }
                 }
             }
-            (Kind::Scalars, DeValue::Table(table)) => {
+            (FieldKind::Scalars, DeValue::Table(table)) => {
                 for item in table.values() {
                     self.check_printable(item.get_ref(), item.span());
                     if scalar(item.get_ref()).is_none() {
-                        self.wrong(item.span(), format!("expected {}", Kind::Scalar.in_words()));
+                        self.error(item.span(), format!("expected {}", FieldKind::Scalar.describe()));
                     }
                 }
             }
             (kind, value) if fits(kind, value) => {}
             (kind, value) => {
-                let message = format!("`{}` is {}, not {}", field.name, kind.in_words(), shown(value));
-                self.wrong(unquoted(self.text, span), message);
+                let message = format!("`{}` is {}, not {}", field.name, kind.describe(), shown(value));
+                self.error(unquoted(self.text, span), message);
             }
         }
     }
@@ -157,11 +157,11 @@ impl<'a> Reader<'a> {
     fn check_printable(&mut self, value: &DeValue<'_>, span: Span) {
         let text = value.as_str().unwrap_or_default();
         let harmless = |rest: &str| rest.starts_with(['\n', '\t']) || rest.starts_with("\r\n");
-        if let Some((_, c)) = text.char_indices().find(|(at, c)| is_risky(*c) && !harmless(&text[*at..])) {
-            let place = self.part(&span, &c.to_string());
-            let place = if place == span { unquoted(self.text, span) } else { place };
+        if let Some((_, c)) = text.char_indices().find(|(at, c)| is_unsafe_char(*c) && !harmless(&text[*at..])) {
+            let position = self.span_of(&span, &c.to_string());
+            let position = if position == span { unquoted(self.text, span) } else { position };
             let code = u32::from(c);
-            self.wrong(place, format!("a terminal would act on U+{code:04X} instead of showing it: leave it out"));
+            self.error(position, format!("a terminal would act on U+{code:04X} instead of showing it: leave it out"));
         }
         for item in value.as_array().into_iter().flatten() {
             self.check_printable(item.get_ref(), item.span());
@@ -170,7 +170,7 @@ impl<'a> Reader<'a> {
 }
 
 /// Gives fields their standard names. An alias next to its standard name stays, and is reported as an unknown field.
-fn resolve_aliases(table: &mut DeTable<'_>, shape: &Shape) {
+fn resolve_aliases(table: &mut DeTable<'_>, shape: &TableSchema) {
     for (alias, standard) in ALIASES {
         if shape.field(standard).is_some()
             && !table.contains_key(standard)
@@ -181,8 +181,8 @@ fn resolve_aliases(table: &mut DeTable<'_>, shape: &Shape) {
     }
     for (key, value) in table.iter_mut() {
         match (shape.field(key.get_ref()).map(|field| field.kind), value.get_mut()) {
-            (Some(Kind::Table(shape)), DeValue::Table(table)) => resolve_aliases(table, shape),
-            (Some(Kind::Tables(shape)), DeValue::Array(items)) => {
+            (Some(FieldKind::Table(shape)), DeValue::Table(table)) => resolve_aliases(table, shape),
+            (Some(FieldKind::Tables(shape)), DeValue::Array(items)) => {
                 for item in items.iter_mut() {
                     if let DeValue::Table(table) = item.get_mut() {
                         resolve_aliases(table, shape);
@@ -194,24 +194,24 @@ fn resolve_aliases(table: &mut DeTable<'_>, shape: &Shape) {
     }
 }
 
-fn fits(kind: Kind, value: &DeValue<'_>) -> bool {
+fn fits(kind: FieldKind, value: &DeValue<'_>) -> bool {
     let list_of = |kind| {
         value.as_array().is_some_and(|items| !items.is_empty() && items.iter().all(|item| fits(kind, item.get_ref())))
     };
     match kind {
-        Kind::Text => value.is_str(),
-        Kind::Texts => value.is_str() || list_of(Kind::Text),
-        Kind::List => list_of(Kind::Text),
-        Kind::Whole(from, to) => number(value).is_some_and(|n| (from..=to).contains(&n)),
-        Kind::Wholes(from, to) => fits(Kind::Whole(from, to), value) || list_of(Kind::Whole(from, to)),
-        Kind::Flag => value.is_bool(),
-        Kind::Time => value.as_str().is_some_and(|t| t.contains("${") || time(t).is_some()),
-        Kind::Scalar => scalar(value).is_some(),
-        Kind::Word(words) => value.as_str().is_some_and(|t| words.contains(&t)),
-        Kind::Rate => value.as_str() == Some("max") || fits(Kind::Whole(1, 1_000_000), value),
-        Kind::Rows => all_items(value, |row| all_items(row, |cell| scalar(cell).is_some())),
-        Kind::Scalars | Kind::Table(_) => value.is_table(),
-        Kind::Tables(_) => value.is_array(),
+        FieldKind::Text => value.is_str(),
+        FieldKind::Texts => value.is_str() || list_of(FieldKind::Text),
+        FieldKind::List => list_of(FieldKind::Text),
+        FieldKind::Integer(from, to) => number(value).is_some_and(|n| (from..=to).contains(&n)),
+        FieldKind::Integers(from, to) => fits(FieldKind::Integer(from, to), value) || list_of(FieldKind::Integer(from, to)),
+        FieldKind::Flag => value.is_bool(),
+        FieldKind::Time => value.as_str().is_some_and(|t| t.contains("${") || time(t).is_some()),
+        FieldKind::Scalar => scalar(value).is_some(),
+        FieldKind::Word(words) => value.as_str().is_some_and(|t| words.contains(&t)),
+        FieldKind::Rate => value.as_str() == Some("max") || fits(FieldKind::Integer(1, 1_000_000), value),
+        FieldKind::Rows => all_items(value, |row| all_items(row, |cell| scalar(cell).is_some())),
+        FieldKind::Scalars | FieldKind::Table(_) => value.is_table(),
+        FieldKind::Tables(_) => value.is_array(),
     }
 }
 

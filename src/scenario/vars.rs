@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use crate::model::commands::nearest;
-use crate::scenario::table::{Table, Text};
-use crate::scenario::tree::Reader;
+use crate::scenario::table::{TomlTable, SpannedText};
+use crate::scenario::tree::FileReader;
 
 /// Variables by name. Each step has a copy, and the copies share their texts, which may be long.
 pub type Vars = BTreeMap<Rc<str>, Rc<str>>;
 
 const VARS_MAX: usize = 100;
 /// A text with its variables replaced may have no more bytes than this.
-const LONGEST: usize = 64 * 1024;
+const MAX_EXPANDED_LEN: usize = 64 * 1024;
 
-pub fn read(reader: &mut Reader<'_>, file: &Table<'_>) -> Vars {
+pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Vars {
     let Some(vars) = file.table("vars") else { return Vars::new() };
     if vars.fields.len() > VARS_MAX {
-        reader.wrong(file.key_span("vars").unwrap_or(0..0), format!("a lesson has at most {VARS_MAX} variables"));
+        reader.error(file.key_span("vars").unwrap_or(0..0), format!("a lesson has at most {VARS_MAX} variables"));
         return Vars::new();
     }
     for value in vars.fields.keys().filter_map(|name| vars.text(name.get_ref())) {
@@ -27,9 +27,9 @@ pub fn read(reader: &mut Reader<'_>, file: &Table<'_>) -> Vars {
 }
 
 /// Reports an error if the value of a variable names another one.
-pub fn refuse_nested(reader: &mut Reader<'_>, Text { text, span }: &Text) {
+pub fn refuse_nested(reader: &mut FileReader<'_>, SpannedText { text, span }: &SpannedText) {
     if text.match_indices("${").any(|(at, _)| !text[..at].ends_with('$')) {
-        reader.wrong(span.clone(), "a variable is not expanded inside another one: write its value out");
+        reader.error(span.clone(), "a variable is not expanded inside another one: write its value out");
     }
 }
 
@@ -47,7 +47,7 @@ pub fn expand<'t>(text: &'t str, vars: &Vars) -> Result<String, (&'t str, String
             return Err(("${", "a variable is written ${name}; the } is missing".to_owned()));
         };
         out.push_str(vars.get(name).ok_or_else(|| (name, unknown(name, vars)))?);
-        if out.len() > LONGEST {
+        if out.len() > MAX_EXPANDED_LEN {
             return Err((name, "the text is too long with its variables".to_owned()));
         }
         rest = after;
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn variables_stand_for_their_values() {
+    fn variables_are_expanded() {
         let vars = Vars::from([("n".into(), "3".into()), ("node".into(), "s1".into())]);
         assert_eq!(expand("kill ${node} ${n}", &vars).as_deref(), Ok("kill s1 3"));
         assert_eq!(expand("DO $$ $${n} $$", &vars).as_deref(), Ok("DO $$ ${n} $$"));

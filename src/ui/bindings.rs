@@ -2,82 +2,82 @@
 //! docs/keys.md and the dispatch of keys (`input`) all read this table.
 
 use crate::keys::{EJECT, Intent, Key};
-use crate::model::commands::{Command, HandoverCommand, LabCommand, MemberCommand, Power, WorkloadCommand};
+use crate::model::commands::{Command, HandoverCommand, LabCommand, MemberCommand, PowerAction, WorkloadCommand};
 use crate::ui::windows::{
     client::ClientWindow, command::CommandWindow, confirm::ConfirmWindow, contents::ContentsWindow, files::FilesWindow,
     follow::FollowWindow, help::HelpWindow, link::LinkWindow, logs::LogsWindow, rule::RuleWindow,
     shared_rows::SharedRowsWindow, sql::SqlWindow, steps::StepsWindow, verdict::VerdictWindow, writer::WriterWindow,
     writer::pause,
 };
-use acts::{
-    add, auto, back, cancel, copy, cut, details, freeze, heal_all, hint, leave, mouse, move_cursor, move_focus, name,
+use actions::{
+    add, toggle_autoplay, back, cancel, copy, cut, details, freeze, heal_all, hint, leave, mouse, move_cursor, move_focus, selected_name,
     next_group, next_lesson, next_rule, next_step, page, past, replay, reread, script, stop_or_start, stuck,
 };
-use row::{Does, Group, Row};
+use binding::{KeyHandler, KeyCategory, KeyBinding};
 
-pub(super) mod acts;
-pub(super) mod how;
-pub mod row;
+pub(super) mod actions;
+pub(super) mod instructions;
+pub mod binding;
 
-use Does::{Act, Look, Open, Send};
-use Group::{Lab, Lesson, Looking, Node, Rule, Writes};
+use KeyHandler::{Action, Navigate, Open, Send};
+use KeyCategory::{Lab, Lesson, Navigation, Node, Rule, Writes};
 use Key::Char as C;
 
 const DIGITS: &[Key] = &[C('2'), C('3'), C('4'), C('5'), C('6'), C('7'), C('8'), C('9')];
 
 /// All keys of the main screen.
-pub const TABLE: &[Row] = &[
-    Node.row(&[C('k')], "kill", Act(|m, v| Ok(Power::Kill.of(name(m, v)?))))
+pub const TABLE: &[KeyBinding] = &[
+    Node.row(&[C('k')], "kill", Action(|m, v| Ok(PowerAction::Kill.of(selected_name(m, v)?))))
         .hint(2)
         .help("kill it, as a crash would (SIGKILL)"),
-    Node.row(&[C('f')], "freeze", Act(freeze)).hint(3).help("freeze it (connected, but silent), or thaw it"),
-    Node.row(&[C('x')], "cut", Act(cut)).hint(4).help("cut the link to its upstream (silent, both directions), or heal it"),
-    Node.row(&[C('p')], "promote", Act(|m, v| Ok(HandoverCommand::Promote(name(m, v)?).into())))
+    Node.row(&[C('f')], "freeze", Action(freeze)).hint(3).help("freeze it (connected, but silent), or thaw it"),
+    Node.row(&[C('x')], "cut", Action(cut)).hint(4).help("cut the link to its upstream (silent, both directions), or heal it"),
+    Node.row(&[C('p')], "promote", Action(|m, v| Ok(HandoverCommand::Promote(selected_name(m, v)?).into())))
         .hint(5)
         .help("make this standby a primary; the rule doesn't move with it"),
-    Node.row(&[C('o')], "stop", Act(stop_or_start)).hint(11).help("off and on: shut it down cleanly, or start it"),
-    Node.row(&[C('z')], "replay", Act(replay))
+    Node.row(&[C('o')], "stop", Action(stop_or_start)).hint(11).help("off and on: shut it down cleanly, or start it"),
+    Node.row(&[C('z')], "replay", Action(replay))
         .help("pause replay on this standby (it keeps receiving), or resume it"),
-    Node.row(&[C('n')], "link", Open(|m, v| Ok(Box::new(LinkWindow::new(name(m, v)?)))))
+    Node.row(&[C('n')], "link", Open(|m, v| Ok(Box::new(LinkWindow::new(selected_name(m, v)?)))))
         .offers(&["cut", "refuse", "slow", "throttle", "expire", "isolate", "heal"])
         .help("its links: cut one way, refuse, slow, throttle, isolate, heal; their traffic"),
-    Node.row(&[C('j')], "rejoin", Act(|m, v| Ok(MemberCommand::Rejoin { node: name(m, v)?, way: None }.into())))
+    Node.row(&[C('j')], "rejoin", Action(|m, v| Ok(MemberCommand::Rejoin { node: selected_name(m, v)?, method: None }.into())))
         .help("rejoin it as a standby: by pg_rewind, else by pg_basebackup (asks)"),
-    Node.row(&[C('P')], "switchover", Act(|m, v| Ok(HandoverCommand::Switchover(name(m, v)?).into())))
+    Node.row(&[C('P')], "switchover", Action(|m, v| Ok(HandoverCommand::Switchover(selected_name(m, v)?).into())))
         .help("planned switchover to this standby: no write is lost"),
     Node.row(&[C('F')], "follow", Open(FollowWindow::open)).help("repoint this standby to another upstream"),
-    Node.row(&[C('a')], "add", Act(add)).hint(14).help("add a standby that follows it, by pg_basebackup"),
-    Node.row(&[C('d')], "remove", Act(|m, v| Ok(MemberCommand::Remove(name(m, v)?).into())))
+    Node.row(&[C('a')], "add", Action(add)).hint(14).help("add a standby that follows it, by pg_basebackup"),
+    Node.row(&[C('d')], "remove", Action(|m, v| Ok(MemberCommand::Remove(selected_name(m, v)?).into())))
         .help("remove it and all its data (asks)"),
-    Node.row(&[C('i')], "SQL", Open(|m, v| Ok(Box::new(SqlWindow::new(name(m, v)?))))).hint(16).help("run SQL on it"),
+    Node.row(&[C('i')], "SQL", Open(|m, v| Ok(Box::new(SqlWindow::new(selected_name(m, v)?))))).hint(16).help("run SQL on it"),
     Node.row(&[C('e')], "files", Send(FilesWindow::open))
         .help("which lines of its files differ from PostgreSQL's defaults, and what each means"),
-    Node.row(&[C('L')], "logs", Open(|m, v| Ok(Box::new(LogsWindow::new(name(m, v)?, false)))))
+    Node.row(&[C('L')], "logs", Open(|m, v| Ok(Box::new(LogsWindow::new(selected_name(m, v)?, false)))))
         .hint(15)
         .help("its server log"),
-    Node.row(&[C('/')], "find", Open(|m, v| Ok(Box::new(LogsWindow::new(name(m, v)?, true)))))
+    Node.row(&[C('/')], "find", Open(|m, v| Ok(Box::new(LogsWindow::new(selected_name(m, v)?, true)))))
         .help("its server log, filtered"),
-    Rule.row(&[C('S')], "rule", Act(next_rule))
+    Rule.row(&[C('S')], "rule", Action(next_rule))
         .hint(6)
         .help("cycle synchronous_standby_names: off, FIRST 1, FIRST 2, ANY 1"),
     Rule.row(&[C('s')], "edit rule", Open(|m, _| Ok(Box::new(RuleWindow::new(m)))))
         .hint(12)
         .offers(&["sync"])
         .help("edit the synchronous rule, with what it means"),
-    Rule.row(&[C('l')], "commit level", Act(|m, _| Ok(WorkloadCommand::Commit(m.writer.plan.level.next()).into())))
+    Rule.row(&[C('l')], "commit level", Action(|m, _| Ok(WorkloadCommand::Commit(m.writer.plan.level.next()).into())))
         .help("cycle the writer's synchronous_commit: off, local, remote_write, on, remote_apply"),
-    Rule.row(&[C('c')], "cancel", Act(cancel))
+    Rule.row(&[C('c')], "cancel", Action(cancel))
         .help("cancel the commits that wait for a standby; they stay committed on the primary"),
     Writes
         .row(&[C('w')], "writer", Open(|_, _| Ok(Box::new(WriterWindow { line: 0 }))))
         .hint(7)
         .offers(&["clients", "rate", "commit"])
         .help("clients, rate and level of the writer"),
-    Writes.row(&[C('W')], "pause", Act(|m, _| Ok(pause(m)))).help("pause or resume the writer"),
-    Writes.row(&[C('1')], "one write", Act(|_, _| Ok(WorkloadCommand::Write(1).into()))).hint(13).help("one write now"),
-    Writes.row(&[C('!')], "burst", Act(|_, _| Ok(WorkloadCommand::Write(100).into()))).help("a burst of 100 writes"),
+    Writes.row(&[C('W')], "pause", Action(|m, _| Ok(pause(m)))).help("pause or resume the writer"),
+    Writes.row(&[C('1')], "one write", Action(|_, _| Ok(WorkloadCommand::Write(1).into()))).hint(13).help("one write now"),
+    Writes.row(&[C('!')], "burst", Action(|_, _| Ok(WorkloadCommand::Write(100).into()))).help("a burst of 100 writes"),
     Writes
-        .row(&[C('v')], "verify", Act(|_, _| Ok(Command::VERIFY)))
+        .row(&[C('v')], "verify", Action(|_, _| Ok(Command::VERIFY)))
         .hint(10)
         .help("read every node: which acknowledged writes are lost or stranded"),
     Writes
@@ -88,9 +88,9 @@ pub const TABLE: &[Row] = &[
         .help("the last verdict, node by node: present, missing, stranded"),
     Writes
         .row(&[C('G')], "copies", Open(SharedRowsWindow::open))
-        .offers(&["diff", "conflict", "resolve", "settle"])
+        .offers(&["diff", "conflict", "resolve", "conflict-policy"])
         .help("the rows that groups share: compare them, create a conflict, resolve it"),
-    Lesson.row(&[C(' '), C('.')], "next", Send(next_step)).hint(1).continuing_lesson().help("go on with the lesson"),
+    Lesson.row(&[C(' '), C('.')], "next", Send(next_step)).hint(1).continuing_lesson().help("continue the lesson"),
     Lesson
         .row(DIGITS, "answer", Send(|_, _| Err("no question is asked now".to_owned())))
         .help("answer the lesson's question; while one is asked, 1 does that too"),
@@ -100,7 +100,7 @@ pub const TABLE: &[Row] = &[
         .row(&[C('['), C(']')], "chapter", Send(|m, _| script(m).and(Err("there is no chapter after this one".into()))))
         .help("to the start of this chapter, or to the next one; the cluster is rebuilt to that point"),
     Lesson
-        .row(&[C('A')], "autoplay", Send(auto))
+        .row(&[C('A')], "autoplay", Send(toggle_autoplay))
         .help("toggle autoplay: the lesson continues after a reading time; questions always wait"),
     Lesson
         .row(&[C('<'), C('>')], "speed", Send(|m, _| script(m).map(|_| None)))
@@ -112,53 +112,53 @@ pub const TABLE: &[Row] = &[
         .row(&[C('N')], "next lesson", Send(next_lesson))
         .help("after the end: close this lab and open the next lesson"),
     Lesson.row(&[C('X')], "leave", Send(leave)).help("leave the lesson (the lab stays), or return to it"),
-    Looking.row(&[Key::Up, Key::Left], "up", Look(|m, v| move_cursor(m, v, -1))).help("the previous node, entry or line"),
-    Looking
-        .row(&[Key::Down, Key::Right], "down", Look(|m, v| move_cursor(m, v, 1)))
+    Navigation.row(&[Key::Up, Key::Left], "up", Navigate(|m, v| move_cursor(m, v, -1))).help("the previous node, entry or line"),
+    Navigation
+        .row(&[Key::Down, Key::Right], "down", Navigate(|m, v| move_cursor(m, v, 1)))
         .help("the next node, entry or line"),
-    Looking.row(&[Key::PageUp], "page up", Look(|m, v| page(m, v, -1))).help("a page up; during a lesson, in its text"),
-    Looking
-        .row(&[Key::PageDown], "page down", Look(|m, v| page(m, v, 1)))
+    Navigation.row(&[Key::PageUp], "page up", Navigate(|m, v| page(m, v, -1))).help("a page up; during a lesson, in its text"),
+    Navigation
+        .row(&[Key::PageDown], "page down", Navigate(|m, v| page(m, v, 1)))
         .help("a page down; during a lesson, in its text"),
-    Looking.row(&[Key::Home], "first", Look(|m, v| move_cursor(m, v, -10_000))).help("the first one"),
-    Looking
-        .row(&[Key::End], "last", Look(|m, v| move_cursor(m, v, 10_000)))
+    Navigation.row(&[Key::Home], "first", Navigate(|m, v| move_cursor(m, v, -10_000))).help("the first one"),
+    Navigation
+        .row(&[Key::End], "last", Navigate(|m, v| move_cursor(m, v, 10_000)))
         .help("the last one, and follow new entries"),
-    Looking
-        .row(&[Key::Tab], "next panel", Look(|m, v| move_focus(m, v, 1)))
+    Navigation
+        .row(&[Key::Tab], "next panel", Navigate(|m, v| move_focus(m, v, 1)))
         .help("focus the next panel; where panels share a pane, bring it to the front"),
-    Looking.row(&[Key::BackTab], "prev panel", Look(|m, v| move_focus(m, v, -1))).help("focus the previous panel"),
-    Looking
-        .row(&[C('+'), C('='), C('-')], "zoom", Look(|_, v| v.zoom = !v.zoom))
+    Navigation.row(&[Key::BackTab], "prev panel", Navigate(|m, v| move_focus(m, v, -1))).help("focus the previous panel"),
+    Navigation
+        .row(&[C('+'), C('='), C('-')], "zoom", Navigate(|_, v| v.zoom = !v.zoom))
         .hint(16)
         .help("maximise the focused panel, or restore it"),
-    Looking
-        .row(&[C('Z')], "large type", Look(|_, v| v.large = !v.large))
+    Navigation
+        .row(&[C('Z')], "large type", Navigate(|_, v| v.large = !v.large))
         .help("for a projector: one sentence in large letters, and the focused panel"),
-    Looking
-        .row(&[Key::Enter], "details", Look(details))
+    Navigation
+        .row(&[Key::Enter], "details", Navigate(details))
         .help("the exact steps behind a journal entry; elsewhere zooms"),
-    Looking.row(&[C('g')], "group", Look(next_group)).help("show the next group, where the lab has several"),
-    Looking.row(&[Key::Esc], "back", Look(back)).help("back out: window, zoom, selection"),
-    Looking
+    Navigation.row(&[C('g')], "group", Navigate(next_group)).help("show the next group, where the lab has several"),
+    Navigation.row(&[Key::Esc], "back", Navigate(back)).help("back out: window, zoom, selection"),
+    Navigation
         .row(&[C('J')], "steps", Open(|m, v| Ok(Box::new(StepsWindow::new(m, v)))))
         .help("the exact SQL, file lines and engine calls behind the last action"),
-    Looking
+    Navigation
         .row(&[C('y')], "copy", Send(copy))
         .help("copy the lesson's SQL, else the steps behind the selected journal entry or the last action"),
-    Looking
+    Navigation
         .row(&[C('m')], "mouse", Send(|_, v| Ok(Some(mouse(v)))))
         .help("release the mouse to select text, or capture it again"),
     Lab.row(&[C(':')], "command", Open(|_, _| Ok(Box::new(CommandWindow::default())))).hint(9).help("type a command"),
-    Lab.row(&[C('B')], "heal all", Act(heal_all))
+    Lab.row(&[C('B')], "heal all", Action(heal_all))
         .hint(8)
         .help("heal everything: thaw, start, restore links, resume replay"),
     Lab.row(&[C('t')], "time", Send(past))
         .hint(10)
         .help("go back in time while the lab keeps running: arrows move, space plays, t returns to now"),
-    Lab.row(&[C('h')], "heartbeat", Act(|m, _| Ok(LabCommand::Heartbeat(!m.heartbeat).into())))
+    Lab.row(&[C('h')], "heartbeat", Action(|m, _| Ok(LabCommand::Heartbeat(!m.heartbeat).into())))
         .help("switch the lab's small write every 100 ms off, or on"),
-    Lab.row(&[C('R')], "reset", Act(|_, _| Ok(Command::RESET))).help("reset the lab to its initial state (asks)"),
+    Lab.row(&[C('R')], "reset", Action(|_, _| Ok(Command::RESET))).help("reset the lab to its initial state (asks)"),
     Lab.row(&[C('E')], "eject", Open(|_, _| Ok(Box::new(CommandWindow::with(format!("{EJECT} mycluster"))))))
         .help("write this cluster as plain files for Docker Compose: it runs there without replab"),
     Lab.row(&[C('U')], "share", Send(|_, _| Ok(Some(Intent::Share(String::new())))))
@@ -177,8 +177,8 @@ pub const TABLE: &[Row] = &[
 
 /// The table for docs/keys.md.
 pub fn markdown_table() -> String {
-    let line = |row: &Row| format!("| {} | {} |\n", row.listed(|key| format!("`{key}`")), row.help);
-    let part = |rows: &[Row]| {
+    let line = |row: &KeyBinding| format!("| {} | {} |\n", row.listed(|key| format!("`{key}`")), row.help);
+    let part = |rows: &[KeyBinding]| {
         format!("| {} | |\n|---|---|\n{}", rows[0].group.title(), rows.iter().map(line).collect::<String>())
     };
     TABLE.chunk_by(|a, b| a.group == b.group).map(part).collect::<Vec<_>>().join("\n")

@@ -6,11 +6,11 @@ use ratatui::macros::{line, span};
 use ratatui::text::Span;
 
 use crate::model::Model;
-use crate::model::work::history::Point;
+use crate::model::work::history::ChartPoint;
 use crate::ui::theme::Theme;
 use crate::ui::view::View;
 use crate::ui::widgets::{self, put};
-use crate::ui::{figures, prose};
+use crate::ui::{metrics, prose};
 
 pub(super) const WINDOW_US: u64 = 60_000_000;
 
@@ -22,13 +22,13 @@ const POINTS: usize = 260;
 
 /// Where the parts of a column end, from the bottom up, as shares of the chart's height.
 #[derive(Clone, Copy, Default)]
-struct Column {
+struct ChartColumn {
     solid: f64,
     shade: f64,
     alarm: f64,
 }
 
-fn buckets(model: Model<'_>, columns: usize) -> Vec<Vec<&Point>> {
+fn buckets(model: Model<'_>, columns: usize) -> Vec<Vec<&ChartPoint>> {
     let mut buckets = vec![Vec::new(); columns];
     for point in model.group.history.last(POINTS) {
         let age = model.shared.now.0.saturating_sub(point.at.0);
@@ -43,13 +43,13 @@ fn buckets(model: Model<'_>, columns: usize) -> Vec<Vec<&Point>> {
 pub(super) fn throughput(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let (theme, plot) = (&view.theme, plot(inner, 8));
     let buckets = buckets(model, usize::from(plot.width));
-    let mean = |points: &[&Point]| points.iter().map(|p| p.commits_per_s).sum::<f64>() / points.len() as f64;
+    let mean = |points: &[&ChartPoint]| points.iter().map(|p| p.commits_per_s).sum::<f64>() / points.len() as f64;
     let values = filled(&buckets, mean);
-    let top = nice(values.iter().copied().fold(1.0, f64::max));
-    let columns: Vec<Column> = values.iter().map(|value| Column { solid: value / top, ..Column::default() }).collect();
-    let now = figures::per_second(super::writes::rate(model));
+    let top = round_up_scale(values.iter().copied().fold(1.0, f64::max));
+    let columns: Vec<ChartColumn> = values.iter().map(|value| ChartColumn { solid: value / top, ..ChartColumn::default() }).collect();
+    let now = metrics::per_second(super::writes::rate(model));
     widgets::line(buf, inner, line![Span::styled(now, theme.strong), Span::styled(" commits now", theme.dim)]);
-    axes(buf, inner, plot, &[1.0, 0.5, 0.0].map(|share| (share, figures::per_second(top * share))), theme);
+    axes(buf, inner, plot, &[1.0, 0.5, 0.0].map(|share| (share, metrics::per_second(top * share))), theme);
     bars(buf, plot, &columns, theme);
 }
 
@@ -62,8 +62,8 @@ pub(super) fn latency(buf: &mut Buffer, inner: Rect, model: Model, view: &View) 
     let top = buckets.iter().flatten().map(|p| p.oldest_us.max(p.p99_us.unwrap_or(0))).max().unwrap_or(0);
     let most = (top.max(10_000) as f64).log10().ceil().min(DECADES.1);
     let share = |us: u64| ((us.max(1) as f64).log10() - DECADES.0).max(0.02) / (most - DECADES.0);
-    let max = |points: &[&Point], f: fn(&Point) -> Option<u64>| points.iter().filter_map(|p| f(p)).max();
-    let columns = filled(&buckets, |points| Column {
+    let max = |points: &[&ChartPoint], f: fn(&ChartPoint) -> Option<u64>| points.iter().filter_map(|p| f(p)).max();
+    let columns = filled(&buckets, |points| ChartColumn {
         solid: max(points, |p| p.p50_us).map_or(0.0, share),
         shade: max(points, |p| p.p99_us).map_or(0.0, share),
         alarm: max(points, |p| Some(p.oldest_us)).filter(|us| *us > 50_000).map_or(0.0, share),
@@ -79,7 +79,7 @@ pub(super) fn latency(buf: &mut Buffer, inner: Rect, model: Model, view: &View) 
 /// `waited`: the chart shows commits that waited for long, even if none does now.
 fn latency_head(model: Model, width: u16, waited: bool, theme: &Theme) -> Vec<Span<'static>> {
     let pulse = &model.writer.pulse;
-    let text = |us: Option<u64>| us.map_or_else(|| "–".to_owned(), figures::micros);
+    let text = |us: Option<u64>| us.map_or_else(|| "–".to_owned(), metrics::micros);
     let mut spans = Vec::new();
     let wide = width >= 44;
     let values = [
@@ -96,7 +96,7 @@ fn latency_head(model: Model, width: u16, waited: bool, theme: &Theme) -> Vec<Sp
     }
     if let Some(oldest) = pulse.waiting.iter().map(|w| w.age_us).max() {
         let word = if wide { "waiting" } else { "wait" };
-        spans.push(span!(theme.warn; "░ {word} {}", figures::lasted(oldest / 1_000)));
+        spans.push(span!(theme.warn; "░ {word} {}", metrics::elapsed(oldest / 1_000)));
     } else if waited {
         spans.extend([Span::styled("░ ", theme.warn), Span::styled("waited", theme.dim)]);
     }
@@ -112,7 +112,7 @@ fn decade(power: i32) -> String {
 }
 
 /// The value of each column. Empty ones between others take the value before them, so that a chart with more columns than points has no holes.
-fn filled<T: Copy + Default>(buckets: &[Vec<&Point>], value: impl Fn(&[&Point]) -> T) -> Vec<T> {
+fn filled<T: Copy + Default>(buckets: &[Vec<&ChartPoint>], value: impl Fn(&[&ChartPoint]) -> T) -> Vec<T> {
     let end = buckets.iter().rposition(|points| !points.is_empty()).map_or(0, |last| last + 1);
     let mut values: Vec<T> = Vec::with_capacity(end);
     for points in &buckets[..end] {
@@ -122,7 +122,7 @@ fn filled<T: Copy + Default>(buckets: &[Vec<&Point>], value: impl Fn(&[&Point]) 
 }
 
 /// Rounds up to 1, 2 or 5 times a power of ten.
-fn nice(value: f64) -> f64 {
+fn round_up_scale(value: f64) -> f64 {
     let power = 10_f64.powf(value.log10().floor());
     [1.0, 2.0, 5.0, 10.0].into_iter().map(|m| m * power).find(|v| *v >= value * 0.999).unwrap_or(value)
 }
@@ -156,7 +156,7 @@ fn axes(buf: &mut Buffer, inner: Rect, plot: Rect, marks: &[(f64, String)], them
     put(buf, inner, plot.right().saturating_sub(3), y, "now", theme.dim);
 }
 
-fn bars(buf: &mut Buffer, plot: Rect, columns: &[Column], theme: &Theme) {
+fn bars(buf: &mut Buffer, plot: Rect, columns: &[ChartColumn], theme: &Theme) {
     let height = f64::from(plot.height);
     for (column, x) in columns.iter().zip(plot.x..) {
         for row in 0..plot.height {

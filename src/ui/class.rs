@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{one_or, plural, safe_text};
+use crate::model::basics::text::{singular_or_plural, plural, safe_text};
 use crate::model::lessons::script::{Script, StepKind};
 
 /// Where a lesson stands in a class.
@@ -59,7 +59,7 @@ impl Schedule {
 
 /// What the presenter knows about the audience while the lab is shared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Room {
+pub struct ClassStatus {
     /// The address for browsers, with its access word.
     pub url: String,
     /// How many browsers are connected.
@@ -69,13 +69,13 @@ pub struct Room {
     /// For the number of a text: how many viewers are stuck there.
     pub stuck: BTreeMap<usize, usize>,
     /// The pairs, in the order in which they joined.
-    pub pairs: Vec<Pair>,
+    pub pairs: Vec<PairProgress>,
 }
 
 /// How far a pair is with its exercise.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Pair {
+pub struct PairProgress {
     /// The name of its lesson; empty before it has opened one.
     pub lesson: String,
     /// The number of the text that it reads, from 1.
@@ -85,16 +85,18 @@ pub struct Pair {
     /// How many goals the lesson has.
     pub goals: usize,
     /// Its last commands while it had a task.
-    pub way: Vec<String>,
+    #[serde(rename = "way")]
+pub commands: Vec<String>,
     /// Whether the lab showed its own solution.
-    pub was_shown: bool,
+    #[serde(rename = "was_shown")]
+pub saw_solution: bool,
     /// Whether it said that it is stuck.
     pub is_stuck: bool,
     /// Whether it has stopped reporting.
     pub is_away: bool,
 }
 
-impl Room {
+impl ClassStatus {
     /// How the audience voted on the question that is asked or answered now. `openly`: by choice also before the answer, which would sway the vote.
     pub fn vote(&self, script: &Script, openly: bool) -> Option<String> {
         let at = script.text_at()?;
@@ -110,7 +112,7 @@ impl Room {
     }
 
     /// How many follow, and how many are stuck.
-    pub fn in_short(&self) -> String {
+    pub fn summary(&self) -> String {
         let viewers = plural(self.viewers as u64, "viewer");
         match self.stuck.values().sum::<usize>() + self.stuck_pairs().count() {
             0 => viewers,
@@ -118,36 +120,36 @@ impl Room {
         }
     }
 
-    fn stuck_pairs(&self) -> impl Iterator<Item = &Pair> {
+    fn stuck_pairs(&self) -> impl Iterator<Item = &PairProgress> {
         self.pairs.iter().filter(|pair| pair.is_stuck && !pair.is_away)
     }
 
     /// The teacher's list: who is stuck, as numbers alone, then each pair.
     pub fn list(&self) -> Vec<String> {
         let stuck = |count: usize, who: &str, text: usize| {
-            let place = if text == 0 { String::new() } else { format!(" at text {text}") };
-            format!("{} {} stuck{place}", plural(count as u64, who), one_or(count as u64, "is", "are"))
+            let position = if text == 0 { String::new() } else { format!(" at text {text}") };
+            format!("{} {} stuck{position}", plural(count as u64, who), singular_or_plural(count as u64, "is", "are"))
         };
-        let mut places: BTreeMap<(&str, usize), usize> = BTreeMap::new();
-        self.stuck_pairs().for_each(|pair| *places.entry((&pair.lesson, pair.text)).or_default() += 1);
+        let mut positions: BTreeMap<(&str, usize), usize> = BTreeMap::new();
+        self.stuck_pairs().for_each(|pair| *positions.entry((&pair.lesson, pair.text)).or_default() += 1);
         let viewers = self.stuck.iter().map(|(text, count)| stuck(*count, "viewer", *text));
         let pairs =
-            places.iter().map(|((lesson, text), count)| format!("{} of {lesson}", stuck(*count, "pair", *text)));
-        let each = self.pairs.iter().enumerate().map(|(n, pair)| format!("pair {}  {}", n + 1, pair.in_words()));
+            positions.iter().map(|((lesson, text), count)| format!("{} of {lesson}", stuck(*count, "pair", *text)));
+        let each = self.pairs.iter().enumerate().map(|(n, pair)| format!("pair {}  {}", n + 1, pair.describe()));
         viewers.chain(pairs).chain(each).map(|line| safe_text(&line)).collect()
     }
 }
 
-impl Pair {
-    fn in_words(&self) -> String {
+impl PairProgress {
+    fn describe(&self) -> String {
         let Self { lesson, text, reached, goals, .. } = self;
-        let way = if self.was_shown { "the lab's solution".to_owned() } else { self.way.join("; ") };
+        let solution = if self.saw_solution { "the lab's solution".to_owned() } else { self.commands.join("; ") };
         let away = if self.is_away { " (away)" } else { "" };
         match reached {
             _ if lesson.is_empty() => format!("has no lesson open{away}"),
             0 => format!("{lesson}  at text {text}{away}"),
-            _ if reached == goals => format!("{lesson}  ✔ goal reached by: {way}"),
-            _ => format!("{lesson}  {reached} of {goals} goals{away}: {way}"),
+            _ if reached == goals => format!("{lesson}  ✔ goal reached by: {solution}"),
+            _ => format!("{lesson}  {reached} of {goals} goals{away}: {solution}"),
         }
     }
 }

@@ -8,18 +8,18 @@ use ratatui::text::{Line, Span};
 
 use crate::model::basics::terms::CommitLevel;
 use crate::model::nodes::sample::NodeState;
-use crate::model::replication::sync_rule::{Standing, SyncCandidate, SyncRule};
-use crate::model::replication::waiting_commits::Wait;
+use crate::model::replication::sync_rule::{CandidateState, SyncCandidate, SyncRule};
+use crate::model::replication::waiting_commits::BlockedCommit;
 use crate::model::{Model, Node};
 use crate::ui::rows::{self, Mentions};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{self, Cell};
-use crate::ui::{detection, figures, prose, rule_text};
+use crate::ui::{detection, metrics, prose, rule_text};
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
-    let (theme, waits) = (&view.theme, model.waits());
-    let group = model.called.as_ref().map_or(String::new(), |group| format!(" in {group}"));
+    let (theme, waits) = (&view.theme, model.blocked_commits());
+    let group = model.group_name.as_ref().map_or(String::new(), |group| format!(" in {group}"));
     let server = rule_text::server_to_name(model).map_or(String::new(), |server| format!(" on {server}"));
     let mut title = line![format!("Commits waiting{group}{server}")];
     if !waits.is_empty() {
@@ -27,41 +27,41 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     }
     let inner = widgets::panel(buf, area, title, view.focus == Panel::Commits, theme);
     let Some(oldest) = waits.first() else { return idle(buf, inner, model, theme) };
-    let foot = foot(model, inner.width, theme);
-    let tall = (foot.len() as u16).min(inner.height.saturating_sub(1));
+    let footer_lines = footer(model, inner.width, theme);
+    let tall = (footer_lines.len() as u16).min(inner.height.saturating_sub(1));
     let list = Rect { height: inner.height - tall, ..inner };
-    let whom = model.needs().in_words();
+    let awaited = model.required_standbys().describe();
     if list.height < 2 && waits.len() > 1 {
-        let longest = span!(theme.warn; "longest {}", figures::lasted(oldest.age_us / 1_000));
-        widgets::line(buf, list, line![longest, ", ", reason(oldest, &whom, model, false)]);
+        let longest = span!(theme.warn; "longest {}", metrics::elapsed(oldest.age_us / 1_000));
+        widgets::line(buf, list, line![longest, ", ", reason(oldest, &awaited, model, false)]);
     } else {
-        table(buf, list, &waits, &whom, model, view);
+        table(buf, list, &waits, &awaited, model, view);
     }
-    widgets::lines(buf, widgets::below(inner, list.height), foot);
+    widgets::lines(buf, widgets::below(inner, list.height), footer_lines);
 }
 
-fn table(buf: &mut Buffer, area: Rect, waits: &[Wait], whom: &str, model: Model, view: &View) {
+fn table(buf: &mut Buffer, area: Rect, waits: &[BlockedCommit], awaited: &str, model: Model, view: &View) {
     let theme = &view.theme;
     let wide = area.width >= 70;
     let (who, age, local) = (11, 6, if wide { 18 } else { 7 });
     let end = if area.width >= 92 { 14 } else { 0 };
     let rest = area.width.saturating_sub(who + age + local + end + 4);
     let mentions = Mentions::of(model);
-    let shown = rows::fit(buf, area, waits, (1, view.scrolled(Panel::Commits)), |wait| mentions.has(&wait.who), theme);
+    let shown = rows::fit(buf, area, waits, (1, view.scrolled(Panel::Commits)), |wait| mentions.has(&wait.client), theme);
     for (wait, row) in shown {
-        let what = wait.seq.map_or_else(|| wait.query.clone(), |seq| format!("write {}", figures::count(seq)));
+        let what = wait.seq.map_or_else(|| wait.query.clone(), |seq| format!("write {}", metrics::count(seq)));
         let cells = [
-            Cell::new(who, &wait.who, theme.strong),
-            Cell::right(age, figures::lasted(wait.age_us / 1_000), theme.warn),
+            Cell::new(who, &wait.client, theme.strong),
+            Cell::right(age, metrics::elapsed(wait.age_us / 1_000), theme.warn),
             Cell::new(local, local_flush(wait, wide), if wait.listed { theme.good } else { theme.dim }),
-            Cell::new(rest, reason(wait, whom, model, wide), Style::new()),
+            Cell::new(rest, reason(wait, awaited, model, wide), Style::new()),
             Cell::new(end, what, theme.dim),
         ];
         widgets::row(buf, row, &cells);
     }
 }
 
-fn local_flush(wait: &Wait, wide: bool) -> &'static str {
+fn local_flush(wait: &BlockedCommit, wide: bool) -> &'static str {
     match (wait.listed, wide) {
         (true, true) => "✔ flushed locally",
         (true, false) => "✔ local",
@@ -71,12 +71,12 @@ fn local_flush(wait: &Wait, wide: bool) -> &'static str {
 }
 
 /// The second argument names the standbys whose answers commits need.
-fn reason(wait: &Wait, whom: &str, model: Model, wide: bool) -> String {
-    match (whom.is_empty(), wide) {
+fn reason(wait: &BlockedCommit, awaited: &str, model: Model, wide: bool) -> String {
+    match (awaited.is_empty(), wide) {
         _ if !wait.listed => format!("waits for an answer from {}", server_name(model)),
         (true, _) => "no longer blocked by a rule".to_owned(),
-        (false, true) => format!("waits for {whom} to {}", confirms(model.writer.plan.level, false)),
-        (false, false) => format!("needs {whom}"),
+        (false, true) => format!("waits for {awaited} to {}", confirms(model.writer.plan.level, false)),
+        (false, false) => format!("needs {awaited}"),
     }
 }
 
@@ -155,12 +155,12 @@ fn none_waiting(model: Model) -> String {
 }
 
 /// How long commits will wait, or until what.
-fn foot(model: Model, width: u16, theme: &Theme) -> Vec<Line<'static>> {
+fn footer(model: Model, width: u16, theme: &Theme) -> Vec<Line<'static>> {
     let Some((drop, ms)) = model.gives_up_in().and_then(|c| c.left_ms().map(|ms| (c, ms))) else {
-        return why_held(model).map_or_else(Vec::new, |text| prose::wrap(&text, theme.warn, usize::from(width)));
+        return blocked_reason(model).map_or_else(Vec::new, |text| prose::wrap(&text, theme.warn, usize::from(width)));
     };
     let wide = width >= 60;
-    let text = format!("{}, {}", detection::in_words(&drop, wide), after_drop(model, drop.on.as_str()));
+    let text = format!("{}, {}", detection::describe(&drop, wide), after_drop(model, drop.on.as_str()));
     let mut lines = prose::wrap(&text, theme.warn, usize::from(width));
     if wide {
         let full = usize::from(width.saturating_sub(2));
@@ -174,17 +174,17 @@ fn after_drop(model: Model, dropped: &str) -> String {
     let Some(rule) = model.serving_rule() else { return "then the rule decides".to_owned() };
     let k = rule.needed() as usize;
     let stays = |c: &SyncCandidate| {
-        !c.name.eq_ignore_ascii_case(dropped) && !matches!(c.standing, None | Some(Standing::Away | Standing::Behind))
+        !c.name.eq_ignore_ascii_case(dropped) && !matches!(c.state, None | Some(CandidateState::Disconnected | CandidateState::CatchingUp))
     };
     let mut here: Vec<SyncCandidate> = model.sync_candidates(&rule).into_iter().filter(stays).collect();
-    let is_well = |c: &SyncCandidate| c.standing == Some(Standing::Well);
+    let is_healthy = |c: &SyncCandidate| c.state == Some(CandidateState::Healthy);
     // A FIRST rule takes the next ones, whether they answer or not.
     match rule {
         SyncRule::First(..) => here.truncate(k),
-        _ => here.retain(is_well),
+        _ => here.retain(is_healthy),
     }
     let names = here.iter().map(|c| c.name.as_str()).collect::<Vec<_>>().join(" and ");
-    match here.iter().find(|c| !is_well(c)) {
+    match here.iter().find(|c| !is_healthy(c)) {
         _ if here.len() < k => "and then commits still wait: too few standbys are left".to_owned(),
         Some(next) => format!("and then commits still wait: {} comes next and does not answer", next.name),
         None if matches!(rule, SyncRule::First(1, _)) => format!("then {names} takes over"),
@@ -193,14 +193,14 @@ fn after_drop(model: Model, dropped: &str) -> String {
 }
 
 /// Why commits wait when no timeout is running.
-fn why_held(model: Model) -> Option<String> {
+fn blocked_reason(model: Model) -> Option<String> {
     let server = model.serving_node()?;
     if !server.answers() {
         return Some(format!("{} does not answer. Clients that waited have had no answer yet.", server.name));
     }
     let rule = model.serving_rule()?;
-    let there = |s: &Standing| *s != Standing::Away;
-    let here = model.sync_candidates(&rule).iter().filter(|c| c.standing.as_ref().is_some_and(there)).count();
+    let there = |s: &CandidateState| *s != CandidateState::Disconnected;
+    let here = model.sync_candidates(&rule).iter().filter(|c| c.state.as_ref().is_some_and(there)).count();
     (here < rule.needed() as usize).then(|| {
         "They wait until enough standbys are back, the rule is changed (S, s) or they are cancelled (c).".to_owned()
     })

@@ -6,7 +6,7 @@ use ratatui::style::Style;
 use ratatui::text::Span;
 
 use crate::model::Model;
-use crate::model::work::comparison::{Column, Comparison};
+use crate::model::work::comparison::{ComparisonColumn, ComparisonTable};
 use crate::ui::prose;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{self, Cell};
@@ -19,12 +19,12 @@ const NARROW: u16 = 60;
 const NAME: usize = 26;
 
 pub(super) fn title(model: Model) -> String {
-    model.shared.measured.last().map_or("Compared".to_owned(), |table| format!("Compared · {}", table.subject))
+    model.shared.comparisons.last().map_or("Compared".to_owned(), |table| format!("Compared · {}", table.subject))
 }
 
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
-    let Some(table) = model.shared.measured.last() else {
+    let Some(table) = model.shared.comparisons.last() else {
         return widgets::placeholder(
             buf,
             inner,
@@ -39,14 +39,14 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let widths = Widths::of(table, inner.width);
     let heads = widths.columns.iter().map(|(column, width)| Cell::right(*width, column.head(), theme.dim));
     widgets::row(buf, inner, &widths.cells("", heads, Span::raw("")));
-    let most = table.cases.iter().filter_map(|case| case.figures.first()).map(|(_, value)| *value).fold(0.0, f64::max);
+    let most = table.cases.iter().filter_map(|case| case.values.first()).map(|(_, value)| *value).fold(0.0, f64::max);
     let body = widgets::below(inner, 1);
     let first = view.scrolled(Panel::Compared).min(table.cases.len().saturating_sub(body.height.into()));
     for (case, row) in table.cases.iter().skip(first).zip(body.rows()) {
-        let share = case.figures.first().filter(|_| most > 0.0).map_or(0.0, |(_, value)| value / most);
+        let share = case.values.first().filter(|_| most > 0.0).map_or(0.0, |(_, value)| value / most);
         let bar = if share > 0.0 { (share * f64::from(widths.bar)).round().max(1.0) as usize } else { 0 };
         let values = widths.columns.iter().enumerate().map(|(at, (column, width))| {
-            Cell::right(*width, case.shown(*column), if at == 0 { theme.strong } else { theme.dim })
+            Cell::right(*width, case.format_value(*column), if at == 0 { theme.strong } else { theme.dim })
         });
         widgets::row(buf, row, &widths.cells(&case.label, values, Span::styled("█".repeat(bar), theme.strong)));
     }
@@ -56,25 +56,25 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
 
 struct Widths {
     name: u16,
-    columns: Vec<(Column, u16)>,
+    columns: Vec<(ComparisonColumn, u16)>,
     bar: u16,
 }
 
 impl Widths {
-    fn of(table: &Comparison, width: u16) -> Self {
+    fn of(table: &ComparisonTable, width: u16) -> Self {
         let widest = |texts: &mut dyn Iterator<Item = usize>| texts.max().unwrap_or(0) as u16;
         let name = widest(&mut table.cases.iter().map(|case| prose::width(&case.label).min(NAME)));
-        let need = |column: Column| {
+        let need = |column: ComparisonColumn| {
             let values = table.cases.iter().filter_map(|case| case.get(column));
-            widest(&mut values.map(|value| prose::width(&column.shown(value))).chain([prose::width(column.head())]))
+            widest(&mut values.map(|value| prose::width(&column.format_value(value))).chain([prose::width(column.head())]))
         };
         let mut left = width.saturating_sub(name + 1);
         let mut columns = Vec::new();
         for column in table.columns() {
             let need = need(column) + 1;
             // The first metric and its bar come before all others.
-            let bar_room = if columns.is_empty() || width < NARROW { 0 } else { BAR.0 + 1 };
-            if left < need + bar_room {
+            let bar_width = if columns.is_empty() || width < NARROW { 0 } else { BAR.0 + 1 };
+            if left < need + bar_width {
                 break;
             }
             left -= need;
@@ -84,8 +84,8 @@ impl Widths {
     }
 
     /// A row: the name, the first metric, its bar if it fits, and the other metrics.
-    fn cells<'a>(&self, name: &'a str, figures: impl Iterator<Item = Cell<'a>>, bar: Span<'a>) -> Vec<Cell<'a>> {
-        let mut cells: Vec<Cell> = std::iter::once(Cell::new(self.name, name, Style::new())).chain(figures).collect();
+    fn cells<'a>(&self, name: &'a str, metrics: impl Iterator<Item = Cell<'a>>, bar: Span<'a>) -> Vec<Cell<'a>> {
+        let mut cells: Vec<Cell> = std::iter::once(Cell::new(self.name, name, Style::new())).chain(metrics).collect();
         if cells.len() > 1 && self.bar >= BAR.0 {
             cells.insert(2, Cell::new(self.bar, bar.content, bar.style));
         }

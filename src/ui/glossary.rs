@@ -16,8 +16,8 @@ pub struct Term {
 
 impl Term {
     /// Whether a search for this, in lower case, finds it.
-    pub(crate) fn holds(&self, wanted: &str) -> bool {
-        format!("{} {} {}", self.word, self.meaning, self.group).to_lowercase().contains(wanted)
+    pub(crate) fn matches(&self, query: &str) -> bool {
+        format!("{} {} {}", self.word, self.meaning, self.group).to_lowercase().contains(query)
     }
 }
 

@@ -6,23 +6,23 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
-use crate::model::failover::detector::Cause;
-use crate::model::lab::journal::{Tone, Who};
+use crate::model::failover::detector::FailoverCause;
+use crate::model::lab::journal::{Tone, Actor};
 use crate::model::lessons::script::Script;
-use crate::model::network::links::{Harm, LinkFault};
-use crate::model::{Fault, Model, Node, Stage};
-use crate::ui::class::Room;
-use crate::ui::layout::Screen;
+use crate::model::network::links::{LinkFaultKind, LinkFault};
+use crate::model::{Fault, Model, Node, LabStage};
+use crate::ui::class::ClassStatus;
+use crate::ui::layout::ScreenLayout;
 use crate::ui::lesson::text::without_answer;
 use crate::ui::theme::Theme;
 use crate::ui::view::{Medium, Panel, View};
 use crate::ui::widgets::{self, badge, sign, spinner, tone};
 use crate::ui::windows::command::CommandWindow;
 use crate::ui::windows::sql::SqlWindow;
-use crate::ui::{figures, node_badge, prose, rule_text};
+use crate::ui::{metrics, node_badge, prose, rule_text};
 
 /// How long a refusal is shown in full when it doesn't fit into the journal, in milliseconds.
-const WHOLE_MS: u64 = 10_000;
+const SHOW_IN_FULL_MS: u64 = 10_000;
 
 /// The last spans of the state, which matter least: the heartbeat, auto-failover, and two running commands with a gap each.
 const MINOR: usize = 6;
@@ -31,7 +31,7 @@ const MINOR: usize = 6;
 const RULE_FIRST: usize = 40;
 
 /// With fewer columns for its text, a fault's badge gives way to the number of faults.
-const LEAST_BADGE: usize = 12;
+const MIN_BADGE_WIDTH: usize = 12;
 
 pub(super) fn title_line(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
@@ -39,21 +39,21 @@ pub(super) fn title_line(buf: &mut Buffer, area: Rect, model: Model, view: &View
     let has_keys = view.medium == Medium::Terminal;
     let mut right = clock(model, view);
     right.extend(has_keys.then(|| Span::styled("  ? help ", theme.dim)));
-    let room = usize::from(area.width).saturating_sub(right.width() + 1);
+    let available = usize::from(area.width).saturating_sub(right.width() + 1);
     let key = if has_keys { " (g: next)" } else { "" };
-    let group = model.called.as_ref().map_or(String::new(), |name| format!(" · group {name}{key}"));
+    let group = model.group_name.as_ref().map_or(String::new(), |name| format!(" · group {name}{key}"));
     let mut left = line![span!(theme.strong; " replab{group}")];
     let (rule, age, style) = rule(model, theme);
     let rule_width = prose::width(&rule) + age.len() + 3;
     let version =
         if model.shared.postgres.is_empty() { String::new() } else { format!("PostgreSQL {}", model.shared.postgres) };
     for part in [version, model.shared.runtime.clone()] {
-        if !part.is_empty() && left.width() + prose::width(&part) + 3 + rule_width.min(RULE_FIRST) <= room {
+        if !part.is_empty() && left.width() + prose::width(&part) + 3 + rule_width.min(RULE_FIRST) <= available {
             left.extend([Span::styled(" · ", theme.dim), Span::raw(part)]);
         }
     }
     // A long rule is cut, but never the note that it may be old.
-    let shown = prose::clip(&rule, room.saturating_sub(left.width() + 3 + age.len())) + age;
+    let shown = prose::clip(&rule, available.saturating_sub(left.width() + 3 + age.len())) + age;
     left.extend([Span::styled(if rule.is_empty() { "" } else { " · " }, theme.dim), Span::styled(shown, style)]);
     widgets::line(buf, area, left);
     widgets::at_right(buf, area, right);
@@ -71,12 +71,12 @@ fn clock(model: Model, view: &View) -> Line<'static> {
         return super::past::clock(past, theme);
     }
     let (glyph, word, style) = match &model.shared.stage {
-        Stage::Starting => (spinner(model.shared.now), "starting", theme.info),
-        Stage::Failed(_) => ("✖", "failed", theme.bad),
-        Stage::Live if model.shared.engine_down.is_some() => ("▲", "stale", theme.bad),
-        Stage::Live => ("●", "live", theme.good),
+        LabStage::Starting => (spinner(model.shared.now), "starting", theme.info),
+        LabStage::Failed(_) => ("✖", "failed", theme.bad),
+        LabStage::Live if model.shared.engine_down.is_some() => ("▲", "stale", theme.bad),
+        LabStage::Live => ("●", "live", theme.good),
     };
-    let class = view.room.as_ref().map(Room::in_short).into_iter().chain(view.pair.clone());
+    let class = view.audience.as_ref().map(ClassStatus::summary).into_iter().chain(view.pair.clone());
     let mut line: Line = class.map(|text| Span::styled(text + "  ", theme.info)).collect();
     line.extend(model.shared.read_only.then(|| Span::styled("read-only  ", theme.warn)));
     line.extend([span!(style; "{glyph} {word} "), Span::styled(model.shared.now.clock(), theme.strong)]);
@@ -89,18 +89,18 @@ fn rule(model: Model, theme: &Theme) -> (String, &'static str, Style) {
     let age = if fresh { "" } else { " (last known)" };
     let whose = rule_text::server_to_name(model).map_or(String::new(), |server| format!("{server}: "));
     match model.serving_rule_text() {
-        None if model.shared.stage != Stage::Live => (String::new(), "", theme.dim),
+        None if model.shared.stage != LabStage::Live => (String::new(), "", theme.dim),
         None => ("no rule known".to_owned(), "", theme.dim),
         Some(text) if text.trim().is_empty() => (format!("{whose}asynchronous"), age, theme.strong),
         Some(text) => (format!("{whose}{}", text.trim()), age, theme.strong),
     }
 }
 
-pub(super) fn status(buf: &mut Buffer, screen: &Screen, model: Model, view: &View) {
+pub(super) fn status(buf: &mut Buffer, screen: &ScreenLayout, model: Model, view: &View) {
     let (theme, area, width) = (&view.theme, screen.status, usize::from(screen.status.width));
     if let Some((since, why)) = &model.shared.engine_down {
         let engine = if model.shared.runtime.is_empty() { "The engine" } else { &model.shared.runtime };
-        let time = figures::lasted(model.shared.now.ms_since(*since));
+        let time = metrics::elapsed(model.shared.now.ms_since(*since));
         // Only "may": running nodes still answer SQL.
         let text = format!(" ▲ What you see may be old: {engine} has not answered for {time}: {why}");
         buf.set_style(area, theme.badge_bad);
@@ -114,82 +114,82 @@ pub(super) fn status(buf: &mut Buffer, screen: &Screen, model: Model, view: &Vie
         widgets::lines(buf, area, lines);
         return;
     }
-    let room = width.saturating_sub(prose::width_of(&spans));
-    spans.extend(message.filter(|message| message.fits(room)).map(|message| message.clipped(room)));
+    let available = width.saturating_sub(prose::width_of(&spans));
+    spans.extend(message.filter(|message| message.fits(available)).map(|message| message.clipped(available)));
     widgets::line(buf, area, spans);
 }
 
 /// The state fills the first row; its rest and the message share the second. A message that must be whole displaces the heartbeat and running
 /// commands from there. Where that isn't enough, state and message are wrapped as one text.
-fn in_rows(state: &[Span<'static>], message: Option<&Message>, width: usize) -> Vec<Line<'static>> {
+fn in_rows(state: &[Span<'static>], message: Option<&StatusMessage>, width: usize) -> Vec<Line<'static>> {
     let Some(message) = message else { return prose::wrap_spans(state, width, 1) };
     let fits = |shown: &usize| prose::wrap_spans(&state[..*shown], width, 1).len() == 1;
     let shown = (state.len().saturating_sub(MINOR)..=state.len()).rev().find(fits);
     if let Some((first, rest)) = shown.map(|shown| state.split_at(shown)) {
-        let room_behind = |spans| width.saturating_sub(1 + prose::width_of(spans));
-        let kept = if message.fits(room_behind(rest)) { rest } else { &[] };
-        let room = room_behind(kept);
-        if message.fits(room) {
-            let text = message.clipped(if room < LEAST_BADGE { 0 } else { room });
+        let width_after = |spans| width.saturating_sub(1 + prose::width_of(spans));
+        let kept = if message.fits(width_after(rest)) { rest } else { &[] };
+        let available = width_after(kept);
+        if message.fits(available) {
+            let text = message.clipped(if available < MIN_BADGE_WIDTH { 0 } else { available });
             return vec![first.to_vec().into(), [&[Span::raw(" ")], kept, &[text]].concat().into()];
         }
     }
     prose::wrap_spans(&[state, &[Span::styled(message.text.clone(), message.style)]].concat(), width, 1)
 }
 
-struct Message {
+struct StatusMessage {
     text: String,
     style: Style,
     /// Whether it must not be cut short.
     whole: bool,
 }
 
-impl Message {
-    fn fits(&self, room: usize) -> bool {
-        !self.whole || prose::width(&self.text) <= room
+impl StatusMessage {
+    fn fits(&self, available: usize) -> bool {
+        !self.whole || prose::width(&self.text) <= available
     }
 
-    fn clipped(&self, room: usize) -> Span<'static> {
-        Span::styled(prose::clip(&self.text, room), self.style)
+    fn clipped(&self, available: usize) -> Span<'static> {
+        Span::styled(prose::clip(&self.text, available), self.style)
     }
 }
 
 /// The answer to the last key; else the journal's last entry, where the journal can't fit it.
-fn message(screen: &Screen, model: Model, view: &View) -> Option<Message> {
+fn message(screen: &ScreenLayout, model: Model, view: &View) -> Option<StatusMessage> {
     if let Some(toast) = &view.toast {
         let text = format!("{} {}", sign(toast.tone), toast.text).trim_start().to_owned();
-        return Some(Message { text, style: tone(&view.theme, toast.tone), whole: true });
+        return Some(StatusMessage { text, style: tone(&view.theme, toast.tone), whole: true });
     }
     let hidden = model.shared.script.as_ref().map(Script::hidden_entries);
     let newest = model.shared.journal.written().saturating_sub(1);
     let last =
-        model.shared.journal.entries().next_back().filter(|_| hidden.is_none_or(|hidden| !hidden.has(newest)))?;
+        model.shared.journal.entries().next_back().filter(|_| hidden.is_none_or(|hidden| !hidden.contains(newest)))?;
     // The lesson itself explains why one of its commands was refused, and what goes wrong in its lab.
     let is_the_lessons =
-        last.who == Who::Script || (last.who == Who::Lab && model.shared.script.as_ref().is_some_and(|s| !s.over()));
-    let whole = last.tone == Tone::Bad && !is_the_lessons && model.shared.now.ms_since(last.at) < WHOLE_MS;
-    if screen.place(Panel::Journal).is_some_and(|place| !whole || super::journal::has_room(place.area, last)) {
+        last.actor == Actor::Script || (last.actor == Actor::Lab && model.shared.script.as_ref().is_some_and(|s| !s.is_over()));
+    let whole = last.tone == Tone::Bad && !is_the_lessons && model.shared.now.ms_since(last.at) < SHOW_IN_FULL_MS;
+    if screen.pane(Panel::Journal).is_some_and(|place| !whole || super::journal::fits_entry(place.area, last)) {
         return None;
     }
     if !whole && is_shown_elsewhere(&last.text, screen, model) {
         return None;
     }
-    Some(Message { text: without_answer(model, &last.text).into_owned(), style: tone(&view.theme, last.tone), whole })
+    Some(StatusMessage { text: without_answer(model, &last.text).into_owned(), style: tone(&view.theme, last.tone), whole })
 }
 
 /// Whether the state says the same, or the panel of the waiting commits does.
-fn is_shown_elsewhere(text: &str, screen: &Screen, model: Model) -> bool {
+fn is_shown_elsewhere(text: &str, screen: &ScreenLayout, model: Model) -> bool {
     let same = |fault: &Fault| node_badge::fault(fault).split_once(' ').is_some_and(|(_, words)| words == text);
     let waits = ["commit waits", "commits wait"].iter().any(|words| text.contains(words));
     let mut running = model.shared.ops.values().filter_map(|op| op.command.as_ref());
     let runs = running.any(|command| text.ends_with(&command.to_string()));
     runs || model.faults().iter().any(same)
-        || (waits && model.anybody_waits() && screen.place(Panel::Commits).is_some())
+        || (waits && model.has_blocked_commits() && screen.pane(Panel::Commits).is_some())
 }
 
 /// An answer or a refusal that the status can't fit, over the panels; but not over what the lesson's text points at.
-pub(super) fn long_message(buf: &mut Buffer, screen: &Screen, model: Model, view: &View, marked: &[Rect]) {
-    let is_live = model.shared.stage == Stage::Live;
+pub(super) fn long_message(buf: &mut Buffer, screen: &ScreenLayout, model: Model, view: &View, marked: &[Rect]) {
+    let is_live = model.shared.stage == LabStage::Live;
     let Some(message) = message(screen, model, view).filter(|message| message.whole && is_live) else { return };
     // A journal entry must not cover what is being typed.
     if view.toast.is_none() && (view.top::<CommandWindow>().is_some() || view.top::<SqlWindow>().is_some()) {
@@ -211,7 +211,7 @@ pub(super) fn long_message(buf: &mut Buffer, screen: &Screen, model: Model, view
     }
     let lines = prose::wrap_spans(&[span!(message.style; " {}", message.text)], width.saturating_sub(1), 1);
     let top = widgets::top(screen.body, lines.len() as u16);
-    let lesson = screen.place(Panel::Lesson).map(|place| Rect { y: place.area.y, ..top }.intersection(screen.body));
+    let lesson = screen.pane(Panel::Lesson).map(|place| Rect { y: place.area.y, ..top }.intersection(screen.body));
     let is_free = |area: &Rect| !marked.iter().any(|marked| marked.intersects(*area));
     let area = [Some(top), lesson].into_iter().flatten().find(is_free).unwrap_or(top);
     widgets::blank(buf, area, &view.theme);
@@ -223,7 +223,7 @@ fn state(model: Model, view: &View, width: usize) -> Vec<Span<'static>> {
     let theme = &view.theme;
     let mut spans = vec![Span::raw(" ")];
     if let Some(free) = model.shared.disk_free.filter(|_| model.shared.disk_low) {
-        let (free, floor) = (figures::bytes(free), figures::bytes(model.shared.disk_floor));
+        let (free, floor) = (metrics::bytes(free), metrics::bytes(model.shared.disk_floor));
         let text = format!("▲ disk: {free} free, less than {floor}: the writer is paused");
         spans.extend([badge(&text, theme.badge_bad), Span::raw(" ")]);
     }
@@ -232,7 +232,7 @@ fn state(model: Model, view: &View, width: usize) -> Vec<Span<'static>> {
     }
     let left = width.saturating_sub(prose::width_of(&spans));
     spans.extend(faults(model, theme, width * 6 / 10, left));
-    if model.shared.stage == Stage::Live {
+    if model.shared.stage == LabStage::Live {
         // Without the heartbeat PostgreSQL's own delays show: the screen must say so.
         let (word, style) = if model.heartbeat { ("heartbeat  ", theme.dim) } else { ("heartbeat off  ", theme.warn) };
         spans.push(Span::styled(word, style));
@@ -241,12 +241,12 @@ fn state(model: Model, view: &View, width: usize) -> Vec<Span<'static>> {
     // On a narrow screen the answer to the last key goes before running commands.
     let ops = if view.toast.is_some() && width < 120 { 0 } else { 2 };
     // A statement that a lesson repeats would flicker; the lesson's panel has it.
-    for op in model.shared.ops.values().filter(|op| !op.again).take(ops) {
+    for op in model.shared.ops.values().filter(|op| !op.is_retry).take(ops) {
         let what = op.command.as_ref().map_or_else(|| "starting".to_owned(), ToString::to_string);
-        let text = if op.put_off {
+        let text = if op.deferred {
             format!("{what} waits for a sample")
         } else {
-            format!("{} {what} {}", spinner(model.shared.now), figures::lasted(model.shared.now.ms_since(op.since)))
+            format!("{} {what} {}", spinner(model.shared.now), metrics::elapsed(model.shared.now.ms_since(op.since)))
         };
         let most = if width < 120 { 24 } else { 40 };
         spans.extend([Span::styled(prose::clip(&text, most), theme.info), Span::raw("  ")]);
@@ -268,33 +268,33 @@ fn election(model: Model) -> Option<String> {
     }
     let primary = model.primary.as_ref()?;
     let (cause, left) = model.fails_over_in()?;
-    let why = if cause == Cause::CutOff { "has lost every standby" } else { "is silent" };
-    Some(format!("{primary} {why}: failover in {}", figures::lasted(left)))
+    let why = if cause == FailoverCause::CutOff { "has lost every standby" } else { "is silent" };
+    Some(format!("{primary} {why}: failover in {}", metrics::elapsed(left)))
 }
 
 /// As many badges as fit into the given width; with the number of the others, they take at most `left` columns.
-fn faults(model: Model, theme: &Theme, room: usize, left: usize) -> Vec<Span<'static>> {
+fn faults(model: Model, theme: &Theme, available: usize, left: usize) -> Vec<Span<'static>> {
     let faults = model.faults();
     if faults.is_empty() {
         // Another group may have faults.
-        let whose = model.called.as_ref().map_or(String::new(), |group| format!(" in {group}"));
+        let whose = model.group_name.as_ref().map_or(String::new(), |group| format!(" in {group}"));
         let none = span!(theme.dim; "no faults{whose}  ");
-        return if model.shared.stage == Stage::Live { vec![none] } else { Vec::new() };
+        return if model.shared.stage == LabStage::Live { vec![none] } else { Vec::new() };
     }
     let mut spans = Vec::new();
     // A split brain has a badge of its own.
     let split = model.split_brain().is_some();
     let faults: Vec<&Fault> = faults.iter().filter(|fault| !split || !matches!(fault, Fault::Rival(_))).collect();
     for (i, fault) in faults.iter().enumerate() {
-        let noticed = model.noticed_in(fault).filter(|_| room >= 60);
-        let noticed = noticed.map_or(String::new(), |ms| format!("; PostgreSQL notices in {}", figures::lasted(ms)));
+        let noticed = model.noticed_in(fault).filter(|_| available >= 60);
+        let noticed = noticed.map_or(String::new(), |ms| format!("; PostgreSQL notices in {}", metrics::elapsed(ms)));
         let text = node_badge::fault(fault) + &noticed;
         let rest = faults.len() - i;
         let more = format!("and {rest} more  ");
         let kept = if rest > 1 { more.len() } else { 0 };
-        let free = room.min(left.saturating_sub(kept)).saturating_sub(prose::width_of(&spans) + 3);
-        if prose::width(&text) > free && (i > 0 || free < LEAST_BADGE) {
-            let number = if i > 0 { more } else { format!("{}  ", figures::plural(rest, "fault")) };
+        let free = available.min(left.saturating_sub(kept)).saturating_sub(prose::width_of(&spans) + 3);
+        if prose::width(&text) > free && (i > 0 || free < MIN_BADGE_WIDTH) {
+            let number = if i > 0 { more } else { format!("{}  ", metrics::plural(rest, "fault")) };
             spans.push(Span::styled(number, theme.warn));
             return spans;
         }
@@ -307,7 +307,7 @@ fn faults(model: Model, theme: &Theme, room: usize, left: usize) -> Vec<Span<'st
 /// Faults that only slow or pause are warnings.
 fn colour(fault: &Fault, theme: &Theme) -> Style {
     match fault {
-        Fault::Link(LinkFault { harm: Harm::Slow(_) | Harm::Throttle(_), .. })
+        Fault::Link(LinkFault { kind: LinkFaultKind::Slow(_) | LinkFaultKind::Throttle(_), .. })
         | Fault::Frozen(_)
         | Fault::ReplayPaused(_) => theme.badge_warn,
         Fault::Link(_)

@@ -6,8 +6,8 @@ use ratatui::style::Style;
 use ratatui::text::Line;
 
 use crate::model::Lab;
-use crate::model::lessons::script::{Script, Spot};
-use crate::ui::layout::Screen;
+use crate::model::lessons::script::{Script, HighlightTarget};
+use crate::ui::layout::ScreenLayout;
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::{prose, topology, widgets};
@@ -16,12 +16,12 @@ const DOUBLE: [(&str, &str); 8] =
     [("─━═", "═"), ("│┃║", "║"), ("╭┏╔", "╔"), ("╮┓╗", "╗"), ("╰┗╚", "╚"), ("╯┛╝", "╝"), ("├", "╠"), ("┤", "╣")];
 
 /// The areas on the screen that the text points at.
-pub(super) fn areas(screen: &Screen, lab: &Lab, view: &View) -> Vec<Rect> {
-    let cluster = screen.place(Panel::Cluster).map(|place| place.area);
-    let spots = lab.shared.script.as_ref().map_or(&[][..], Script::looks_at);
-    let area = |spot: &Spot| match spot {
-        Spot::Node(name) => cluster.and_then(|area| topology::area_of(area, lab, view, name)),
-        Spot::Part(_) => screen.place(Panel::of_spot(spot)?).map(|place| place.area),
+pub(super) fn areas(screen: &ScreenLayout, lab: &Lab, view: &View) -> Vec<Rect> {
+    let cluster = screen.pane(Panel::Cluster).map(|place| place.area);
+    let spots = lab.shared.script.as_ref().map_or(&[][..], Script::highlights);
+    let area = |spot: &HighlightTarget| match spot {
+        HighlightTarget::Node(name) => cluster.and_then(|area| topology::area_of(area, lab, view, name)),
+        HighlightTarget::Part(_) => screen.pane(Panel::of_spot(spot)?).map(|place| place.area),
     };
     spots.iter().filter_map(area).collect()
 }
@@ -45,7 +45,7 @@ fn mark_frame(buf: &mut Buffer, area: Rect, style: Style) {
     }
     let (below, above) = (area.bottom() - 1, area.y);
     let labels = [(below, " ▲ look here "), (above, " ▼ look here "), (below, " ▲ here "), (above, " ▼ here ")];
-    let found = labels.into_iter().find_map(|(y, text)| Some((label_place(buf, inside, y, text, "═")?, text)));
+    let found = labels.into_iter().find_map(|(y, text)| Some((label_position(buf, inside, y, text, "═")?, text)));
     if let Some((at, text)) = found {
         widgets::line(buf, at, Line::styled(text, style));
     }
@@ -53,7 +53,7 @@ fn mark_frame(buf: &mut Buffer, area: Rect, style: Style) {
 
 fn mark_row(buf: &mut Buffer, area: Rect, style: Style) {
     let text = " ◀ here ";
-    if let Some(at) = area.rows().rev().find_map(|row| label_place(buf, area, row.y, text, " ")) {
+    if let Some(at) = area.rows().rev().find_map(|row| label_position(buf, area, row.y, text, " ")) {
         widgets::line(buf, at, Line::styled(text, style));
     } else {
         // The first column is for marks.
@@ -62,8 +62,8 @@ fn mark_row(buf: &mut Buffer, area: Rect, style: Style) {
 }
 
 /// The last position in a row, within the columns of `area`, where a text covers only cells with this symbol.
-fn label_place(buf: &Buffer, area: Rect, y: u16, text: &str, symbol: &str) -> Option<Rect> {
+fn label_position(buf: &Buffer, area: Rect, y: u16, text: &str, symbol: &str) -> Option<Rect> {
     let width = prose::width(text) as u16;
-    let mut places = (area.x..=area.right().checked_sub(width)?).rev().map(|x| Rect::new(x, y, width, 1));
-    places.find(|place| place.positions().all(|at| buf[at].symbol() == symbol))
+    let mut candidates = (area.x..=area.right().checked_sub(width)?).rev().map(|x| Rect::new(x, y, width, 1));
+    candidates.find(|place| place.positions().all(|at| buf[at].symbol() == symbol))
 }

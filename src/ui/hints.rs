@@ -3,27 +3,27 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
-use crate::model::{Model, Stage};
+use crate::model::{Model, LabStage};
 use crate::ui::bindings::TABLE;
-use crate::ui::bindings::row::Row;
+use crate::ui::bindings::binding::KeyBinding;
 use crate::ui::view::View;
 use crate::ui::{prose, widgets};
 
 /// The last key (quit) is always shown, the others as far as they fit; a narrow screen shows only available ones.
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
-    let placed = TABLE.iter().map(|row| (row.place(model, view), row));
-    let mut rows: Vec<(u8, &Row)> = placed.filter(|(place, _)| *place > 0).collect();
+    let placed = TABLE.iter().map(|row| (row.hint_position(model, view), row));
+    let mut rows: Vec<(u8, &KeyBinding)> = placed.filter(|(place, _)| *place > 0).collect();
     rows.sort_by_key(|(place, _)| *place);
     let Some((_, quit)) = rows.pop() else { return };
     let quit = widgets::hint(quit.keys[0], quit.label, theme);
-    let shown = rows.into_iter().filter(|_| model.shared.stage == Stage::Live).filter_map(|(_, row)| {
-        let can_act = row.why_not(model, view).is_none();
-        if (row.goes_on() && model.shared.script.is_none()) || (!can_act && area.width < 120) {
+    let shown = rows.into_iter().filter(|_| model.shared.stage == LabStage::Live).filter_map(|(_, row)| {
+        let is_available = row.unavailable_reason(model, view).is_none();
+        if (row.continues_lesson() && model.shared.script.is_none()) || (!is_available && area.width < 120) {
             return None;
         }
         let hint = widgets::hint(row.keys[0], row.label(model, view), theme);
-        Some(if can_act { hint } else { hint.map(|span| span.style(theme.dim.dim())) })
+        Some(if is_available { hint } else { hint.map(|span| span.style(theme.dim.dim())) })
     });
     let mut line = widgets::hint_line(shown, usize::from(area.width).saturating_sub(prose::width_of(&quit)));
     line.extend(quit);

@@ -5,19 +5,19 @@ use ratatui::layout::Rect;
 
 use crate::model::Model;
 use crate::model::commands::steps::joined;
-use crate::model::lab::journal::{Entry, Who};
+use crate::model::lab::journal::{JournalEntry, Actor};
 use crate::model::lessons::script::Script;
 use crate::ui::lesson::text::without_answer;
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{self, Cell, sign, tone};
-use crate::ui::{figures, prose};
+use crate::ui::{metrics, prose};
 
 /// The columns before the sentence: the moment, its author, the sign, and a blank after each.
 const BEFORE: u16 = 7 + 1 + 6 + 1 + 1 + 1;
 
 /// An entry's number, the entry, and its sentence line by line.
-type Shown<'a> = (usize, &'a Entry, Vec<String>);
+type VisibleEntry<'a> = (usize, &'a JournalEntry, Vec<String>);
 
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     if model.shared.journal.written() == 0 {
@@ -46,13 +46,13 @@ fn cursor(model: Model, view: &View) -> Option<usize> {
 }
 
 /// The entries that fit, the newest at the bottom; a cursor further back scrolls to its entry.
-fn shown<'a>(inner: Rect, model: Model<'a>, view: &View) -> Vec<Shown<'a>> {
+fn shown<'a>(inner: Rect, model: Model<'a>, view: &View) -> Vec<VisibleEntry<'a>> {
     let journal = &model.shared.journal;
     let hidden = model.shared.script.as_ref().map(Script::hidden_entries);
     let numbered = || (journal.written() - journal.entries().len()..journal.written()).zip(journal.entries());
-    let until_full = |entries: &mut dyn Iterator<Item = (usize, &'a Entry)>| {
+    let until_full = |entries: &mut dyn Iterator<Item = (usize, &'a JournalEntry)>| {
         let (mut fits, mut used) = (Vec::new(), 0);
-        for (n, entry) in entries.filter(|(n, _)| !hidden.as_ref().is_some_and(|hidden| hidden.has(*n))) {
+        for (n, entry) in entries.filter(|(n, _)| !hidden.as_ref().is_some_and(|hidden| hidden.contains(*n))) {
             let text = lines(&without_answer(model, &entry.text), widths(entry, inner.width).0);
             used += text.len();
             if used > usize::from(inner.height) && !fits.is_empty() {
@@ -70,40 +70,40 @@ fn shown<'a>(inner: Rect, model: Model<'a>, view: &View) -> Vec<Shown<'a>> {
     }
 }
 
-pub(super) fn has_room(area: Rect, entry: &Entry) -> bool {
+pub(super) fn fits_entry(area: Rect, entry: &JournalEntry) -> bool {
     let inner = widgets::inside(area);
     lines(&entry.text, widths(entry, inner.width).0).len() <= usize::from(inner.height)
 }
 
 /// Columns of the sentence and of the steps.
-fn widths(entry: &Entry, width: u16) -> (u16, u16) {
-    let room = width.saturating_sub(BEFORE);
+fn widths(entry: &JournalEntry, width: u16) -> (u16, u16) {
+    let available = width.saturating_sub(BEFORE);
     if width < 110 || entry.steps.is_empty() {
-        return (room, 0);
+        return (available, 0);
     }
-    let text = room * 62 / 100;
-    (text, room.saturating_sub(text + 1))
+    let text = available * 62 / 100;
+    (text, available.saturating_sub(text + 1))
 }
 
 fn lines(text: &str, width: u16) -> Vec<String> {
     if prose::width(text) <= width.into() { vec![text.to_owned()] } else { prose::wrap_plain(text, width.into()) }
 }
 
-fn draw(buf: &mut Buffer, area: Rect, entry: &Entry, text: &[String], theme: &Theme) {
-    let at = figures::moment(entry.at);
+fn draw(buf: &mut Buffer, area: Rect, entry: &JournalEntry, text: &[String], theme: &Theme) {
+    let at = metrics::timestamp(entry.at);
     let steps = joined(&entry.steps, " ; ");
     let (width, steps_width) = widths(entry, area.width);
-    let who = match entry.who {
-        Who::You | Who::Outside => theme.key,
-        Who::Script => theme.info,
-        Who::Lab => theme.dim,
+    let who = match entry.actor {
+        Actor::User | Actor::External => theme.key,
+        Actor::Script => theme.info,
+        Actor::Lab => theme.dim,
     };
     let tone_style = tone(theme, entry.tone);
     for (i, (line, text)) in area.rows().zip(text).enumerate() {
-        let head = |said| if i == 0 { said } else { "" };
+        let head = |value| if i == 0 { value } else { "" };
         let cells = [
             Cell::new(7, head(at.as_str()), theme.dim),
-            Cell::new(6, head(entry.who.word()), who),
+            Cell::new(6, head(entry.actor.word()), who),
             Cell::new(1, head(sign(entry.tone)), tone_style),
             Cell::new(width, text, tone_style),
             Cell::new(steps_width, head(&steps), theme.dim),

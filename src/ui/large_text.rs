@@ -7,7 +7,7 @@ use ratatui::style::Style;
 use ratatui::text::Line;
 
 use crate::model::Model;
-use crate::model::basics::text::{first_up, one_or, plural};
+use crate::model::basics::text::{capitalize, singular_or_plural, plural};
 use crate::model::lessons::script::{Script, Step, StepKind};
 use crate::model::work::verdict::Verification;
 use crate::ui::theme::Glyphs;
@@ -27,8 +27,8 @@ const QUARTERS: [&str; 16] = [" ", "▘", "▝", "▀", "▖", "▌", "▞", "�
 /// What matters most now, in a few words; in a lab of several groups with the name of the one shown.
 fn sentence(model: Model, view: &View) -> (String, Style) {
     let (text, style) = own_sentence(model, view);
-    let teaches = model.shared.script.as_ref().is_some_and(|script| !script.over());
-    let whose = model.called.as_ref().filter(|_| !teaches).map_or(String::new(), |group| format!("{group}: "));
+    let teaches = model.shared.script.as_ref().is_some_and(|script| !script.is_over());
+    let whose = model.group_name.as_ref().filter(|_| !teaches).map_or(String::new(), |group| format!("{group}: "));
     (whose + &text, style)
 }
 
@@ -37,30 +37,30 @@ fn own_sentence(model: Model, view: &View) -> (String, Style) {
     if model.shared.engine_down.is_some() {
         return ("The engine does not answer".to_owned(), theme.bad);
     }
-    if let Some(step) = model.shared.script.as_ref().filter(|script| !script.over()).and_then(Script::text_step) {
+    if let Some(step) = model.shared.script.as_ref().filter(|script| !script.is_over()).and_then(Script::text_step) {
         return lesson_sentence(model, step, view);
     }
     if let Some(all) = model.split_brain() {
         return (format!("{} primaries accept writes", all.len()), theme.bad);
     }
-    if model.anybody_waits() {
-        let whom = model.needs().in_words();
+    if model.has_blocked_commits() {
+        let whom = model.required_standbys().describe();
         let whom = if whom.is_empty() { String::new() } else { format!(" for {whom}") };
         let count = model.waiting().len() as u64;
-        let text = format!("{} {}{whom}", plural(count, "commit"), one_or(count, "waits", "wait"));
+        let text = format!("{} {}{whom}", plural(count, "commit"), singular_or_plural(count, "waits", "wait"));
         return (text, theme.warn);
     }
     if let Some(fault) = model.faults().first() {
-        return (first_up(node_badge::fault(fault).split_once(' ').map_or("", |(_, text)| text)), theme.warn);
+        return (capitalize(node_badge::fault(fault).split_once(' ').map_or("", |(_, text)| text)), theme.warn);
     }
     match model.verification.as_ref().and_then(Verification::gone) {
         Some(lost @ 1..) => (lost_writes(lost), theme.bad),
-        _ => (writes::rate_in_words(model), theme.good),
+        _ => (writes::describe_rate(model), theme.good),
     }
 }
 
 fn lost_writes(lost: u64) -> String {
-    format!("{} {} lost", plural(lost, "acknowledged write"), one_or(lost, "is", "are"))
+    format!("{} {} lost", plural(lost, "acknowledged write"), singular_or_plural(lost, "is", "are"))
 }
 
 /// After an action, the key metric. Else of a question the sentence that asks, of its answer the right choice, else the heading.
@@ -70,20 +70,20 @@ fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
     let found = model.verification.as_ref().filter(|verification| was_verified && verification.lost > 0);
     if let Some(found) = found {
         // A node that was not read may still have them.
-        let missing = || plural(found.lost, "acknowledged write") + one_or(found.lost, " is missing", " are missing");
+        let missing = || plural(found.lost, "acknowledged write") + singular_or_plural(found.lost, " is missing", " are missing");
         return (found.gone().filter(|gone| *gone > 0).map_or_else(missing, lost_writes), theme.bad);
     }
-    let figure = step.show.first().filter(|_| matches!(step.kind, StepKind::Look(_)));
-    (figure.map_or_else(|| words_of(model, step), |figure| first_up(&view.figure(figure, model))), theme.strong)
+    let metric = step.show.first().filter(|_| matches!(step.kind, StepKind::Highlight(_)));
+    (metric.map_or_else(|| words_of(model, step), |figure| capitalize(&view.metric(figure, model))), theme.strong)
 }
 
 /// Whether all nodes were read between the text before the present one and this: what it found is what this text is about.
 fn verified(script: &Script) -> bool {
     let Some(at) = script.text_at() else { return false };
-    let mut acts = script.steps[..at].iter().rev().take_while(|step| !step.is_text());
+    let mut actions = script.steps[..at].iter().rev().take_while(|step| !step.is_text());
     let reads =
         |step: &Step| matches!(&step.kind, StepKind::Do(all) if all.iter().any(|one| one.to_string() == "verify"));
-    !matches!(script.steps[at].kind, StepKind::Ask(_)) && acts.any(reads)
+    !matches!(script.steps[at].kind, StepKind::Ask(_)) && actions.any(reads)
 }
 
 fn words_of(model: Model, step: &Step) -> String {
@@ -101,7 +101,7 @@ fn words_of(model: Model, step: &Step) -> String {
 
 /// The question that is asked now with its choices, if there is room for all of it.
 fn with_choices(text: &str, model: Model, area: Rect) -> Option<Vec<String>> {
-    let script = model.shared.script.as_ref().filter(|script| !script.over())?;
+    let script = model.shared.script.as_ref().filter(|script| !script.is_over())?;
     let choices: Vec<String> =
         lesson::text::choices(script).map(|(digit, choice)| format!("{digit} {choice}")).collect();
     let texts = std::iter::once(text).chain(choices.iter().map(String::as_str));
@@ -113,11 +113,11 @@ fn with_choices(text: &str, model: Model, area: Rect) -> Option<Vec<String>> {
 /// The lines of the sentence that fit into an area; the last one ends in `...` if it is truncated.
 fn letter_lines(text: &str, area: Rect) -> Vec<String> {
     let columns = usize::from(area.width / LETTER.0).max(1);
-    let room = usize::from((area.height / LETTER.1).clamp(1, LINES));
+    let max_lines = usize::from((area.height / LETTER.1).clamp(1, LINES));
     let mut lines = prose::wrap_plain(text, columns);
-    if lines.len() > room {
-        lines.truncate(room);
-        lines[room - 1] = lines[room - 1].chars().take(columns.saturating_sub(3)).collect::<String>() + "...";
+    if lines.len() > max_lines {
+        lines.truncate(max_lines);
+        lines[max_lines - 1] = lines[max_lines - 1].chars().take(columns.saturating_sub(3)).collect::<String>() + "...";
     }
     lines
 }

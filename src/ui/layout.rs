@@ -4,13 +4,13 @@ use ratatui::layout::Rect;
 
 use crate::model::Model;
 use crate::model::lessons::script::Script;
-use crate::ui::place::Place;
+use crate::ui::pane::Pane;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{below, top};
 use crate::ui::{large_text, lesson, subscriptions};
 
 /// Below this width and height the screen says so instead of drawing.
-pub(super) const SMALLEST: (u16, u16) = (60, 16);
+pub(super) const MIN_SIZE: (u16, u16) = (60, 16);
 
 /// Lines that a lesson's text takes with all that belongs to it.
 const PAGE: u16 = 16;
@@ -23,17 +23,17 @@ const CHARTS: u16 = 9;
 const ABOVE_CHARTS: u16 = 6;
 
 /// From this width on the journal has a pane next to the lesson.
-const BESIDE: u16 = 150;
+const SIDE_BY_SIDE_WIDTH: u16 = 150;
 
 /// The whole screen.
-pub(super) struct Screen {
+pub(super) struct ScreenLayout {
     /// What runs, the rule, the clock.
     pub header: Rect,
     /// Faults, running commands and the last answer: two rows if they fit.
     pub status: Rect,
     /// The sentence in large letters.
     pub large: Rect,
-    pub places: Vec<Place>,
+    pub panes: Vec<Pane>,
     /// The panels' area.
     pub body: Rect,
     pub hints: Rect,
@@ -41,22 +41,22 @@ pub(super) struct Screen {
     pub timeline: Rect,
 }
 
-impl Screen {
+impl ScreenLayout {
     /// Where the panel is drawn, if it is.
-    pub fn place(&self, panel: Panel) -> Option<&Place> {
-        self.places.iter().find(|p| p.panel == panel)
+    pub fn pane(&self, panel: Panel) -> Option<&Pane> {
+        self.panes.iter().find(|p| p.panel == panel)
     }
 }
 
 /// Divides the screen.
-pub(super) fn screen(area: Rect, model: Model, view: &View) -> Screen {
+pub(super) fn screen(area: Rect, model: Model, view: &View) -> ScreenLayout {
     let line = |y| top(below(area, y), 1);
     let status = Rect { height: if area.height >= 24 { 2 } else { 1 }, ..line(1) };
     let lines = 2 + status.height + u16::from(view.past.is_some());
     let body = top(below(area, 1 + status.height), area.height.saturating_sub(lines));
     let (large, body) = rows(body, if view.large { large_text::height(body, model, view) } else { 0 });
     let lesson = view.has_lesson(model);
-    let mut all = Places { given: Vec::new(), model, view, pointed_at: pointed_at(model) };
+    let mut all = PaneAllocator { panes: Vec::new(), model, view, pointed_at: pointed_at(model) };
     match (body.width, body.height) {
         _ if view.zoom && !view.large && lesson && view.focus == Panel::Lesson => all.projector(body),
         // The lesson's text, choices and hints belong to the large sentence.
@@ -70,21 +70,21 @@ pub(super) fn screen(area: Rect, model: Model, view: &View) -> Screen {
         _ => all.narrow(body),
     }
     let (timeline, hints) = (line(area.height.saturating_sub(2)), line(area.height.saturating_sub(1)));
-    Screen { header: line(0), status, large, places: all.given, body, hints, timeline }
+    ScreenLayout { header: line(0), status, large, panes: all.panes, body, hints, timeline }
 }
 
 /// The screen at the size that the terminal reported last.
-pub(super) fn last_screen(model: Model, view: &View) -> Screen {
+pub(super) fn last_screen(model: Model, view: &View) -> ScreenLayout {
     screen(Rect::new(0, 0, view.size.0, view.size.1), model, view)
 }
 
 /// The first line of the next page of the lesson's text; None where it ends on this one.
 pub(super) fn next_page(model: Model, view: &View) -> Option<usize> {
-    lesson::next_page(last_screen(model, view).place(Panel::Lesson)?.area, model, view)
+    lesson::next_page(last_screen(model, view).pane(Panel::Lesson)?.area, model, view)
 }
 
 fn pointed_at(model: Model) -> Vec<Panel> {
-    model.shared.script.iter().flat_map(Script::looks_at).filter_map(Panel::of_spot).collect()
+    model.shared.script.iter().flat_map(Script::highlights).filter_map(Panel::of_spot).collect()
 }
 
 /// The first `height` rows, and the others.
@@ -99,22 +99,22 @@ fn columns(area: Rect, width: u16) -> (Rect, Rect) {
 }
 
 /// The panes assigned so far.
-struct Places<'a> {
-    given: Vec<Place>,
+struct PaneAllocator<'a> {
+    panes: Vec<Pane>,
     model: Model<'a>,
     view: &'a View,
     /// What the lesson points at is shown in a shared pane, unless the user has chosen another panel there.
     pointed_at: Vec<Panel>,
 }
 
-impl Places<'_> {
+impl PaneAllocator<'_> {
     fn put(&mut self, panel: Panel, area: Rect) {
-        self.given.push(Place { panel, area, deck: Vec::new() });
+        self.panes.push(Pane { panel, area, deck: Vec::new() });
     }
 
     /// Panels that are there only because the user asked for them: they come first.
     fn asked_for(&self) -> impl Iterator<Item = Panel> {
-        [Panel::Compared, Panel::Reads].into_iter().filter(|panel| panel.is_there(self.model))
+        [Panel::Compared, Panel::Reads].into_iter().filter(|panel| panel.is_available(self.model))
     }
 
     /// Gives several panels one pane.
@@ -129,9 +129,9 @@ impl Places<'_> {
         if let Some((first, second)) = first.zip(second).filter(|_| area.height >= TWO_PARTS) {
             let (upper, lower) = rows(area, area.height / 2);
             self.put(first, upper);
-            self.given.push(Place { panel: second, area: lower, deck });
+            self.panes.push(Pane { panel: second, area: lower, deck });
         } else if let Some(panel) = first.or_else(|| self.view.latest(&deck)) {
-            self.given.push(Place { panel, area, deck });
+            self.panes.push(Pane { panel, area, deck });
         }
     }
 
@@ -153,7 +153,7 @@ impl Places<'_> {
         let least = body.height - bottom;
         let free = if lesson { self.above_lesson(body, least) } else { 0 };
         let (upper, foot) = rows(body, wanted.min(free).max(least));
-        if lesson && body.width >= BESIDE {
+        if lesson && body.width >= SIDE_BY_SIDE_WIDTH {
             let (left, right) = columns(foot, body.width * 56 / 100);
             self.put(Panel::Lesson, left);
             self.put(Panel::Journal, right);
@@ -183,7 +183,7 @@ impl Places<'_> {
         let is_narrow = !is_asked && charts.width < 90;
         let (writes, rest) = columns(charts, charts.width * if is_narrow { 50 } else { 36 } / 100);
         self.put(Panel::Writes, writes);
-        if is_narrow && self.given.iter().all(|place| place.panel != Panel::Journal) {
+        if is_narrow && self.panes.iter().all(|place| place.panel != Panel::Journal) {
             self.share(&[Panel::Latency, Panel::Throughput, Panel::Slots, Panel::Journal], rest);
         } else if is_narrow || is_asked {
             self.share(&[Panel::Latency, Panel::Throughput, Panel::Slots], rest);

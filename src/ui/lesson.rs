@@ -11,7 +11,7 @@ use crate::model::lessons::condition::Condition;
 use crate::model::lessons::script::{Script, Step};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
-use crate::ui::{figures, markdown, prose, widgets};
+use crate::ui::{metrics, markdown, prose, widgets};
 
 mod next;
 pub(super) mod sql_answers;
@@ -19,20 +19,20 @@ pub(super) mod text;
 pub mod words;
 
 /// The panel's parts, shared by drawing and paging.
-struct Page {
+struct LessonPage {
     text: Rect,
     foot: Vec<Line<'static>>,
     lines: Vec<Line<'static>>,
     first: usize,
 }
 
-impl Page {
+impl LessonPage {
     fn of(area: Rect, script: &Script, model: Model, view: &View) -> Self {
         let inner = widgets::inset(area.inner(Margin::new(1, 1)), 2);
         let mut lines = markdown::render(&text::narration(script), usize::from(inner.width), &view.theme);
         let mut foot = foot(script, model, inner, &lines, view);
         // The keys that would continue apply to the present.
-        if let Some(last) = foot.last_mut().filter(|_| view.past.is_some() && script.over()) {
+        if let Some(last) = foot.last_mut().filter(|_| view.past.is_some() && script.is_over()) {
             last.spans.truncate(1);
         }
         let tall = (foot.len() as u16 + 1).min(inner.height.saturating_sub(2));
@@ -61,7 +61,7 @@ fn has_gap(text: &[Line<'_>]) -> bool {
 }
 
 /// Lines that the text leaves free, where others take so many. For one of them it gives up the gap below its heading.
-fn room_beside(text: &[Line<'_>], height: usize, taken: usize) -> usize {
+fn spare_lines(text: &[Line<'_>], height: usize, taken: usize) -> usize {
     let all = text.len() + 1 + taken;
     if height == all { usize::from(has_gap(text)) } else { height.saturating_sub(all) }
 }
@@ -69,14 +69,14 @@ fn room_beside(text: &[Line<'_>], height: usize, taken: usize) -> usize {
 /// Lines that the panel needs for its text and all below it, where it could have this area.
 pub(super) fn height(area: Rect, model: Model, view: &View) -> u16 {
     let Some(script) = &model.shared.script else { return 0 };
-    let page = Page::of(area, script, model, view);
+    let page = LessonPage::of(area, script, model, view);
     // The frame, and the line between text and foot; a page has two lines of text at least.
     (page.lines.len().max(2) + page.foot.len()) as u16 + 3
 }
 
 /// The first line of the next page in this area; None where the text ends on this one.
 pub(super) fn next_page(area: Rect, model: Model, view: &View) -> Option<usize> {
-    let page = Page::of(area, model.shared.script.as_ref()?, model, view);
+    let page = LessonPage::of(area, model.shared.script.as_ref()?, model, view);
     (page.hidden() > 0).then(|| page.first + page_of(usize::from(page.text.height)))
 }
 
@@ -87,7 +87,7 @@ fn page_of(height: usize) -> usize {
 
 /// The first line shown in autoplay, where pages turn automatically as the reading time passes.
 fn auto_page(script: &Script, model: Model, lines: usize, height: usize) -> usize {
-    let Some((left, whole)) = script.goes_on_in(model.shared.now).filter(|(_, whole)| *whole > 0) else { return 0 };
+    let Some((left, whole)) = script.autoplay_countdown(model.shared.now).filter(|(_, whole)| *whole > 0) else { return 0 };
     let pages = 1 + lines.saturating_sub(height).div_ceil(page_of(height)) as u64;
     (pages * (whole - left) / whole) as usize * page_of(height)
 }
@@ -96,21 +96,21 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let Some(script) = &model.shared.script else { return };
     let corner = corner(script, theme);
-    let room = usize::from(area.width).saturating_sub(corner.width() + 8);
-    let chapter = script.chapter_of(script.stands_at()).map(|(_, name)| name);
+    let available = usize::from(area.width).saturating_sub(corner.width() + 8);
+    let chapter = script.chapter_of(script.current_index()).map(|(_, name)| name);
     let whole = chapter.map_or_else(|| script.title.clone(), |name| format!("{} · {name}", script.title));
     // The chapter says better where the lesson is. And the lesson's title could give away the answer to a question.
     let asks = text::question(script).is_some();
-    let title = if prose::width(&whole) <= room && !asks { whole } else { chapter.unwrap_or(&script.title).to_owned() };
-    widgets::panel(buf, area, prose::clip(&title, room), view.focus == Panel::Lesson, theme);
+    let title = if prose::width(&whole) <= available && !asks { whole } else { chapter.unwrap_or(&script.title).to_owned() };
+    widgets::panel(buf, area, prose::clip(&title, available), view.focus == Panel::Lesson, theme);
     widgets::corner(buf, area, corner);
-    let page = Page::of(area, script, model, view);
+    let page = LessonPage::of(area, script, model, view);
     let (hidden, text) = (page.hidden(), page.text);
     let shown = usize::from(text.height).saturating_sub(usize::from(hidden > 0));
     widgets::lines(buf, text, page.lines.into_iter().skip(page.first).take(shown));
     if hidden > 0 {
         let more = Rect { y: text.bottom().saturating_sub(1), height: 1, ..text };
-        let text = format!("▼ {} more", figures::plural(hidden + 1, "line"));
+        let text = format!("▼ {} more", metrics::plural(hidden + 1, "line"));
         widgets::line(buf, more, Line::styled(text, theme.key));
     }
     let below = Rect { y: text.bottom(), height: page.foot.len() as u16 + 1, ..text };
@@ -122,7 +122,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
 fn corner(script: &Script, theme: &Theme) -> Line<'static> {
     let (at, of) = script.page();
     let step = span!(theme.dim; "text {at} of {of}");
-    let is_auto = script.auto.is_some() && !script.over();
+    let is_auto = script.autoplay_since.is_some() && !script.is_over();
     if is_auto { line![span!(theme.key; "▶ auto ×{}", script.pace()), "  ", step] } else { step.into() }
 }
 
@@ -136,19 +136,19 @@ fn choices(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'static>> {
 }
 
 /// The metrics that the text refers to, as they are now. Of a goal: what is reached, and what is still to be done.
-fn figures_of(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
+fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let goal = script.goal();
     // Those of a question belong to its answer.
     let shown = script.text_step().filter(|step| step.word() != "ask").map_or(&[][..], |step| &step.show);
-    let shown = shown.iter().filter(|figure| goal.iter().all(|condition| condition.figure() != *figure));
+    let shown = shown.iter().filter(|figure| goal.iter().all(|condition| condition.metric() != *figure));
     let asked = |(n, condition): (usize, &Condition)| {
         let sign = if script.met.get(n) == Some(&true) { ("✔\u{a0}", theme.good) } else { ("○\u{a0}", theme.warn) };
         (sign, view.goal(condition, model))
     };
     let all = goal.iter().enumerate().map(asked);
     let mut spans = Vec::new();
-    for ((sign, style), text) in all.chain(shown.map(|figure| (("◆\u{a0}", theme.key), view.figure(figure, model)))) {
+    for ((sign, style), text) in all.chain(shown.map(|figure| (("◆\u{a0}", theme.key), view.metric(figure, model)))) {
         if !spans.is_empty() {
             spans.push(Span::raw("  "));
         }
@@ -167,9 +167,9 @@ fn figures_of(script: &Script, model: Model, width: usize, view: &View) -> Vec<L
 fn foot(script: &Script, model: Model, area: Rect, text: &[Line<'_>], view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let (width, height) = (usize::from(area.width), area.height);
-    let mut lines = figures_of(script, model, width, view);
+    let mut lines = metric_lines(script, model, width, view);
     lines.extend(choices(script, width, theme));
-    let vote = view.room.as_ref().and_then(|room| room.vote(script, false));
+    let vote = view.audience.as_ref().and_then(|room| room.vote(script, false));
     lines.extend(vote.iter().flat_map(|vote| prose::wrap(vote, theme.info, width)));
     let above = lines.len();
     // A check that held is no news to a learner. A failed one gets more lines where the lesson stopped for it: the text above is over then.
@@ -177,20 +177,20 @@ fn foot(script: &Script, model: Model, area: Rect, text: &[Line<'_>], view: &Vie
     let last = script.steps.iter().zip(&script.results).rev().find(|(step, result)| !result.ok || checked(step));
     if let Some((step, result)) = last.filter(|(_, result)| !result.ok) {
         let most = if script.stopped_at().is_some() { usize::from(height.saturating_sub(5).max(1)) } else { 3 };
-        let mut evidence = prose::wrap_spans(&[span!(theme.bad; "✖ {}", result.in_words(step))], width, 2);
+        let mut evidence = prose::wrap_spans(&[span!(theme.bad; "✖ {}", result.describe(step))], width, 2);
         prose::keep_lines(&mut evidence, most, width);
         lines.extend(evidence);
     }
-    if script.tells_of_the_past(model.shared.now) {
+    if script.is_text_stale(model.shared.now) {
         lines.push(Line::styled("▲ Out of date: the cluster has changed since.", theme.warn));
     }
     match (script.stopped_at(), script.reread) {
         (Some(at), None) => lines.extend(stopped(script, at, width, theme)),
-        (None, None) if script.over() => lines.extend(finished(script, width, view)),
+        (None, None) if script.is_over() => lines.extend(finished(script, width, view)),
         _ => lines.extend(next::lines(script, model, width, view)),
     }
-    let room = room_beside(text, usize::from(height), lines.len()).min(if height < 14 { 3 } else { 6 });
-    let sql = sql_answers::lines(script, model, (width, room), theme);
+    let spare = spare_lines(text, usize::from(height), lines.len()).min(if height < 14 { 3 } else { 6 });
+    let sql = sql_answers::lines(script, model, (width, spare), theme);
     lines.splice(above..above, sql);
     lines
 }

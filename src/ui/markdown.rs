@@ -9,7 +9,7 @@ use super::prose;
 use super::theme::Theme;
 
 pub(super) fn render(text: &str, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let mut out = Writer { width, theme: *theme, ..Writer::default() };
+    let mut out = MarkdownRenderer { width, theme: *theme, ..MarkdownRenderer::default() };
     for event in Parser::new(text) {
         out.event(event);
     }
@@ -21,7 +21,7 @@ pub(super) fn render(text: &str, width: usize, theme: &Theme) -> Vec<Line<'stati
 }
 
 #[derive(Default)]
-struct Writer {
+struct MarkdownRenderer {
     width: usize,
     theme: Theme,
     lines: Vec<Line<'static>>,
@@ -33,7 +33,7 @@ struct Writer {
     quote: bool,
 }
 
-impl Writer {
+impl MarkdownRenderer {
     fn event(&mut self, event: Event<'_>) {
         match event {
             Event::Start(tag) => self.start(&tag),

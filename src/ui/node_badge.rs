@@ -6,7 +6,7 @@ use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::{Fault, Model, Node};
 use crate::ui::theme::Theme;
 
-pub(super) struct Face {
+pub(super) struct NodeBadge {
     /// One column wide.
     pub glyph: &'static str,
     /// Its role, or what is wrong with it.
@@ -14,8 +14,8 @@ pub(super) struct Face {
     pub style: Style,
 }
 
-pub(super) fn of(model: Model, node: &Node, theme: &Theme) -> Face {
-    let face = |glyph, word, style| Face { glyph, word, style };
+pub(super) fn of(model: Model, node: &Node, theme: &Theme) -> NodeBadge {
+    let face = |glyph, word, style| NodeBadge { glyph, word, style };
     match node.state {
         NodeState::Frozen => face("❄", "frozen", theme.warn),
         NodeState::Exited(_) if node.phase.is_none() => face("✖", "down", theme.bad),
@@ -35,7 +35,7 @@ pub(super) fn of(model: Model, node: &Node, theme: &Theme) -> Face {
 
 pub(super) fn fault(fault: &Fault) -> String {
     match fault {
-        Fault::Link(fault) => format!("{} {fault}", fault.harm.sign()),
+        Fault::Link(fault) => format!("{} {fault}", fault.kind.sign()),
         Fault::Isolated(end) => format!("╳ {end} is isolated"),
         Fault::CutOff(places) => match &places[..] {
             [a, b] => format!("╳ {a} and {b} are cut off from each other"),

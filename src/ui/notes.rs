@@ -8,7 +8,7 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use serde::{Deserialize, Serialize};
 
-use crate::model::lessons::script::{Progress, Script, StepKind};
+use crate::model::lessons::script::{StepProgress, Script, StepKind};
 use crate::model::{Shared, Stamp, safe_text};
 use crate::ui::class::Schedule;
 use crate::ui::theme::Theme;
@@ -52,15 +52,16 @@ pub struct Notes {
     pub shows: Option<String>,
     /// While the lab is shared: the viewers, their votes and the teacher's list, line by line.
     #[serde(default)]
-    pub room: Vec<String>,
+    #[serde(rename = "room")]
+pub audience: Vec<String>,
 }
 
 impl Notes {
     /// The notes of the lesson that is running; None without one.
     pub fn of(lab: &Shared) -> Option<Self> {
         let script = lab.script.as_ref()?;
-        let at = script.stands_at();
-        let goes_on = script.stopped_at().is_none();
+        let at = script.current_index();
+        let continues = script.stopped_at().is_none();
         let note = |step: usize| script.steps.get(step).and_then(|s| s.note.clone());
         // A text's note holds until the next text, while the steps behind it play out.
         let from = script.text_at().unwrap_or(at).min(at);
@@ -74,9 +75,9 @@ impl Notes {
             text: super::lesson::text::text(script),
             chapter_number: script.chapter_of(at).map_or(0, |(number, _)| number),
             note: (from..=at).rev().find_map(note),
-            next: step(script, at + 1).filter(|_| goes_on),
-            coming: (at + 1..script.steps.len()).find_map(|i| Some((script.page_of(i), note(i)?))).filter(|_| goes_on),
-            began_us: script.began.map(|Stamp(us)| us),
+            next: step(script, at + 1).filter(|_| continues),
+            coming: (at + 1..script.steps.len()).find_map(|i| Some((script.page_of(i), note(i)?))).filter(|_| continues),
+            began_us: script.started_at.map(|Stamp(us)| us),
             ..Self::default()
         })
     }
@@ -87,14 +88,14 @@ impl Notes {
     }
 
     /// "text 3 of 12 · chapter"
-    fn place(&self) -> String {
+    fn position(&self) -> String {
         let chapter = self.chapter.as_ref().map_or(String::new(), |name| format!(" · {name}"));
         format!("text {} of {}{chapter}", self.step.min(self.steps), self.steps)
     }
 
     /// As plain lines; `now` as for `clock`.
     pub fn lines(&self, now: u64) -> String {
-        let mut text = format!("{}  {}\n", self.clock(now), safe_text(&self.place()));
+        let mut text = format!("{}  {}\n", self.clock(now), safe_text(&self.position()));
         let mut part = |word: &str, what: &str| {
             for (n, line) in what.lines().enumerate() {
                 text.push_str(&format!("  {:<5} {}\n", if n == 0 { word } else { "" }, safe_text(line)));
@@ -104,7 +105,7 @@ impl Notes {
             part("class", &class.clock(now));
         }
         part("shown", self.shows.as_deref().unwrap_or_default());
-        part("room", &self.room.join("\n"));
+        part("room", &self.audience.join("\n"));
         part("now", &format!("{} ({})", self.now, self.state));
         part("text", &self.text);
         part("note", self.note.as_deref().unwrap_or_default());
@@ -118,7 +119,7 @@ fn step(script: &Script, at: usize) -> Option<String> {
     let step = script.steps.get(at)?;
     let text = match &step.kind {
         StepKind::Ask(question) => {
-            format!("ask {} (right is {}: {})", step.headline(), question.answer + 1, question.right())
+            format!("ask {} (right is {}: {})", step.headline(), question.answer + 1, question.correct_choice())
         }
         StepKind::Reveal(of) => format!("answer to text {}", script.page_of(*of)),
         _ => format!("{} {}", step.word(), step.headline()),
@@ -129,16 +130,16 @@ fn step(script: &Script, at: usize) -> Option<String> {
 fn state(script: &Script, now: Stamp) -> &'static str {
     match script.progress {
         _ if script.stopped_at().is_some() => "stopped: it failed",
-        _ if script.over() => "over",
+        _ if script.is_over() => "over",
         _ if script.reread.is_some() => "an earlier text is read again",
-        _ if script.skims() => "fast-forwarding",
-        _ if script.stands_by(now).is_some() => {
+        _ if script.is_fast_forwarding() => "fast-forwarding",
+        _ if script.suspended_by(now).is_some() => {
             "paused while the learner experiments; Space resets the lab"
         }
-        Progress::Yours(_) => "waits for the learner to do it; Space lets the lab do it",
-        Progress::Reading(_) if script.auto.is_some() => "continues automatically after a reading time",
-        Progress::Reading(_) => "waits for Space",
-        Progress::Asking(_) => "waits for an answer",
+        StepProgress::AwaitingLearner(_) => "waits for the learner to do it; Space lets the lab do it",
+        StepProgress::Reading(_) if script.autoplay_since.is_some() => "continues automatically after a reading time",
+        StepProgress::Reading(_) => "waits for Space",
+        StepProgress::Asking(_) => "waits for an answer",
         _ if !script.goal().is_empty() => "waits until the goal is reached",
         _ => "continues automatically when it is done",
     }
@@ -196,11 +197,11 @@ fn draw(buf: &mut Buffer, lab: &str, notes: Option<&Notes>, now: u64, theme: &Th
 }
 
 fn body_of(notes: &Notes, now: u64, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let mut lines = vec![prose::clipped(&notes.place(), theme.dim, width)];
+    let mut lines = vec![prose::clipped(&notes.position(), theme.dim, width)];
     lines.extend(notes.class.as_ref().map(|class| prose::clipped(&class.clock(now), theme.info, width)));
     // The list may be long: it comes last.
-    let (room, list) = notes.room.split_at(notes.room.len().min(2));
-    lines.extend(room.iter().flat_map(|line| prose::wrap(line, theme.info, width)));
+    let (audience, list) = notes.audience.split_at(notes.audience.len().min(2));
+    lines.extend(audience.iter().flat_map(|line| prose::wrap(line, theme.info, width)));
     lines.push(Line::default());
     lines.extend(prose::wrap(&notes.now, theme.title, width));
     lines.push(prose::clipped(&notes.state, theme.info, width));

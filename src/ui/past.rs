@@ -6,9 +6,9 @@ use ratatui::macros::{line, span};
 use ratatui::text::{Line, Span};
 
 use crate::keys::Key::{self, Char as C};
-use crate::keys::Wind;
+use crate::keys::Seek;
 use crate::model::Stamp;
-use crate::ui::bindings::row::{Does, Group, Row};
+use crate::ui::bindings::binding::{KeyHandler, KeyCategory, KeyBinding};
 use crate::ui::theme::Theme;
 use crate::ui::view::Past;
 use crate::ui::{prose, widgets};
@@ -16,7 +16,7 @@ use crate::ui::{prose, widgets};
 /// Speeds, as multiples of the recorded one.
 pub const SPEEDS: [f64; 9] = [0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0];
 /// The recorded speed among [`SPEEDS`].
-pub const PACE: usize = 2;
+pub const NORMAL_SPEED: usize = 2;
 
 /// Where a moment is in the whole, in thousandths.
 pub fn share(at: Stamp, end: Stamp) -> u16 {
@@ -30,7 +30,7 @@ pub(super) fn clock(past: &Past, theme: &Theme) -> Line<'static> {
         (false, true) => ("◀", "the past"),
         (false, false) => ("■", "replay"),
     };
-    let speed = if past.speed == PACE { String::new() } else { format!(" ×{}", SPEEDS[past.speed]) };
+    let speed = if past.speed == NORMAL_SPEED { String::new() } else { format!(" ×{}", SPEEDS[past.speed]) };
     span!(theme.badge_warn; " {glyph} {word} {} of {}{speed} ", past.at.clock(), past.end.clock()).into()
 }
 
@@ -38,11 +38,11 @@ pub(super) fn clock(past: &Past, theme: &Theme) -> Line<'static> {
 pub(super) fn timeline(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme) {
     let width = usize::from(area.width);
     let last = prose::clip(&past.last, width * 2 / 5);
-    let room = width.saturating_sub(prose::width(&last) + 4);
-    let column = |share: u16| usize::from(share) * room.saturating_sub(1) / 1_000;
+    let available = width.saturating_sub(prose::width(&last) + 4);
+    let column = |share: u16| usize::from(share) * available.saturating_sub(1) / 1_000;
     let here = column(share(past.at, past.end));
-    let mut cells: Vec<&str> = (0..room).map(|at| if at < here { "━" } else { "─" }).collect();
-    for mark in past.marks.iter().map(|mark| column(*mark)).filter(|mark| *mark < room) {
+    let mut cells: Vec<&str> = (0..available).map(|at| if at < here { "━" } else { "─" }).collect();
+    for mark in past.marks.iter().map(|mark| column(*mark)).filter(|mark| *mark < available) {
         cells[mark] = if mark < here { "╋" } else { "┼" };
     }
     let Some((before, after)) = cells.split_at_checked(here).filter(|(_, after)| !after.is_empty()) else { return };
@@ -55,77 +55,77 @@ pub(super) fn timeline(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme)
 }
 
 pub(super) fn hints(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme) {
-    let all = PAST.iter().map(|row| match row.wind {
-        Wind::Play if past.playing => widgets::hint(row.keys[0], "pause", theme),
-        Wind::Leave if !past.live => widgets::hint(row.keys[0], "leave", theme),
+    let all = PAST.iter().map(|row| match row.seek {
+        Seek::Play if past.playing => widgets::hint(row.keys[0], "pause", theme),
+        Seek::Leave if !past.live => widgets::hint(row.keys[0], "leave", theme),
         _ => widgets::hint(row.keys[0], row.label, theme),
     });
     widgets::line(buf, area, widgets::hint_line(all, usize::from(area.width)));
 }
 
 /// Keys that make the same move.
-pub(super) struct PastRow {
+pub(super) struct SeekBinding {
     /// The keys, the first one shown.
     pub keys: &'static [Key],
     /// One or two words for the hint line.
     pub label: &'static str,
     /// One sentence.
     pub help: &'static str,
-    wind: Wind,
+    seek: Seek,
 }
 
-const fn row(keys: &'static [Key], label: &'static str, help: &'static str, wind: Wind) -> PastRow {
-    PastRow { keys, label, help, wind }
+const fn row(keys: &'static [Key], label: &'static str, help: &'static str, seek: Seek) -> SeekBinding {
+    SeekBinding { keys, label, help, seek }
 }
 
 /// All rows, in the order of the hint line.
-pub(super) const PAST: &[PastRow] = &[
-    row(&[C('t'), Key::Esc], "back to now", "back to now; closes a recording (`q` too)", Wind::Leave),
-    row(&[C(' ')], "play", "play or pause", Wind::Play),
-    row(&[Key::Left], "5 s back", "five seconds back", Wind::By(-5)),
-    row(&[Key::Right], "fwd", "five seconds forward", Wind::By(5)),
+pub(super) const PAST: &[SeekBinding] = &[
+    row(&[C('t'), Key::Esc], "back to now", "back to now; closes a recording (`q` too)", Seek::Leave),
+    row(&[C(' ')], "play", "play or pause", Seek::Play),
+    row(&[Key::Left], "5 s back", "five seconds back", Seek::By(-5)),
+    row(&[Key::Right], "fwd", "five seconds forward", Seek::By(5)),
     row(
         &[C('[')],
         "prev action",
         "to the previous action: a command from the user or a lesson",
-        Wind::Mark { forward: false },
+        Seek::Mark { forward: false },
     ),
-    row(&[C(']')], "next action", "to the next action", Wind::Mark { forward: true }),
-    row(&[C('.')], "next event", "to the next event", Wind::Step),
-    row(&[C('>')], "faster", "faster, up to 64 times", Wind::Pace { faster: true }),
-    row(&[C('<')], "slower", "slower, down to a quarter", Wind::Pace { faster: false }),
-    row(&[Key::Home], "start", "the beginning", Wind::Home),
-    row(&[Key::End], "end", "the end", Wind::End),
-    row(&[Key::PageUp], "minute back", "a minute back", Wind::By(-60)),
-    row(&[Key::PageDown], "minute fwd", "a minute forward", Wind::By(60)),
+    row(&[C(']')], "next action", "to the next action", Seek::Mark { forward: true }),
+    row(&[C('.')], "next event", "to the next event", Seek::Step),
+    row(&[C('>')], "faster", "faster, up to 64 times", Seek::Pace { faster: true }),
+    row(&[C('<')], "slower", "slower, down to a quarter", Seek::Pace { faster: false }),
+    row(&[Key::Home], "start", "the beginning", Seek::Home),
+    row(&[Key::End], "end", "the end", Seek::End),
+    row(&[Key::PageUp], "minute back", "a minute back", Seek::By(-60)),
+    row(&[Key::PageDown], "minute fwd", "a minute forward", Seek::By(60)),
 ];
 
 /// These open windows whose purpose is to run commands, which is impossible in the past.
-const FOR_ACTS: [Key; 3] = [C('F'), C('i'), C(':')];
+const ACTION_WINDOW_KEYS: [Key; 3] = [C('F'), C('i'), C(':')];
 
 /// The keys of a row of the main table that work in the past as usual; none if the row runs a command.
-pub(super) fn as_ever(row: &Row, live: bool) -> Vec<Key> {
-    let looks = match row.does {
-        Does::Look(_) => true,
-        Does::Send(_) => matches!(row.group, Group::Looking | Group::Lab),
-        Does::Open(_) => matches!(row.group, Group::Node | Group::Lesson | Group::Looking | Group::Lab),
-        Does::Act(_) => false,
+pub(super) fn usable_keys(row: &KeyBinding, live: bool) -> Vec<Key> {
+    let is_read_only = match row.handler {
+        KeyHandler::Navigate(_) => true,
+        KeyHandler::Send(_) => matches!(row.group, KeyCategory::Navigation | KeyCategory::Lab),
+        KeyHandler::Open(_) => matches!(row.group, KeyCategory::Node | KeyCategory::Lesson | KeyCategory::Navigation | KeyCategory::Lab),
+        KeyHandler::Action(_) => false,
     };
-    row.keys.iter().copied().filter(|key| looks && !FOR_ACTS.contains(key) && wind(*key, live).is_none()).collect()
+    row.keys.iter().copied().filter(|key| is_read_only && !ACTION_WINDOW_KEYS.contains(key) && seek_for(*key, live).is_none()).collect()
 }
 
 /// The table for docs/recordings.md.
 pub fn markdown_table() -> String {
-    let row = |row: &PastRow| {
+    let row = |row: &SeekBinding| {
         let keys: Vec<String> = row.keys.iter().map(|key| format!("`{key}`")).collect();
         format!("| {} | {} |\n", keys.join(" "), row.help)
     };
     "| key | what it does |\n|---|---|\n".to_owned() + &PAST.iter().map(row).collect::<String>()
 }
 
-pub(super) fn wind(key: Key, live: bool) -> Option<Wind> {
+pub(super) fn seek_for(key: Key, live: bool) -> Option<Seek> {
     match key {
-        C('q') | Key::Ctrl('c') if !live => Some(Wind::Leave),
-        _ => PAST.iter().find(|row| row.keys.contains(&key)).map(|row| row.wind),
+        C('q') | Key::Ctrl('c') if !live => Some(Seek::Leave),
+        _ => PAST.iter().find(|row| row.keys.contains(&key)).map(|row| row.seek),
     }
 }

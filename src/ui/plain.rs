@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style};
 
-use crate::model::basics::text::is_risky;
+use crate::model::basics::text::is_unsafe_char;
 use crate::ui::theme::Glyphs;
 
 const ASCII: &[(&str, &str)] = &[
@@ -43,7 +43,7 @@ const ASCII: &[(&str, &str)] = &[
 
 /// What the Linux console's fonts have (those of PCs, code page 437, and Debian's), and what replaces lines that they lack.
 const CONSOLE: &str = "─│┌┐└┘├┤┬┴┼═║╔╗╚╝╠╣╦╩╬█▓▒░▄▀▌▐·•►◄▲▼↑↓→←◆±µ°";
-const CONSOLE_INSTEAD: &[(&str, &str)] = &[
+const CONSOLE_FALLBACKS: &[(&str, &str)] = &[
     ("╌┄╍╾╼", "─"),
     ("━", "═"),
     ("┃╿╽", "║"),
@@ -77,23 +77,23 @@ pub(super) fn glyphs(buf: &mut Buffer, glyphs: Glyphs) {
         }
         let first = cell.symbol().chars().next().unwrap_or(' ');
         if glyphs == Glyphs::Console {
-            let instead = CONSOLE_INSTEAD.iter().find(|(from, _)| from.contains(first));
-            if let Some((_, to)) = instead {
+            let fallback = CONSOLE_FALLBACKS.iter().find(|(from, _)| from.contains(first));
+            if let Some((_, to)) = fallback {
                 cell.set_symbol(to);
             }
-            if instead.is_some() || CONSOLE.contains(first) || ('\u{a1}'..='\u{ff}').contains(&first) {
+            if fallback.is_some() || CONSOLE.contains(first) || ('\u{a1}'..='\u{ff}').contains(&first) {
                 continue;
             }
         }
-        let likeness = ASCII.iter().find(|(from, _)| from.contains(first)).map_or("?", |(_, to)| to);
-        cell.set_symbol(likeness);
+        let replacement = ASCII.iter().find(|(from, _)| from.contains(first)).map_or("?", |(_, to)| to);
+        cell.set_symbol(replacement);
     }
 }
 
 /// Removes what turns the reading direction or moves the cursor, from any source. Clipping misses it: it has no width of its own.
-pub(super) fn harmless(buf: &mut Buffer) {
-    for cell in buf.content.iter_mut().filter(|cell| cell.symbol().len() > 1 && cell.symbol().chars().any(is_risky)) {
-        let rest: String = cell.symbol().chars().filter(|c| !is_risky(*c)).collect();
+pub(super) fn sanitize(buf: &mut Buffer) {
+    for cell in buf.content.iter_mut().filter(|cell| cell.symbol().len() > 1 && cell.symbol().chars().any(is_unsafe_char)) {
+        let rest: String = cell.symbol().chars().filter(|c| !is_unsafe_char(*c)).collect();
         cell.set_symbol(if rest.is_empty() { "\u{fffd}" } else { &rest });
     }
 }

@@ -47,8 +47,8 @@ pub(super) fn keep_lines(lines: &mut Vec<Line<'static>>, most: usize, width: usi
 pub(crate) fn end_in_ellipsis(line: &mut Line<'static>, width: usize) {
     let all = line.width();
     if let Some(last) = line.spans.last_mut() {
-        let room = (width + last.width()).saturating_sub(all);
-        last.content = clip(&format!("{} …", last.content.trim_end()), room).into();
+        let available = (width + last.width()).saturating_sub(all);
+        last.content = clip(&format!("{} …", last.content.trim_end()), available).into();
     }
 }
 
@@ -126,10 +126,10 @@ impl Wrapper {
     }
 
     fn piece(&mut self, text: &str, style: Style) {
-        let room = self.max.saturating_sub(self.used);
+        let available = self.max.saturating_sub(self.used);
         let bare = text.trim_end_matches(' ');
-        if bare.width() <= room {
-            self.put(if text.width() <= room { text } else { bare }, style);
+        if bare.width() <= available {
+            self.put(if text.width() <= available { text } else { bare }, style);
             return;
         }
         let mut rest = bare;
@@ -193,7 +193,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_is_wider_than_asked(text in ".{0,80}", max in 0usize..20, indent in 0usize..6) {
+        fn output_never_exceeds_width(text in ".{0,80}", max in 0usize..20, indent in 0usize..6) {
             prop_assert!(clip(&text, max).width() <= max);
             for line in wrap_spans(&[Span::raw(text.as_str())], max, indent) {
                 prop_assert!(line.width() <= max.max(1), "{line:?}");

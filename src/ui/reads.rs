@@ -6,16 +6,16 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
-use crate::model::work::readers::{Readers, Tally};
+use crate::model::work::readers::{Readers, ReadStats};
 use crate::model::{Model, Node, NodeName};
 use crate::ui::charts::{EIGHTHS, WINDOW_US};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
-use crate::ui::{figures, prose, widgets};
+use crate::ui::{metrics, prose, widgets};
 
 pub(super) fn title(model: Model) -> String {
     let clients = model.readers.plan.as_ref().map_or(0, |plan| plan.clients);
-    format!("Reads · {}", figures::plural(clients as usize, "client"))
+    format!("Reads · {}", metrics::plural(clients as usize, "client"))
 }
 
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
@@ -25,15 +25,15 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     };
     let inner = widgets::inset(inner, 1);
     let width = usize::from(inner.width);
-    let from = model.readers.orders.nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
+    let from = model.readers.targets.nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     let from = if from.is_empty() { "(no server answers)".to_owned() } else { format!("from {from}") };
-    let took = model.readers.pulse.p50_us.map_or(String::new(), |us| format!(" · p50 {}", figures::micros(us)));
+    let latency = model.readers.pulse.p50_us.map_or(String::new(), |us| format!(" · p50 {}", metrics::micros(us)));
     let head = [
-        Span::styled(figures::per_second(model.readers.per_second()), theme.strong),
-        span!(theme.dim; " {from} ({}){took}", plan.route),
+        Span::styled(metrics::per_second(model.readers.per_second()), theme.strong),
+        span!(theme.dim; " {from} ({}){latency}", plan.route),
     ];
     let mut top = prose::wrap_spans(&head, width, 0);
-    if let Some(why) = &model.readers.pulse.trouble {
+    if let Some(why) = &model.readers.pulse.last_error {
         let is_of = |node: &&Node| why.starts_with(&format!("{}: ", node.name)) && model.is_starting(node);
         let starting = model.nodes.iter().find(is_of).map(|node| format!("{} is starting", node.name));
         let text = format!("▲ {}", starting.as_ref().unwrap_or(why));
@@ -61,25 +61,25 @@ fn table(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Rect {
     widgets::below(body, nodes.len() as u16)
 }
 
-fn row_of<'a>(name: &'a NodeName, tally: &Tally, theme: &Theme) -> [Span<'a>; 7] {
+fn row_of<'a>(name: &'a NodeName, tally: &ReadStats, theme: &Theme) -> [Span<'a>; 7] {
     let dash = || "–".to_owned();
     let is = |some: bool, style: Style| if some { style } else { theme.dim };
     let stale = is(tally.stale > 0, theme.warn);
     let if_stale = |text: String| if tally.stale > 0 { text } else { dash() };
-    let shown = |us| if us == 0 { "at once".to_owned() } else { format!("in ≤{}", figures::micros(us)) };
+    let shown = |us| if us == 0 { "at once".to_owned() } else { format!("in ≤{}", metrics::micros(us)) };
     [
         Span::styled(name.as_str(), theme.strong),
-        Span::raw(figures::count(tally.reads)),
-        Span::styled(tally.stale_of_100().map_or_else(dash, of_100), stale),
-        Span::styled(if_stale(figures::count(tally.most)), stale),
-        Span::styled(if_stale(figures::micros(tally.oldest_us)), stale),
-        Span::styled(figures::count(tally.back), is(tally.back > 0, theme.bad)),
-        Span::raw(tally.shown_after(99).map_or_else(dash, shown)),
+        Span::raw(metrics::count(tally.reads)),
+        Span::styled(tally.stale_percent().map_or_else(dash, percent), stale),
+        Span::styled(if_stale(metrics::count(tally.most)), stale),
+        Span::styled(if_stale(metrics::micros(tally.oldest_us)), stale),
+        Span::styled(metrics::count(tally.back), is(tally.back > 0, theme.bad)),
+        Span::raw(tally.visible_after(99).map_or_else(dash, shown)),
     ]
 }
 
 /// "0.4%"; 0% and 100% only where that is exact.
-fn of_100(share: f64) -> String {
+fn percent(share: f64) -> String {
     match share {
         0.0 => "0%".to_owned(),
         ..0.1 => "<0.1%".to_owned(),

@@ -8,13 +8,13 @@ use ratatui::text::{Line, Span};
 
 use crate::model::basics::terms::{Stream, SyncState, WalStatus};
 use crate::model::nodes::slots::Slot;
-use crate::model::replication::status::{Link, Rung};
+use crate::model::replication::status::{LinkStatus, StandbyStatus};
 use crate::model::{Lsn, Model, NodeName};
-use crate::ui::place::Place;
+use crate::ui::pane::Pane;
 use crate::ui::rows::{self, Mentions};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
-use crate::ui::{detection, figures, node_badge, prose, subscriptions, widgets};
+use crate::ui::{detection, metrics, node_badge, prose, subscriptions, widgets};
 
 /// The bar's pieces, from the beginning of the log to its end.
 const PIECES: [(&str, &str); 5] =
@@ -24,60 +24,60 @@ const PIECES: [(&str, &str); 5] =
 const SMALLEST_SPAN: u64 = 64 * 1024;
 
 /// Lines of a standby in the zoomed panel: its row, one for each stage, and an empty one.
-const WHOLE: u16 = 6;
+const ZOOMED_LINES: u16 = 6;
 
-const STEPS: [&str; 4] = ["sent", "write", "flush", "replay"];
+const STAGES: [&str; 4] = ["sent", "write", "flush", "replay"];
 
-pub(super) fn render(buf: &mut Buffer, place: &Place, model: Model, view: &View) {
+pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
     let theme = &view.theme;
-    let rungs = model.ladder();
-    let inner = widgets::panel(buf, place.area, title(model, &rungs), view.focus == Panel::Replication, theme);
+    let standbys = model.replication_status();
+    let inner = widgets::panel(buf, pane.area, title(model, &standbys), view.focus == Panel::Replication, theme);
     // Below the standbys, the subscriptions between groups.
-    let ladder = if rungs.is_empty() { 0 } else { 1 + 2 * rungs.len() as u16 };
-    let table = subscriptions::lines(model).min(inner.height.saturating_sub(ladder));
-    let (inner, at) = (widgets::top(inner, ladder), widgets::top(widgets::below(inner, ladder), table));
+    let standby_lines = if standbys.is_empty() { 0 } else { 1 + 2 * standbys.len() as u16 };
+    let table = subscriptions::lines(model).min(inner.height.saturating_sub(standby_lines));
+    let (inner, at) = (widgets::top(inner, standby_lines), widgets::top(widgets::below(inner, standby_lines), table));
     if table > 1 {
         subscriptions::table(buf, at, model, theme);
     }
-    if rungs.is_empty() {
+    if standbys.is_empty() {
         if table <= 1 {
             widgets::placeholder(buf, inner, "No standby follows anything. Press a to add one.", theme);
         }
         return;
     }
-    let columns = Columns::of(inner.width, &rungs, model);
+    let columns = StandbyColumns::of(inner.width, &standbys, model);
     columns.head(buf, inner, theme);
     let body = widgets::below(inner, 1);
-    let deep = rungs.len() * 2 <= usize::from(body.height);
-    let whole = view.zoom && body.height >= WHOLE;
-    let each = if whole { usize::from(WHOLE) } else { 1 + usize::from(deep) };
+    let deep = standbys.len() * 2 <= usize::from(body.height);
+    let whole = view.zoom && body.height >= ZOOMED_LINES;
+    let each = if whole { usize::from(ZOOMED_LINES) } else { 1 + usize::from(deep) };
     let mentions = Mentions::of(model);
-    let is_mentioned = |rung: &Rung| mentions.has(rung.name.as_str());
-    let span = span(&rungs);
-    for (rung, row) in rows::fit(buf, body, &rungs, (each, view.scrolled(Panel::Replication)), is_mentioned, theme) {
-        columns.rung(buf, row, rung, span, model, theme);
+    let is_mentioned = |standby: &StandbyStatus| mentions.has(standby.name.as_str());
+    let span = span(&standbys);
+    for (standby, row) in rows::fit(buf, body, &standbys, (each, view.scrolled(Panel::Replication)), is_mentioned, theme) {
+        columns.standby(buf, row, standby, span, model, theme);
         let under = |indent, margin| Rect::new(row.x + indent, row.y + 1, row.width.saturating_sub(margin), 1);
         if whole {
-            widgets::lines(buf, Rect { height: WHOLE - 2, ..under(4, 4) }.intersection(body), step_lines(rung, theme));
+            widgets::lines(buf, Rect { height: ZOOMED_LINES - 2, ..under(4, 4) }.intersection(body), stage_lines(standby, theme));
         } else if deep && columns.bar == 0 {
             let at = under(2, 4);
-            widgets::line(buf, at, bar_line(rung, at.width, span, theme));
+            widgets::line(buf, at, bar_line(standby, at.width, span, theme));
         } else if deep {
             let at = under(2, 2);
-            let line = trouble_line(model, &rung.name, at.width, theme);
-            widgets::line(buf, at, line.unwrap_or_else(|| steps_line(rung, at.width, theme)));
+            let line = warning_line(model, &standby.name, at.width, theme);
+            widgets::line(buf, at, line.unwrap_or_else(|| stage_summary(standby, at.width, theme)));
         }
     }
     // On the frame, so that it is there however many standbys there are.
-    let (area, has_bars) = (place.area, columns.bar > 0 || deep);
+    let (area, has_bars) = (pane.area, columns.bar > 0 || deep);
     match area.width {
         80.. => widgets::corner(buf, area, legend(theme, &[0, 1, 2, 3, 4])),
         _ if !has_bars => {}
-        _ if !place.deck.is_empty() => widgets::corner(buf, area, legend(theme, &[0, 3])),
+        _ if !pane.deck.is_empty() => widgets::corner(buf, area, legend(theme, &[0, 3])),
         52.. => widgets::corner_below(buf, area, legend(theme, &[0, 1, 2, 3, 4])),
         _ => widgets::corner_below(buf, area, legend(theme, &[0, 1, 2, 3])),
     }
-    if area.width < 80 && rungs.len() * each < usize::from(body.height) {
+    if area.width < 80 && standbys.len() * each < usize::from(body.height) {
         let countdowns = detection::line(&model.countdowns(), usize::from(body.width));
         let silent = (!countdowns.is_empty()).then(|| Line::styled(countdowns, theme.warn));
         let danger = || model.slots().iter().filter(|s| s.fresh).find_map(|s| slot_line(s, body.width, theme));
@@ -86,7 +86,7 @@ pub(super) fn render(buf: &mut Buffer, place: &Place, model: Model, view: &View)
 }
 
 /// What matters more than the lag: which end will give up on a silent link, and when; else that WAL which the standby needs may be removed.
-fn trouble_line(model: Model, standby: &NodeName, width: u16, theme: &Theme) -> Option<Line<'static>> {
+fn warning_line(model: Model, standby: &NodeName, width: u16, theme: &Theme) -> Option<Line<'static>> {
     let node = model.node(standby)?;
     let both: Vec<_> = model.sender_countdown(node).into_iter().chain(model.receiver_countdown(node)).collect();
     if !both.is_empty() {
@@ -94,7 +94,7 @@ fn trouble_line(model: Model, standby: &NodeName, width: u16, theme: &Theme) -> 
     }
     // What a silent upstream reported last may be stale.
     let upstream = model.node(node.upstream.as_ref()?).filter(|up| up.answers())?;
-    if model.impostors_that_count(upstream).iter().any(|row| row.name.eq_ignore_ascii_case(standby.as_str())) {
+    if model.counted_foreign_senders(upstream).iter().any(|row| row.name.eq_ignore_ascii_case(standby.as_str())) {
         let text = format!("another connection is also named {standby}: either one may confirm a commit");
         return Some(prose::clipped(&text, theme.warn, usize::from(width)));
     }
@@ -106,7 +106,7 @@ fn slot_line(slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'static>> {
     let text = match (status, slot.kept(), slot.limit) {
         (WalStatus::Lost, ..) => format!("slot {name} is lost: {name} must be rebuilt"),
         (WalStatus::Unreserved, Some(kept), Some(limit)) => {
-            format!("slot {name} unreserved: keeps {} of {}", figures::bytes(kept), figures::bytes(limit))
+            format!("slot {name} unreserved: keeps {} of {}", metrics::bytes(kept), metrics::bytes(limit))
         }
         _ => return None,
     };
@@ -115,8 +115,8 @@ fn slot_line(slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'static>> {
 }
 
 /// The upstreams: first the server that the clients write to, if it has standbys. The rows of the others' standbys name them again.
-fn title(model: Model, rungs: &[Rung]) -> String {
-    let upstreams = || rungs.iter().filter_map(|r| r.upstream.as_ref());
+fn title(model: Model, standbys: &[StandbyStatus]) -> String {
+    let upstreams = || standbys.iter().filter_map(|r| r.upstream.as_ref());
     let mut from: Vec<&str> = Vec::new();
     for upstream in model.serving().into_iter().filter(|n| upstreams().any(|u| u == *n)).chain(upstreams()) {
         if !from.contains(&upstream.as_str()) {
@@ -127,10 +127,10 @@ fn title(model: Model, rungs: &[Rung]) -> String {
 }
 
 /// The standby's name; with its upstream, which all values compare it with, where that isn't the server that the clients write to.
-fn row_name(rung: &Rung, model: Model) -> String {
-    match &rung.upstream {
-        Some(up) if model.serving() != Some(up) => format!("{}←{up}", rung.name),
-        _ => rung.name.to_string(),
+fn row_name(standby: &StandbyStatus, model: Model) -> String {
+    match &standby.upstream {
+        Some(up) if model.serving() != Some(up) => format!("{}←{up}", standby.name),
+        _ => standby.name.to_string(),
     }
 }
 
@@ -143,13 +143,13 @@ fn legend(theme: &Theme, pieces: &[usize]) -> Line<'static> {
 }
 
 /// Bytes that the bar's last three quarters stand for.
-fn span(rungs: &[Rung]) -> u64 {
-    let gaps = rungs.iter().flat_map(|r| r.steps.iter().flatten().filter_map(|s| Some(r.wal?.bytes_ahead_of(*s))));
+fn span(standbys: &[StandbyStatus]) -> u64 {
+    let gaps = standbys.iter().flat_map(|r| r.stages.iter().flatten().filter_map(|s| Some(r.wal?.bytes_ahead_of(*s))));
     gaps.fold(SMALLEST_SPAN, u64::max)
 }
 
 /// Widths; 0 where a column doesn't fit.
-struct Columns {
+struct StandbyColumns {
     name: u16,
     state: u16,
     sync: u16,
@@ -158,9 +158,9 @@ struct Columns {
     lag: u16,
 }
 
-impl Columns {
-    fn of(width: u16, rungs: &[Rung], model: Model) -> Self {
-        let longest = rungs.iter().map(|r| prose::width(&row_name(r, model)) + 2).max().unwrap_or(9).min(14) as u16;
+impl StandbyColumns {
+    fn of(width: u16, standbys: &[StandbyStatus], model: Model) -> Self {
+        let longest = standbys.iter().map(|r| prose::width(&row_name(r, model)) + 2).max().unwrap_or(9).min(14) as u16;
         let mut c = Self { name: longest.max(8), state: 17, sync: 9, bar: 0, behind: 8, lag: 0 };
         if width < c.used() {
             c.name = (c.name + width).saturating_sub(c.used()).min(longest).max(6);
@@ -194,67 +194,67 @@ impl Columns {
         widgets::row(buf, area, &widgets::cells(&self.widths(), 4, heads.map(|head| Span::styled(head, theme.dim))));
     }
 
-    fn rung(&self, buf: &mut Buffer, row: Rect, rung: &Rung, span: u64, model: Model, theme: &Theme) {
-        let value = value_style(rung, theme);
-        let face = model.node(&rung.name).map(|node| node_badge::of(model, node, theme));
-        let (glyph, style) = face.map_or(("?", value), |face| (face.glyph, face.style));
-        let lag = if rung.idle { "idle".to_owned() } else { rung.lag_us.map_or_else(|| "?".to_owned(), lag) };
+    fn standby(&self, buf: &mut Buffer, row: Rect, standby: &StandbyStatus, span: u64, model: Model, theme: &Theme) {
+        let value = value_style(standby, theme);
+        let badge = model.node(&standby.name).map(|node| node_badge::of(model, node, theme));
+        let (glyph, style) = badge.map_or(("?", value), |face| (face.glyph, face.style));
+        let lag = if standby.idle { "idle".to_owned() } else { standby.lag_us.map_or_else(|| "?".to_owned(), lag) };
         let texts = [
-            span!(style; "{glyph} {}", row_name(rung, model)),
-            state(rung, self.state, theme),
-            sync(rung, theme),
+            span!(style; "{glyph} {}", row_name(standby, model)),
+            state(standby, self.state, theme),
+            sync(standby, theme),
             Span::raw(""),
-            Span::styled(rung.behind.map_or_else(|| "?".to_owned(), figures::bytes), value),
+            Span::styled(standby.behind.map_or_else(|| "?".to_owned(), metrics::bytes), value),
             Span::styled(lag, value),
         ];
         widgets::row(buf, row, &widgets::cells(&self.widths(), 4, texts));
         if self.bar > 0 {
             let at = Rect { x: row.x + self.name + self.state + self.sync + 3, width: self.bar, ..row };
-            widgets::line(buf, at, bar_line(rung, self.bar, span, theme));
+            widgets::line(buf, at, bar_line(standby, self.bar, span, theme));
         }
     }
 }
 
-fn fresh(rung: &Rung) -> bool {
-    matches!(rung.link, Link::Connected(_))
+fn fresh(standby: &StandbyStatus) -> bool {
+    matches!(standby.link, LinkStatus::Connected(_))
 }
 
 /// Stale values are dimmed.
-fn value_style(rung: &Rung, theme: &Theme) -> Style {
-    if fresh(rung) { Style::new() } else { theme.dim }
+fn value_style(standby: &StandbyStatus, theme: &Theme) -> Style {
+    if fresh(standby) { Style::new() } else { theme.dim }
 }
 
-fn state(rung: &Rung, width: u16, theme: &Theme) -> Span<'static> {
-    match &rung.link {
-        Link::Connected(Stream::Streaming) => Span::styled("streaming", theme.good),
-        Link::Connected(state) => Span::styled(state.word(), theme.info),
-        Link::LastKnown { ms, .. } => {
-            let heard = format!("heard {} ago", figures::lasted(*ms));
+fn state(standby: &StandbyStatus, width: u16, theme: &Theme) -> Span<'static> {
+    match &standby.link {
+        LinkStatus::Connected(Stream::Streaming) => Span::styled("streaming", theme.good),
+        LinkStatus::Connected(state) => Span::styled(state.word(), theme.info),
+        LinkStatus::LastKnown { ms, .. } => {
+            let heard = format!("heard {} ago", metrics::elapsed(*ms));
             Span::styled(prose::first_fitting([format!("last {heard}")], width.into()).unwrap_or(heard), theme.warn)
         }
-        Link::Disconnected => Span::styled("disconnected", theme.bad),
-        Link::Forked => Span::styled("can't follow", theme.bad),
-        Link::Unseen => Span::styled("not seen yet", theme.dim),
+        LinkStatus::Disconnected => Span::styled("disconnected", theme.bad),
+        LinkStatus::Forked => Span::styled("can't follow", theme.bad),
+        LinkStatus::Unseen => Span::styled("not seen yet", theme.dim),
     }
 }
 
-fn sync(rung: &Rung, theme: &Theme) -> Span<'static> {
-    match rung.sync_state {
+fn sync(standby: &StandbyStatus, theme: &Theme) -> Span<'static> {
+    match standby.sync_state {
         None => Span::styled("–", theme.dim),
-        Some(part @ (SyncState::Sync | SyncState::Quorum)) if fresh(rung) => Span::styled(part.word(), theme.strong),
-        Some(part) => Span::styled(part.word(), value_style(rung, theme)),
+        Some(part @ (SyncState::Sync | SyncState::Quorum)) if fresh(standby) => Span::styled(part.word(), theme.strong),
+        Some(part) => Span::styled(part.word(), value_style(standby, theme)),
     }
 }
 
 fn lag(us: i64) -> String {
-    figures::micros(us.max(0).unsigned_abs())
+    metrics::micros(us.max(0).unsigned_abs())
 }
 
-fn bar_line(rung: &Rung, width: u16, span: u64, theme: &Theme) -> Line<'static> {
-    let Some(wal) = rung.wal.filter(|_| rung.steps.iter().any(Option::is_some)) else {
-        let why = match rung.link {
-            Link::Forked => "another history: not comparable",
-            Link::Unseen => "no data",
+fn bar_line(standby: &StandbyStatus, width: u16, span: u64, theme: &Theme) -> Line<'static> {
+    let Some(wal) = standby.wal.filter(|_| standby.stages.iter().any(Option::is_some)) else {
+        let why = match standby.link {
+            LinkStatus::Forked => "another history: not comparable",
+            LinkStatus::Unseen => "no data",
             _ => "nothing to compare with",
         };
         return prose::clipped(why, theme.dim, usize::from(width));
@@ -262,12 +262,12 @@ fn bar_line(rung: &Rung, width: u16, span: u64, theme: &Theme) -> Line<'static> 
     let width = u64::from(width);
     let reach =
         |lsn: Lsn| width - (wal.bytes_ahead_of(lsn).min(span) * (width * 3 / 4)).div_ceil(span.max(1)).min(width);
-    let [sent, write, flush, replay] = rung.steps;
+    let [sent, write, flush, replay] = standby.stages;
     let mut from = 0;
     let mut spans = Vec::with_capacity(5);
     for (i, step) in [replay, flush, write, sent].into_iter().enumerate() {
         let to = step.map_or(from, reach).max(from);
-        let style = if fresh(rung) { theme.steps[i] } else { theme.dim };
+        let style = if fresh(standby) { theme.steps[i] } else { theme.dim };
         spans.push(Span::styled(PIECES[i].0.repeat((to - from) as usize), style));
         from = to;
     }
@@ -276,31 +276,31 @@ fn bar_line(rung: &Rung, width: u16, span: u64, theme: &Theme) -> Line<'static> 
 }
 
 /// The position of each stage, and how far it is behind in bytes and time: PostgreSQL has no time for what was sent.
-fn step_lines(rung: &Rung, theme: &Theme) -> Vec<Line<'static>> {
-    let value = value_style(rung, theme);
-    let lags = [None, rung.lags_us[0], rung.lags_us[1], rung.lag_us];
+fn stage_lines(standby: &StandbyStatus, theme: &Theme) -> Vec<Line<'static>> {
+    let value = value_style(standby, theme);
+    let lags = [None, standby.lags_us[0], standby.lags_us[1], standby.lag_us];
     let line = |((word, lsn), lag_us): ((&str, Option<Lsn>), Option<i64>)| {
-        let behind = lsn.zip(rung.wal).map(|(lsn, wal)| figures::bytes(wal.bytes_ahead_of(lsn)));
+        let behind = lsn.zip(standby.wal).map(|(lsn, wal)| metrics::bytes(wal.bytes_ahead_of(lsn)));
         let known = [lsn.map(|lsn| lsn.to_string()), behind, lag_us.map(lag)];
         let [at, behind, time] = known.map(|text| text.unwrap_or_else(|| "–".to_owned()));
         line![span!(theme.dim; "{word:<8}"), span!(value; "{at:<14} {behind:>10} behind {time:>10}")]
     };
-    STEPS.into_iter().zip(rung.steps).zip(lags).map(line).collect()
+    STAGES.into_iter().zip(standby.stages).zip(lags).map(line).collect()
 }
 
-fn steps_line(rung: &Rung, width: u16, theme: &Theme) -> Line<'static> {
-    let value = value_style(rung, theme);
+fn stage_summary(standby: &StandbyStatus, width: u16, theme: &Theme) -> Line<'static> {
+    let value = value_style(standby, theme);
     let long = width >= 112;
-    let lead = if rung.wal.is_some() { "behind: " } else { "at: " };
+    let lead = if standby.wal.is_some() { "behind: " } else { "at: " };
     let mut spans = vec![Span::styled(if long { "" } else { lead }, theme.dim)];
-    for (i, (word, lsn)) in STEPS.iter().zip(rung.steps).enumerate() {
+    for (i, (word, lsn)) in STAGES.iter().zip(standby.stages).enumerate() {
         if i > 0 {
             spans.push(Span::styled(" ▸ ", theme.border));
         }
-        let text = match lsn.zip(rung.wal) {
+        let text = match lsn.zip(standby.wal) {
             None => lsn.map_or_else(|| "–".to_owned(), |lsn| lsn.to_string()),
-            Some((lsn, wal)) if long => format!("{lsn} (−{})", figures::bytes(wal.bytes_ahead_of(lsn))),
-            Some((lsn, wal)) => figures::bytes(wal.bytes_ahead_of(lsn)),
+            Some((lsn, wal)) if long => format!("{lsn} (−{})", metrics::bytes(wal.bytes_ahead_of(lsn))),
+            Some((lsn, wal)) => metrics::bytes(wal.bytes_ahead_of(lsn)),
         };
         spans.push(span!(theme.dim; "{word} "));
         spans.push(Span::styled(text, value));

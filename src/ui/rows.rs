@@ -21,9 +21,9 @@ impl Mentions {
         let mut words = words_of(&text::text(script));
         // An article, and no group's name.
         words.remove("a");
-        words.extend(script.looks_at().iter().map(ToString::to_string));
+        words.extend(script.highlights().iter().map(ToString::to_string));
         let shown = script.text_step().into_iter().flat_map(|step| &step.show);
-        words.extend(shown.flat_map(|figure| words_of(&figure.to_string())));
+        words.extend(shown.flat_map(|metric| words_of(&metric.to_string())));
         words.extend(script.goal().iter().flat_map(|condition| words_of(&condition.text)));
         Self(words)
     }
@@ -56,10 +56,10 @@ pub(super) fn fit<'a, T>(
     let first = scrolled.min(items.len() - all);
     let last_page = first + all >= items.len();
     // The line that says how many are left takes the place of a row, unless there is only one.
-    let room = if last_page { all } else { (usize::from(area.height).saturating_sub(1) / each).max(1) };
-    let left = items.len().saturating_sub(first + room);
+    let visible = if last_page { all } else { (usize::from(area.height).saturating_sub(1) / each).max(1) };
+    let left = items.len().saturating_sub(first + visible);
     if left > 0 && area.height > 1 {
         widgets::line(buf, widgets::last_row(area), Line::styled(format!("▼ {left} more"), theme.key));
     }
-    mentioned.into_iter().chain(others).skip(first).take(room).zip(rows).collect()
+    mentioned.into_iter().chain(others).skip(first).take(visible).zip(rows).collect()
 }

@@ -11,14 +11,14 @@ use crate::ui::view::{Panel, View};
 use crate::ui::{prose, widgets};
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
-    let title = model.called.as_ref().map_or("In words".to_owned(), |group| format!("Rule of {group}"));
+    let title = model.group_name.as_ref().map_or("In words".to_owned(), |group| format!("Rule of {group}"));
     let inner = widgets::panel(buf, area, title, view.focus == Panel::Words, &view.theme);
     let beat = if model.heartbeat { "heartbeat every 100 ms" } else { "heartbeat off" };
     let level = format!("synchronous_commit {}", model.writer.plan.level);
     let note = if area.width >= 64 { format!("{beat} · {level}") } else { level };
     widgets::corner(buf, area, Line::styled(note, view.theme.dim));
     let inner = if inner.width > 40 { widgets::inset(inner, 1) } else { inner };
-    let words = model.commits_in_words();
+    let words = model.describe_commit_wait();
     let wrapped = prose::wrap(&without_answer(model, &words), Style::new(), usize::from(inner.width));
     widgets::page(buf, inner, wrapped, view.scrolled(Panel::Words));
 }

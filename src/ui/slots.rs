@@ -12,7 +12,7 @@ use crate::ui::rows::{self, Mentions};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{self, Cell};
-use crate::ui::{figures, prose};
+use crate::ui::{metrics, prose};
 
 const GAUGE_MIN: u16 = 6;
 
@@ -23,7 +23,7 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     if slots.is_empty() {
         widgets::line(buf, inner, Line::styled("No slot keeps any WAL.", theme.dim));
     }
-    let columns = Columns::of(inner.width, &slots, model);
+    let columns = SlotColumns::of(inner.width, &slots, model);
     let mentions = Mentions::of(model);
     let is_mentioned = |slot: &Slot| mentions.has(&slot.row.name);
     for (slot, row) in rows::fit(buf, list, &slots, (1, view.scrolled(Panel::Slots)), is_mentioned, theme) {
@@ -33,7 +33,7 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
 }
 
 /// Widths; 0 where a column doesn't fit.
-struct Columns {
+struct SlotColumns {
     name: u16,
     status: u16,
     kept: u16,
@@ -41,7 +41,7 @@ struct Columns {
     limit: u16,
 }
 
-impl Columns {
+impl SlotColumns {
     fn of(width: u16, slots: &[Slot], model: Model) -> Self {
         let name = slots.iter().map(|s| prose::width(&slot_name(s, model))).max().unwrap_or(2).clamp(2, 12) as u16;
         let mut columns = Self { name, status: 12, kept: 7, gauge: 0, limit: 0 };
@@ -53,14 +53,14 @@ impl Columns {
     }
 
     fn row(&self, buf: &mut Buffer, row: Rect, slot: &Slot, model: Model, theme: &Theme) {
-        let (glyph, style) = status_looks(slot, theme);
+        let (glyph, style) = status_style(slot, theme);
         let word = match slot.row.copy {
             Some(true) => "ready copy",
             Some(false) => "copying",
             None => slot.row.wal_status.map_or("empty", WalStatus::word),
         };
-        let kept = slot.kept().map_or_else(|| "–".to_owned(), figures::bytes);
-        let limit = slot.limit.map_or_else(|| "no limit".to_owned(), |l| format!("of {}", figures::bytes(l)));
+        let kept = slot.kept().map_or_else(|| "–".to_owned(), metrics::bytes);
+        let limit = slot.limit.map_or_else(|| "no limit".to_owned(), |l| format!("of {}", metrics::bytes(l)));
         let value = if slot.fresh { Style::new() } else { theme.dim };
         let cells = [
             Cell::new(self.name, slot_name(slot, model), value),
@@ -83,7 +83,7 @@ fn slot_name(slot: &Slot, model: Model) -> String {
     if model.primary.as_ref() == Some(&slot.on) { name.clone() } else { format!("{name}@{}", slot.on) }
 }
 
-fn status_looks(slot: &Slot, theme: &Theme) -> (&'static str, Style) {
+fn status_style(slot: &Slot, theme: &Theme) -> (&'static str, Style) {
     match slot.row.wal_status {
         _ if !slot.fresh => ("?", theme.dim),
         _ if slot.row.copy == Some(false) => ("◌", theme.dim),
@@ -102,12 +102,12 @@ fn gauge(slot: &Slot, width: u16, style: Style, theme: &Theme) -> Line<'static> 
 }
 
 fn disk(model: Model, width: usize, theme: &Theme) -> Line<'static> {
-    let free = model.shared.disk_free.map(figures::bytes);
+    let free = model.shared.disk_free.map(metrics::bytes);
     let free = free.map_or_else(|| "free space unknown".to_owned(), |size| format!("{size} free"));
     let floor = match model.shared.disk_floor {
         0 => "no floor".to_owned(),
-        floor if model.shared.disk_low => format!("writer paused (floor {})", figures::bytes(floor)),
-        floor => format!("floor {}", figures::bytes(floor)),
+        floor if model.shared.disk_low => format!("writer paused (floor {})", metrics::bytes(floor)),
+        floor => format!("floor {}", metrics::bytes(floor)),
     };
     let style = if model.shared.disk_low { theme.bad } else { theme.dim };
     prose::clipped(&format!("disk: {free}, {floor}"), style, width)

@@ -14,7 +14,7 @@ use crate::ui::prose;
 use crate::ui::theme::Theme;
 use crate::ui::view::View;
 use crate::ui::widgets::{self, Cell};
-use crate::ui::windows::cursor::moved;
+use crate::ui::windows::cursor::clamped_index;
 
 /// Wider lines are hard to follow from one end to the other.
 const WIDEST: u16 = 100;
@@ -25,7 +25,7 @@ const BELOW: usize = 7;
 
 /// What an entry opens.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Opens {
+pub enum MenuTarget {
     Sandbox,
     /// A lesson, by its name.
     Lesson(String),
@@ -37,9 +37,9 @@ pub enum Opens {
 
 /// An entry of the menu.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct MenuEntry {
     /// What Enter opens.
-    pub opens: Opens,
+    pub target: MenuTarget,
     /// Its heading: entries with the same one stand together.
     pub group: String,
     /// A lesson's number.
@@ -56,9 +56,9 @@ pub struct Entry {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StartMenu {
     /// The entries: the next lesson and the sandbox first, or recordings where no lab can run.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<MenuEntry>,
     /// The index of the entry under the cursor.
-    pub picked: usize,
+    pub selected: usize,
     /// The digits typed so far of a lesson's number.
     pub typed: String,
     /// What `replab doctor` found, each with the command that fixes it.
@@ -71,7 +71,7 @@ pub struct StartMenu {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StartIntent {
     /// Open this entry.
-    Open(Opens),
+    Open(MenuTarget),
     /// Explain the keys and the words on the screen.
     Help,
     Quit,
@@ -88,7 +88,7 @@ impl StartMenu {
         match input {
             KeyInput::Click(_, y) => {
                 let at = entry_at(size, self, *y)?;
-                if std::mem::replace(&mut self.picked, at) == at {
+                if std::mem::replace(&mut self.selected, at) == at {
                     return self.open();
                 }
             }
@@ -116,7 +116,7 @@ impl StartMenu {
     }
 
     fn move_by(&mut self, by: isize) {
-        self.picked = moved(self.picked, by, self.entries.len());
+        self.selected = clamped_index(self.selected, by, self.entries.len());
     }
 
     /// "08" goes to lesson 8, and so does "8"; to its recording where that comes first.
@@ -124,14 +124,14 @@ impl StartMenu {
         let lesson = |text: &str| text.parse().ok().and_then(|n| self.entries.iter().position(|e| e.number == Some(n)));
         for digit in digits {
             let both = format!("{typed}{digit}");
-            self.picked = lesson(&both).or_else(|| lesson(&digit.to_string())).unwrap_or(self.picked);
+            self.selected = lesson(&both).or_else(|| lesson(&digit.to_string())).unwrap_or(self.selected);
             typed = if both.len() < 2 { both } else { String::new() };
             self.typed.clone_from(&typed);
         }
     }
 
     fn open(&self) -> Option<StartIntent> {
-        self.entries.get(self.picked).map(|e| StartIntent::Open(e.opens.clone()))
+        self.entries.get(self.selected).map(|e| StartIntent::Open(e.target.clone()))
     }
 }
 
@@ -153,13 +153,13 @@ fn areas(area: Rect, menu: &StartMenu) -> (Rect, Rect, Rect) {
 }
 
 fn draw(buf: &mut Buffer, menu: &StartMenu, theme: &Theme) {
-    let (inner, list, said) = areas(buf.area, menu);
+    let (inner, list, notes_area) = areas(buf.area, menu);
     let what = Span::styled("  a PostgreSQL replication lab: real servers, broken on purpose", theme.dim);
     let machine = prose::clipped(&menu.machine, theme.dim, usize::from(inner.width));
     widgets::lines(buf, widgets::below(inner, 1), [Span::styled("replab", theme.primary) + what, machine]);
     entries(buf, list, menu, theme);
     let lines = menu.notes.iter().flat_map(|(t, text)| note(*t, text, inner.width, widgets::tone(theme, *t)));
-    widgets::lines(buf, said, lines);
+    widgets::lines(buf, notes_area, lines);
     let keys = [("↑↓", "select"), ("0-9", "type a number"), ("Enter", "open"), ("?", "help"), ("q", "quit")];
     let spans = keys.into_iter().flat_map(|(key, word)| [Span::styled(key, theme.key), span!(theme.dim; " {word}   ")]);
     widgets::line(buf, widgets::last_row(inner), spans.collect::<Line>());
@@ -170,14 +170,14 @@ fn note(tone: Tone, text: &str, width: u16, style: Style) -> Vec<Line<'static>> 
 }
 
 /// A line of the list.
-enum Row<'a> {
+enum MenuRow<'a> {
     /// A heading, a gap, or a line that explains the picked entry.
     Text(Line<'static>),
-    Entry(&'a Entry),
+    Entry(&'a MenuEntry),
 }
 
 fn heading(menu: &StartMenu, group: &str) -> String {
-    let lessons = || menu.entries.iter().filter(|e| e.group == group && matches!(e.opens, Opens::Lesson(_)));
+    let lessons = || menu.entries.iter().filter(|e| e.group == group && matches!(e.target, MenuTarget::Lesson(_)));
     match (lessons().filter(|e| e.done).count(), lessons().count()) {
         (0, _) => group.to_owned(),
         (done, all) => format!("{group}: {done} of {all} played"),
@@ -185,46 +185,46 @@ fn heading(menu: &StartMenu, group: &str) -> String {
 }
 
 /// The lines of the list, each with the index of its entry; and the first one shown in this area, so that the picked entry is seen.
-fn rows<'a>(menu: &'a StartMenu, area: Rect, theme: &Theme) -> (Vec<(Row<'a>, Option<usize>)>, usize) {
+fn rows<'a>(menu: &'a StartMenu, area: Rect, theme: &Theme) -> (Vec<(MenuRow<'a>, Option<usize>)>, usize) {
     let (mut rows, mut group) = (Vec::new(), "");
     for (at, entry) in menu.entries.iter().enumerate() {
         if entry.group != group {
             if !rows.is_empty() {
-                rows.push((Row::Text(Line::default()), None));
+                rows.push((MenuRow::Text(Line::default()), None));
             }
-            rows.push((Row::Text(Line::styled(heading(menu, &entry.group), theme.title)), None));
+            rows.push((MenuRow::Text(Line::styled(heading(menu, &entry.group), theme.title)), None));
             group = &entry.group;
         }
-        rows.push((Row::Entry(entry), Some(at)));
-        if at == menu.picked {
+        rows.push((MenuRow::Entry(entry), Some(at)));
+        if at == menu.selected {
             let text = [Span::raw(" ".repeat(BELOW)), Span::styled(&entry.line, theme.dim)];
             let lines = prose::wrap_spans(&text, usize::from(area.width), BELOW);
-            rows.extend(lines.into_iter().map(|line| (Row::Text(line), Some(at))));
+            rows.extend(lines.into_iter().map(|line| (MenuRow::Text(line), Some(at))));
         }
     }
-    let last = rows.iter().rposition(|(_, at)| *at == Some(menu.picked)).unwrap_or(0);
+    let last = rows.iter().rposition(|(_, at)| *at == Some(menu.selected)).unwrap_or(0);
     let first = (last + 3).min(rows.len()).saturating_sub(usize::from(area.height));
     (rows, first)
 }
 
 fn entries(buf: &mut Buffer, area: Rect, menu: &StartMenu, theme: &Theme) {
     let (rows, first) = rows(menu, area, theme);
-    let goes_on = rows.len() > first + usize::from(area.height);
+    let has_more = rows.len() > first + usize::from(area.height);
     for ((row, at), line) in rows.into_iter().skip(first).zip(area.rows()) {
         match row {
-            Row::Text(text) => widgets::line(buf, line, text),
-            Row::Entry(entry) => draw_entry(buf, line, entry, at == Some(menu.picked), theme),
+            MenuRow::Text(text) => widgets::line(buf, line, text),
+            MenuRow::Entry(entry) => draw_entry(buf, line, entry, at == Some(menu.selected), theme),
         }
     }
     if first > 0 {
         widgets::at_right(buf, area, Line::styled("▲ more", theme.key));
     }
-    if goes_on {
+    if has_more {
         widgets::at_right(buf, widgets::last_row(area), Line::styled("▼ more", theme.key));
     }
 }
 
-fn draw_entry(buf: &mut Buffer, line: Rect, entry: &Entry, picked: bool, theme: &Theme) {
+fn draw_entry(buf: &mut Buffer, line: Rect, entry: &MenuEntry, selected: bool, theme: &Theme) {
     let number = entry.number.map(|n| format!("{n:>2}")).unwrap_or_default();
     let minutes = entry.minutes.map(|n| format!("{n} min")).unwrap_or_default();
     let cells = [
@@ -233,7 +233,7 @@ fn draw_entry(buf: &mut Buffer, line: Rect, entry: &Entry, picked: bool, theme: 
         Cell::new(line.width.saturating_sub(BELOW as u16 + 15).min(LONGEST), &entry.title, Style::new()),
         Cell::right(6, &minutes, theme.dim),
     ];
-    widgets::choice(buf, line, picked, &cells, theme);
+    widgets::choice(buf, line, selected, &cells, theme);
 }
 
 /// The entry drawn in this row of the screen.

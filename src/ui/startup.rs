@@ -7,20 +7,20 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use crate::model::nodes::sample::NodeState;
-use crate::model::{Model, Node, Stage};
+use crate::model::{Model, Node, LabStage};
 use crate::ui::theme::Theme;
 use crate::ui::view::View;
 use crate::ui::widgets::{self, spinner};
-use crate::ui::{figures, prose};
+use crate::ui::{metrics, prose};
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let width = area.width.min(76);
-    let failed = matches!(model.shared.stage, Stage::Failed(_));
+    let failed = matches!(model.shared.stage, LabStage::Failed(_));
     let mut lines = vec![Line::styled(head(model), theme.dim), Line::default()];
     lines.extend(model.nodes.iter().map(|n| node(n, model, theme)));
     lines.push(Line::default());
-    if let Stage::Failed(why) = &model.shared.stage {
+    if let LabStage::Failed(why) = &model.shared.stage {
         lines.extend(prose::wrap(why, Style::new(), usize::from(width.saturating_sub(4))));
         lines.push(Line::default());
         let advice = |key, what| line![span!(theme.key; "{key:<16}"), Span::styled(what, theme.dim)];
@@ -35,7 +35,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let title = if failed { "The lab did not start" } else { "Starting a real PostgreSQL cluster" };
     let inner = widgets::panel(buf, at, title, true, theme);
     if !failed {
-        let elapsed = figures::lasted(model.shared.now.0 / 1_000);
+        let elapsed = metrics::elapsed(model.shared.now.0 / 1_000);
         widgets::corner(buf, at, Line::styled(elapsed, theme.dim));
     }
     widgets::lines(buf, widgets::inset(widgets::below(inner, 1), 1), lines);
@@ -45,9 +45,9 @@ fn head(model: Model) -> String {
     let from = if model.shared.source.is_empty() { String::new() } else { format!(" from {}", model.shared.source) };
     let groups = match model.shared.group_names.len() {
         0 => String::new(),
-        count => format!(" in {}", figures::plural(count, "group")),
+        count => format!(" in {}", metrics::plural(count, "group")),
     };
-    let servers = figures::plural(model.shared.topology.nodes.len().max(model.nodes.len()), "server");
+    let servers = metrics::plural(model.shared.topology.nodes.len().max(model.nodes.len()), "server");
     let runtime = if model.shared.runtime.is_empty() { "this machine" } else { &model.shared.runtime };
     format!("{servers}{groups} on {runtime}{from}")
 }
@@ -55,7 +55,7 @@ fn head(model: Model) -> String {
 fn node<'a>(node: &'a Node, model: Model, theme: &Theme) -> Line<'a> {
     let spinner = spinner(model.shared.now);
     let (glyph, word, style) = match (node.phase.as_deref(), &node.state) {
-        (Some(phase), _) if model.shared.stage == Stage::Starting => (spinner, phase, theme.info),
+        (Some(phase), _) if model.shared.stage == LabStage::Starting => (spinner, phase, theme.info),
         (Some(phase), _) => ("✖", phase, theme.bad),
         (None, _) if node.sample.is_some() => ("✔", "ready", theme.good),
         (None, NodeState::Running) => (spinner, "starting", theme.info),

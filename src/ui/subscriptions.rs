@@ -6,15 +6,15 @@ use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::Span;
 
-use crate::model::network::links::End;
+use crate::model::network::links::LinkEnd;
 use crate::model::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
 use crate::model::{Model, Shared};
 use crate::ui::rows::{self, Mentions};
 use crate::ui::theme::Theme;
-use crate::ui::{figures, widgets};
+use crate::ui::{metrics, widgets};
 
 /// From these widths on there are more columns, or wider ones.
-const ROOMY: u16 = 78;
+const EXTRA_WIDE: u16 = 78;
 const WIDE: u16 = 70;
 const NARROW: u16 = 44;
 
@@ -22,7 +22,7 @@ const NARROW: u16 = 44;
 const LIVE_MS: u64 = 5_000;
 
 /// How a subscription is drawn.
-pub(super) struct Arrow {
+pub(super) struct SubscriptionArrow {
     /// Its state.
     pub word: String,
     /// The character of its line.
@@ -31,27 +31,27 @@ pub(super) struct Arrow {
     pub ends: [&'static str; 2],
     pub style: Style,
     /// Whether writes arrive, as far as is known.
-    pub is_well: bool,
+    pub is_healthy: bool,
 }
 
-impl Arrow {
+impl SubscriptionArrow {
     /// A subscription as it is now.
     pub fn of(lab: &Shared, subscription: &SubscriptionStatus, theme: &Theme) -> Self {
         let cut =
-            lab.links.is_cut(&End::Node(subscription.publisher.clone()), &End::Node(subscription.subscriber.clone()));
+            lab.links.is_cut(&LinkEnd::Node(subscription.publisher.clone()), &LinkEnd::Node(subscription.subscriber.clone()));
         let (line, ends, style) = match subscription.state {
             _ if cut => ("━", ["╳"; 2], theme.bad),
-            State::Flows => ("━", ["▶", "◀"], theme.good),
-            State::Fails => ("━", ["✖"; 2], theme.bad),
+            State::Streaming => ("━", ["▶", "◀"], theme.good),
+            State::Failing => ("━", ["✖"; 2], theme.bad),
             State::Connected | State::Unseen => ("╍", ["▷", "◁"], theme.dim),
             State::Silent | State::Idle | State::Disabled | State::Missing => ("╍", ["▷", "◁"], theme.warn),
         };
         let word = match (subscription.state, subscription.age_us) {
             _ if cut => "cut".to_owned(),
-            (State::Silent, Some(age)) => format!("silent {}", figures::micros(age)),
+            (State::Silent, Some(age)) => format!("silent {}", metrics::micros(age)),
             (state, _) => state.word().to_owned(),
         };
-        Self { word, line, ends, style, is_well: subscription.state.is_well() && !cut }
+        Self { word, line, ends, style, is_healthy: subscription.state.is_healthy() && !cut }
     }
 }
 
@@ -62,35 +62,35 @@ pub(super) fn lines(model: Model) -> u16 {
 /// A row for each subscription: `?` is an unknown or stale value; `–` one that PostgreSQL doesn't count.
 pub(super) fn table(buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
     let widths = match area.width {
-        ROOMY.. => [9, 13, 8, 13, 7, 7, 15],
+        EXTRA_WIDE.. => [9, 13, 8, 13, 7, 7, 15],
         WIDE.. => [9, 11, 7, 8, 7, 7, 15],
         NARROW.. => [9, 11, 7, 7, 6, 0, 0],
         _ => [6, 12, 7, 8, 0, 0, 0],
     };
-    let late = if area.width >= ROOMY { "not arrived" } else { "missing" };
-    let way = if area.width < NARROW { "link" } else { "from → to" };
-    let heads = [way, "state", "newest", late, "errors", "no row", "origin differs"];
+    let late = if area.width >= EXTRA_WIDE { "not arrived" } else { "missing" };
+    let direction = if area.width < NARROW { "link" } else { "from → to" };
+    let heads = [direction, "state", "newest", late, "errors", "no row", "origin differs"];
     widgets::row(buf, area, &widgets::cells(&widths, 2, heads.map(|head| Span::styled(head, theme.dim))));
     // Those of the group shown come first.
     let mut all: Vec<&SubscriptionStatus> = model.shared.subscription_status.iter().collect();
     all.sort_by_key(|subscription| {
-        ![Some(&subscription.from), Some(&subscription.to)].contains(&model.called.as_ref())
+        ![Some(&subscription.from), Some(&subscription.to)].contains(&model.group_name.as_ref())
     });
     let mentions = Mentions::of(model);
     let is_mentioned = |subscription: &&SubscriptionStatus| {
         mentions.has(subscription.from.as_str()) && mentions.has(subscription.to.as_str())
     };
     for (subscription, row) in rows::fit(buf, widgets::below(area, 1), &all, (1, 0), is_mentioned, theme) {
-        let arrow = Arrow::of(model.shared, subscription, theme);
+        let arrow = SubscriptionArrow::of(model.shared, subscription, theme);
         let marked = |n: u64, style: Style| Span::styled(n.to_string(), if n > 0 { style } else { Style::new() });
         let counted = |n: Option<u64>, style| n.map_or(Span::raw("–"), |n| marked(n, style));
         let texts = [
             span!("{} → {}", subscription.from, subscription.to),
             Span::styled(arrow.word, arrow.style),
-            subscription.age_us.map_or(Span::raw("?"), |age| figures::micros(age).into()),
+            subscription.age_us.map_or(Span::raw("?"), |age| metrics::micros(age).into()),
             match subscription.missing {
                 Some((at, n)) if model.shared.now.ms_since(at) < LIVE_MS => marked(n, theme.warn),
-                Some((at, n)) if area.width >= ROOMY => span!(theme.dim; "{n} at {}", at.clock()),
+                Some((at, n)) if area.width >= EXTRA_WIDE => span!(theme.dim; "{n} at {}", at.clock()),
                 _ => Span::raw("?"),
             },
             marked(subscription.errors, theme.bad),

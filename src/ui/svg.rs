@@ -10,10 +10,10 @@ use crate::report::markup::{Attribute, Markup};
 const WIDTH: f64 = 8.4;
 const HEIGHT: f64 = 18.0;
 /// The text baseline, from the top of their cell.
-const FOOT: f64 = 13.5;
+const BASELINE: f64 = 13.5;
 
 /// The terminal's sixteen colours in their order, as xterm has them.
-const SIXTEEN: [(Color, u32); 16] = [
+const ANSI_COLOURS: [(Color, u32); 16] = [
     (Color::Black, 0x00_0000),
     (Color::Red, 0xcd_0000),
     (Color::Green, 0x00_cd00),
@@ -33,7 +33,7 @@ const SIXTEEN: [(Color, u32); 16] = [
 ];
 
 /// The supported text modifiers, each with its attribute in SVG.
-pub(super) const KINDS: [(Modifier, &str, &str); 4] = [
+pub(super) const MODIFIERS: [(Modifier, &str, &str); 4] = [
     (Modifier::BOLD, "font-weight", "bold"),
     (Modifier::ITALIC, "font-style", "italic"),
     (Modifier::UNDERLINED, "text-decoration", "underline"),
@@ -42,10 +42,10 @@ pub(super) const KINDS: [(Modifier, &str, &str); 4] = [
 
 /// A cell's style: 24-bit colours, already swapped if the cell is reversed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Look {
-    pub ink: u32,
-    pub ground: u32,
-    pub kind: Modifier,
+pub(super) struct CellStyle {
+    pub fg: u32,
+    pub bg: u32,
+    pub modifier: Modifier,
 }
 
 /// The picture; `theme` has the colours for cells that leave theirs to the terminal.
@@ -56,7 +56,7 @@ pub fn svg(buffer: &Buffer, theme: &Theme) -> String {
 }
 
 /// A looping animation of frames of one size, each shown for `seconds`.
-pub fn moving(buffers: &[Buffer], theme: &Theme, seconds: u32) -> String {
+pub fn animated_svg(buffers: &[Buffer], theme: &Theme, seconds: u32) -> String {
     let Some(first) = buffers.first() else { return String::new() };
     let (count, whole) = (buffers.len() as u32, buffers.len() as u32 * seconds);
     let mut page = canvas(first, theme);
@@ -77,22 +77,22 @@ pub fn moving(buffers: &[Buffer], theme: &Theme, seconds: u32) -> String {
 
 fn canvas(buffer: &Buffer, theme: &Theme) -> Markup {
     let (columns, rows) = (f64::from(buffer.area.width), f64::from(buffer.area.height));
-    let mut page = Markup::beginning("");
+    let mut page = Markup::with_prologue("");
     let view_box = format!("0 0 {:.1} {:.1}", columns * WIDTH, rows * HEIGHT);
     let (space, fonts) = ("http://www.w3.org/2000/svg", "DejaVu Sans Mono, Menlo, Consolas, monospace");
     page.open("svg", &[("xmlns", &space), ("viewBox", &view_box), ("font-family", &fonts), ("font-size", &14)]);
-    page.empty("rect", &[("width", &"100%"), ("height", &"100%"), ("fill", &hex(ground(theme)))]);
+    page.empty("rect", &[("width", &"100%"), ("height", &"100%"), ("fill", &hex(background(theme)))]);
     page
 }
 
-fn ground(theme: &Theme) -> u32 {
+fn background(theme: &Theme) -> u32 {
     colour(theme.base.bg, 0x0f_141b)
 }
 
 fn draw(page: &mut Markup, buffer: &Buffer, theme: &Theme) {
     for (y, row) in buffer.content.chunks(usize::from(buffer.area.width.max(1))).enumerate() {
         for run in runs(row, theme) {
-            run.ground(page, y, ground(theme));
+            run.ground(page, y, background(theme));
         }
         for run in runs(row, theme) {
             run.text(page, y);
@@ -101,28 +101,28 @@ fn draw(page: &mut Markup, buffer: &Buffer, theme: &Theme) {
 }
 
 /// Adjacent cells with identical style.
-struct Run<'a> {
+struct CellRun<'a> {
     first: usize,
-    look: Look,
+    style: CellStyle,
     cells: &'a [Cell],
 }
 
-fn runs<'a>(row: &'a [Cell], theme: &'a Theme) -> impl Iterator<Item = Run<'a>> {
+fn runs<'a>(row: &'a [Cell], theme: &'a Theme) -> impl Iterator<Item = CellRun<'a>> {
     let mut first = 0;
-    row.chunk_by(move |a, b| look(a, theme) == look(b, theme)).map(move |cells| {
-        let run = Run { first, look: look(&cells[0], theme), cells };
+    row.chunk_by(move |a, b| cell_style(a, theme) == cell_style(b, theme)).map(move |cells| {
+        let run = CellRun { first, style: cell_style(&cells[0], theme), cells };
         first += cells.len();
         run
     })
 }
 
-impl Run<'_> {
+impl CellRun<'_> {
     fn ground(&self, page: &mut Markup, y: usize, ground: u32) {
-        if self.look.ground == ground {
+        if self.style.bg == ground {
             return;
         }
         let (x, y, width, fill) =
-            (place(self.first), y as f64 * HEIGHT, place(self.cells.len()), hex(self.look.ground));
+            (x_position(self.first), y as f64 * HEIGHT, x_position(self.cells.len()), hex(self.style.bg));
         page.empty("rect", &[("x", &x), ("y", &y), ("width", &width), ("height", &HEIGHT), ("fill", &fill)]);
     }
 
@@ -131,7 +131,7 @@ impl Run<'_> {
         let mut first = self.first;
         for cells in self.cells.chunk_by(|a, b| is_blank(a) == is_blank(b)) {
             if !is_blank(&cells[0]) {
-                Run { first, look: self.look, cells }.word(page, y);
+                CellRun { first, style: self.style, cells }.word(page, y);
             }
             first += cells.len();
         }
@@ -139,16 +139,16 @@ impl Run<'_> {
 
     /// Every character has its own position, so that no font's widths move the next one.
     fn word(&self, page: &mut Markup, y: usize) {
-        let (mut places, mut text) = (Vec::new(), String::new());
+        let (mut positions, mut text) = (Vec::new(), String::new());
         for (n, cell) in self.cells.iter().enumerate() {
             // A letter and its accent, which are two characters, share one position.
-            let here = place(self.first + n);
-            places.extend(std::iter::repeat_n(here, cell.symbol().chars().count()));
+            let here = x_position(self.first + n);
+            positions.extend(std::iter::repeat_n(here, cell.symbol().chars().count()));
             text.push_str(cell.symbol());
         }
-        let (places, foot, ink) = (places.join(" "), y as f64 * HEIGHT + FOOT, hex(self.look.ink));
-        let mut attributes: Vec<Attribute<'_>> = vec![("x", &places), ("y", &foot), ("fill", &ink)];
-        for (_, name, value) in KINDS.iter().filter(|(kind, ..)| self.look.kind.contains(*kind)) {
+        let (positions, foot, ink) = (positions.join(" "), y as f64 * HEIGHT + BASELINE, hex(self.style.fg));
+        let mut attributes: Vec<Attribute<'_>> = vec![("x", &positions), ("y", &foot), ("fill", &ink)];
+        for (_, name, value) in MODIFIERS.iter().filter(|(kind, ..)| self.style.modifier.contains(*kind)) {
             attributes.push((name, value));
         }
         page.leaf("text", &attributes, &text);
@@ -159,14 +159,14 @@ fn is_blank(cell: &Cell) -> bool {
     cell.symbol().trim().is_empty()
 }
 
-pub(super) fn look(cell: &Cell, theme: &Theme) -> Look {
+pub(super) fn cell_style(cell: &Cell, theme: &Theme) -> CellStyle {
     let ink = colour(Some(cell.fg), colour(theme.base.fg, 0xd7_dee8));
-    let ground = colour(Some(cell.bg), ground(theme));
+    let ground = colour(Some(cell.bg), background(theme));
     let (ink, ground) = if cell.modifier.contains(Modifier::REVERSED) { (ground, ink) } else { (ink, ground) };
-    Look { ink, ground, kind: cell.modifier }
+    CellStyle { fg: ink, bg: ground, modifier: cell.modifier }
 }
 
-fn place(column: usize) -> String {
+fn x_position(column: usize) -> String {
     format!("{:.1}", column as f64 * WIDTH)
 }
 
@@ -179,8 +179,8 @@ fn colour(colour: Option<Color>, own: u32) -> u32 {
     let known = match colour {
         None | Some(Color::Reset) => None,
         Some(Color::Rgb(r, g, b)) => return u32::from_be_bytes([0, r, g, b]),
-        Some(Color::Indexed(n)) => SIXTEEN.get(usize::from(n)),
-        Some(named) => SIXTEEN.iter().find(|(name, _)| *name == named),
+        Some(Color::Indexed(n)) => ANSI_COLOURS.get(usize::from(n)),
+        Some(named) => ANSI_COLOURS.iter().find(|(name, _)| *name == named),
     };
     known.map_or(own, |(_, bits)| *bits)
 }

@@ -76,7 +76,6 @@ impl Shade {
 
 /// Styles by meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say what each is for")]
 pub struct Theme {
     /// Whether colours are dropped from the finished frame.
     pub mode: ColourMode,
@@ -126,7 +125,7 @@ impl Theme {
 }
 
 struct Palette {
-    ground: u32,
+    background: u32,
     raised: u32,
     text: u32,
     dim: u32,
@@ -142,7 +141,7 @@ struct Palette {
 
 /// Nearly all colour-blind people can tell blue, amber and orange-red apart; words and glyphs say the same.
 const DARK: Theme = full(&Palette {
-    ground: 0x000f_141b,
+    background: 0x000f_141b,
     raised: 0x0026_3242,
     text: 0x00d7_dee8,
     dim: 0x007f_8c9d,
@@ -157,7 +156,7 @@ const DARK: Theme = full(&Palette {
 });
 
 const LIGHT: Theme = full(&Palette {
-    ground: 0x00fb_faf6,
+    background: 0x00fb_faf6,
     raised: 0x00e3_e8ef,
     text: 0x001d_2530,
     dim: 0x005a_6470,
@@ -173,7 +172,7 @@ const LIGHT: Theme = full(&Palette {
 
 /// Text has a contrast of at least 7:1 to the background (WCAG 2, 1.4.6).
 const CONTRAST: Theme = full(&Palette {
-    ground: 0x0000_0000,
+    background: 0x0000_0000,
     raised: 0x0033_3333,
     text: 0x00ff_ffff,
     dim: 0x00c8_c8c8,
@@ -189,7 +188,7 @@ const CONTRAST: Theme = full(&Palette {
 
 /// After Okabe and Ito's colours, which can be told apart with all common kinds of colour blindness.
 const COLOUR_BLIND: Theme = full(&Palette {
-    ground: 0x000f_141b,
+    background: 0x000f_141b,
     raised: 0x0026_3242,
     text: 0x00e6_e6e6,
     dim: 0x0090_9aa8,
@@ -204,14 +203,14 @@ const COLOUR_BLIND: Theme = full(&Palette {
 });
 
 /// The colours of a 16-colour theme; red is bad in all of them.
-struct Named {
+struct AnsiPalette {
     good: Color,
     amber: Color,
     blue: Color,
     steps: [Color; 4],
 }
 
-const DARK_NAMED: Theme = sixteen(&Named {
+const DARK_NAMED: Theme = sixteen(&AnsiPalette {
     good: Color::Green,
     amber: Color::Yellow,
     blue: Color::LightCyan,
@@ -219,7 +218,7 @@ const DARK_NAMED: Theme = sixteen(&Named {
 });
 
 /// No meaning depends on green against red.
-const BLUE_NAMED: Theme = sixteen(&Named {
+const BLUE_NAMED: Theme = sixteen(&AnsiPalette {
     good: Color::LightBlue,
     amber: Color::Yellow,
     blue: Color::LightCyan,
@@ -227,45 +226,45 @@ const BLUE_NAMED: Theme = sixteen(&Named {
 });
 
 /// Green, cyan and yellow can't be read on white, nor white on them: blue, magenta and red are left. Glyphs tell the bar's stages apart.
-const LIGHT_NAMED: Theme = sixteen(&Named {
+const LIGHT_NAMED: Theme = sixteen(&AnsiPalette {
     good: Color::Blue,
     amber: Color::Magenta,
     blue: Color::Blue,
     steps: [Color::Blue, Color::Blue, Color::Magenta, Color::Magenta],
 });
 
-const fn ink(hex: u32) -> Style {
+const fn fg(hex: u32) -> Style {
     Style::new().fg(Color::from_u32(hex))
 }
 
 const fn full(p: &Palette) -> Theme {
-    let badge = ink(p.ground).bold();
+    let badge = fg(p.background).bold();
     Theme {
         mode: ColourMode::Full,
-        base: ink(p.text).bg(Color::from_u32(p.ground)),
-        dim: ink(p.dim),
-        strong: ink(p.text).bold(),
-        border: ink(p.line),
-        focus: ink(p.focus),
-        title: ink(p.text).bold(),
-        good: ink(p.good),
-        warn: ink(p.warn),
-        bad: ink(p.bad),
-        info: ink(p.info),
-        primary: ink(p.primary).bold(),
-        standby: ink(p.info).bold(),
-        key: ink(p.focus).bold(),
+        base: fg(p.text).bg(Color::from_u32(p.background)),
+        dim: fg(p.dim),
+        strong: fg(p.text).bold(),
+        border: fg(p.line),
+        focus: fg(p.focus),
+        title: fg(p.text).bold(),
+        good: fg(p.good),
+        warn: fg(p.warn),
+        bad: fg(p.bad),
+        info: fg(p.info),
+        primary: fg(p.primary).bold(),
+        standby: fg(p.info).bold(),
+        key: fg(p.focus).bold(),
         selected: Style::new().bg(Color::from_u32(p.raised)).bold(),
-        code: ink(p.info).bg(Color::from_u32(p.raised)),
-        badge: ink(p.text).bg(Color::from_u32(p.raised)),
+        code: fg(p.info).bg(Color::from_u32(p.raised)),
+        badge: fg(p.text).bg(Color::from_u32(p.raised)),
         badge_bad: badge.bg(Color::from_u32(p.bad)),
         badge_warn: badge.bg(Color::from_u32(p.warn)),
         badge_good: badge.bg(Color::from_u32(p.good)),
-        steps: [ink(p.steps[0]), ink(p.steps[1]), ink(p.steps[2]), ink(p.steps[3]), ink(p.line)],
+        steps: [fg(p.steps[0]), fg(p.steps[1]), fg(p.steps[2]), fg(p.steps[3]), fg(p.line)],
     }
 }
 
-const fn sixteen(named: &Named) -> Theme {
+const fn sixteen(named: &AnsiPalette) -> Theme {
     let bold = Style::new().bold();
     let reverse = bold.reversed();
     Theme {
@@ -304,7 +303,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_terminal_gets_the_colours_it_has() {
+    fn colour_mode_follows_term_and_colorterm() {
         use ColourMode::{Full, None, Sixteen};
         for (term, colorterm, mode) in [
             ("xterm-256color", "truecolor", Full),
@@ -328,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_gets_the_glyphs_it_has() {
+    fn glyph_set_follows_term_and_encoding() {
         for (term, utf8, glyphs) in [
             ("xterm-256color", true, Glyphs::All),
             ("screen", true, Glyphs::All),
@@ -342,7 +341,7 @@ mod tests {
     }
 
     /// How much light a colour has, from 0 to 1 (WCAG 2, relative luminance).
-    fn light(colour: Option<Color>) -> f64 {
+    fn luminance(colour: Option<Color>) -> f64 {
         let Some(Color::Rgb(r, g, b)) = colour else { panic!("no colour of its own") };
         let part = |value: u8| {
             let value = f64::from(value) / 255.0;
@@ -352,23 +351,23 @@ mod tests {
     }
 
     #[test]
-    fn everything_can_be_read_on_its_ground() {
+    fn all_styles_have_enough_contrast() {
         for (shade, least) in
             [(Shade::Dark, 4.5), (Shade::Light, 4.5), (Shade::Contrast, 7.0), (Shade::ColourBlind, 4.5)]
         {
             let theme = Theme::new(ColourMode::Full, shade);
-            let ground = light(theme.base.bg);
+            let background = luminance(theme.base.bg);
             for style in [theme.base, theme.dim, theme.good, theme.warn, theme.bad, theme.info, theme.key] {
-                let own = light(style.fg);
-                let ratio = (own.max(ground) + 0.05) / (own.min(ground) + 0.05);
+                let own = luminance(style.fg);
+                let ratio = (own.max(background) + 0.05) / (own.min(background) + 0.05);
                 assert!(ratio >= least, "{shade:?} {style:?}: {ratio:.1}");
             }
         }
     }
 
     #[test]
-    fn the_ground_is_light_where_the_terminal_says_so() {
-        for (said, shade) in [
+    fn light_background_is_detected_from_colorfgbg() {
+        for (colorfgbg, shade) in [
             ("0;15", Shade::Light),
             ("0;7", Shade::Light),
             ("0;default;15", Shade::Light),
@@ -380,7 +379,7 @@ mod tests {
             (";", Shade::Dark),
             ("", Shade::Dark),
         ] {
-            assert_eq!(Shade::of_terminal(said), shade, "{said:?}");
+            assert_eq!(Shade::of_terminal(colorfgbg), shade, "{colorfgbg:?}");
         }
     }
 }

@@ -7,17 +7,17 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
 
-use crate::model::basics::text::one_or;
+use crate::model::basics::text::singular_or_plural;
 use crate::model::failover::handover::Timeline;
-use crate::model::network::links::{End, Harm};
+use crate::model::network::links::{LinkEnd, LinkFaultKind};
 use crate::model::nodes::sample::{Role, Sample};
-use crate::model::replication::status::{Link, Rung};
+use crate::model::replication::status::{LinkStatus, StandbyStatus};
 use crate::model::{Lab, Model, Node, NodeName};
-use crate::ui::node_badge::{self, Face};
+use crate::ui::node_badge::{self, NodeBadge};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{self, spinner};
-use crate::ui::{figures, prose, writes};
+use crate::ui::{metrics, prose, writes};
 
 mod graph;
 mod list;
@@ -27,17 +27,17 @@ mod side;
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     let inner = widgets::panel(buf, area, "Cluster", view.focus == Panel::Cluster, &view.theme);
-    let count = figures::plural(lab.iter().map(|model| model.nodes.len()).sum(), "node");
+    let count = metrics::plural(lab.iter().map(|model| model.nodes.len()).sum(), "node");
     if lab.count() > 1 {
-        let text = format!("{}, {count}", figures::plural(lab.count(), "group"));
+        let text = format!("{}, {count}", metrics::plural(lab.count(), "group"));
         widgets::corner(buf, area, Line::styled(text, view.theme.dim));
         if !mesh::render(buf, inner, lab, view) {
             widgets::corner_below(buf, area, Line::styled("too small to draw them", view.theme.dim));
         }
         return;
     }
-    let tree = Tree::of(lab.first());
-    let header = lineage(tree.model, widgets::corner_room(area).saturating_sub(prose::width(&count)));
+    let tree = NodeTree::of(lab.first());
+    let header = lineage(tree.model, widgets::corner_width(area).saturating_sub(prose::width(&count)));
     widgets::corner(buf, area, Line::styled(format!("{header}{count}"), view.theme.dim));
     match Drawing::of(&tree, inner) {
         Drawing::Upright(boxes) => graph::render(buf, inner, &tree, &boxes, view, &header),
@@ -62,9 +62,9 @@ enum Drawing {
 }
 
 impl Drawing {
-    fn of(tree: &Tree, inner: Rect) -> Self {
-        let side = || side::place(tree, inner).map(Self::Side);
-        let upright = || graph::place(tree, inner).map(Self::Upright);
+    fn of(tree: &NodeTree, inner: Rect) -> Self {
+        let side = || side::layout(tree, inner).map(Self::Side);
+        let upright = || graph::layout(tree, inner).map(Self::Upright);
         // A narrow panel keeps its kind of drawing when a lesson's text gives it more lines or fewer.
         let drawn = if inner.width < graph::PAIR { side().or_else(upright) } else { upright().or_else(side) };
         drawn.unwrap_or(Self::List)
@@ -72,19 +72,19 @@ impl Drawing {
 }
 
 /// The last timelines that fit, with where each forked off: "tl 1→2 at 0/3000060 · "; where two histories parted: "1→2 at ..., 1→2 at ...".
-fn lineage(model: Model, room: usize) -> String {
+fn lineage(model: Model, width: usize) -> String {
     let forks: Vec<&Timeline> = model.timelines.iter().filter(|t| t.parent.is_some()).collect();
     let texts = (0..forks.len()).map(|first| format!("tl {} · ", forks_in_words(model, &forks[first..])));
-    prose::first_fitting(texts, room).unwrap_or_default()
+    prose::first_fitting(texts, width).unwrap_or_default()
 }
 
 fn forks_in_words(model: Model, forks: &[&Timeline]) -> String {
     let mut text = String::new();
     let mut last: Option<&Timeline> = None;
     for fork in forks {
-        let off = fork.off.and_then(|at| model.timelines.get(at));
-        let goes_on = last.is_some_and(|last| off.map_or(fork.parent == Some(last.id), |off| std::ptr::eq(off, last)));
-        if !goes_on {
+        let off = fork.parent_index.and_then(|at| model.timelines.get(at));
+        let continues = last.is_some_and(|last| off.map_or(fork.parent == Some(last.id), |off| std::ptr::eq(off, last)));
+        if !continues {
             let comma = if last.is_some() { ", " } else { "" };
             let parent =
                 off.map_or_else(|| fork.parent.unwrap_or_default().to_string(), |off| timeline_name(model, off));
@@ -113,26 +113,26 @@ fn fork_of(model: Model, node: &Node, header: &str) -> Option<String> {
 
 /// The node drawn at this point of the panel, and the number of its group.
 pub(super) fn node_at(area: Rect, lab: &Lab, view: &View, x: u16, y: u16) -> Option<(usize, NodeName)> {
-    let found = places(area, lab, view).into_iter().rfind(|(.., at)| at.contains((x, y).into()));
+    let found = node_areas(area, lab, view).into_iter().rfind(|(.., at)| at.contains((x, y).into()));
     found.map(|(group, name, _)| (group, name.clone()))
 }
 
 pub(super) fn area_of(area: Rect, lab: &Lab, view: &View, name: &NodeName) -> Option<Rect> {
-    places(area, lab, view).into_iter().find(|(_, found, _)| *found == name).map(|(.., at)| at)
+    node_areas(area, lab, view).into_iter().find(|(_, found, _)| *found == name).map(|(.., at)| at)
 }
 
 /// Every node that is drawn, with the number of its group.
-fn places<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a NodeName, Rect)> {
+fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a NodeName, Rect)> {
     let inner = widgets::inside(area);
-    let of_group = |tree: Tree<'a>, area: Rect, boxes: Vec<Rect>| {
-        let found = if boxes.is_empty() { list::place(&tree, area, view) } else { (0..).zip(boxes).collect() };
+    let of_group = |tree: NodeTree<'a>, area: Rect, boxes: Vec<Rect>| {
+        let found = if boxes.is_empty() { list::layout(&tree, area, view) } else { (0..).zip(boxes).collect() };
         found.into_iter().map(move |(at, rect)| (tree.model.number, &tree.node(at).name, rect))
     };
     if lab.count() > 1 {
         let parts = lab.iter().zip(mesh::parts(inner, lab, view).0);
-        return parts.flat_map(|(model, part)| of_group(Tree::of(model), part.area, part.boxes)).collect();
+        return parts.flat_map(|(model, part)| of_group(NodeTree::of(model), part.area, part.boxes)).collect();
     }
-    let tree = Tree::of(lab.first());
+    let tree = NodeTree::of(lab.first());
     let boxes = match Drawing::of(&tree, inner) {
         Drawing::Upright(boxes) | Drawing::Side(boxes) => boxes,
         Drawing::List => Vec::new(),
@@ -142,13 +142,13 @@ fn places<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a NodeName
 
 /// The nodes in the panel's order, each with the number of its group: for moving from one to the next.
 pub(super) fn order(lab: &Lab) -> Vec<(usize, &NodeName)> {
-    let branches = lab.iter().flat_map(|model| Tree::of(model).branches.into_iter().map(move |b| (model.number, b)));
+    let branches = lab.iter().flat_map(|model| NodeTree::of(model).branches.into_iter().map(move |b| (model.number, b)));
     branches.map(|(group, branch)| (group, &branch.node.name)).collect()
 }
 
 struct Branch<'a> {
     node: &'a Node,
-    /// Index in `Tree::branches`.
+    /// Index in `NodeTree::branches`.
     parent: Option<usize>,
     depth: usize,
     /// Whether it is its parent's last child.
@@ -156,17 +156,17 @@ struct Branch<'a> {
 }
 
 /// The nodes of a group as a forest, parents before children. The drawings name a node by its index here.
-struct Tree<'a> {
+struct NodeTree<'a> {
     model: Model<'a>,
     branches: Vec<Branch<'a>>,
     /// The standbys' replication status. Only drawing needs it; layout doesn't.
-    rungs: OnceCell<Vec<Rung>>,
+    standbys: OnceCell<Vec<StandbyStatus>>,
 }
 
-impl<'a> Tree<'a> {
+impl<'a> NodeTree<'a> {
     fn of(model: Model<'a>) -> Self {
         let nodes = &model.group.nodes;
-        let mut tree = Self { model, branches: Vec::with_capacity(nodes.len()), rungs: OnceCell::new() };
+        let mut tree = Self { model, branches: Vec::with_capacity(nodes.len()), standbys: OnceCell::new() };
         let roots = nodes.iter().filter(|node| upstream(node).is_none_or(|up| model.node(up).is_none()));
         // The nodes that are left in the end follow each other in circles, which shouldn't be.
         for root in model.group.primary_node().into_iter().chain(roots).chain(nodes) {
@@ -207,8 +207,8 @@ impl<'a> Tree<'a> {
         (0..self.branches.len()).filter(move |i| self.branches[*i].parent == Some(of))
     }
 
-    fn rung(&self, at: usize) -> Option<&Rung> {
-        self.rungs.get_or_init(|| self.model.ladder()).iter().find(|rung| rung.name == self.node(at).name)
+    fn standby(&self, at: usize) -> Option<&StandbyStatus> {
+        self.standbys.get_or_init(|| self.model.replication_status()).iter().find(|status| status.name == self.node(at).name)
     }
 
     fn is_selected(&self, at: usize, view: &View) -> bool {
@@ -220,28 +220,28 @@ impl<'a> Tree<'a> {
     }
 
     /// The state of a node's link to its upstream.
-    fn subscription(&self, at: usize) -> Flow {
+    fn subscription(&self, at: usize) -> StreamState {
         let (model, node) = (self.model, self.node(at));
-        let Some(rung) = self.rung(at) else { return Flow::Gone };
-        match (&rung.link, &node.upstream) {
-            (_, Some(up)) if model.is_cut(up, &node.name) => Flow::Cut,
-            (Link::Connected(_), _) => Flow::Live(!rung.idle && model.writer.pulse.commits > 0),
-            (Link::LastKnown { .. }, _) => Flow::Silent,
-            _ => Flow::Gone,
+        let Some(standby) = self.standby(at) else { return StreamState::Gone };
+        match (&standby.link, &node.upstream) {
+            (_, Some(up)) if model.is_cut(up, &node.name) => StreamState::Cut,
+            (LinkStatus::Connected(_), _) => StreamState::Live(!standby.idle && model.writer.pulse.commits > 0),
+            (LinkStatus::LastKnown { .. }, _) => StreamState::Silent,
+            _ => StreamState::Gone,
         }
     }
 
     /// What is wrong with a node's link to its upstream; else the distance, while the link is live.
-    fn link_remark(&self, at: usize, room: usize) -> Option<String> {
+    fn link_remark(&self, at: usize, width: usize) -> Option<String> {
         let node = self.node(at);
-        let (up, own) = (End::Node(node.upstream.clone()?), End::Node(node.name.clone()));
-        remark(self.model, &up, &own, room, matches!(self.subscription(at), Flow::Live(_)))
+        let (up, own) = (LinkEnd::Node(node.upstream.clone()?), LinkEnd::Node(node.name.clone()));
+        remark(self.model, &up, &own, width, matches!(self.subscription(at), StreamState::Live(_)))
     }
 
     /// What is wrong between the clients and a node; else the distance, where they write there.
-    fn clients_remark(&self, at: usize, room: usize) -> Option<String> {
+    fn clients_remark(&self, at: usize, width: usize) -> Option<String> {
         let name = &self.node(at).name;
-        remark(self.model, &End::Client, &End::Node(name.clone()), room, self.model.writer.writes_to(name))
+        remark(self.model, &LinkEnd::Client, &LinkEnd::Node(name.clone()), width, self.model.writer.writes_to(name))
     }
 
     /// The sign and colour of the clients at a node, where they write there or their route has a remark.
@@ -249,7 +249,7 @@ impl<'a> Tree<'a> {
         let (writer, name) = (&self.model.writer, &self.node(at).name);
         let is_served = writer.writes_to(name) && !writer.plan.paused && writer.plan.clients > 0;
         (has_remark || is_served).then(|| match has_remark {
-            _ if self.model.shared.links.is_cut(&End::Client, &End::Node(name.clone())) => ('╳', theme.bad),
+            _ if self.model.shared.links.is_cut(&LinkEnd::Client, &LinkEnd::Node(name.clone())) => ('╳', theme.bad),
             true => (arrow, theme.warn),
             false => (arrow, theme.good),
         })
@@ -263,7 +263,7 @@ pub(super) fn upstream(node: &Node) -> Option<&NodeName> {
 
 /// The state of a replication link.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Flow {
+enum StreamState {
     /// Connected; whether more than the heartbeat is written.
     Live(bool),
     /// Connected as far as is known, but silent.
@@ -273,7 +273,7 @@ enum Flow {
     Gone,
 }
 
-impl Flow {
+impl StreamState {
     fn word(self) -> &'static str {
         match self {
             Self::Live(_) | Self::Cut => "",
@@ -293,25 +293,25 @@ impl Flow {
 }
 
 /// The faults of a link; without any, its distance if it `is_used`.
-fn remark(model: Model, up: &End, below: &End, room: usize, is_used: bool) -> Option<String> {
-    let distance = || model.shared.places.away(up, below).filter(|_| is_used).map(|away| away.to_string());
-    Some(faults(model, up, below, room)).filter(|text| !text.is_empty()).or_else(distance)
+fn remark(model: Model, up: &LinkEnd, below: &LinkEnd, width: usize, is_used: bool) -> Option<String> {
+    let distance = || model.shared.regions.away(up, below).filter(|_| is_used).map(|away| away.to_string());
+    Some(faults(model, up, below, width)).filter(|text| !text.is_empty()).or_else(distance)
 }
 
 /// What is wrong with a link, worst first. A fault of one direction has an arrow: down from the upper end, or up to it. With a cut, the
 /// others are shown only if all fit: they matter when the cut is healed.
-fn faults(model: Model, up: &End, below: &End, room: usize) -> String {
-    let (down, back) = (model.shared.links.lane(up, below), model.shared.links.lane(below, up));
-    let downward = down.harms().map(|harm| format!("{}{}", harm.word(), if back.has(harm) { "" } else { "↓" }));
-    let upward = back.harms().filter(|harm| !down.has(*harm)).map(|harm| format!("{}↑", harm.word()));
+fn faults(model: Model, up: &LinkEnd, below: &LinkEnd, available: usize) -> String {
+    let (down, back) = (model.shared.links.direction_faults(up, below), model.shared.links.direction_faults(below, up));
+    let downward = down.kinds().map(|fault_kind| format!("{}{}", fault_kind.word(), if back.has(fault_kind) { "" } else { "↓" }));
+    let upward = back.kinds().filter(|fault_kind| !down.has(*fault_kind)).map(|fault_kind| format!("{}↑", fault_kind.word()));
     let text = downward.chain(upward).collect::<Vec<_>>().join(" + ");
-    if down.has(Harm::Cut) && back.has(Harm::Cut) && prose::width(&text) > room { "cut".to_owned() } else { text }
+    if down.has(LinkFaultKind::Cut) && back.has(LinkFaultKind::Cut) && prose::width(&text) > available { "cut".to_owned() } else { text }
 }
 
 /// What every drawing shows of a node.
-struct Card {
+struct NodeCard {
     name: String,
-    face: Face,
+    badge: NodeBadge,
     lsn: String,
     timeline: String,
     /// The node that began the timeline, where another timeline has the same number.
@@ -323,56 +323,56 @@ struct Card {
     warning: Option<Style>,
 }
 
-impl Card {
-    fn of(tree: &Tree, at: usize, theme: &Theme) -> Self {
-        let (model, node, rung) = (tree.model, tree.node(at), tree.rung(at));
+impl NodeCard {
+    fn of(tree: &NodeTree, at: usize, theme: &Theme) -> Self {
+        let (model, node, standby) = (tree.model, tree.node(at), tree.standby(at));
         let stale = !node.answers() || model.shared.engine_down.is_some();
         let sample = node.sample.as_ref();
         // The upstream's sample has both positions of one moment. By a sample of its own, a standby would seem to be ahead of its primary.
-        let streams = rung.filter(|r| matches!(r.link, Link::Connected(_))).and_then(|r| r.steps[3]);
+        let streams = standby.filter(|r| matches!(r.link, LinkStatus::Connected(_))).and_then(|r| r.stages[3]);
         let own = |s: &Sample| if s.role == Role::Primary { s.wal } else { s.replayed.unwrap_or(s.wal) };
         let lsn = streams.or_else(|| sample.map(own));
-        let waits = if model.serving() == Some(&node.name) { model.waits().len() } else { 0 };
+        let waits = if model.serving() == Some(&node.name) { model.blocked_commits().len() } else { 0 };
         // A node that is named after its region needs no suffix.
-        let place = model.shared.places.place(&node.name).filter(|place| **place != node.name);
-        let place = place.map_or(String::new(), |place| format!(" ({place})"));
+        let region = model.shared.regions.region(&node.name).filter(|region| **region != node.name);
+        let region = region.map_or(String::new(), |region| format!(" ({region})"));
         Self {
-            name: format!("{}{place}", node.name),
-            face: node_badge::of(model, node, theme),
+            name: format!("{}{region}", node.name),
+            badge: node_badge::of(model, node, theme),
             lsn: lsn.map(|l| l.to_string()).unwrap_or_default(),
             timeline: sample.map(|s| format!("tl {}", s.timeline)).unwrap_or_default(),
-            began_by: model.began_by(node).map(|by| format!(" of {by}")).unwrap_or_default(),
-            note: note(model, node, rung, waits),
+            began_by: model.timeline_creator(node).map(|by| format!(" of {by}")).unwrap_or_default(),
+            note: note(model, node, standby, waits),
             value: if stale { theme.dim } else { Style::new() },
             warning: (stale || waits > 0).then_some(theme.warn),
         }
     }
 }
 
-fn note(model: Model, node: &Node, rung: Option<&Rung>, waits: usize) -> String {
-    let text = activity(model, node, rung, waits);
+fn note(model: Model, node: &Node, standby: Option<&StandbyStatus>, waits: usize) -> String {
+    let text = activity(model, node, standby, waits);
     match (model.has_diverged(node), text.as_str()) {
         // The text says so itself, or the node is shown as a second primary.
-        _ if rung.is_some_and(|r| r.link == Link::Forked) || model.rivals().any(|n| n.name == node.name) => text,
+        _ if standby.is_some_and(|r| r.link == LinkStatus::Forked) || model.rivals().any(|n| n.name == node.name) => text,
         (true, "") => "diverged".to_owned(),
         (true, text) => format!("diverged · {text}"),
         (false, _) => text,
     }
 }
 
-fn activity(model: Model, node: &Node, rung: Option<&Rung>, waits: usize) -> String {
+fn activity(model: Model, node: &Node, standby: Option<&StandbyStatus>, waits: usize) -> String {
     if let Some(phase) = &node.phase {
         return format!("{} {phase}", spinner(model.shared.now));
     }
     if let Some(ms) = model.stale_ms(node).filter(|_| node.sample.is_some()) {
-        return format!("seen {} ago", figures::lasted(ms));
+        return format!("seen {} ago", metrics::elapsed(ms));
     }
-    let stranger =
+    let is_foreign =
         node.sample.as_ref().is_some_and(|s| model.system_identifier.is_some_and(|id| id != s.system_identifier));
-    match (node.role(), rung) {
-        (Some(Role::Primary), _) if stranger => "another cluster".to_owned(),
+    match (node.role(), standby) {
+        (Some(Role::Primary), _) if is_foreign => "another cluster".to_owned(),
         (Some(Role::Primary), _) if model.writer.writes_to(&node.name) => load(model, waits),
-        (Some(Role::Standby), Some(rung)) => behind(rung),
+        (Some(Role::Standby), Some(status)) => behind(status),
         _ => String::new(),
     }
 }
@@ -381,20 +381,20 @@ fn activity(model: Model, node: &Node, rung: Option<&Rung>, waits: usize) -> Str
 fn load(model: Model, waits: usize) -> String {
     match waits {
         // Only the lab's own writes are counted: "0 writes/s" would be wrong while an application writes.
-        0 if model.shared.has_programs && model.writer.plan.paused => String::new(),
+        0 if model.shared.has_external_clients && model.writer.plan.paused => String::new(),
         // "0 writes/s" alone would not say why.
-        1.. if writes::rate(model) < 1.0 => figures::plural(waits, "commit") + one_or(waits as u64, " waits", " wait"),
-        _ => writes::rate_in_words(model),
+        1.. if writes::rate(model) < 1.0 => metrics::plural(waits, "commit") + singular_or_plural(waits as u64, " waits", " wait"),
+        _ => writes::describe_rate(model),
     }
 }
 
-fn behind(rung: &Rung) -> String {
-    match (&rung.link, rung.behind) {
-        (Link::Disconnected, _) => "disconnected".to_owned(),
-        (Link::Forked, _) => "can't follow: forked".to_owned(),
-        _ if rung.idle => "idle, up to date".to_owned(),
-        (Link::LastKnown { ms, .. }, _) => format!("silent {}", figures::lasted(*ms)),
-        (_, Some(bytes)) => format!("{} behind", figures::bytes(bytes)),
+fn behind(standby: &StandbyStatus) -> String {
+    match (&standby.link, standby.behind) {
+        (LinkStatus::Disconnected, _) => "disconnected".to_owned(),
+        (LinkStatus::Forked, _) => "can't follow: forked".to_owned(),
+        _ if standby.idle => "idle, up to date".to_owned(),
+        (LinkStatus::LastKnown { ms, .. }, _) => format!("silent {}", metrics::elapsed(*ms)),
+        (_, Some(bytes)) => format!("{} behind", metrics::bytes(bytes)),
         _ => String::new(),
     }
 }

@@ -8,10 +8,10 @@ use ratatui::buffer::Buffer;
 
 use crate::keys::{Intent, Key};
 use crate::model::lab::journal::Tone;
-use crate::model::lessons::condition::{Condition, Figure};
-use crate::model::lessons::script::{Part, Script, Spot};
+use crate::model::lessons::condition::{Condition, Metric};
+use crate::model::lessons::script::{ScreenPart, Script, HighlightTarget};
 use crate::model::{Lab, Model, Node, NodeName, Stamp};
-use crate::ui::class::{Room, Schedule};
+use crate::ui::class::{ClassStatus, Schedule};
 use crate::ui::theme::{ColourMode, Glyphs, Shade, Theme};
 use crate::ui::windows::input_line::InputLine;
 
@@ -65,33 +65,33 @@ impl Panel {
         let mut all = Self::ALL;
         // The lesson, the last of them, comes first.
         all.rotate_right(1);
-        all.into_iter().filter(|panel| panel.is_there(model)).collect()
+        all.into_iter().filter(|panel| panel.is_available(model)).collect()
     }
 
-    pub(super) fn is_there(self, model: Model) -> bool {
+    pub(super) fn is_available(self, model: Model) -> bool {
         match self {
             Self::Lesson => model.shared.script.is_some(),
             Self::Reads => model.readers.plan.is_some(),
-            Self::Compared => !model.shared.measured.is_empty(),
+            Self::Compared => !model.shared.comparisons.is_empty(),
             _ => true,
         }
     }
 
     /// The panel that a lesson points at, unless it points at a node.
-    pub(super) fn of_spot(spot: &Spot) -> Option<Self> {
-        let Spot::Part(part) = spot else { return None };
+    pub(super) fn of_spot(spot: &HighlightTarget) -> Option<Self> {
+        let HighlightTarget::Part(part) = spot else { return None };
         Some(match part {
-            Part::Cluster => Self::Cluster,
-            Part::Replication => Self::Replication,
-            Part::Waiting => Self::Commits,
-            Part::Rule => Self::Words,
-            Part::Writes => Self::Writes,
-            Part::Reads => Self::Reads,
-            Part::Compared => Self::Compared,
-            Part::Latency => Self::Latency,
-            Part::Rate => Self::Throughput,
-            Part::Slots => Self::Slots,
-            Part::Journal => Self::Journal,
+            ScreenPart::Cluster => Self::Cluster,
+            ScreenPart::Replication => Self::Replication,
+            ScreenPart::Waiting => Self::Commits,
+            ScreenPart::Rule => Self::Words,
+            ScreenPart::Writes => Self::Writes,
+            ScreenPart::Reads => Self::Reads,
+            ScreenPart::Compared => Self::Compared,
+            ScreenPart::Latency => Self::Latency,
+            ScreenPart::Rate => Self::Throughput,
+            ScreenPart::Slots => Self::Slots,
+            ScreenPart::Journal => Self::Journal,
         })
     }
 
@@ -126,11 +126,11 @@ impl Panel {
 }
 
 /// The result of a key handler, or why the key is unavailable.
-pub type Made<T> = Result<T, String>;
+pub type KeyResult<T> = Result<T, String>;
 
 /// The result of a key in a window: whether the window stays open, and its intent for the app.
 #[derive(Debug)]
-pub enum Outcome {
+pub enum WindowOutcome {
     Stay(Option<Intent>),
     Close(Option<Intent>),
 }
@@ -144,7 +144,7 @@ pub trait Window: Any + Debug + Send {
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View);
 
     /// Takes a key. Meanwhile the window isn't among those of the view.
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome;
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome;
 
     /// Returns the line that takes pasted text, if there is one.
     fn input(&mut self) -> Option<&mut InputLine> {
@@ -171,17 +171,17 @@ pub enum Medium {
     #[default]
     Terminal,
     /// An animation or image file: no key hints.
-    Film,
+    Animation,
     /// A web page that shows the lesson text and the timeline outside the frame: the frame has neither, and no key hints.
     Page,
 }
 
 impl Medium {
     /// The lines at the bottom that aren't in the frame: the keys, and the timeline that only the past has.
-    pub(super) fn left_out(self, is_past: bool) -> u16 {
+    pub(super) fn hidden_rows(self, is_past: bool) -> u16 {
         match self {
             Self::Terminal => 0,
-            Self::Film => 1,
+            Self::Animation => 1,
             Self::Page => 1 + u16::from(is_past),
         }
     }
@@ -203,13 +203,13 @@ pub struct View {
     /// Where the lesson stands in its class, if it is one.
     pub class: Option<Schedule>,
     /// The audience, while the lab is shared.
-    pub room: Option<Room>,
+    pub audience: Option<ClassStatus>,
     /// How this pair stands in a teacher's list, if it has joined one.
     pub pair: Option<String>,
     /// The number of the group shown.
     pub group: usize,
     /// The values of the lesson's metrics in a lab of several groups, by their spelling: a model knows only its own group.
-    pub elsewhere: BTreeMap<String, String>,
+    pub cross_group_values: BTreeMap<String, String>,
     /// The panel that arrows act on.
     pub focus: Panel,
     /// Panels by when they were last in focus, newest first: a shared pane shows the first of its own.
@@ -249,7 +249,7 @@ impl View {
     }
 
     /// The selected node, for a key that needs one.
-    pub(super) fn needs_node<'a>(&self, model: Model<'a>) -> Made<&'a Node> {
+    pub(super) fn needs_node<'a>(&self, model: Model<'a>) -> KeyResult<&'a Node> {
         self.selected(model).ok_or_else(|| "there is no node yet".to_owned())
     }
 
@@ -278,7 +278,7 @@ impl View {
     }
 
     /// Copies the selected group, node and panel from another view. A page has no panel for the lesson.
-    pub fn look_as(&mut self, other: &Self) {
+    pub fn copy_focus_from(&mut self, other: &Self) {
         (self.group, self.node, self.recent) = (other.group, other.node.clone(), other.recent.clone());
         (self.focus, self.zoom) =
             if other.focus == Panel::Lesson { (Panel::Cluster, false) } else { (other.focus, other.zoom) };
@@ -301,11 +301,11 @@ impl View {
     }
 
     /// Starts a new text of the lesson at its top, and reads the metrics of all groups.
-    pub fn turn_over(&mut self, lab: &Lab) {
-        self.elsewhere = if lab.count() > 1 { lab.figures() } else { BTreeMap::new() };
-        let home = |condition: &Condition| lab.iter().find(|model| condition.figure().is_of(*model));
+    pub fn sync_with_lesson(&mut self, lab: &Lab) {
+        self.cross_group_values = if lab.count() > 1 { lab.metrics() } else { BTreeMap::new() };
+        let home = |condition: &Condition| lab.iter().find(|model| condition.metric().belongs_to(*model));
         let goal = lab.shared.script.as_ref().map_or(&[][..], Script::goal).iter().filter(|_| lab.count() > 1);
-        self.elsewhere.extend(goal.filter_map(|one| Some((one.text.clone(), one.as_goal(home(one)?)))));
+        self.cross_group_values.extend(goal.filter_map(|one| Some((one.text.clone(), one.as_goal(home(one)?)))));
         let model = lab.nth(self.group);
         let text = model.shared.script.as_ref().and_then(Script::text_at);
         if std::mem::replace(&mut self.text, text) != text {
@@ -317,34 +317,34 @@ impl View {
     /// Shows the group that a new text mentions, and the part that it points at, whatever was focused before.
     fn follow_text(&mut self, lab: &Lab) {
         let Some(script) = &lab.shared.script else { return };
-        let marked = script.looks_at();
-        let pointed = marked.iter().find_map(|spot| if let Spot::Node(name) = spot { lab.home(name) } else { None });
+        let marked = script.highlights();
+        let pointed = marked.iter().find_map(|spot| if let HighlightTarget::Node(name) = spot { lab.group_of_node(name) } else { None });
         let shown = || {
-            let mut figures = script.text_step().into_iter().flat_map(|step| &step.show);
-            let of_one = |figure: &Figure| {
-                let mut groups = (0..lab.count()).filter(|group| figure.is_of(lab.nth(*group)));
+            let mut metrics = script.text_step().into_iter().flat_map(|step| &step.show);
+            let of_one = |metric: &Metric| {
+                let mut groups = (0..lab.count()).filter(|group| metric.belongs_to(lab.nth(*group)));
                 groups.next().filter(|_| groups.next().is_none())
             };
-            figures.find_map(of_one)
+            metrics.find_map(of_one)
         };
         if let Some(group) = pointed.or_else(shown).filter(|group| *group != self.group) {
             (self.group, self.node) = (group, None);
         }
         let mut parts = marked.iter().filter_map(Panel::of_spot);
-        let has_own_place = matches!(self.focus, Panel::Cluster | Panel::Lesson);
-        if let Some(part) = parts.next().filter(|_| !has_own_place && !parts.any(|part| part == self.focus)) {
+        let has_own_pane = matches!(self.focus, Panel::Cluster | Panel::Lesson);
+        if let Some(part) = parts.next().filter(|_| !has_own_pane && !parts.any(|part| part == self.focus)) {
             self.focus_on(part);
         }
     }
 
     /// A metric's current value, even for a group that isn't shown.
-    pub(super) fn figure(&self, figure: &Figure, model: Model) -> String {
-        self.elsewhere.get(&figure.to_string()).cloned().unwrap_or_else(|| figure.value_in_words(model))
+    pub(super) fn metric(&self, metric: &Metric, model: Model) -> String {
+        self.cross_group_values.get(&metric.to_string()).cloned().unwrap_or_else(|| metric.describe_current(model))
     }
 
     /// A goal's target and its current state.
     pub(super) fn goal(&self, condition: &Condition, model: Model) -> String {
-        self.elsewhere.get(&condition.text).cloned().unwrap_or_else(|| condition.as_goal(model))
+        self.cross_group_values.get(&condition.text).cloned().unwrap_or_else(|| condition.as_goal(model))
     }
 
     /// The topmost window, if it is of this kind.
@@ -354,19 +354,19 @@ impl View {
     }
 
     /// Shows a toast in response to the last key.
-    pub fn say(&mut self, tone: Tone, text: impl Into<String>) {
+    pub fn notify(&mut self, tone: Tone, text: impl Into<String>) {
         self.toast = Some(Toast { tone, text: text.into() });
     }
 
     /// Says why nothing is done.
     pub(super) fn refuse(&mut self, why: &str) -> Option<Intent> {
-        self.say(Tone::Warn, format!("not now: {why}"));
+        self.notify(Tone::Warn, format!("not now: {why}"));
         None
     }
 
     /// Copies a text. Only "sent": whether a terminal took it can't be known, and some refuse (tmux, where `set-clipboard` isn't `on`).
     pub(super) fn copy(&mut self, text: String, how: &str) -> Intent {
-        self.say(Tone::Good, format!("sent to the terminal's clipboard{how}"));
+        self.notify(Tone::Good, format!("sent to the terminal's clipboard{how}"));
         Intent::Copy(text)
     }
 }

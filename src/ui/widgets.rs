@@ -85,13 +85,13 @@ pub(super) fn panel<'a>(
 }
 
 /// The widest note that fits in the corner of a frame, next to the title.
-pub(super) fn corner_room(area: Rect) -> usize {
+pub(super) fn corner_width(area: Rect) -> usize {
     usize::from(area.width).saturating_sub(23)
 }
 
 /// A note in the upper right of a frame, if it fits.
 pub(super) fn corner(buf: &mut Buffer, area: Rect, note: Line<'_>) {
-    if note.width() <= corner_room(area) {
+    if note.width() <= corner_width(area) {
         in_frame(buf, area, area.y, note);
     }
 }
@@ -118,11 +118,11 @@ pub(super) fn hint(key: Key, label: &str, theme: &Theme) -> [Span<'static>; 2] {
 }
 
 /// A line of the first hints, as many as fit.
-pub(super) fn hint_line(hints: impl Iterator<Item = [Span<'static>; 2]>, room: usize) -> Line<'static> {
+pub(super) fn hint_line(hints: impl Iterator<Item = [Span<'static>; 2]>, available: usize) -> Line<'static> {
     let mut used = 1;
     let fit = hints.take_while(|hint| {
         used += prose::width_of(hint);
-        used <= room
+        used <= available
     });
     std::iter::once(Span::raw(" ")).chain(fit.flatten()).collect()
 }
@@ -164,11 +164,11 @@ pub(super) fn cells<'a>(widths: &[u16], words: usize, texts: impl IntoIterator<I
 }
 
 /// A row of a list, at the top of `area`: the one under the cursor has a mark and a colour.
-pub(super) fn choice(buf: &mut Buffer, area: Rect, picked: bool, cells: &[Cell<'_>], theme: &Theme) {
-    if picked {
+pub(super) fn choice(buf: &mut Buffer, area: Rect, selected: bool, cells: &[Cell<'_>], theme: &Theme) {
+    if selected {
         buf.set_style(top(area, 1), theme.selected);
     }
-    put(buf, area, area.x, area.y, if picked { "▸" } else { " " }, theme.key);
+    put(buf, area, area.x, area.y, if selected { "▸" } else { " " }, theme.key);
     let rest = Rect { x: area.x + 2, width: area.width.saturating_sub(2), ..area };
     row(buf, rest, cells);
 }

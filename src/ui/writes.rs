@@ -7,15 +7,15 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use crate::model::Model;
-use crate::model::basics::text::first_up;
+use crate::model::basics::text::capitalize;
 use crate::model::commands::Rate;
 use crate::model::network::links::Traffic;
-use crate::model::work::loss::Weight;
+use crate::model::work::loss::LossSeverity;
 use crate::model::work::verdict::{Verdict, Verification};
 use crate::ui::theme::Theme;
 use crate::ui::view::View;
 use crate::ui::widgets::{self, put};
-use crate::ui::{figures, prose};
+use crate::ui::{metrics, prose};
 
 /// When the writer has reported nothing for so many milliseconds, its rate is shown as 0.
 const QUIET_MS: u64 = 2_000;
@@ -30,38 +30,38 @@ pub(super) fn rate(model: Model) -> f64 {
 }
 
 /// "120 writes/s"
-pub(super) fn rate_in_words(model: Model) -> String {
-    figures::per_second(rate(model)).replacen("/s", " writes/s", 1)
+pub(super) fn describe_rate(model: Model) -> String {
+    metrics::per_second(rate(model)).replacen("/s", " writes/s", 1)
 }
 
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let inner = widgets::inset(inner, 1);
     let width = usize::from(inner.width);
-    let mut top = prose::wrap_spans(&plan_in_words(model, width, theme), width, 0);
+    let mut top = prose::wrap_spans(&describe_plan(model, width, theme), width, 0);
     if let Some(why) = trouble(model) {
         top.push(prose::clipped(&format!("▲ {why}"), theme.warn, width));
     }
     top.extend(programs(model).map(|text| prose::clipped(&text, theme.info, width)));
     let verdict = model.verification.as_ref().map_or_else(Vec::new, |v| verdict(model, v, width, theme));
     let rest = widgets::lines(buf, inner, top);
-    let grid = figures_grid(buf, rest, rest.height.saturating_sub(verdict.len() as u16), model, theme);
+    let grid = counts_grid(buf, rest, rest.height.saturating_sub(verdict.len() as u16), model, theme);
     widgets::lines(buf, widgets::below(rest, grid), verdict);
 }
 
 /// The connections of the user's applications.
 fn programs(model: Model) -> Option<String> {
-    let here = |t: &&Traffic| t.programs && t.open > 0 && t.to.node().is_some_and(|node| model.node(node).is_some());
+    let here = |t: &&Traffic| t.external && t.open > 0 && t.to.node().is_some_and(|node| model.node(node).is_some());
     let all: Vec<&Traffic> = model.shared.traffic.iter().filter(here).collect();
     let sum = |of: fn(&Traffic) -> u64| all.iter().map(|t| of(t)).sum::<u64>();
-    let connections = figures::plural(sum(|t| t.open) as usize, "connection");
-    let (waiting, trips) = (sum(|t| t.waiting), figures::count(sum(|t| t.round_trips)));
+    let connections = metrics::plural(sum(|t| t.open) as usize, "connection");
+    let (waiting, trips) = (sum(|t| t.waiting), metrics::count(sum(|t| t.round_trips)));
     (!all.is_empty()).then(|| format!("your apps: {connections}, {waiting} waiting, {trips} round trips"))
 }
 
 /// What blocks the clients: in our words first, then in the system's or the server's.
 fn trouble(model: Model) -> Option<String> {
-    let why = model.writer.pulse.trouble.as_ref()?;
+    let why = model.writer.pulse.last_error.as_ref()?;
     let target = model.writer.plan.target.as_ref().filter(|_| model.writer.pulse.connected == 0);
     Some(match target {
         Some(name) if model.node(name).is_some_and(|node| model.is_starting(node)) => format!("{name} is starting"),
@@ -74,16 +74,16 @@ pub(super) fn title(model: Model) -> String {
     let writer = &model.writer;
     let here =
         writer.guests.map_or(0, |guests| guests.clients) + if writer.away.is_some() { 0 } else { writer.plan.clients };
-    format!("Writes · {}", figures::plural(here as usize, "client"))
+    format!("Writes · {}", metrics::plural(here as usize, "client"))
 }
 
-fn plan_in_words(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>> {
+fn describe_plan(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>> {
     let plan = &model.writer.plan;
     let wanted = match plan.rate {
         _ if model.shared.disk_low => "paused: low disk space".to_owned(),
         _ if plan.paused => "paused".to_owned(),
         Rate::Max => "max rate".to_owned(),
-        Rate::PerSecond(n) => format!("{}/s target", figures::count(n.into())),
+        Rate::PerSecond(n) => format!("{}/s target", metrics::count(n.into())),
     };
     let target = match (&model.writer.away, &plan.target) {
         (Some(host), _) => format!("its clients write to {host}"),
@@ -92,7 +92,7 @@ fn plan_in_words(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>
     };
     let mix = plan.mix.map_or(String::new(), |mix| format!(" · mix {mix}"));
     let level = if width < 60 { String::new() } else { format!(" · synchronous_commit {}", plan.level) };
-    let now = figures::per_second(rate(model));
+    let now = metrics::per_second(rate(model));
     let whole = format!(" now · {wanted} · {target}{mix}{level}");
     // Where it would take a second line, the wanted rate is left out.
     let short = prose::width(&now) + prose::width(&whole) > width;
@@ -101,7 +101,7 @@ fn plan_in_words(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>
 }
 
 /// The numbers, in as many columns as fit; returns the rows used. Zeros are dropped if a verdict needs the space.
-fn figures_grid(buf: &mut Buffer, area: Rect, room: u16, model: Model, theme: &Theme) -> u16 {
+fn counts_grid(buf: &mut Buffer, area: Rect, available: u16, model: Model, theme: &Theme) -> u16 {
     let c = model.ledger.counts();
     let mut cells = vec![
         ("tried", c.tried, Style::new()),
@@ -113,7 +113,7 @@ fn figures_grid(buf: &mut Buffer, area: Rect, room: u16, model: Model, theme: &T
     ];
     let across = if area.width >= 66 { 3 } else { (area.width / 22).clamp(1, 2) };
     let rows = |cells: usize| (cells as u16).div_ceil(across);
-    if rows(cells.len()) > room {
+    if rows(cells.len()) > available {
         cells.retain(|(word, n, _)| *n > 0 || *word == "tried");
     }
     let (width, rows) = (area.width / across, rows(cells.len()));
@@ -122,7 +122,7 @@ fn figures_grid(buf: &mut Buffer, area: Rect, room: u16, model: Model, theme: &T
         let (column, line) = if across == 3 { (i % 3, i / 3) } else { (i / rows, i % rows) };
         let x = area.x + column * width;
         let style = if n > 0 { style } else { theme.dim };
-        let number = figures::count(n);
+        let number = metrics::count(n);
         let at = (x + width.saturating_sub(3)).saturating_sub(number.len() as u16).max(x + 10);
         put(buf, area, x, area.y + line, word, style);
         put(buf, area, at, area.y + line, &number, style);
@@ -133,7 +133,7 @@ fn figures_grid(buf: &mut Buffer, area: Rect, room: u16, model: Model, theme: &T
 /// Losses first, then whether a durability guarantee was broken.
 fn verdict(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let (aside, losses): (Vec<_>, Vec<_>) =
-        v.parts().into_iter().filter(|_| v.judged).partition(|(weight, _)| *weight == Weight::Aside);
+        v.parts().into_iter().filter(|_| v.evaluated).partition(|(weight, _)| *weight == LossSeverity::Info);
     // The end may be cut off: where the verdict is out of date, its time comes first.
     let (clock, before) = (v.at.clock(), outdated_by(model, v));
     // With two primaries, too: what only one of them has grows with every write.
@@ -146,19 +146,19 @@ fn verdict(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<L
     let mut spans = vec![Span::styled(first, theme.warn)];
     spans.extend(coloured(losses, theme));
     let (sign, style) = match v.verdict {
-        Verdict::Sound if v.is_well() => ("✔", theme.badge_good),
+        Verdict::Sound if v.is_healthy() => ("✔", theme.badge_good),
         Verdict::Sound => ("▲", theme.badge_warn),
         Verdict::Unknown(_) => ("?", theme.badge_warn),
         Verdict::Broken(_) => ("✖", theme.badge_bad),
     };
-    let (promises, why) = v.promises();
-    spans.extend([widgets::badge(&format!("{sign} {promises}"), style), Span::raw(" ")]);
-    spans.extend(why.map(|why| span!(theme.warn; "{}. ", first_up(&why))));
+    let (guarantees, why) = v.guarantee_status();
+    spans.extend([widgets::badge(&format!("{sign} {guarantees}"), style), Span::raw(" ")]);
+    spans.extend(why.map(|why| span!(theme.warn; "{}. ", capitalize(&why))));
     spans.extend(coloured(aside, theme));
     if !time_first {
         spans.push(span!(theme.dim; "read at {clock}"));
     }
-    let missing = |weight| if weight == Weight::Held { theme.warn } else { theme.dim };
+    let missing = |weight| if weight == LossSeverity::Missing { theme.warn } else { theme.dim };
     spans.extend(v.by_node().map(|(weight, text)| Span::styled(format!(" · {text}"), missing(weight))));
     prose::wrap_spans(&spans, width, 0)
 }
@@ -171,12 +171,12 @@ fn outdated_by(model: Model, v: &Verification) -> Option<String> {
     failover.or_else(|| fenced.then(|| "while two primaries ran".to_owned()))
 }
 
-fn coloured(parts: Vec<(Weight, String)>, theme: &Theme) -> Vec<Span<'static>> {
+fn coloured(parts: Vec<(LossSeverity, String)>, theme: &Theme) -> Vec<Span<'static>> {
     let style = |weight| match weight {
-        Weight::Well => theme.good,
-        Weight::Held => theme.warn,
-        Weight::Gone => theme.bad,
-        Weight::Aside => theme.dim,
+        LossSeverity::Intact => theme.good,
+        LossSeverity::Missing => theme.warn,
+        LossSeverity::Lost => theme.bad,
+        LossSeverity::Info => theme.dim,
     };
-    parts.into_iter().map(|(weight, text)| Span::styled(format!("{}. ", first_up(&text)), style(weight))).collect()
+    parts.into_iter().map(|(weight, text)| Span::styled(format!("{}. ", capitalize(&text)), style(weight))).collect()
 }

@@ -8,10 +8,10 @@ use std::time::Instant;
 use crate::model::{WriteId, locked};
 
 /// How many acknowledgements are kept for each client. Above that, every second one of the older half is dropped, but never the first.
-const KEPT: usize = 1_024;
+const MAX_ACKS_PER_CLIENT: usize = 1_024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Known {
+pub(super) struct AckRecord {
     pub(super) seq: u64,
     pub(super) at: Instant,
     /// Its position among the client's acknowledged writes, from 1. Failed writes have numbers too.
@@ -20,21 +20,21 @@ pub(super) struct Known {
 
 /// How many acknowledged writes a read lacked, and when the first of them was acknowledged.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Lack {
+pub(super) struct MissingWrites {
     pub(super) writes: u64,
     pub(super) since: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
-struct Written {
-    acked: Vec<Known>,
+struct ClientAcks {
+    acked: Vec<AckRecord>,
     /// Its connection has ended, and the next server hasn't reported yet which of these writes it has.
     in_doubt: bool,
     /// The last range of lost writes: all numbers between these two.
-    gone: (u64, u64),
+    lost_range: (u64, u64),
 }
 
-impl Written {
+impl ClientAcks {
     /// How many were acknowledged up to `seq`. No write between two that are kept is assumed to have failed.
     fn up_to(&self, seq: u64) -> u64 {
         let after = self.acked.partition_point(|one| one.seq <= seq);
@@ -46,75 +46,75 @@ impl Written {
 /// The acknowledged writes of a group: its writers record them, and its readers look them up.
 #[derive(Debug, Default)]
 pub struct AckedWrites {
-    clients: Mutex<BTreeMap<u32, Written>>,
+    clients: Mutex<BTreeMap<u32, ClientAcks>>,
 }
 
 impl AckedWrites {
-    fn clients(&self) -> MutexGuard<'_, BTreeMap<u32, Written>> {
+    fn clients(&self) -> MutexGuard<'_, BTreeMap<u32, ClientAcks>> {
         locked(&self.clients)
     }
 
-    pub(super) fn acked(&self, id: WriteId) {
+    pub(super) fn record_ack(&self, id: WriteId) {
         let mut clients = self.clients();
         let known = &mut clients.entry(id.client).or_default().acked;
-        if known.len() == KEPT {
-            let mut place = 0..;
-            known.retain(|_| place.next().is_none_or(|n| n >= KEPT / 2 || n % 2 == 0));
+        if known.len() == MAX_ACKS_PER_CLIENT {
+            let mut index = 0..;
+            known.retain(|_| index.next().is_none_or(|n| n >= MAX_ACKS_PER_CLIENT / 2 || n % 2 == 0));
         }
         let count = known.last().map_or(0, |last| last.count) + 1;
-        known.push(Known { seq: id.seq, at: Instant::now(), count });
+        known.push(AckRecord { seq: id.seq, at: Instant::now(), count });
     }
 
     /// A client's connection has ended: its server may have failed, and the next one may lack some of its writes.
-    pub(super) fn doubt(&self, client: u32) {
+    pub(super) fn mark_in_doubt(&self, client: u32) {
         if let Some(written) = self.clients().get_mut(&client) {
             written.in_doubt = true;
         }
     }
 
     /// The client's server has its writes before `first` only up to `newest`. The others are lost: no read can show them.
-    pub(super) fn found(&self, client: u32, newest: u64, first: u64) {
+    pub(super) fn resolve_doubt(&self, client: u32, newest: u64, first: u64) {
         let mut clients = self.clients();
         let Some(written) = clients.get_mut(&client) else { return };
         written.in_doubt = false;
         if newest + 1 >= first {
             return;
         }
-        written.gone = (newest, first);
+        written.lost_range = (newest, first);
         let lost = written.up_to(first - 1) - written.up_to(newest);
         written.acked.retain(|one| one.seq <= newest || one.seq >= first);
         written.acked.iter_mut().filter(|one| one.seq >= first).for_each(|one| one.count -= lost);
     }
 
     /// Whether a client's write that a reader has seen surely still exists.
-    pub(super) fn is_there(&self, client: u32, seq: u64) -> bool {
-        let is_lost = |written: &Written| (written.gone.0 + 1..written.gone.1).contains(&seq);
+    pub(super) fn still_exists(&self, client: u32, seq: u64) -> bool {
+        let is_lost = |written: &ClientAcks| (written.lost_range.0 + 1..written.lost_range.1).contains(&seq);
         self.clients().get(&client).is_none_or(|written| !written.in_doubt && !is_lost(written))
     }
 
-    pub(super) fn gone(&self, client: u32) {
+    pub(super) fn remove_client(&self, client: u32) {
         self.clients().remove(&client);
     }
 
     /// The newest acknowledged write of one client, chosen by its position among the writing clients (from 0, wrapping around).
-    pub(super) fn newest(&self, number: usize) -> Option<(u32, Known)> {
+    pub(super) fn newest(&self, number: usize) -> Option<(u32, AckRecord)> {
         let clients = self.clients();
         let (client, written) = clients.iter().nth(number.checked_rem(clients.len())?)?;
         Some((*client, *written.acked.last()?))
     }
 
     /// What a read lacks whose last write is `shown` and which began when `newest` was the newest. None if some of that may be lost.
-    pub(super) fn lack(&self, client: u32, shown: u64, newest: u64) -> Option<Lack> {
+    pub(super) fn missing(&self, client: u32, shown: u64, newest: u64) -> Option<MissingWrites> {
         let clients = self.clients();
-        let Some(written) = clients.get(&client) else { return Some(Lack::default()) };
+        let Some(written) = clients.get(&client) else { return Some(MissingWrites::default()) };
         let known = &written.acked;
         let after = known.partition_point(|one| one.seq <= shown);
         let newest = known.partition_point(|one| one.seq <= newest);
         let Some((first, last)) = known.get(after).zip(known[..newest].last()).filter(|_| after < newest) else {
-            return Some(Lack::default());
+            return Some(MissingWrites::default());
         };
-        let lack = Lack { writes: last.count - written.up_to(shown), since: Some(first.at) };
-        (!written.in_doubt).then_some(lack)
+        let missing = MissingWrites { writes: last.count - written.up_to(shown), since: Some(first.at) };
+        (!written.in_doubt).then_some(missing)
     }
 }
 
@@ -123,22 +123,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_read_lacks_is_what_was_acknowledged_between() {
+    fn missing_counts_acks_after_the_last_visible_write() {
         let acked = AckedWrites::default();
         assert_eq!(acked.newest(0), None);
         // 4 failed: it doesn't exist, so no read misses it.
         for seq in [2, 3, 5, 6] {
-            acked.acked(WriteId { client: 1, seq });
+            acked.record_ack(WriteId { client: 1, seq });
         }
-        acked.acked(WriteId { client: 7, seq: 1 });
+        acked.record_ack(WriteId { client: 7, seq: 1 });
         let (client, newest) = acked.newest(2).unwrap();
         assert_eq!((client, newest.seq), (1, 6));
-        let writes = |shown, newest| acked.lack(1, shown, newest).unwrap().writes;
+        let writes = |shown, newest| acked.missing(1, shown, newest).unwrap().writes;
         assert_eq!((writes(6, 6), writes(3, 6), writes(3, 5), writes(0, 6), writes(9, 6)), (0, 2, 1, 4, 0));
-        let since = |shown| acked.lack(1, shown, 6).unwrap().since;
+        let since = |shown| acked.missing(1, shown, 6).unwrap().since;
         assert!(since(6).is_none() && since(3).is_some());
         for seq in 7..=10_000 {
-            acked.acked(WriteId { client: 1, seq });
+            acked.record_ack(WriteId { client: 1, seq });
         }
         for (shown, missing) in [(0, 9_998_u64), (6, 9_994), (5_000, 5_000), (9_990, 10)] {
             assert!(
@@ -146,28 +146,28 @@ mod tests {
                 "{shown}: one that failed far back may be taken for another"
             );
         }
-        assert!(acked.clients()[&1].acked.len() <= KEPT);
-        acked.gone(1);
+        assert!(acked.clients()[&1].acked.len() <= MAX_ACKS_PER_CLIENT);
+        acked.remove_client(1);
         assert_eq!(acked.newest(0).unwrap().0, 7);
     }
 
     /// A failover from a primary that had 20 writes to one that has 12. The client continues with 21.
     #[test]
-    fn a_lost_write_is_missing_in_no_read() {
+    fn lost_writes_do_not_count_as_stale_reads() {
         let acked = AckedWrites::default();
-        let write = |seqs: std::ops::RangeInclusive<u64>| seqs.for_each(|seq| acked.acked(WriteId { client: 1, seq }));
-        let lacks = |shown, newest| acked.lack(1, shown, newest).map(|lack| lack.writes);
+        let write = |seqs: std::ops::RangeInclusive<u64>| seqs.for_each(|seq| acked.record_ack(WriteId { client: 1, seq }));
+        let lacks = |shown, newest| acked.missing(1, shown, newest).map(|missing| missing.writes);
         write(1..=20);
         assert_eq!((lacks(12, 20), lacks(20, 20)), (Some(8), Some(0)));
-        acked.doubt(1);
+        acked.mark_in_doubt(1);
         assert_eq!((lacks(12, 20), lacks(20, 20)), (None, Some(0)), "it is unknown whether they are lost");
         write(21..=22);
-        acked.found(1, 12, 21);
+        acked.resolve_doubt(1, 12, 21);
         assert_eq!((lacks(12, 20), lacks(12, 22), lacks(10, 22), lacks(21, 22)), (Some(0), Some(2), Some(4), Some(1)));
-        assert_eq!([12, 13, 20, 21].map(|seq| acked.is_there(1, seq)), [true, false, false, true]);
+        assert_eq!([12, 13, 20, 21].map(|seq| acked.still_exists(1, seq)), [true, false, false, true]);
         // A connection that ended, and nothing is missing.
-        acked.doubt(1);
-        acked.found(1, 22, 23);
-        assert_eq!((lacks(12, 22), acked.is_there(1, 20)), (Some(2), false));
+        acked.mark_in_doubt(1);
+        acked.resolve_doubt(1, 22, 23);
+        assert_eq!((lacks(12, 22), acked.still_exists(1, 20)), (Some(2), false));
     }
 }

@@ -13,75 +13,75 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::model::WriteId;
 use crate::model::basics::terms::CommitLevel;
-use crate::model::primaries::row_changes::Mix;
+use crate::model::primaries::row_changes::WriteMix;
 use crate::model::work::ledger::Ack;
 use crate::pg::{Classifier, Insert, Wire, WireError};
 use crate::workload::pace::Permit;
-use crate::workload::shared::{Orders, SharedState};
-use crate::workload::{ClientState, WriterPlan, thread};
+use crate::workload::shared::{WriterAssignment, WriterState};
+use crate::workload::{ClientState, WriterConfig, thread};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// Logging in to a frozen server must time out eventually. A write has no timeout.
-const LOG_IN_LIMIT: Duration = Duration::from_secs(5);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a failed write: a standby refuses every write at once (25006), and so does a full disk.
-const AFTER_FAILURE: Duration = Duration::from_millis(100);
+const FAILURE_DELAY: Duration = Duration::from_millis(100);
 /// How soon a server that is still a standby is asked again which writes it has.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
-pub(super) struct Client {
+pub(super) struct WriterClient {
     number: u32,
     seq: u64,
-    shared: Arc<SharedState>,
-    orders: watch::Receiver<Orders>,
+    shared: Arc<WriterState>,
+    assignment: watch::Receiver<WriterAssignment>,
     retired: Arc<AtomicBool>,
 }
 
 /// Why a session ends.
-enum End {
+enum SessionEnd {
     Lost(String),
     /// The target has changed or is gone, or all writers end.
-    Recalled,
+    Cancelled,
 }
 
-impl From<WireError> for End {
+impl From<WireError> for SessionEnd {
     fn from(error: WireError) -> Self {
         Self::Lost(error.to_string())
     }
 }
 
-struct Session {
+struct WriterSession {
     wire: Wire,
     insert: Insert,
     level: CommitLevel,
     payload: usize,
-    mix: Option<Mix>,
+    mix: Option<WriteMix>,
     /// The client's first number in this session, until the server has reported which earlier writes it has.
     first: Option<u64>,
-    recalled: Pin<Box<WaitForCancellationFutureOwned>>,
+    cancelled: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Cancelled when the target changes.
     until: CancellationToken,
 }
 
-impl Client {
+impl WriterClient {
     pub(super) fn new(
         number: u32,
-        shared: Arc<SharedState>,
-        orders: watch::Receiver<Orders>,
+        shared: Arc<WriterState>,
+        assignment: watch::Receiver<WriterAssignment>,
         retired: Arc<AtomicBool>,
     ) -> Self {
-        Self { number, seq: 0, shared, orders, retired }
+        Self { number, seq: 0, shared, assignment, retired }
     }
 
     pub(super) async fn run(mut self) {
         let mut backoff = BACKOFF_MIN;
-        while !self.is_over() {
-            let Orders { plan, until } = self.orders.borrow_and_update().clone();
+        while !self.should_stop() {
+            let WriterAssignment { plan, until } = self.assignment.borrow_and_update().clone();
             let Some(target) = plan.target else {
                 tokio::select! {
-                    Ok(()) = self.orders.changed() => {}
-                    () = self.shared.end.cancelled() => {}
+                    Ok(()) = self.assignment.changed() => {}
+                    () = self.shared.shutdown.cancelled() => {}
                 }
                 continue;
             };
@@ -90,12 +90,12 @@ impl Client {
                     backoff = BACKOFF_MIN;
                     self.shared.pending.connected(self.number, target);
                     let end = self.work(&mut session).await;
-                    self.shared.acked.doubt(self.number);
+                    self.shared.acked.mark_in_doubt(self.number);
                     end
                 }
                 Err(end) => Err(end),
             };
-            if let Err(End::Lost(why)) = end {
+            if let Err(SessionEnd::Lost(why)) = end {
                 self.shared.pending.state(self.number, ClientState::Refused(why));
                 tokio::select! {
                     () = sleep(backoff) => backoff = (backoff * 2).min(BACKOFF_MAX),
@@ -104,15 +104,15 @@ impl Client {
             }
         }
         self.shared.pending.state(self.number, ClientState::Gone);
-        self.shared.acked.gone(self.number);
+        self.shared.acked.remove_client(self.number);
     }
 
-    fn is_over(&self) -> bool {
-        self.retired.load(Ordering::Relaxed) || self.shared.end.is_cancelled()
+    fn should_stop(&self) -> bool {
+        self.retired.load(Ordering::Relaxed) || self.shared.shutdown.is_cancelled()
     }
 
-    async fn log_in(&self, target: SocketAddr, plan: &WriterPlan, until: &CancellationToken) -> Result<Session, End> {
-        let &WriterPlan { level, payload_bytes: payload, mix, .. } = plan;
+    async fn log_in(&self, target: SocketAddr, plan: &WriterConfig, until: &CancellationToken) -> Result<WriterSession, SessionEnd> {
+        let &WriterConfig { level, payload_bytes: payload, mix, .. } = plan;
         self.shared.pending.state(self.number, ClientState::Connecting);
         let application = format!("replab writer {}", self.number);
         let settings = [("synchronous_commit", level.word())];
@@ -122,29 +122,29 @@ impl Client {
             Ok::<_, WireError>((wire, Insert::new(self.number, &"x".repeat(payload))?))
         };
         let done = tokio::select! {
-            done = timeout(LOG_IN_LIMIT, work) => done,
-            () = until.cancelled() => return Err(End::Recalled),
+            done = timeout(LOGIN_TIMEOUT, work) => done,
+            () = until.cancelled() => return Err(SessionEnd::Cancelled),
         };
         let (wire, insert) =
-            done.map_err(|_| End::Lost(format!("no answer to the log-in within {} s", LOG_IN_LIMIT.as_secs())))??;
-        let recalled = Box::pin(until.clone().cancelled_owned());
+            done.map_err(|_| SessionEnd::Lost(format!("no answer to the log-in within {} s", LOGIN_TIMEOUT.as_secs())))??;
+        let cancelled = Box::pin(until.clone().cancelled_owned());
         let first = (self.seq > 0).then_some(self.seq + 1);
-        Ok(Session { wire, insert, level, payload, mix, first, recalled, until: until.clone() })
+        Ok(WriterSession { wire, insert, level, payload, mix, first, cancelled, until: until.clone() })
     }
 
     /// Writes until the session ends, or the client.
-    async fn work(&mut self, session: &mut Session) -> Result<(), End> {
-        let mut plan = self.orders.borrow().plan.clone();
-        while !self.is_over() {
-            if self.orders.has_changed().unwrap_or(true) {
-                plan = self.orders.borrow_and_update().plan.clone();
-                self.adapt(session, &plan).await?;
+    async fn work(&mut self, session: &mut WriterSession) -> Result<(), SessionEnd> {
+        let mut plan = self.assignment.borrow().plan.clone();
+        while !self.should_stop() {
+            if self.assignment.has_changed().unwrap_or(true) {
+                plan = self.assignment.borrow_and_update().plan.clone();
+                self.apply_plan(session, &plan).await?;
             }
-            let permit = self.shared.pace.permit(&plan, &self.shared.extra, Instant::now);
+            let permit = self.shared.pace.permit(&plan, &self.shared.burst, Instant::now);
             let is_time = match permit {
                 Permit::Now => true,
-                Permit::At(slot) => self.rest(session, Some(slot)).await?,
-                Permit::Idle => self.rest(session, session.first.map(|_| Instant::now() + LOOK_AGAIN)).await?,
+                Permit::At(slot) => self.wait(session, Some(slot)).await?,
+                Permit::Idle => self.wait(session, session.first.map(|_| Instant::now() + RECHECK_INTERVAL)).await?,
             };
             if !is_time {
                 continue;
@@ -153,27 +153,27 @@ impl Client {
                 self.write(session).await?;
             }
             // Not before the first write: a failover's downtime lasts until that is acknowledged.
-            self.look_back(session).await?;
+            self.check_earlier_writes(session).await?;
         }
         Ok(())
     }
 
     /// Asks once which writes of earlier sessions the server has. The others are lost: no read can show them.
-    async fn look_back(&self, session: &mut Session) -> Result<(), End> {
+    async fn check_earlier_writes(&self, session: &mut WriterSession) -> Result<(), SessionEnd> {
         let Some(first) = session.first else { return Ok(()) };
         let newest = tokio::select! {
             biased;
-            () = &mut session.recalled => return Err(End::Recalled),
+            () = &mut session.cancelled => return Err(SessionEnd::Cancelled),
             newest = session.wire.newest_before(self.number, first) => newest,
         };
         if let Some(newest) = newest? {
-            self.shared.acked.found(self.number, newest, first);
+            self.shared.acked.resolve_doubt(self.number, newest, first);
             session.first = None;
         }
         Ok(())
     }
 
-    async fn adapt(&self, session: &mut Session, plan: &WriterPlan) -> Result<(), End> {
+    async fn apply_plan(&self, session: &mut WriterSession, plan: &WriterConfig) -> Result<(), SessionEnd> {
         if session.payload != plan.payload_bytes {
             session.insert = Insert::new(self.number, &"x".repeat(plan.payload_bytes)).map_err(WireError::from)?;
             session.payload = plan.payload_bytes;
@@ -181,73 +181,73 @@ impl Client {
         if (session.level, session.mix) == (plan.level, plan.mix) {
             return Ok(());
         }
-        let Session { wire, recalled, .. } = session;
+        let WriterSession { wire, cancelled, .. } = session;
         let work = async {
-            wire.set_level(plan.level.word()).await?;
+            wire.set_synchronous_commit(plan.level.word()).await?;
             wire.prepare_write(plan.mix).await
         };
         tokio::select! {
             biased;
-            () = recalled => return Err(End::Recalled),
+            () = cancelled => return Err(SessionEnd::Cancelled),
             done = work => done?,
         }
         (session.level, session.mix) = (plan.level, plan.mix);
         Ok(())
     }
 
-    async fn write(&mut self, session: &mut Session) -> Result<(), End> {
+    async fn write(&mut self, session: &mut WriterSession) -> Result<(), SessionEnd> {
         let id = WriteId { client: self.number, seq: self.seq + 1 };
-        while !self.shared.pending.tried(id, Instant::now()) {
+        while !self.shared.pending.record_attempt(id, Instant::now()) {
             // The lab isn't consuming the recorded writes. Only a flush frees capacity, and it wakes all waiters.
             tokio::select! {
-                () = self.shared.pending.room.notified() => {}
-                () = &mut session.recalled => return Err(End::Recalled),
+                () = self.shared.pending.has_capacity.notified() => {}
+                () = &mut session.cancelled => return Err(SessionEnd::Cancelled),
             }
         }
         self.seq = id.seq;
         let mut classifier = Classifier::default();
         let exchange = async {
-            session.wire.send(session.insert.with(id.seq)).await?;
-            session.wire.answer(&mut classifier).await
+            session.wire.send(session.insert.with_seq(id.seq)).await?;
+            session.wire.read_outcome(&mut classifier).await
         };
         let answer = tokio::select! {
             biased;
             answer = exchange => Some(answer),
-            () = &mut session.recalled => None,
+            () = &mut session.cancelled => None,
         };
         let (outcome, end) = match answer {
             Some(Ok(outcome)) => {
-                let end = (outcome.ack == Ack::Unknown).then(|| End::Lost("an unexpected response to a write".to_owned()));
+                let end = (outcome.ack == Ack::Unknown).then(|| SessionEnd::Lost("an unexpected response to a write".to_owned()));
                 (outcome, end)
             }
             Some(Err(error)) => (classifier.closed(), Some(error.into())),
-            None => (classifier.closed(), Some(End::Recalled)),
+            None => (classifier.closed(), Some(SessionEnd::Cancelled)),
         };
-        let said = outcome.said.map(|said| said.to_string());
-        self.shared.pending.settled(id, outcome.ack, said.clone(), Instant::now());
+        let message = outcome.diagnostic.map(|message| message.to_string());
+        self.shared.pending.record_outcome(id, outcome.ack, message.clone(), Instant::now());
         if matches!(outcome.ack, Ack::Acked | Ack::AckedWithWarning) {
-            self.shared.acked.acked(id);
+            self.shared.acked.record_ack(id);
             // A response that was in flight when the target changed came from the old target.
             if !session.until.is_cancelled() {
-                self.shared.pending.acked_there();
+                self.shared.pending.record_target_ack();
             }
         }
         match (end, outcome.ack) {
-            (Some(End::Lost(why)), _) => Err(End::Lost(said.unwrap_or(why))),
+            (Some(SessionEnd::Lost(why)), _) => Err(SessionEnd::Lost(message.unwrap_or(why))),
             (Some(end), _) => Err(end),
-            (None, Ack::Failed) => self.rest(session, Some(Instant::now() + AFTER_FAILURE)).await.map(drop),
+            (None, Ack::Failed) => self.wait(session, Some(Instant::now() + FAILURE_DELAY)).await.map(drop),
             (None, _) => Ok(()),
         }
     }
 
     /// Waits for a new plan (false), or until `time` (true). An end of the connection or a change of target ends the session.
-    async fn rest(&mut self, session: &mut Session, time: Option<Instant>) -> Result<bool, End> {
+    async fn wait(&mut self, session: &mut WriterSession, time: Option<Instant>) -> Result<bool, SessionEnd> {
         tokio::select! {
             biased;
-            () = &mut session.recalled => Err(End::Recalled),
-            changed = self.orders.changed() => {
-                self.orders.mark_changed();
-                changed.map(|()| false).map_err(|_| End::Recalled)
+            () = &mut session.cancelled => Err(SessionEnd::Cancelled),
+            changed = self.assignment.changed() => {
+                self.assignment.mark_changed();
+                changed.map(|()| false).map_err(|_| SessionEnd::Cancelled)
             }
             error = session.wire.ended() => Err(error.into()),
             Some(()) = OptionFuture::from(time.map(|time| sleep_until(time.into()))) => Ok(true),
@@ -269,13 +269,13 @@ mod tests {
 
     /// A client that may write as fast as it can, and its server's end of the connection: logged in, its INSERT prepared. It has come
     /// as far as it gets without an answer, for client and server are tasks of one thread.
-    async fn server_of_a_client(shared: &Arc<SharedState>) -> TcpStream {
+    async fn connect_mock_server(shared: &Arc<WriterState>) -> TcpStream {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let target = listener.local_addr().unwrap();
-        let plan = WriterPlan { target: Some(target), clients: 1, ..WriterPlan::default() };
+        let plan = WriterConfig { target: Some(target), clients: 1, ..WriterConfig::default() };
         // The sender is gone: the plan won't change.
-        let orders = watch::channel(Orders { plan, until: shared.end.child_token() }).1;
-        tokio::spawn(Client::new(1, Arc::clone(shared), orders, Arc::default()).run());
+        let assignment = watch::channel(WriterAssignment { plan, until: shared.shutdown.child_token() }).1;
+        tokio::spawn(WriterClient::new(1, Arc::clone(shared), assignment, Arc::default()).run());
         let (mut server, _) = listener.accept().await.unwrap();
         for answer in WELCOME {
             assert_ne!(server.read(&mut [0; 4096]).await.unwrap(), 0, "it asks in one piece");
@@ -287,27 +287,27 @@ mod tests {
         server
     }
 
-    fn shared() -> Arc<SharedState> {
-        Arc::new(SharedState::new(crate::pg::Secret::new("never asked for"), 1))
+    fn shared() -> Arc<WriterState> {
+        Arc::new(WriterState::new(crate::pg::Secret::new("never asked for"), 1))
     }
 
     #[tokio::test]
-    async fn a_write_is_in_the_ledger_when_its_bytes_arrive() {
+    async fn write_is_recorded_before_it_is_sent() {
         let shared = shared();
-        let mut server = server_of_a_client(&shared).await;
+        let mut server = connect_mock_server(&shared).await;
         assert_ne!(server.read(&mut [0; 4096]).await.unwrap(), 0);
         let tried = vec![IdRange { client: 1, first: 1, last: 1 }];
-        let (told, _) = shared.pending.take(Instant::now());
-        assert!(told.contains(&WriterEvent::PendingWrites { tried, settled: Vec::new() }), "{told:?}");
+        let (events, _) = shared.pending.take(Instant::now());
+        assert!(events.contains(&WriterEvent::PendingWrites { tried, completed: Vec::new() }), "{events:?}");
     }
 
     /// A deterministic check of the order: while a write can't be recorded, none of its bytes are sent.
     #[tokio::test]
-    async fn a_write_that_cannot_be_booked_is_not_sent() {
+    async fn write_that_cannot_be_recorded_is_not_sent() {
         let shared = shared();
         let mut seq = 0;
-        while shared.pending.tried(WriteId { client: 2, seq }, Instant::now()) {
-            shared.pending.settled(
+        while shared.pending.record_attempt(WriteId { client: 2, seq }, Instant::now()) {
+            shared.pending.record_outcome(
                 WriteId { client: 2, seq },
                 [Ack::Acked, Ack::Failed][seq as usize % 2],
                 None,
@@ -315,8 +315,8 @@ mod tests {
             );
             seq += 1;
         }
-        let mut server = server_of_a_client(&shared).await;
-        shared.end.cancel();
+        let mut server = connect_mock_server(&shared).await;
+        shared.shutdown.cancel();
         let mut sent = Vec::new();
         server.read_to_end(&mut sent).await.unwrap();
         assert!(sent.is_empty(), "{} bytes of a write that isn't in the ledger", sent.len());

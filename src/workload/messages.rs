@@ -11,47 +11,47 @@ use tokio::time::Instant;
 use crate::model::commands::Rate;
 use crate::model::lab::messages::{self, InFlight, Msg, WriterPulse};
 use crate::model::work::ledger::Ack;
-use crate::model::work::readers::{ReadOrders, ReadPulse};
+use crate::model::work::readers::{ReadTargets, ReadPulse};
 use crate::model::{NodeName, WriteId};
 use crate::observe::every;
-use crate::workload::{ClientState, Latency, ReadPlan, WriterEvent, WriterPlan};
+use crate::workload::{ClientState, Latency, ReadPlan, WriterEvent, WriterConfig};
 
-const PULSE: Duration = Duration::from_millis(250);
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// See [`super::Writers::spawn`].
-const ROOM: usize = 64;
+const CHANNEL_CAPACITY: usize = 64;
 
 /// The model's plan, with the target's current address.
-pub fn plan(plan: &messages::WriterPlan, target: Option<SocketAddr>) -> WriterPlan {
+pub fn plan(plan: &messages::WriterPlan, target: Option<SocketAddr>) -> WriterConfig {
     let rate = match plan.rate {
         Rate::Max => None,
         Rate::PerSecond(n) => Some(f64::from(n)),
     };
     let (clients, level, paused, held) = (plan.clients, plan.level, plan.paused, plan.held);
     let name = plan.target.as_ref().map(ToString::to_string).unwrap_or_default();
-    WriterPlan { target, name, clients, rate, level, paused, held, mix: plan.mix, ..WriterPlan::default() }
+    WriterConfig { target, name, clients, rate, level, paused, held, mix: plan.mix, ..WriterConfig::default() }
 }
 
 /// The model's plan for readers, with the servers' current addresses.
 pub fn read_plan(
-    orders: &ReadOrders,
+    orders: &ReadTargets,
     servers: Vec<(NodeName, SocketAddr)>,
     written_at: Option<SocketAddr>,
 ) -> ReadPlan {
-    let ReadOrders { asked, clients, per_second, sticky, .. } = orders;
+    let ReadTargets { generation: asked, clients, per_second, sticky, .. } = orders;
     ReadPlan { asked: *asked, clients: *clients, rate: per_second.map(f64::from), servers, sticky: *sticky, written_at }
 }
 
 /// Starts forwarding a group's read metrics to the lab. The task ends with the readers or with the lab.
-pub fn pass_on_reads(out: mpsc::Sender<Msg>, group: usize) -> (mpsc::Sender<ReadPulse>, JoinHandle<()>) {
-    let (figures, mut taken) = mpsc::channel(ROOM);
-    let passing = tokio::spawn(async move {
-        while let Some(pulse) = taken.recv().await {
+pub fn forward_reads(out: mpsc::Sender<Msg>, group: usize) -> (mpsc::Sender<ReadPulse>, JoinHandle<()>) {
+    let (sender, mut receiver) = mpsc::channel(CHANNEL_CAPACITY);
+    let task = tokio::spawn(async move {
+        while let Some(pulse) = receiver.recv().await {
             if out.send(of_group(group, Msg::Reads(pulse))).await.is_err() {
                 return;
             }
         }
     });
-    (figures, passing)
+    (sender, task)
 }
 
 fn of_group(group: usize, msg: Msg) -> Msg {
@@ -60,21 +60,21 @@ fn of_group(group: usize, msg: Msg) -> Msg {
 
 /// Starts forwarding a group's write events to the lab. The task ends when all are forwarded, or with the lab.
 pub fn forward(out: mpsc::Sender<Msg>, group: usize) -> (mpsc::Sender<WriterEvent>, JoinHandle<()>) {
-    let (events, taken) = mpsc::channel(ROOM);
-    (events, tokio::spawn(pass_on(taken, out, group)))
+    let (events, receiver) = mpsc::channel(CHANNEL_CAPACITY);
+    (events, tokio::spawn(forward_events(receiver, out, group)))
 }
 
-async fn pass_on(mut taken: mpsc::Receiver<WriterEvent>, out: mpsc::Sender<Msg>, group: usize) {
-    let (mut figures, mut clock, mut since) = (Figures::default(), every(PULSE), Instant::now());
+async fn forward_events(mut receiver: mpsc::Receiver<WriterEvent>, out: mpsc::Sender<Msg>, group: usize) {
+    let (mut metrics, mut clock, mut since) = (WriterMetrics::default(), every(REPORT_INTERVAL), Instant::now());
     loop {
         let messages = tokio::select! {
-            event = taken.recv() => match event {
-                Some(event) => figures.take(event),
+            event = receiver.recv() => match event {
+                Some(event) => metrics.record(event),
                 None => return,
             },
             _ = clock.tick() => {
                 let interval = std::mem::replace(&mut since, Instant::now()).elapsed();
-                vec![Msg::Pulse(figures.pulse(interval))]
+                vec![Msg::Pulse(metrics.pulse(interval))]
             }
         };
         for msg in messages {
@@ -86,19 +86,19 @@ async fn pass_on(mut taken: mpsc::Receiver<WriterEvent>, out: mpsc::Sender<Msg>,
 }
 
 #[derive(Default)]
-struct Figures {
+struct WriterMetrics {
     commits: u64,
     latency: Option<Latency>,
     waiting: Vec<InFlight>,
     clients: BTreeMap<u32, ClientState>,
-    said: Option<String>,
+    last_message: Option<String>,
 }
 
-impl Figures {
+impl WriterMetrics {
     /// Consumes an event. Returns the messages that must not wait for the next report.
-    fn take(&mut self, event: WriterEvent) -> Vec<Msg> {
+    fn record(&mut self, event: WriterEvent) -> Vec<Msg> {
         match event {
-            WriterEvent::PendingWrites { tried, settled } => {
+            WriterEvent::PendingWrites { tried, completed: settled } => {
                 let acked = settled.iter().filter(|(_, ack)| matches!(ack, Ack::Acked | Ack::AckedWithWarning));
                 self.commits += acked.map(|(range, _)| range.count()).sum::<u64>();
                 return vec![Msg::Tried(tried), Msg::Wrote(settled)];
@@ -113,7 +113,7 @@ impl Figures {
                 self.clients.extend(states);
                 self.clients.retain(|_, state| *state != ClientState::Gone);
             }
-            WriterEvent::Said(text) => self.said = Some(text),
+            WriterEvent::ServerMessage(text) => self.last_message = Some(text),
         }
         Vec::new()
     }
@@ -131,7 +131,7 @@ impl Figures {
             max_us: self.latency.map(|latency| latency.max_us),
             waiting: self.waiting.clone(),
             connected: self.clients.values().filter(|s| **s == ClientState::Connected).count() as u32,
-            trouble: refused.or_else(|| self.said.take()),
+            last_error: refused.or_else(|| self.last_message.take()),
         }
     }
 }

@@ -4,26 +4,26 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::WriterPlan;
+use super::WriterConfig;
 use crate::model::locked;
 
 /// The maximum schedule lag that is caught up. The rest is dropped, so there is no burst after a stall.
-const BEHIND: Duration = Duration::from_millis(50);
+const MAX_CATCH_UP: Duration = Duration::from_millis(50);
 
 /// The number of pending burst writes.
 #[derive(Debug, Default)]
-pub(super) struct Extra(AtomicU64);
+pub(super) struct BurstCounter(AtomicU64);
 
-impl Extra {
+impl BurstCounter {
     pub(super) fn add(&self, count: u64) {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
     fn take(&self) -> bool {
-        self.some() && self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok()
+        self.is_pending() && self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok()
     }
 
-    pub(super) fn some(&self) -> bool {
+    pub(super) fn is_pending(&self) -> bool {
         self.0.load(Ordering::Relaxed) > 0
     }
 }
@@ -38,11 +38,11 @@ pub(super) enum Permit {
 
 /// The schedule of all clients: one slot for each write. Slots are absolute times, so late timers don't add up.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct RateLimiter {
     next: Mutex<Instant>,
 }
 
-impl Pace {
+impl RateLimiter {
     pub(super) fn new(now: Instant) -> Self {
         Self { next: Mutex::new(now) }
     }
@@ -52,7 +52,7 @@ impl Pace {
         *locked(&self.next) = now;
     }
 
-    pub(super) fn permit(&self, plan: &WriterPlan, extra: &Extra, clock: impl FnOnce() -> Instant) -> Permit {
+    pub(super) fn permit(&self, plan: &WriterConfig, extra: &BurstCounter, clock: impl FnOnce() -> Instant) -> Permit {
         if plan.held {
             return Permit::Idle;
         }
@@ -74,7 +74,7 @@ impl Pace {
     pub(super) fn slot(&self, rate: f64, now: Instant) -> Instant {
         let gap = Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::from_hours(1));
         let mut next = locked(&self.next);
-        let earliest = now.checked_sub(BEHIND.max(gap)).unwrap_or(now);
+        let earliest = now.checked_sub(MAX_CATCH_UP.max(gap)).unwrap_or(now);
         let slot = (*next).max(earliest);
         *next = slot + gap;
         slot
@@ -85,16 +85,16 @@ impl Pace {
 mod tests {
     use super::*;
 
-    fn plan(rate: Option<f64>) -> WriterPlan {
-        WriterPlan { clients: 4, rate, ..WriterPlan::default() }
+    fn plan(rate: Option<f64>) -> WriterConfig {
+        WriterConfig { clients: 4, rate, ..WriterConfig::default() }
     }
 
     /// How many writes one client gets out in `span`, whose timers come `late` and whose writes take `busy`.
     fn count(rate: f64, span: Duration, late: Duration, busy: Duration) -> u32 {
-        let began = Instant::now();
-        let (pace, extra) = (Pace::new(began), Extra::default());
-        let (mut now, mut writes) = (began, 0);
-        while now < began + span {
+        let start = Instant::now();
+        let (pace, extra) = (RateLimiter::new(start), BurstCounter::default());
+        let (mut now, mut writes) = (start, 0);
+        while now < start + span {
             if let Permit::At(slot) = pace.permit(&plan(Some(rate)), &extra, || now) {
                 now = slot + late;
             }
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_are_kept_though_timers_are_late() {
+    fn rate_holds_despite_late_timers() {
         let ms = Duration::from_millis(1);
         for (rate, seconds) in [(10.0, 10), (500.0, 2), (5_000.0, 1), (0.5, 20)] {
             let writes = f64::from(count(rate, Duration::from_secs(seconds), ms, Duration::from_micros(20)));
@@ -115,28 +115,28 @@ mod tests {
     }
 
     #[test]
-    fn after_a_standstill_there_is_no_flood() {
-        let began = Instant::now();
-        let (pace, extra) = (Pace::new(began), Extra::default());
-        let later = began + Duration::from_mins(1);
+    fn no_burst_after_a_stall() {
+        let start = Instant::now();
+        let (pace, extra) = (RateLimiter::new(start), BurstCounter::default());
+        let later = start + Duration::from_mins(1);
         let flood =
             (0..10_000).take_while(|_| pace.permit(&plan(Some(1_000.0)), &extra, || later) == Permit::Now).count();
         assert!(flood <= 52, "{flood}");
     }
 
     #[test]
-    fn a_pause_stops_all_but_the_extra_writes_and_a_hold_those_too() {
-        let (pace, extra) = (Pace::new(Instant::now()), Extra::default());
-        let paused = WriterPlan { paused: true, ..plan(None) };
+    fn pause_allows_burst_writes_but_hold_does_not() {
+        let (pace, extra) = (RateLimiter::new(Instant::now()), BurstCounter::default());
+        let paused = WriterConfig { paused: true, ..plan(None) };
         extra.add(2);
         let got: Vec<_> = (0..3).map(|_| pace.permit(&paused, &extra, Instant::now)).collect();
         assert_eq!(got, [Permit::Now, Permit::Now, Permit::Idle]);
         extra.add(1);
-        let held = WriterPlan { held: true, ..plan(None) };
+        let held = WriterConfig { held: true, ..plan(None) };
         assert_eq!(pace.permit(&held, &extra, Instant::now), Permit::Idle, "not even these");
         assert_eq!(pace.permit(&paused, &extra, Instant::now), Permit::Now, "they are written later");
         assert_eq!(pace.permit(&plan(None), &extra, Instant::now), Permit::Now);
-        assert_eq!(pace.permit(&WriterPlan::default(), &extra, Instant::now), Permit::Idle, "no clients");
+        assert_eq!(pace.permit(&WriterConfig::default(), &extra, Instant::now), Permit::Idle, "no clients");
         assert_eq!(pace.permit(&plan(Some(0.0)), &extra, Instant::now), Permit::Idle);
     }
 }

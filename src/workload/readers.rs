@@ -12,22 +12,22 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until, timeout};
 
-use crate::model::work::readers::{ReadPulse, Tally};
+use crate::model::work::readers::{ReadPulse, ReadStats};
 use crate::model::{NodeName, locked};
 use crate::observe::every;
 use crate::pg::{Secret, Wire, WireError};
 use crate::workload::acked_writes::AckedWrites;
-use crate::workload::pace::Pace;
+use crate::workload::pace::RateLimiter;
 use crate::workload::thread::{ClientThread, log_in};
 
-const PULSE: Duration = Duration::from_millis(250);
-const AFTER_FAILURE: Duration = Duration::from_millis(100);
-const LOG_IN_LIMIT: Duration = Duration::from_secs(3);
-const READ_LIMIT: Duration = Duration::from_secs(3);
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+const FAILURE_DELAY: Duration = Duration::from_millis(100);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// For a read that first waits until its server has the client's own last write.
-const OWN_LIMIT: Duration = Duration::from_secs(10);
+const READ_YOUR_WRITES_TIMEOUT: Duration = Duration::from_secs(10);
 /// The initial and maximum interval for polling whether a server has replayed that write.
-const LOOK_EVERY: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+const REPLAY_POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
 /// The readers' configuration.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -54,13 +54,13 @@ impl ReadPlan {
 
 /// The running readers. Dropping it ends them.
 #[derive(Debug)]
-pub struct Readers(ClientThread<ReadPlan>);
+pub struct ReaderPool(ClientThread<ReadPlan>);
 
-impl Readers {
+impl ReaderPool {
     /// Starts the thread. Clients log in as `replab_writer` with `password`, and compare what they read with `acked`.
-    pub fn spawn(password: Secret, acked: Arc<AckedWrites>, figures: mpsc::Sender<ReadPulse>) -> io::Result<Self> {
-        let shared = Arc::new(SharedState { password, acked, pace: Pace::new(Instant::now()), page: Mutex::default() });
-        ClientThread::spawn("readers", |plan| run_clients(shared, plan, figures)).map(Self)
+    pub fn spawn(password: Secret, acked: Arc<AckedWrites>, metrics: mpsc::Sender<ReadPulse>) -> io::Result<Self> {
+        let shared = Arc::new(ReaderState { password, acked, pace: RateLimiter::new(Instant::now()), batch: Mutex::default() });
+        ClientThread::spawn("readers", |plan| run_clients(shared, plan, metrics)).map(Self)
     }
 
     /// Changes the plan. A client whose server is no longer in it gives up its read.
@@ -75,56 +75,56 @@ impl Readers {
 }
 
 #[derive(Debug)]
-struct SharedState {
+struct ReaderState {
     password: Secret,
     acked: Arc<AckedWrites>,
-    pace: Pace,
-    page: Mutex<Page>,
+    pace: RateLimiter,
+    batch: Mutex<ReadBatch>,
 }
 
 #[derive(Debug, Default)]
-struct Page {
-    nodes: BTreeMap<NodeName, Tally>,
+struct ReadBatch {
+    nodes: BTreeMap<NodeName, ReadStats>,
     latency: Option<Histogram<u64>>,
     trouble: Option<String>,
 }
 
-impl SharedState {
-    fn page(&self) -> MutexGuard<'_, Page> {
-        locked(&self.page)
+impl ReaderState {
+    fn batch(&self) -> MutexGuard<'_, ReadBatch> {
+        locked(&self.batch)
     }
 
-    fn book(&self, node: &NodeName, read: &Tally, took: Duration) {
-        let mut page = self.page();
-        match page.nodes.get_mut(node) {
+    fn record(&self, node: &NodeName, read: &ReadStats, took: Duration) {
+        let mut batch = self.batch();
+        match batch.nodes.get_mut(node) {
             Some(tally) => tally.add(read),
-            None => drop(page.nodes.insert(node.clone(), read.clone())),
+            None => drop(batch.nodes.insert(node.clone(), read.clone())),
         }
         // 2 significant digits, up to a minute.
-        let latency = page.latency.get_or_insert_with(|| {
+        let latency = batch.latency.get_or_insert_with(|| {
             Histogram::new_with_bounds(1, 60_000_000, 2).expect("constant bounds, seen by every test")
         });
         latency.saturating_record(took.as_micros() as u64);
     }
 
     fn pulse(&self, asked: u64, interval: Duration) -> ReadPulse {
-        let page = std::mem::take(&mut *self.page());
-        let latency = page.latency.filter(|latency| !latency.is_empty());
+        let batch = std::mem::take(&mut *self.batch());
+        let latency = batch.latency.filter(|latency| !latency.is_empty());
         ReadPulse {
-            asked,
+            generation: asked,
             interval_us: interval.as_micros() as u64,
-            nodes: page.nodes.into_iter().collect(),
+            nodes: batch.nodes.into_iter().collect(),
             p50_us: latency.as_ref().map(|latency| latency.value_at_quantile(0.5)),
             p99_us: latency.as_ref().map(|latency| latency.value_at_quantile(0.99)),
-            trouble: page.trouble,
+            last_error: batch.trouble,
         }
     }
 }
 
-async fn run_clients(shared: Arc<SharedState>, mut plan: watch::Receiver<ReadPlan>, figures: mpsc::Sender<ReadPulse>) {
+async fn run_clients(shared: Arc<ReaderState>, mut plan: watch::Receiver<ReadPlan>, metrics: mpsc::Sender<ReadPulse>) {
     let mut clients = JoinSet::new();
     let mut wanted = (0, 0);
-    let mut clock = every(PULSE);
+    let mut clock = every(REPORT_INTERVAL);
     let mut since = Instant::now();
     loop {
         tokio::select! {
@@ -136,15 +136,15 @@ async fn run_clients(shared: Arc<SharedState>, mut plan: watch::Receiver<ReadPla
                 shared.pace.restart(Instant::now());
                 if now != wanted {
                     clients.shutdown().await;
-                    (since, _) = (Instant::now(), shared.pulse(0, PULSE));
-                    (0..now.1).for_each(|number| drop(clients.spawn(Client::new(number, &shared, &plan).run())));
+                    (since, _) = (Instant::now(), shared.pulse(0, REPORT_INTERVAL));
+                    (0..now.1).for_each(|number| drop(clients.spawn(ReaderClient::new(number, &shared, &plan).run())));
                     wanted = now;
                 }
             }
             _ = clock.tick(), if wanted.1 > 0 => {
                 let pulse = shared.pulse(wanted.0, since.elapsed());
                 since = Instant::now();
-                if figures.send(pulse).await.is_err() {
+                if metrics.send(pulse).await.is_err() {
                     return;
                 }
             }
@@ -152,11 +152,11 @@ async fn run_clients(shared: Arc<SharedState>, mut plan: watch::Receiver<ReadPla
     }
 }
 
-struct Client {
+struct ReaderClient {
     number: u32,
-    shared: Arc<SharedState>,
+    shared: Arc<ReaderState>,
     plan: watch::Receiver<ReadPlan>,
-    wires: Wires,
+    connections: ReaderConnections,
     last: Option<NodeName>,
     /// Its reads so far, and how often it has been at each server.
     turn: usize,
@@ -168,44 +168,44 @@ struct Client {
 }
 
 /// A client's connections, by server.
-struct Wires {
+struct ReaderConnections {
     password: Secret,
     application: String,
     open: BTreeMap<SocketAddr, Wire>,
 }
 
-impl Wires {
+impl ReaderConnections {
     /// The connection to a server; it is opened if missing.
-    async fn to(&mut self, at: SocketAddr) -> Result<&mut Wire, WireError> {
-        let place = match self.open.entry(at) {
+    async fn get_or_connect(&mut self, at: SocketAddr) -> Result<&mut Wire, WireError> {
+        let entry = match self.open.entry(at) {
             Entry::Occupied(open) => return Ok(open.into_mut()),
-            Entry::Vacant(place) => place,
+            Entry::Vacant(entry) => entry,
         };
         let work = async {
             let mut wire = log_in(at, &self.password, &self.application, &[]).await?;
             wire.prepare_read().await.map(|()| wire)
         };
-        let late = |_| WireError::Lost(format!("no answer to the log-in within {} s", LOG_IN_LIMIT.as_secs()));
-        Ok(place.insert(timeout(LOG_IN_LIMIT, work).await.map_err(late)??))
+        let late = |_| WireError::Lost(format!("no answer to the log-in within {} s", LOGIN_TIMEOUT.as_secs()));
+        Ok(entry.insert(timeout(LOGIN_TIMEOUT, work).await.map_err(late)??))
     }
 }
 
 /// The writing client whose newest row is asked for, and what was acknowledged to it.
 #[derive(Clone, Copy)]
-struct Question {
+struct ReadTarget {
     writer: u32,
     newest: u64,
     is_own: bool,
 }
 
-impl Client {
-    fn new(number: u32, shared: &Arc<SharedState>, plan: &watch::Receiver<ReadPlan>) -> Self {
+impl ReaderClient {
+    fn new(number: u32, shared: &Arc<ReaderState>, plan: &watch::Receiver<ReadPlan>) -> Self {
         let application = format!("replab reader {}", number + 1);
         Self {
             number,
             shared: Arc::clone(shared),
             plan: plan.clone(),
-            wires: Wires { password: shared.password.clone(), application, open: BTreeMap::new() },
+            connections: ReaderConnections { password: shared.password.clone(), application, open: BTreeMap::new() },
             last: None,
             // Spreads the clients over the servers.
             turn: number as usize,
@@ -218,7 +218,7 @@ impl Client {
     async fn run(mut self) {
         loop {
             let plan = self.plan.borrow_and_update().clone();
-            self.wires.open.retain(|at, _| plan.written_at == Some(*at) || plan.reads_from(*at));
+            self.connections.open.retain(|at, _| plan.written_at == Some(*at) || plan.reads_from(*at));
             let Some((node, at)) = self.choose_server(&plan) else {
                 if self.plan.changed().await.is_err() {
                     return;
@@ -229,20 +229,20 @@ impl Client {
                 sleep_until(slot.into()).await;
             }
             let mut changes = self.plan.clone();
-            let limit = if plan.written_at.is_some() { OWN_LIMIT } else { READ_LIMIT };
+            let limit = if plan.written_at.is_some() { READ_YOUR_WRITES_TIMEOUT } else { READ_TIMEOUT };
             let late = |_| WireError::Lost(format!("no answer within {} s", limit.as_secs()));
             let done = tokio::select! {
                 done = timeout(limit, self.read(&plan, &node, at)) => Some(done.map_err(late).flatten()),
-                () = leaves(&mut changes, at, plan.written_at) => None,
+                () = wait_for_plan_change(&mut changes, at, plan.written_at) => None,
             };
             if matches!(done, Some(Ok(()))) {
                 continue;
             }
             // Its connections are in an unknown state.
-            self.wires.open.retain(|there, _| *there != at && Some(*there) != plan.written_at);
+            self.connections.open.retain(|there, _| *there != at && Some(*there) != plan.written_at);
             if let Some(Err(error)) = done {
-                self.shared.page().trouble = Some(format!("{node}: {error}"));
-                sleep(AFTER_FAILURE).await;
+                self.shared.batch().trouble = Some(format!("{node}: {error}"));
+                sleep(FAILURE_DELAY).await;
             }
         }
     }
@@ -257,65 +257,65 @@ impl Client {
     }
 
     /// In every other round a client asks for its own writes: those of the writing client with the same number.
-    fn ask(&self) -> Option<Question> {
+    fn choose_target(&self) -> Option<ReadTarget> {
         let number = if self.round.is_multiple_of(2) { self.number as usize } else { self.round / 2 };
         let (writer, known) = self.shared.acked.newest(number)?;
         let is_own = self.shared.acked.newest(self.number as usize).is_some_and(|(client, _)| client == writer);
-        Some(Question { writer, newest: known.seq, is_own })
+        Some(ReadTarget { writer, newest: known.seq, is_own })
     }
 
     async fn read(&mut self, plan: &ReadPlan, node: &NodeName, at: SocketAddr) -> Result<(), WireError> {
-        self.wires.to(at).await?;
-        let question = self.ask();
+        self.connections.get_or_connect(at).await?;
+        let target = self.choose_target();
         let asked = Instant::now();
         if let Some(written_at) = plan.written_at {
-            self.until_own(written_at, at).await?;
+            self.wait_for_own_write(written_at, at).await?;
         }
-        let shown = self.wires.to(at).await?.newest(question.map_or(0, |q| q.writer)).await?;
-        let tally = match question {
-            Some(question) => self.judge(question, shown.unwrap_or(0), asked),
-            None => Tally::of_read(0, 0),
+        let shown = self.connections.get_or_connect(at).await?.newest(target.map_or(0, |q| q.writer)).await?;
+        let tally = match target {
+            Some(target) => self.evaluate(target, shown.unwrap_or(0), asked),
+            None => ReadStats::of_read(0, 0),
         };
-        self.shared.book(node, &tally, asked.elapsed());
+        self.shared.record(node, &tally, asked.elapsed());
         Ok(())
     }
 
-    fn judge(&mut self, question: Question, shown: u64, began: Instant) -> Tally {
+    fn evaluate(&mut self, target: ReadTarget, shown: u64, started: Instant) -> ReadStats {
         let acked = &self.shared.acked;
-        let seen = self.seen.entry(question.writer).or_default();
+        let seen = self.seen.entry(target.writer).or_default();
         let back = u64::from(shown < *seen);
         // A lost write counts as one step back in time, not as one with every later read.
-        *seen = if acked.is_there(question.writer, *seen) { shown.max(*seen) } else { shown };
-        let Some(lack) = acked.lack(question.writer, shown, question.newest) else {
-            return Tally { back, ..Tally::unjudged() };
+        *seen = if acked.still_exists(target.writer, *seen) { shown.max(*seen) } else { shown };
+        let Some(missing) = acked.missing(target.writer, shown, target.newest) else {
+            return ReadStats { back, ..ReadStats::unevaluated() };
         };
-        let age = lack.since.map_or(0, |since| began.saturating_duration_since(since).as_micros() as u64);
-        let tally = Tally::of_read(lack.writes, age);
-        Tally { own: if question.is_own { tally.stale } else { 0 }, back, ..tally }
+        let age = missing.since.map_or(0, |since| started.saturating_duration_since(since).as_micros() as u64);
+        let tally = ReadStats::of_read(missing.writes, age);
+        ReadStats { own: if target.is_own { tally.stale } else { 0 }, back, ..tally }
     }
 
     /// Waits until the server has replayed this client's own last write: the primary reports the WAL position after it.
-    async fn until_own(&mut self, written_at: SocketAddr, at: SocketAddr) -> Result<(), WireError> {
+    async fn wait_for_own_write(&mut self, written_at: SocketAddr, at: SocketAddr) -> Result<(), WireError> {
         let Some((_, known)) = self.shared.acked.newest(self.number as usize) else { return Ok(()) };
         if written_at == at {
             return Ok(());
         }
         let lsn = match &mut self.own {
             Some((seq, lsn, there)) if (*seq, *there) == (known.seq, written_at) => lsn,
-            own => &own.insert((known.seq, self.wires.to(written_at).await?.position().await?, written_at)).1,
+            own => &own.insert((known.seq, self.connections.get_or_connect(written_at).await?.position().await?, written_at)).1,
         };
-        let wire = self.wires.to(at).await?;
-        let mut pause = LOOK_EVERY.0;
+        let wire = self.connections.get_or_connect(at).await?;
+        let mut pause = REPLAY_POLL_INTERVAL.0;
         while !wire.has_replayed(lsn).await? {
             sleep(pause).await;
-            pause = (pause * 2).min(LOOK_EVERY.1);
+            pause = (pause * 2).min(REPLAY_POLL_INTERVAL.1);
         }
         Ok(())
     }
 }
 
 /// Returns when the server leaves the plan, when writes are made elsewhere, or when there is no plan any more.
-async fn leaves(plan: &mut watch::Receiver<ReadPlan>, at: SocketAddr, written_at: Option<SocketAddr>) {
+async fn wait_for_plan_change(plan: &mut watch::Receiver<ReadPlan>, at: SocketAddr, written_at: Option<SocketAddr>) {
     while plan.changed().await.is_ok() {
         let now = plan.borrow_and_update();
         if now.written_at != written_at || !now.reads_from(at) {

@@ -6,32 +6,32 @@ use std::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::pg::Secret;
-use crate::workload::WriterPlan;
+use crate::workload::WriterConfig;
 use crate::workload::acked_writes::AckedWrites;
-use crate::workload::pace::{Extra, Pace};
+use crate::workload::pace::{BurstCounter, RateLimiter};
 use crate::workload::pending_writes::PendingWrites;
 
 #[derive(Clone, Debug)]
-pub(super) struct Orders {
-    pub(super) plan: WriterPlan,
+pub(super) struct WriterAssignment {
+    pub(super) plan: WriterConfig,
     /// Ends the connections to the plan's target: cancelled when the target changes, or at the end.
     pub(super) until: CancellationToken,
 }
 
 #[derive(Debug)]
-pub(super) struct SharedState {
+pub(super) struct WriterState {
     pub(super) password: Secret,
     pub(super) pending: PendingWrites,
     pub(super) acked: Arc<AckedWrites>,
-    pub(super) pace: Pace,
-    pub(super) extra: Extra,
-    pub(super) end: CancellationToken,
+    pub(super) pace: RateLimiter,
+    pub(super) burst: BurstCounter,
+    pub(super) shutdown: CancellationToken,
 }
 
-impl SharedState {
+impl WriterState {
     pub(super) fn new(password: Secret, first_client: u32) -> Self {
         let now = Instant::now();
-        let (pending, pace) = (PendingWrites::new(first_client, now), Pace::new(now));
-        Self { password, pending, acked: Arc::default(), pace, extra: Extra::default(), end: CancellationToken::new() }
+        let (pending, pace) = (PendingWrites::new(first_client, now), RateLimiter::new(now));
+        Self { password, pending, acked: Arc::default(), pace, burst: BurstCounter::default(), shutdown: CancellationToken::new() }
     }
 }

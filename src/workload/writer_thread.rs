@@ -8,19 +8,19 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::workload::client::Client;
+use crate::workload::client::WriterClient;
 use crate::workload::pending_writes::PendingWrites;
-use crate::workload::shared::{Orders, SharedState};
-use crate::workload::{WriterEvent, WriterPlan};
+use crate::workload::shared::{WriterAssignment, WriterState};
+use crate::workload::{WriterEvent, WriterConfig};
 
-const FLUSH_EVERY: Duration = Duration::from_millis(20);
+const FLUSH_INTERVAL: Duration = Duration::from_millis(20);
 /// How often waiting writes are checked while nothing new is recorded.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const IN_FLIGHT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs until the plan's sender is dropped or the event receiver is closed. Then ends the clients and sends what is left.
 pub(super) async fn run(
-    shared: Arc<SharedState>,
-    plan: watch::Receiver<WriterPlan>,
+    shared: Arc<WriterState>,
+    plan: watch::Receiver<WriterConfig>,
     first_client: u32,
     events: mpsc::Sender<WriterEvent>,
 ) {
@@ -30,7 +30,7 @@ pub(super) async fn run(
         () = follow_plan(&shared, plan, first_client, &mut clients) => true,
         () = &mut flushing => false,
     };
-    shared.end.cancel();
+    shared.shutdown.cancel();
     if plan_ended {
         // Not dropped: it may be in the middle of sending.
         flushing.await;
@@ -41,63 +41,63 @@ pub(super) async fn run(
 
 /// Starts the clients that are missing and retires those that are too many, the youngest first. A retired client finishes its write.
 async fn follow_plan(
-    shared: &Arc<SharedState>,
-    mut plan: watch::Receiver<WriterPlan>,
+    shared: &Arc<WriterState>,
+    mut plan: watch::Receiver<WriterConfig>,
     mut next_client: u32,
     clients: &mut JoinSet<()>,
 ) {
-    let orders = watch::Sender::new(Orders { plan: plan.borrow_and_update().clone(), until: shared.end.child_token() });
+    let assignment = watch::Sender::new(WriterAssignment { plan: plan.borrow_and_update().clone(), until: shared.shutdown.child_token() });
     let mut retire_flags: Vec<Arc<AtomicBool>> = Vec::new();
     loop {
-        let wanted = (orders.borrow().plan.clients as usize).max(usize::from(shared.extra.some()));
+        let wanted = (assignment.borrow().plan.clients as usize).max(usize::from(shared.burst.is_pending()));
         for retired in retire_flags.drain(wanted.min(retire_flags.len())..) {
             retired.store(true, Ordering::Relaxed);
         }
         while retire_flags.len() < wanted {
             let retired = Arc::default();
-            clients.spawn(Client::new(next_client, Arc::clone(shared), orders.subscribe(), Arc::clone(&retired)).run());
+            clients.spawn(WriterClient::new(next_client, Arc::clone(shared), assignment.subscribe(), Arc::clone(&retired)).run());
             retire_flags.push(retired);
             next_client += 1;
         }
         // Wakes the retired ones.
-        orders.send_modify(|_| {});
+        assignment.send_modify(|_| {});
         if plan.changed().await.is_err() {
             return;
         }
-        orders.send_modify(|orders| change_plan(shared, orders, plan.borrow_and_update().clone()));
+        assignment.send_modify(|assignment| change_plan(shared, assignment, plan.borrow_and_update().clone()));
         while clients.try_join_next().is_some() {}
     }
 }
 
 /// Another target ends the clients' connections.
-fn change_plan(shared: &SharedState, orders: &mut Orders, plan: WriterPlan) {
-    let old = &orders.plan;
+fn change_plan(shared: &WriterState, assignment: &mut WriterAssignment, plan: WriterConfig) {
+    let old = &assignment.plan;
     if (old.rate, old.paused, old.held) != (plan.rate, plan.paused, plan.held) {
         shared.pace.restart(Instant::now());
     }
     if old.target != plan.target {
-        shared.pending.begin_at(&plan.name);
-        std::mem::replace(&mut orders.until, shared.end.child_token()).cancel();
+        shared.pending.set_target(&plan.name);
+        std::mem::replace(&mut assignment.until, shared.shutdown.child_token()).cancel();
     }
-    orders.plan = plan;
+    assignment.plan = plan;
 }
 
 /// Sends what was recorded: at once after an idle period, then every 20 ms. Returns on shutdown, or when the receiver is closed.
-async fn flush(shared: &SharedState, events: &mpsc::Sender<WriterEvent>) {
+async fn flush(shared: &WriterState, events: &mpsc::Sender<WriterEvent>) {
     let mut more = false;
-    while !shared.end.is_cancelled() {
+    while !shared.shutdown.is_cancelled() {
         tokio::select! {
-            () = shared.pending.news.notified() => {}
-            () = sleep(LOOK_EVERY), if more => {}
+            () = shared.pending.has_data.notified() => {}
+            () = sleep(IN_FLIGHT_CHECK_INTERVAL), if more => {}
             () = events.closed() => return,
-            () = shared.end.cancelled() => return,
+            () = shared.shutdown.cancelled() => return,
         }
         match send(&shared.pending, events).await {
             Some(later) => more = later,
             None => return,
         }
         tokio::select! {
-            () = sleep(FLUSH_EVERY) => {}
+            () = sleep(FLUSH_INTERVAL) => {}
             () = shared.pending.first.notified() => {}
         }
     }

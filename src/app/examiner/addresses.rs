@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use tokio_util::task::AbortOnDropHandle;
 
-use super::cluster::{Cluster, followers_of, nodes};
-use crate::app::client_programs::{add_password, of_node, value_of, variables_and_journal};
-use crate::model::{Lab, Node, NodeName, Stage};
+use super::cluster::{LabHandle, standbys_of, nodes};
+use crate::app::client_programs::{add_password, node_variable, value_of, variables_and_journal};
+use crate::model::{Lab, Node, NodeName, LabStage};
 use crate::pg::sql::{DATABASE, LESSON_ROLE};
 use crate::relay::tap::{PRIMARY, STANDBY, Taps};
 
-pub(super) struct Addresses {
+pub(super) struct ExamAddresses {
     pub taps: Arc<Taps>,
     /// The program's environment. It has none of libpq's options: the program's own settings are examined.
     pub variables: Vec<(String, String)>,
@@ -20,14 +20,14 @@ pub(super) struct Addresses {
     tasks: Vec<AbortOnDropHandle<()>>,
 }
 
-impl Addresses {
+impl ExamAddresses {
     /// Waits for the lab to come up, and opens the taps.
-    pub(super) async fn open(cluster: &Cluster, functions: &[String]) -> Result<Self, String> {
+    pub(super) async fn open(cluster: &LabHandle, functions: &[String]) -> Result<Self, String> {
         let (mut variables, _) =
             variables_and_journal(Some(&cluster.lab().shared.lab)).await.map_err(|why| why.to_string())?;
-        cluster.until("its servers", |lab| lab.shared.stage == Stage::Live && nodes(lab).all(Node::answers)).await?;
+        cluster.wait_until("its servers", |lab| lab.shared.stage == LabStage::Live && nodes(lab).all(Node::answers)).await?;
         let (lab, taps) = (cluster.lab(), Arc::new(Taps::new(functions.to_vec())));
-        let routes: Vec<_> = nodes(&lab).map(|node| (of_node(node.name.as_str()), node.name.clone())).collect();
+        let routes: Vec<_> = nodes(&lab).map(|node| (node_variable(node.name.as_str()), node.name.clone())).collect();
         let address = |variable: &str| value_of(&variables, variable)?.parse().ok();
         taps.network.send_modify(|network| {
             network.nodes =
@@ -37,7 +37,7 @@ impl Addresses {
         variables.retain(|(name, _)| ["PGUSER", "PGDATABASE", "PGPASSFILE"].contains(&name.as_str()));
         let tasks = vec![AbortOnDropHandle::new(tokio::spawn(refuse_while_down(cluster.clone(), Arc::clone(&taps))))];
         let mut addresses = Self { taps, variables, listening: Vec::new(), tasks };
-        addresses.point_to(&lab, lab.first().primary.as_ref().ok_or("there is no primary")?);
+        addresses.route_to(&lab, lab.first().primary.as_ref().ok_or("there is no primary")?);
         for name in [PRIMARY, STANDBY].into_iter().chain(routes.iter().map(|(variable, _)| variable.as_str())) {
             addresses.tap(name).map_err(|why| format!("can't open an address for the program: {why}"))?;
         }
@@ -73,23 +73,23 @@ impl Addresses {
     }
 
     /// Routes new connections: the primary address to this node, the standby address to its first standby, or to the node itself if it has none.
-    pub(super) fn point_to(&self, lab: &Lab, primary: &NodeName) {
-        let standby = followers_of(lab, primary).into_iter().find(|node| node.answers());
+    pub(super) fn route_to(&self, lab: &Lab, primary: &NodeName) {
+        let standby = standbys_of(lab, primary).into_iter().find(|node| node.answers());
         let routes = [(PRIMARY, primary), (STANDBY, standby.map_or(primary, |node| &node.name))];
         let routes = routes.map(|(tap, node)| (tap.to_owned(), node.clone()));
         self.taps.network.send_modify(|network| network.routes.extend(routes));
     }
 
-    pub(super) fn of(&self, tap: &str) -> Option<SocketAddr> {
+    pub(super) fn address_of(&self, tap: &str) -> Option<SocketAddr> {
         self.listening.iter().find(|(name, _)| name == tap).map(|(_, at)| *at)
     }
 
-    pub(super) fn has(&self, address: SocketAddr) -> bool {
+    pub(super) fn contains(&self, address: SocketAddr) -> bool {
         self.listening.iter().any(|(_, at)| *at == address)
     }
 }
 
-async fn refuse_while_down(mut cluster: Cluster, taps: Arc<Taps>) {
+async fn refuse_while_down(mut cluster: LabHandle, taps: Arc<Taps>) {
     while cluster.states.changed().await.is_ok() {
         let lab = cluster.lab();
         let down = nodes(&lab).filter(|node| node.is_down());

@@ -13,53 +13,53 @@ use crate::model::work::exam::{Grade, Trial};
 use crate::model::{Lab, Node, NodeName};
 
 /// How long the lab may take to reach a state.
-const PATIENCE: Duration = Duration::from_mins(1);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A handle to the lab running in this process.
 #[derive(Clone, Debug)]
-pub struct Cluster {
+pub struct LabHandle {
     pub states: watch::Receiver<Arc<Lab>>,
     pub inbox: mpsc::Sender<Msg>,
 }
 
-impl Cluster {
+impl LabHandle {
     /// The state at the last tick.
     pub fn lab(&self) -> Arc<Lab> {
         Arc::clone(&self.states.borrow())
     }
 
     /// Runs a command to completion. The next state shows what it did.
-    pub(super) async fn ask(&self, command: impl Into<Command>) -> Result<(), String> {
-        let reply = socket_client::ask(Some(&self.lab().shared.lab), command.into().to_string()).await;
+    pub(super) async fn try_execute(&self, command: impl Into<Command>) -> Result<(), String> {
+        let reply = socket_client::call(Some(&self.lab().shared.lab), command.into().to_string()).await;
         reply.map_err(|why| why.to_string())?.error.map_or(Ok(()), Err)?;
         self.next_tick().await
     }
 
     /// Like `ask`, but names the command in the error.
-    pub(super) async fn order(&self, command: impl Into<Command>) -> Result<(), String> {
+    pub(super) async fn execute(&self, command: impl Into<Command>) -> Result<(), String> {
         let command = command.into();
-        self.ask(command.clone()).await.map_err(|why| format!("the lab could not run `{command}`: {why}"))
+        self.try_execute(command.clone()).await.map_err(|why| format!("the lab could not run `{command}`: {why}"))
     }
 
     async fn next_tick(&self) -> Result<(), String> {
         let now = self.lab().shared.now;
-        self.until("the next tick", |lab| lab.shared.now > now).await
+        self.wait_until("the next tick", |lab| lab.shared.now > now).await
     }
 
-    pub(super) async fn until(&self, what: &str, holds: impl Fn(&Lab) -> bool) -> Result<(), String> {
+    pub(super) async fn wait_until(&self, what: &str, condition: impl Fn(&Lab) -> bool) -> Result<(), String> {
         let mut states = self.states.clone();
-        let held = timeout(PATIENCE, states.wait_for(|lab| holds(lab))).await.is_ok_and(|held| held.is_ok());
-        if held { Ok(()) } else { Err(format!("timed out waiting for {what}")) }
+        let reached = timeout(WAIT_TIMEOUT, states.wait_for(|lab| condition(lab))).await.is_ok_and(|reached| reached.is_ok());
+        if reached { Ok(()) } else { Err(format!("timed out waiting for {what}")) }
     }
 
     /// Waits until a standby has all the WAL that its primary has written so far.
-    pub(super) async fn until_replicated(&self, primary: &NodeName, standby: &NodeName) -> Result<(), String> {
+    pub(super) async fn wait_for_catchup(&self, primary: &NodeName, standby: &NodeName) -> Result<(), String> {
         self.next_tick().await?;
         let asked = Some(self.lab().shared.now);
-        self.until("a sample of the primary", |lab| node(lab, primary).and_then(Node::look_began) >= asked).await?;
+        self.wait_until("a sample of the primary", |lab| node(lab, primary).and_then(Node::sample_started_at) >= asked).await?;
         let position = |lab: &Lab, name| Some(node(lab, name)?.sample.as_ref()?.wal);
         let written = position(&self.lab(), primary);
-        self.until(&format!("{standby} to catch up"), |lab| position(lab, standby) >= written).await
+        self.wait_until(&format!("{standby} to catch up"), |lab| position(lab, standby) >= written).await
     }
 
     pub(super) async fn report_grade(&self, trial: Trial, grade: Grade, why: &str) {
@@ -76,8 +76,8 @@ pub(super) fn node<'a>(lab: &'a Lab, name: &NodeName) -> Option<&'a Node> {
     nodes(lab).find(|node| node.name == *name)
 }
 
-pub(super) fn followers_of<'a>(lab: &'a Lab, upstream: &'a NodeName) -> Vec<&'a Node> {
-    lab.groups.iter().flat_map(|group| group.followers_of(upstream)).collect()
+pub(super) fn standbys_of<'a>(lab: &'a Lab, upstream: &'a NodeName) -> Vec<&'a Node> {
+    lab.groups.iter().flat_map(|group| group.standbys_of(upstream)).collect()
 }
 
 pub(super) fn sql_on(node: &NodeName, text: &str) -> Command {

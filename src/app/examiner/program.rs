@@ -18,21 +18,21 @@ use tokio::time::timeout;
 use crate::app::client_programs;
 use crate::model::safe_text;
 use crate::relay::sockets;
-use crate::runtime::owner::Stat;
+use crate::runtime::owner::ProcStat;
 
 /// Kills the program's process group when its own standard input ends: the kernel closes that pipe after `kill -9`, too.
 const GUARD: &str = "trap '' TERM INT HUP; read _; kill -s KILL -- -$0";
 /// How many bytes and lines of the program's last output are reported.
-const LAST: (usize, usize) = (2_000, 4);
+const OUTPUT_TAIL: (usize, usize) = (2_000, 4);
 
-pub(super) struct Program {
+pub(super) struct ExaminedProgram {
     child: Child,
     _guard: Child,
     group: Pid,
     output: watch::Receiver<Vec<u8>>,
 }
 
-impl Program {
+impl ExaminedProgram {
     pub(super) fn start(words: &[String], variables: &[(String, String)]) -> io::Result<Self> {
         let (reader, writer) = io::pipe()?;
         let mut command = client_programs::command(&words[0], &words[1..], variables);
@@ -49,7 +49,7 @@ impl Program {
             while let Ok(count @ 1..) = reader.read(&mut chunk).await {
                 last.send_modify(|last| {
                     last.extend(&chunk[..count]);
-                    last.drain(..last.len().saturating_sub(LAST.0));
+                    last.drain(..last.len().saturating_sub(OUTPUT_TAIL.0));
                 });
             }
         });
@@ -57,13 +57,13 @@ impl Program {
     }
 
     /// Describes how the program exited, with its last output; None while it runs.
-    pub(super) async fn ended(&mut self) -> Option<String> {
+    pub(super) async fn exit_summary(&mut self) -> Option<String> {
         let status = self.child.try_wait().ok()??;
         // Until the output's end, unless a child of the program holds the pipe open.
         drop(timeout(Duration::from_millis(200), self.output.wait_for(|_| false)).await);
         let signal = || format!("by signal {}", status.signal().unwrap_or(0));
         let how = status.code().map_or_else(signal, |code| format!("with exit code {code}"));
-        Some(format!("ended {how}.{}", self.last_words()))
+        Some(format!("ended {how}.{}", self.output_tail()))
     }
 
     pub(super) fn has_succeeded(&mut self) -> bool {
@@ -71,20 +71,20 @@ impl Program {
     }
 
     /// Its last lines, to append to a message; empty if it has printed nothing.
-    pub(super) fn last_words(&self) -> String {
+    pub(super) fn output_tail(&self) -> String {
         let text = String::from_utf8_lossy(&self.output.borrow()).into_owned();
         let mut lines: Vec<String> =
             text.lines().map(str::trim).filter(|line| !line.is_empty()).map(safe_text).collect();
         lines.dedup();
-        let last = &lines[lines.len().saturating_sub(LAST.1)..];
+        let last = &lines[lines.len().saturating_sub(OUTPUT_TAIL.1)..];
         if last.is_empty() { String::new() } else { format!(" It printed:\n{}", last.join("\n")) }
     }
 
     /// The addresses that it has TCP connections to. Only Linux reports them.
     pub(super) fn peers(&self) -> Vec<SocketAddr> {
-        let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
+        let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
         // Not by rustix's getpgid: it can't return the group 0 of the kernel's threads.
-        let group = |process: &Path| Some(Stat::parse(&fs::read_to_string(process.join("stat")).ok()?)?.group);
+        let group = |process: &Path| Some(ProcStat::parse(&fs::read_to_string(process.join("stat")).ok()?)?.group);
         let own = entries("/proc".as_ref()).filter(|process| group(&process.path()) == Some(self.group.as_raw_pid()));
         let files = own.flat_map(|process| entries(&process.path().join("fd")));
         let files: BTreeSet<String> =
@@ -95,7 +95,7 @@ impl Program {
     }
 }
 
-impl Drop for Program {
+impl Drop for ExaminedProgram {
     fn drop(&mut self) {
         let _ = kill_process_group(self.group, Signal::KILL);
     }

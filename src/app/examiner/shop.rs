@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::addresses::Addresses;
-use super::cluster::Cluster;
-use super::trials::is_whole;
-use super::{Examiner, Stop};
-use crate::app::client_programs::of_node;
+use super::addresses::ExamAddresses;
+use super::cluster::LabHandle;
+use super::trials::is_healthy;
+use super::{Examiner, ExamAbort};
+use crate::app::client_programs::node_variable;
 use crate::app::setup;
 use crate::cli::ExamLimits;
 use crate::exam::TrialReport;
@@ -25,40 +25,40 @@ const LIMITS: ExamLimits = ExamLimits {
 };
 
 /// Runs the trial and reports the result without the advice, since finding the fix is the exercise. A `reset` cancels it.
-pub async fn examine(cluster: Cluster, trial: Trial, conninfo: Vec<(String, String)>) {
+pub async fn examine(cluster: LabHandle, trial: Trial, conninfo: Vec<(String, String)>) {
     let mut states = cluster.states.clone();
     let is_reset = async { drop(states.wait_for(|lab| lab.shared.exam.is_none() || lab.shared.is_resetting()).await) };
     let (grade, why) = tokio::select! {
         () = is_reset => return,
-        tried = try_out(&cluster, trial, &conninfo) => match tried {
+        tried = run_trial(&cluster, trial, &conninfo) => match tried {
             Ok(report) => (report.grade, report.why),
-            Err(Stop(_, why)) => (Grade::Skipped, why),
+            Err(ExamAbort(_, why)) => (Grade::Skipped, why),
         },
     };
     cluster.report_grade(trial, grade, &why).await;
 }
 
-async fn try_out(cluster: &Cluster, trial: Trial, conninfo: &[(String, String)]) -> Result<TrialReport, Stop> {
+async fn run_trial(cluster: &LabHandle, trial: Trial, conninfo: &[(String, String)]) -> Result<TrialReport, ExamAbort> {
     let first = cluster.lab().first().primary.clone();
-    let mut addresses = Addresses::open(cluster, &[]).await?;
+    let mut addresses = ExamAddresses::open(cluster, &[]).await?;
     if let Some(programs) = setup::client_programs().filter(|programs| programs.path("psql").is_file()) {
         let psql = programs.environment().into_iter().chain([("PSQL", programs.path("psql").into())]);
         addresses.variables.extend(psql.map(|(name, value)| (name.to_owned(), value.to_string_lossy().into_owned())));
     }
     let words = ["sh", "-c", SCRIPT, "shop", &with_addresses(conninfo, &addresses)].map(str::to_owned);
     let mut examiner = Examiner::start(cluster, addresses, &words, LIMITS)?;
-    let report = examiner.try_out(trial, Duration::ZERO).await?;
-    examiner.mend().await?;
+    let report = examiner.run_trial(trial, Duration::ZERO).await?;
+    examiner.repair().await?;
     drop(examiner);
     if let Some(first) = first.filter(|first| cluster.lab().first().primary.as_ref() != Some(first)) {
-        cluster.order(HandoverCommand::Switchover(first)).await?;
-        cluster.until("all standbys to stream", is_whole).await?;
+        cluster.execute(HandoverCommand::Switchover(first)).await?;
+        cluster.wait_until("all standbys to stream", is_healthy).await?;
     }
     Ok(report)
 }
 
-fn with_addresses(conninfo: &[(String, String)], addresses: &Addresses) -> String {
-    let address = |host: &str| addresses.of(&if host == PRIMARY_HOST { PRIMARY.to_owned() } else { of_node(host) });
+fn with_addresses(conninfo: &[(String, String)], addresses: &ExamAddresses) -> String {
+    let address = |host: &str| addresses.address_of(&if host == PRIMARY_HOST { PRIMARY.to_owned() } else { node_variable(host) });
     let one = |(keyword, value): &(String, String)| {
         let each = |part: fn(SocketAddr) -> String| {
             value.split(',').filter_map(address).map(part).collect::<Vec<_>>().join(",")

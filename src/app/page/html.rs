@@ -1,9 +1,9 @@
 //! The page's HTML. All user-written text goes through [`Markup`], which escapes it.
 
-use crate::app::page::Stop;
-use crate::model::lessons::script::Question;
+use crate::app::page::PausePoint;
+use crate::model::lessons::script::QuizQuestion;
 use crate::report::markup::Markup;
-use crate::ui::lesson::words::{Ran, Words};
+use crate::ui::lesson::words::{ExecutedSql, LessonText};
 
 pub(in crate::app) const STYLE: &str = include_str!("style.css");
 const SCREEN: &str = include_str!("screen.js");
@@ -13,7 +13,7 @@ const LIVE: &str = include_str!("live.js");
 
 /// A complete page with `body` below its heading.
 pub(in crate::app) fn page(title: &str, summary: &str, body: Markup) -> String {
-    let mut page = Markup::beginning("<!DOCTYPE html>\n");
+    let mut page = Markup::with_prologue("<!DOCTYPE html>\n");
     page.open("html", &[("lang", &"en")]).open("head", &[]).empty("meta", &[("charset", &"utf-8")]);
     page.empty("meta", &[("name", &"viewport"), ("content", &"width=device-width, initial-scale=1")]);
     page.leaf("title", &[], title).open("style", &[]).raw(STYLE).close().close();
@@ -23,10 +23,10 @@ pub(in crate::app) fn page(title: &str, summary: &str, body: Markup) -> String {
 }
 
 /// The player of a recording. `film` is compressed.
-pub(super) fn recorded(stops: &[Stop], film: &str) -> Markup {
+pub(super) fn recorded(stops: &[PausePoint], animation: &str) -> Markup {
     let mut page = Markup::default();
-    film_and_words(&mut page, stops);
-    page.leaf("script", &[("type", &"text/plain"), ("id", &"film")], film);
+    player_and_text(&mut page, stops);
+    page.leaf("script", &[("type", &"text/plain"), ("id", &"film")], animation);
     script(&mut page, RECORDED);
     page
 }
@@ -37,7 +37,7 @@ pub(in crate::app) fn live() -> String {
     body.open("nav", &[]).leaf("span", &[("id", &"state"), ("role", &"status")], "Connecting");
     body.leaf("button", &[("id", &"now"), ("hidden", &"")], "Back to now (t)");
     body.leaf("button", &[("id", &"stuck"), ("aria-pressed", &false)], "I'm stuck").close();
-    film_and_words(&mut body, &[]);
+    player_and_text(&mut body, &[]);
     script(&mut body, LIVE);
     page("replab", "", body)
 }
@@ -47,7 +47,7 @@ fn script(page: &mut Markup, start: &'static str) {
     page.open("script", &[]).raw("//<![CDATA[\n").raw(SCREEN).raw(PLAYER).raw(start).raw("//]]>").close();
 }
 
-fn film_and_words(page: &mut Markup, stops: &[Stop]) {
+fn player_and_text(page: &mut Markup, stops: &[PausePoint]) {
     page.open("main", &[]);
     player(page);
     page.open("section", &[("id", &"words"), ("aria-label", &"Lesson")]);
@@ -80,7 +80,7 @@ fn player(page: &mut Markup) {
 }
 
 /// The text of a step. Only the reveal marks the correct choice, because viewers receive the question earlier.
-pub(in crate::app) fn text(step: usize, words: &Words) -> Markup {
+pub(in crate::app) fn text(step: usize, words: &LessonText) -> Markup {
     let mut page = Markup::default();
     page.open("article", &[("data-step", &step), ("data-kind", &words.kind)]);
     if let Some((question, right)) = words.answers {
@@ -91,8 +91,8 @@ pub(in crate::app) fn text(step: usize, words: &Words) -> Markup {
         choices(&mut page, question);
     }
     page.open("ul", &[("class", &"figures"), ("aria-live", &"off")]);
-    for figure in &words.figures {
-        page.leaf("li", &[], figure);
+    for metric in &words.metrics {
+        page.leaf("li", &[], metric);
     }
     page.close();
     for one in &words.sql {
@@ -101,7 +101,7 @@ pub(in crate::app) fn text(step: usize, words: &Words) -> Markup {
     page
 }
 
-fn choices(page: &mut Markup, question: &Question) {
+fn choices(page: &mut Markup, question: &QuizQuestion) {
     page.open("ol", &[("class", &"choices")]);
     for choice in &question.choices {
         page.open("li", &[]).open("button", &[]).prose(choice).close().close();
@@ -109,7 +109,7 @@ fn choices(page: &mut Markup, question: &Question) {
     page.close();
 }
 
-fn sql(page: &mut Markup, ran: &Ran) {
+fn sql(page: &mut Markup, ran: &ExecutedSql) {
     page.open("div", &[("class", &"sql")]).leaf("pre", &[], &ran.statement).open("dl", &[]);
     for (node, answer, is_error) in &ran.answers {
         page.leaf("dt", &[], node);

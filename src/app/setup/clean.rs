@@ -7,9 +7,9 @@ use color_eyre::eyre::Result;
 use tokio::time::sleep;
 
 use super::hint;
-use crate::app::print::{complain, print, print_json};
-use crate::app::{files, places, socket};
-use crate::cli::{CleanArgs, Common, UsageError, exit};
+use crate::app::print::{print_message, print, print_json};
+use crate::app::{files, paths, socket};
+use crate::cli::{CleanArgs, GlobalOptions, UsageError, exit};
 use crate::model::safe_text;
 use crate::runtime::docker::{self, Engine};
 use crate::runtime::process::clean as folders;
@@ -17,8 +17,8 @@ use crate::runtime::{Leftover, RuntimeError, owner};
 
 /// The resources that labs left or still use, on the engine (if reachable) and on disk.
 pub async fn leftovers(engine: Option<&Engine>) -> Result<Vec<Leftover>> {
-    let mut found = folders::leftovers(&places::dirs()?);
-    found.extend(socket::leftovers(&places::sockets()?));
+    let mut found = folders::leftovers(&paths::dirs()?);
+    found.extend(socket::leftovers(&paths::sockets()?));
     found.extend(docker::abandoned_builds());
     found.extend(docker::abandoned_forwards());
     if let Some(engine) = engine {
@@ -35,10 +35,10 @@ pub fn orphans(all: &[Leftover]) -> Vec<&Leftover> {
 }
 
 /// An engine may still be executing a killed lab's last requests. Cleanup is complete only if a scan this much later finds nothing.
-const ENGINE_SETTLES: Duration = Duration::from_secs(1);
+const ENGINE_RESCAN_DELAY: Duration = Duration::from_secs(1);
 
 impl CleanArgs {
-    fn of<'a>(&self, found: &'a [Leftover]) -> Vec<&'a Leftover> {
+    fn select<'a>(&self, found: &'a [Leftover]) -> Vec<&'a Leftover> {
         let is_named = |left: &&Leftover| {
             self.labs.is_empty() || left.owner.as_ref().is_some_and(|owner| self.labs.contains(&owner.lab))
         };
@@ -46,72 +46,72 @@ impl CleanArgs {
     }
 
     /// Refuses a name that no lab has, or that of a running lab.
-    fn judge(&self, found: &[Leftover]) -> Result<(), UsageError> {
+    fn validate(&self, found: &[Leftover]) -> Result<(), UsageError> {
         let labs =
             |of: &[&Leftover]| of.iter().filter_map(|l| Some(l.owner.as_ref()?.lab.clone())).collect::<BTreeSet<_>>();
-        let (there, all) = (labs(&orphans(found)), labs(&found.iter().collect::<Vec<_>>()));
-        let Some(lab) = self.labs.iter().find(|lab| !there.contains(*lab)) else { return Ok(()) };
+        let (orphaned, all) = (labs(&orphans(found)), labs(&found.iter().collect::<Vec<_>>()));
+        let Some(lab) = self.labs.iter().find(|lab| !orphaned.contains(*lab)) else { return Ok(()) };
         let why = if all.contains(lab) {
             format!("lab {lab} is running, here or on another machine, or belongs to another user: quit it first")
-        } else if there.is_empty() {
+        } else if orphaned.is_empty() {
             format!("no lab {} was left behind, and no other lab either", safe_text(lab))
         } else {
-            let there = there.into_iter().collect::<Vec<_>>().join(", ");
-            format!("no lab {} was left behind; leftover labs: {there}", safe_text(lab))
+            let orphaned = orphaned.into_iter().collect::<Vec<_>>().join(", ");
+            format!("no lab {} was left behind; leftover labs: {orphaned}", safe_text(lab))
         };
         Err(UsageError(why))
     }
 }
 
-pub async fn run(common: &Common, args: &CleanArgs) -> Result<u8> {
-    let (engine, unseen) = match Engine::connect_if_any().await {
+pub async fn run(common: &GlobalOptions, args: &CleanArgs) -> Result<u8> {
+    let (engine, engine_error) = match Engine::connect_if_any().await {
         Ok(engine) => (engine, None),
         Err(e) => (None, Some(format!("{}{}", e.why, hint(&e)))),
     };
-    let mut sweep = Sweep { common, args, engine, unseen, gone: Vec::new(), stays: Vec::new() };
+    let mut cleanup = Cleanup { common, args, engine, engine_error, removed: Vec::new(), failures: Vec::new() };
     if !args.labs.is_empty() {
-        let found = sweep.look().await?;
-        if let (Err(why), Some(unseen)) = (args.judge(&found), &sweep.unseen) {
-            complain(&format!("{why}; but the Docker engine was not checked: {unseen}"))?;
+        let found = cleanup.scan().await?;
+        if let (Err(why), Some(engine_error)) = (args.validate(&found), &cleanup.engine_error) {
+            print_message(&format!("{why}; but the Docker engine was not checked: {engine_error}"))?;
             return Ok(exit::ENGINE);
         }
-        args.judge(&found)?;
+        args.validate(&found)?;
     }
-    let spared = sweep.until_clean().await?;
-    sweep.print_result(spared)
+    let spared = cleanup.until_clean().await?;
+    cleanup.print_result(spared)
 }
 
-struct Sweep<'a> {
-    common: &'a Common,
+struct Cleanup<'a> {
+    common: &'a GlobalOptions,
     args: &'a CleanArgs,
     engine: Option<Engine>,
     /// Why the engine can't be searched, if there should be one.
-    unseen: Option<String>,
-    gone: Vec<Leftover>,
+    engine_error: Option<String>,
+    removed: Vec<Leftover>,
     /// What couldn't be removed, and why.
-    stays: Vec<String>,
+    failures: Vec<String>,
 }
 
-impl Sweep<'_> {
+impl Cleanup<'_> {
     /// Searches and removes until nothing more is found. Returns how many resources with an owner the last search found.
     async fn until_clean(&mut self) -> Result<usize> {
         loop {
-            let found = self.look().await?;
-            let before = self.gone.len();
+            let found = self.scan().await?;
+            let before = self.removed.len();
             self.remove_found(&found).await?;
-            let labs_went = self.gone[before..].iter().any(|left| left.owner.is_some());
-            if self.engine.is_none() || self.args.dry_run || !labs_went {
+            let removed_labs = self.removed[before..].iter().any(|left| left.owner.is_some());
+            if self.engine.is_none() || self.args.dry_run || !removed_labs {
                 return Ok(found.iter().filter(|left| left.owner.is_some()).count());
             }
-            sleep(ENGINE_SETTLES).await;
+            sleep(ENGINE_RESCAN_DELAY).await;
         }
     }
 
     /// If the engine goes away meanwhile, the rest is still searched.
-    async fn look(&mut self) -> Result<Vec<Leftover>> {
+    async fn scan(&mut self) -> Result<Vec<Leftover>> {
         match leftovers(self.engine.as_ref()).await {
             Err(why) if self.engine.take().is_some() => {
-                self.unseen = Some(why.to_string());
+                self.engine_error = Some(why.to_string());
                 leftovers(None).await
             }
             found => found,
@@ -119,9 +119,9 @@ impl Sweep<'_> {
     }
 
     async fn remove_found(&mut self, found: &[Leftover]) -> Result<()> {
-        self.stays.clear();
-        for left in self.args.of(found) {
-            if self.gone.iter().any(|one| one.id == left.id) {
+        self.failures.clear();
+        for left in self.args.select(found) {
+            if self.removed.iter().any(|one| one.id == left.id) {
                 continue;
             }
             match if self.args.dry_run { Ok(()) } else { remove(self.engine.as_ref(), left).await } {
@@ -130,35 +130,35 @@ impl Sweep<'_> {
                         let verb = if self.args.dry_run { "would remove" } else { "removed" };
                         print(&format!("{verb} {} {}\n", left.kind, left.name))?;
                     }
-                    self.gone.push(left.clone());
+                    self.removed.push(left.clone());
                 }
-                Err(why) => self.stays.push(format!("{}: {why}{}", left.name, hint(&why))),
+                Err(why) => self.failures.push(format!("{}: {why}{}", left.name, hint(&why))),
             }
         }
         Ok(())
     }
 
     fn print_result(self, spared: usize) -> Result<u8> {
-        for why in &self.stays {
-            complain(why)?;
+        for why in &self.failures {
+            print_message(why)?;
         }
-        if let Some(why) = &self.unseen {
-            complain(&format!("the Docker engine was not checked: {why}"))?;
+        if let Some(why) = &self.engine_error {
+            print_message(&format!("the Docker engine was not checked: {why}"))?;
         }
         if !self.args.dry_run {
-            let kept = places::kept()?;
-            for owner in self.gone.iter().filter_map(|left| left.owner.as_ref()) {
+            let kept = paths::kept_labs()?;
+            for owner in self.removed.iter().filter_map(|left| left.owner.as_ref()) {
                 files::remove(&kept.join(format!("{}.pgpass", owner.lab)))?;
             }
         }
-        let whole = self.stays.is_empty() && self.unseen.is_none();
+        let complete = self.failures.is_empty() && self.engine_error.is_none();
         if self.common.json {
-            print_json(&self.gone)?;
-        } else if self.gone.is_empty() && whole && !self.common.quiet {
+            print_json(&self.removed)?;
+        } else if self.removed.is_empty() && complete && !self.common.quiet {
             let others = format!(" ({spared} resources belong to running labs or other users)");
             print(&format!("nothing was left behind{}\n", if spared > 0 { &others } else { "" }))?;
         }
-        Ok(match (self.unseen, whole) {
+        Ok(match (self.engine_error, complete) {
             (Some(_), _) => exit::ENGINE,
             (None, false) => exit::FAILED,
             (None, true) => exit::OK,
@@ -184,7 +184,7 @@ mod tests {
 
     /// A running lab, another user's lab and a resource without an owner are kept.
     #[test]
-    fn only_this_users_labs_that_nobody_owns_any_more_go() {
+    fn only_own_orphaned_labs_are_removed() {
         let mine = owner::current("00000001");
         let left = |name: &str, owner: Option<Owner>, alive| Leftover {
             kind: "folder".to_owned(),
@@ -201,9 +201,9 @@ mod tests {
         ];
         assert_eq!(orphans(&all), [&all[0]]);
         let named = |lab: &str| CleanArgs { labs: vec![lab.to_owned()], ..CleanArgs::default() };
-        assert_eq!((named("00000001").of(&all), named("00000002").of(&all)), (vec![&all[0]], vec![]));
-        assert!(named("00000001").judge(&all).is_ok() && CleanArgs::default().judge(&all).is_ok());
-        let why = |lab: &str, all: &[Leftover]| named(lab).judge(all).expect_err("refused").to_string();
+        assert_eq!((named("00000001").select(&all), named("00000002").select(&all)), (vec![&all[0]], vec![]));
+        assert!(named("00000001").validate(&all).is_ok() && CleanArgs::default().validate(&all).is_ok());
+        let why = |lab: &str, all: &[Leftover]| named(lab).validate(all).expect_err("refused").to_string();
         assert_eq!(why("00000002", &all), "no lab 00000002 was left behind; leftover labs: 00000001");
         assert!(why("00000001", &all[1..]).contains("quit it first"));
     }

@@ -5,77 +5,78 @@ use serde::Serialize;
 use tokio_util::task::TaskTracker;
 
 use super::clean::{leftovers, orphans};
-use super::{Here, Needs, Requirements, broken_off, capacity, docker_runtime, no_freezer, phases, programs_here};
+use super::{LocalPrograms, RuntimeNeeds, Requirements, check_aborted, capacity, docker_runtime, no_freezer, progress_printer, find_local_programs};
 use crate::app::print::{print, print_json};
-use crate::app::{places, signals};
-use crate::cli::{Common, exit};
+use crate::app::{paths, signals};
+use crate::cli::{GlobalOptions, exit};
 use crate::model::safe_text;
 use crate::runtime::docker::{self, Engine, Image};
 use crate::runtime::{Leftover, Provision as _, RuntimeError, free_bytes, owner, versions};
 
 #[derive(Debug, Serialize)]
-struct Check {
+struct DoctorCheck {
     what: &'static str,
     ok: bool,
     found: String,
-    mend: Option<String>,
+    #[serde(rename = "mend")]
+fix: Option<String>,
 }
 
-impl Check {
+impl DoctorCheck {
     fn passed(what: &'static str, found: impl Into<String>) -> Self {
-        Self { what, ok: true, found: found.into(), mend: None }
+        Self { what, ok: true, found: found.into(), fix: None }
     }
 
-    fn failed(what: &'static str, found: String, mend: Option<String>) -> Self {
-        Self { what, ok: false, found, mend }
+    fn failed(what: &'static str, found: String, fix: Option<String>) -> Self {
+        Self { what, ok: false, found, fix }
     }
 
-    fn of(what: &'static str, found: Result<String, RuntimeError>) -> Self {
+    fn from_result(what: &'static str, found: Result<String, RuntimeError>) -> Self {
         found.map_or_else(|e| Self::failed(what, e.why, e.hint), |found| Self::passed(what, found))
     }
 
     fn row(&self) -> String {
-        let mend = self.mend.as_ref().map_or(String::new(), |mend| format!("\n{:22}-> {mend}", ""));
-        format!("{:4} {:<16} {}{mend}\n", if self.ok { "ok" } else { "no" }, self.what, self.found)
+        let fix = self.fix.as_ref().map_or(String::new(), |fix| format!("\n{:22}-> {fix}", ""));
+        format!("{:4} {:<16} {}{fix}\n", if self.ok { "ok" } else { "no" }, self.what, self.found)
     }
 }
 
 /// `replab doctor`: what works here. Succeeds if at least one runtime does.
-pub async fn run(common: &Common) -> Result<u8> {
-    let proofs = TaskTracker::new();
-    signals::with_proofs(check_all(common, &proofs), &mut signals::ended(), &proofs).await
+pub async fn run(common: &GlobalOptions) -> Result<u8> {
+    let probes = TaskTracker::new();
+    signals::with_probes(check_all(common, &probes), &mut signals::shutdown(), &probes).await
 }
 
-async fn check_all(common: &Common, proofs: &TaskTracker) -> Result<u8> {
-    let required = Requirements::of(common, Needs::default())?;
+async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
+    let required = Requirements::of(common, RuntimeNeeds::default())?;
     let engine = Engine::connect().await;
-    let mut checks = vec![Check::of("docker engine", engine.clone().map(|e| format!("reachable at {}", e.place())))];
+    let mut checks = vec![DoctorCheck::from_result("docker engine", engine.clone().map(|e| format!("reachable at {}", e.address())))];
     if let Ok(engine) = &engine {
-        checks.extend(image_checks(&required, engine, proofs).await);
+        checks.extend(image_checks(&required, engine, probes).await);
     }
-    let dirs = places::dirs()?;
-    let programs = programs_here(&required, &dirs).map(|here| match here {
-        Here::There(p) => {
+    let dirs = paths::dirs()?;
+    let programs = find_local_programs(&required, &dirs).map(|here| match here {
+        LocalPrograms::Installed(p) => {
             let warning = p.warning().map_or(String::new(), |warning| format!(" ({warning})"));
-            format!("PostgreSQL {} in {}{warning}", p.version(), p.folder().display())
+            format!("PostgreSQL {} in {}{warning}", p.version(), p.dir().display())
         }
-        Here::ToFetch(client) => format!("none; {} fetches them for the first lab", client.name),
+        LocalPrograms::Fetchable(client) => format!("none; {} fetches them for the first lab", client.name),
     });
-    checks.extend([Check::of("programs", programs), terminal_check()]);
+    checks.extend([DoctorCheck::from_result("programs", programs), terminal_check()]);
     for (what, path, variable) in [("cache", &dirs.cache, "XDG_CACHE_HOME"), ("state", &dirs.state, "XDG_STATE_HOME")] {
-        let written = capacity::try_to_write(path, variable);
-        checks.push(Check::of(what, written.map(|()| format!("{} (writable)", path.display()))));
+        let written = capacity::probe_write(path, variable);
+        checks.push(DoctorCheck::from_result(what, written.map(|()| format!("{} (writable)", path.display()))));
     }
     let free = free_bytes(&dirs.state).map_or_else(|e| e.to_string(), |b| format!("{:.1} GB free", b as f64 / 1e9));
-    checks.push(Check::of("disk", capacity::room(&dirs.state, common.disk_floor).map(|()| free)));
-    checks.push(Check::of("limits", capacity::limits(required.allows_process()).map(|()| "high enough".to_owned())));
+    checks.push(DoctorCheck::from_result("disk", capacity::check_disk_space(&dirs.state, common.disk_floor).map(|()| free)));
+    checks.push(DoctorCheck::from_result("limits", capacity::check_limits(required.allows_process()).map(|()| "high enough".to_owned())));
     let left = orphans(&leftovers(engine.as_ref().ok()).await?).len();
-    let mend = (left > 0).then(|| "replab clean".to_owned());
-    checks.push(Check { what: "leftovers", ok: left == 0, found: format!("{left} from earlier labs"), mend });
+    let fix = (left > 0).then(|| "replab clean".to_owned());
+    checks.push(DoctorCheck { what: "leftovers", ok: left == 0, found: format!("{left} from earlier labs"), fix });
     if common.json {
         print_json(&checks)?;
     } else {
-        print(&checks.iter().map(Check::row).collect::<String>())?;
+        print(&checks.iter().map(DoctorCheck::row).collect::<String>())?;
     }
     let usable = |what: &str| checks.iter().any(|c| c.what == what && c.ok);
     let has_runtime = (required.allows_docker() && usable("docker engine") && usable("image") && usable("ports"))
@@ -84,136 +85,136 @@ async fn check_all(common: &Common, proofs: &TaskTracker) -> Result<u8> {
 }
 
 /// Looks for the image, and tests containers started from it.
-async fn image_checks(required: &Requirements<'_>, engine: &Engine, proofs: &TaskTracker) -> Vec<Check> {
+async fn image_checks(required: &Requirements<'_>, engine: &Engine, probes: &TaskTracker) -> Vec<DoctorCheck> {
     let image = match required.local_image(engine).await {
         Ok(Some(image)) => image,
         Ok(None) => {
             let choice = required.image();
             let build = docker::build_command(&choice).map_or(String::new(), |command| format!(", or {command}"));
             let name = choice.explicit.unwrap_or_else(|| format!("postgres:{}", choice.major));
-            let mend = Some(format!("docker pull {name}{build}"));
-            return vec![Check::failed("image", format!("none for PostgreSQL {}", choice.major), mend)];
+            let fix = Some(format!("docker pull {name}{build}"));
+            return vec![DoctorCheck::failed("image", format!("none for PostgreSQL {}", choice.major), fix)];
         }
-        Err(e) => return vec![Check::failed("image", e.to_string(), e.hint)],
+        Err(e) => return vec![DoctorCheck::failed("image", e.to_string(), e.hint)],
     };
     // In parallel: engines are slow to start a container.
     let (freezer, reach) =
-        tokio::join!(freezer_check(engine, &image, proofs), reach_checks(required.common, engine, &image, proofs));
-    let found = Check::passed("image", format!("{} (PostgreSQL {})", image.name, image.major));
+        tokio::join!(freezer_check(engine, &image, probes), connectivity_checks(required.common, engine, &image, probes));
+    let found = DoctorCheck::passed("image", format!("{} (PostgreSQL {})", image.name, image.major));
     [found, freezer].into_iter().chain(reach).collect()
 }
 
 /// Checks whether a container and this host can reach each other and, if not, whether sidecar relays work.
-async fn reach_checks(common: &Common, engine: &Engine, image: &Image, proofs: &TaskTracker) -> Vec<Check> {
+async fn connectivity_checks(common: &GlobalOptions, engine: &Engine, image: &Image, probes: &TaskTracker) -> Vec<DoctorCheck> {
     let runtime = docker_runtime(common, owner::new_lab_id(), engine.clone(), image.clone());
-    let untried = runtime.untried();
-    let examined = proofs.spawn(async move {
-        let found = runtime.examine().await;
+    let untried = runtime.forced_sidecar_reason();
+    let examined = probes.spawn(async move {
+        let found = runtime.probe_connectivity().await;
         let enough = matches!(&found, Ok((Ok(()), Ok(()))));
-        let beside = if enough { None } else { Some(runtime.try_beside().await) };
-        (found, beside, runtime.destroy_all().await)
+        let sidecar = if enough { None } else { Some(runtime.try_sidecar().await) };
+        (found, sidecar, runtime.destroy_all().await)
     });
-    let (tried, beside, gone) = examined.await.unwrap_or_else(|_| (Err(broken_off()), None, Ok(())));
-    let way = |what, found: Result<(), RuntimeError>, direct: &str, by_helper: String| match (found, &beside) {
-        (Err(_), Some(Ok(()))) => Check::passed(what, by_helper),
-        (found, _) => Check::of(what, found.map(|()| direct.to_owned())),
+    let (tried, sidecar, cleanup) = examined.await.unwrap_or_else(|_| (Err(check_aborted()), None, Ok(())));
+    let check_route = |what, found: Result<(), RuntimeError>, direct: &str, via_sidecar: String| match (found, &sidecar) {
+        (Err(_), Some(Ok(()))) => DoctorCheck::passed(what, via_sidecar),
+        (found, _) => DoctorCheck::from_result(what, found.map(|()| direct.to_owned())),
     };
     let because = |tried: &'static str| untried.as_deref().unwrap_or(tried);
     let reached = format!("replab reaches the nodes through a sidecar container ({})", because(docker::NO_PORTS));
-    let carried = format!("links can be cut: a sidecar container carries them ({})", because(docker::NO_WAY));
+    let carried = format!("links can be cut: a sidecar container carries them ({})", because(docker::NO_ROUTE));
     let mut checks = match tried {
         Ok((ports, links)) => vec![
-            way("ports", ports, "a container's port was reached at 127.0.0.1", reached),
-            way("links", links, "a container reached this host: links can be cut", carried),
+            check_route("ports", ports, "a container's port was reached at 127.0.0.1", reached),
+            check_route("links", links, "a container reached this host: links can be cut", carried),
         ],
-        Err(why) => vec![Check::of("ports", Err(why))],
+        Err(why) => vec![DoctorCheck::from_result("ports", Err(why))],
     };
     // Why sidecar relays don't help either.
-    checks.extend(beside.and_then(Result::err).map(|why| Check::of("relays", Err(why))));
-    checks.extend(gone.err().map(|why| Check::of("ports", Err(why))));
+    checks.extend(sidecar.and_then(Result::err).map(|why| DoctorCheck::from_result("relays", Err(why))));
+    checks.extend(cleanup.err().map(|why| DoctorCheck::from_result("ports", Err(why))));
     checks
 }
 
-async fn freezer_check(engine: &Engine, image: &Image, proofs: &TaskTracker) -> Check {
-    let (what, mend) = (docker::FREEZER_CHECK, "play lessons that freeze nodes with --runtime process");
-    match no_freezer(engine, image, proofs).await {
-        Ok(None) => Check::passed(what, "containers can be frozen"),
-        Ok(Some(why)) => Check::failed(what, docker::cannot_freeze(&why), Some(mend.to_owned())),
-        Err(e) => Check::failed(what, e.to_string(), e.hint),
+async fn freezer_check(engine: &Engine, image: &Image, probes: &TaskTracker) -> DoctorCheck {
+    let (what, fix) = (docker::FREEZER_CHECK, "play lessons that freeze nodes with --runtime process");
+    match no_freezer(engine, image, probes).await {
+        Ok(None) => DoctorCheck::passed(what, "containers can be frozen"),
+        Ok(Some(why)) => DoctorCheck::failed(what, docker::cannot_freeze(&why), Some(fix.to_owned())),
+        Err(e) => DoctorCheck::failed(what, e.to_string(), e.hint),
     }
 }
 
-fn terminal_check() -> Check {
+fn terminal_check() -> DoctorCheck {
     let size = crossterm::terminal::size().map_or_else(|_| "no size".to_owned(), |(w, h)| format!("{w}x{h}"));
     let term = std::env::var("TERM").unwrap_or_else(|_| "not set".to_owned());
-    Check::passed("terminal", format!("TERM {}, {size}", safe_text(&term)))
+    DoctorCheck::passed("terminal", format!("TERM {}, {size}", safe_text(&term)))
 }
 
-const NOWHERE: &str = "no servers can run here yet; recordings need none";
+const NO_RUNTIME: &str = "no servers can run here yet; recordings need none";
 
 /// What `setup::find` would choose now, as far as is known without pulling or building an image.
 #[derive(Debug)]
-pub struct Forecast {
+pub struct RuntimePreview {
     /// The runtime in a few words.
     pub machine: String,
     /// Why it can't run on the runtime that the user named, or on the preferred one.
-    pub wrong: Vec<RuntimeError>,
+    pub problems: Vec<RuntimeError>,
     /// Whether a lab can run here at all, as far as is known.
-    pub serves: bool,
+    pub usable: bool,
 }
 
 /// Returns the runtime preview, and what `replab clean` would remove.
-pub async fn survey(common: &Common) -> Result<(Forecast, Vec<Leftover>)> {
+pub async fn survey(common: &GlobalOptions) -> Result<(RuntimePreview, Vec<Leftover>)> {
     let engine = Engine::connect().await;
-    let (found, forecast) = tokio::join!(leftovers(engine.as_ref().ok()), forecast(common, &engine));
+    let (found, preview) = tokio::join!(leftovers(engine.as_ref().ok()), preview(common, &engine));
     let left = orphans(&found?).into_iter().cloned().collect();
-    Ok((forecast?, left))
+    Ok((preview?, left))
 }
 
-async fn forecast(common: &Common, engine: &Result<Engine, RuntimeError>) -> Result<Forecast> {
-    let required = Requirements::of(common, Needs::default())?;
+async fn preview(common: &GlobalOptions, engine: &Result<Engine, RuntimeError>) -> Result<RuntimePreview> {
+    let required = Requirements::of(common, RuntimeNeeds::default())?;
     if !required.allows_docker() {
-        return on_programs(&required, None);
+        return process_preview(&required, None);
     }
     let found = match engine {
         Ok(engine) => required.local_image(engine).await,
         Err(why) => Err(why.clone()),
     };
-    let serves = |machine| Forecast { machine, wrong: Vec::new(), serves: true };
+    let usable = |machine| RuntimePreview { machine, problems: Vec::new(), usable: true };
     Ok(match found {
-        Ok(Some(image)) => serves(format!("docker, {}", image.name)),
-        Ok(None) => match required.allows_process().then(|| on_programs(&required, None)).transpose()? {
-            Some(forecast) if forecast.serves => forecast,
-            _ => serves(to_be_got(&required)),
+        Ok(Some(image)) => usable(format!("docker, {}", image.name)),
+        Ok(None) => match required.allows_process().then(|| process_preview(&required, None)).transpose()? {
+            Some(preview) if preview.usable => preview,
+            _ => usable(describe_missing_image(&required)),
         },
-        Err(why) if required.allows_process() => on_programs(&required, Some(why))?,
-        Err(why) => Forecast { machine: NOWHERE.to_owned(), wrong: vec![why], serves: false },
+        Err(why) if required.allows_process() => process_preview(&required, Some(why))?,
+        Err(why) => RuntimePreview { machine: NO_RUNTIME.to_owned(), problems: vec![why], usable: false },
     })
 }
 
 /// For an engine without an image, when nothing else works.
-fn to_be_got(required: &Requirements<'_>) -> String {
+fn describe_missing_image(required: &Requirements<'_>) -> String {
     let choice = required.image();
     let image = choice.explicit.unwrap_or_else(|| format!("an image of PostgreSQL {}", choice.major));
     format!("docker (fetches {image} first)")
 }
 
 /// The preview for local binaries. `wrong` is Docker's error, if that was tried first.
-fn on_programs(required: &Requirements<'_>, wrong: Option<RuntimeError>) -> Result<Forecast> {
-    let (machine, more) = match programs_here(required, &places::dirs()?) {
-        Ok(Here::There(found)) => (format!("processes, {}", found.folder().display()), None),
-        Ok(Here::ToFetch(client)) => (format!("processes ({} fetches PostgreSQL first)", client.name), None),
-        Err(why) => (NOWHERE.to_owned(), Some(why)),
+fn process_preview(required: &Requirements<'_>, problems: Option<RuntimeError>) -> Result<RuntimePreview> {
+    let (machine, more) = match find_local_programs(required, &paths::dirs()?) {
+        Ok(LocalPrograms::Installed(found)) => (format!("processes, {}", found.dir().display()), None),
+        Ok(LocalPrograms::Fetchable(client)) => (format!("processes ({} fetches PostgreSQL first)", client.name), None),
+        Err(why) => (NO_RUNTIME.to_owned(), Some(why)),
     };
-    let serves = more.is_none();
-    Ok(Forecast { machine, wrong: wrong.into_iter().chain(more).collect(), serves })
+    let usable = more.is_none();
+    Ok(RuntimePreview { machine, problems: problems.into_iter().chain(more).collect(), usable })
 }
 
 /// `replab image build`.
-pub async fn build_image(common: &Common) -> Result<u8> {
+pub async fn build_image(common: &GlobalOptions) -> Result<u8> {
     let engine = Engine::connect().await?;
-    let choice = Requirements::of(common, Needs::default())?.image();
-    let image = docker::build(&engine, &choice, &phases(common)).await.map_err(|e| match e.hint {
+    let choice = Requirements::of(common, RuntimeNeeds::default())?.image();
+    let image = docker::build(&engine, &choice, &progress_printer(common)).await.map_err(|e| match e.hint {
         Some(ref hint) => eyre!("{e}\n  {hint}"),
         None => eyre!("{e}"),
     })?;
@@ -222,10 +223,10 @@ pub async fn build_image(common: &Common) -> Result<u8> {
 }
 
 /// `replab image list`: for each version, the image that a lab would use.
-pub async fn list_images(common: &Common) -> Result<u8> {
+pub async fn list_images(common: &GlobalOptions) -> Result<u8> {
     let engine = Engine::connect().await?;
     let mut rows = Vec::new();
-    for major in versions::MADE_FOR {
+    for major in versions::SUPPORTED {
         let choice = docker::ImageChoice { explicit: None, major };
         if let Some(image) = docker::find_image(&engine, &choice).await? {
             rows.push((major, image.name));
@@ -248,31 +249,31 @@ mod tests {
 
     async fn refused(runtime: RuntimeChoice) -> String {
         // That version doesn't exist, so the result is the same on every machine.
-        let common = Common { runtime, postgres: Some(98), ..Common::default() };
-        let found = forecast(&common, &Engine::at(std::path::Path::new("/nowhere/docker.sock")).await).await.unwrap();
-        assert!(!found.serves && found.machine == NOWHERE, "{runtime:?}: {found:?}");
-        found.wrong.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+        let common = GlobalOptions { runtime, postgres: Some(98), ..GlobalOptions::default() };
+        let found = preview(&common, &Engine::at(std::path::Path::new("/nowhere/docker.sock")).await).await.unwrap();
+        assert!(!found.usable && found.machine == NO_RUNTIME, "{runtime:?}: {found:?}");
+        found.problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
     }
 
     #[tokio::test]
-    async fn the_menu_tells_of_the_engine_where_it_matters() {
+    async fn menu_reports_engine_error_only_if_docker_is_allowed() {
         for (runtime, of_the_engine, of_programs) in [
             (RuntimeChoice::Auto, true, true),
             (RuntimeChoice::Docker, true, false),
             (RuntimeChoice::Process, false, true),
         ] {
-            let wrong = refused(runtime).await;
-            assert_eq!(wrong.contains("Docker engine"), of_the_engine, "{runtime:?}: {wrong}");
-            assert_eq!(wrong.contains("find PostgreSQL 98"), of_programs, "{runtime:?}: {wrong}");
+            let problems = refused(runtime).await;
+            assert_eq!(problems.contains("Docker engine"), of_the_engine, "{runtime:?}: {problems}");
+            assert_eq!(problems.contains("find PostgreSQL 98"), of_programs, "{runtime:?}: {problems}");
         }
     }
 
     #[test]
-    fn an_image_that_is_not_here_is_no_docker_yet() {
-        let told = |common: Common| to_be_got(&Requirements::of(&common, Needs::default()).unwrap());
-        let open = Common { postgres: Some(17), ..Common::default() };
-        assert_eq!(told(open), "docker (fetches an image of PostgreSQL 17 first)");
-        let named = Common { image: Some("my/pg".into()), ..Common::default() };
-        assert_eq!(told(named), "docker (fetches my/pg first)");
+    fn missing_image_is_shown_as_pending() {
+        let describe = |common: GlobalOptions| describe_missing_image(&Requirements::of(&common, RuntimeNeeds::default()).unwrap());
+        let open = GlobalOptions { postgres: Some(17), ..GlobalOptions::default() };
+        assert_eq!(describe(open), "docker (fetches an image of PostgreSQL 17 first)");
+        let named = GlobalOptions { image: Some("my/pg".into()), ..GlobalOptions::default() };
+        assert_eq!(describe(named), "docker (fetches my/pg first)");
     }
 }

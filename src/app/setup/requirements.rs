@@ -4,29 +4,29 @@ use std::path::Path;
 
 use color_eyre::eyre::Result;
 
-use crate::app::setup::NoPlace;
-use crate::cli::{Common, RuntimeChoice, UsageError};
+use crate::app::setup::NoRuntimeError;
+use crate::cli::{GlobalOptions, RuntimeChoice, UsageError};
 use crate::model::POSTGRES;
 use crate::model::nodes::topology::Topology;
 use crate::runtime::docker::{self, Engine, Image, ImageChoice};
-use crate::runtime::versions::{self, Wanted};
+use crate::runtime::versions::{self, VersionRequirement};
 use crate::runtime::{self, RuntimeError};
 
 /// What a lab needs of its runtime.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Needs {
+pub struct RuntimeNeeds {
     /// The oldest major version of PostgreSQL that it works with.
-    pub least: Option<u32>,
+    pub min_version: Option<u32>,
     /// Nodes that can be frozen.
     pub freezer: bool,
     /// Links between nodes that can be faulted.
     pub links: bool,
     /// Per-server CPU limits, which only containers support.
-    pub shares: bool,
+    pub cpu_limits: bool,
 }
 
 /// Refuses settings with which the cluster can't run.
-pub fn can_run(topology: &Topology) -> Result<()> {
+pub fn validate_settings(topology: &Topology) -> Result<()> {
     let too_low = topology.too_low();
     if too_low.is_empty() {
         return Ok(());
@@ -37,29 +37,29 @@ pub fn can_run(topology: &Topology) -> Result<()> {
 /// The options that choose a runtime, and what the lab needs of it.
 #[derive(Clone, Copy, Debug)]
 pub struct Requirements<'a> {
-    pub common: &'a Common,
-    pub needs: Needs,
+    pub common: &'a GlobalOptions,
+    pub needs: RuntimeNeeds,
 }
 
 impl<'a> Requirements<'a> {
     /// Refuses options that contradict each other, or a version that is too old for the lab.
-    pub fn of(common: &'a Common, needs: Needs) -> Result<Self> {
+    pub fn of(common: &'a GlobalOptions, needs: RuntimeNeeds) -> Result<Self> {
         if let Some(why) = contradiction(common) {
             return Err(UsageError(why).into());
         }
         if let Some(named) = common.postgres {
-            versions::judge(named).map_err(|why| NoPlace(vec![format!("  --postgres {named}: {why}")]))?;
-            if let Some(least) = needs.least.filter(|least| named < *least) {
+            versions::validate(named).map_err(|why| NoRuntimeError(vec![format!("  --postgres {named}: {why}")]))?;
+            if let Some(min_version) = needs.min_version.filter(|min_version| named < *min_version) {
                 let why = format!(
-                    "  --postgres {named}: the lesson needs PostgreSQL {least} or newer; ask for --postgres {least}"
+                    "  --postgres {named}: the lesson needs PostgreSQL {min_version} or newer; ask for --postgres {min_version}"
                 );
-                return Err(NoPlace(vec![why]).into());
+                return Err(NoRuntimeError(vec![why]).into());
             }
         }
         let required = Self { common, needs };
-        if needs.shares && !required.allows_docker() {
+        if needs.cpu_limits && !required.allows_docker() {
             let why = "  process: the lesson limits each server's CPU time, which needs containers; omit --runtime and --pg-bin";
-            return Err(NoPlace(vec![why.to_owned()]).into());
+            return Err(NoRuntimeError(vec![why.to_owned()]).into());
         }
         Ok(required)
     }
@@ -69,68 +69,68 @@ impl<'a> Requirements<'a> {
     }
 
     pub fn allows_process(&self) -> bool {
-        self.common.runtime != RuntimeChoice::Docker && self.common.image.is_none() && !self.needs.shares
+        self.common.runtime != RuntimeChoice::Docker && self.common.image.is_none() && !self.needs.cpu_limits
     }
 
     /// The directory with PostgreSQL's programs, if the user named one.
-    pub fn folder(&self) -> Option<&'a Path> {
+    pub fn bin_dir(&self) -> Option<&'a Path> {
         self.common.pg_bin.as_deref()
     }
 
     /// The acceptable versions.
-    pub fn versions(&self) -> Wanted {
-        Wanted { exact: self.common.postgres, least: self.needs.least }
+    pub fn versions(&self) -> VersionRequirement {
+        VersionRequirement { exact: self.common.postgres, minimum: self.needs.min_version }
     }
 
     /// The image to look for.
     pub fn image(&self) -> ImageChoice {
-        let major = self.common.postgres.unwrap_or_else(|| POSTGRES.max(self.needs.least.unwrap_or(POSTGRES)));
+        let major = self.common.postgres.unwrap_or_else(|| POSTGRES.max(self.needs.min_version.unwrap_or(POSTGRES)));
         ImageChoice { explicit: self.common.image.clone(), major }
     }
 
     /// The local image, if any. Rejects one with an unsuitable version.
     pub async fn local_image(&self, engine: &Engine) -> runtime::Result<Option<Image>> {
-        docker::find_image(engine, &self.image()).await?.map(|image| self.judge(image)).transpose()
+        docker::find_image(engine, &self.image()).await?.map(|image| self.validate_image(image)).transpose()
     }
 
     /// Rejects an image with an unsuitable version.
-    pub fn judge(&self, image: Image) -> runtime::Result<Image> {
+    pub fn validate_image(&self, image: Image) -> runtime::Result<Image> {
         let Image { name, major, .. } = &image;
         let (why, hint) = match self.versions() {
-            wanted if wanted.fits(*major) => return Ok(image),
-            Wanted { exact: Some(exact), .. } => (
+            wanted if wanted.accepts(*major) => return Ok(image),
+            VersionRequirement { exact: Some(exact), .. } => (
                 format!("it has PostgreSQL {major}, and --postgres {exact} asks for {exact}"),
                 format!("omit --image, or name an image of PostgreSQL {exact}"),
             ),
-            Wanted { least, .. } => (
+            VersionRequirement { minimum: min_version, .. } => (
                 format!("it has PostgreSQL {major}, which is too old for the lesson"),
-                format!("name an image of PostgreSQL {} or newer", least.unwrap_or_default()),
+                format!("name an image of PostgreSQL {} or newer", min_version.unwrap_or_default()),
             ),
         };
-        Err(RuntimeError::new(format!("use image {name}"), why).hinted(hint))
+        Err(RuntimeError::new(format!("use image {name}"), why).with_hint(hint))
     }
 
     /// Refuses to pull or build an image of a version that replab doesn't know, unless the user named it.
-    pub fn may_get(&self, choice: &ImageChoice) -> runtime::Result<()> {
+    pub fn check_may_fetch(&self, choice: &ImageChoice) -> runtime::Result<()> {
         let named = choice.explicit.is_some() || self.common.postgres.is_some();
-        match versions::judge(choice.major) {
+        match versions::validate(choice.major) {
             Ok(Some(why)) if !named => {
                 let refusal = RuntimeError::new(format!("get an image of PostgreSQL {}", choice.major), why);
-                Err(refusal.hinted("name a local one: --image IMAGE"))
+                Err(refusal.with_hint("name a local one: --image IMAGE"))
             }
             _ => Ok(()),
         }
     }
 }
 
-fn contradiction(common: &Common) -> Option<String> {
-    let (image, folder) = (common.image.is_some(), common.pg_bin.is_some());
+fn contradiction(common: &GlobalOptions) -> Option<String> {
+    let (image, bin_dir) = (common.image.is_some(), common.pg_bin.is_some());
     let text = match common.runtime {
-        _ if image && folder => "--image is for containers and --pg-bin for processes: use only one of them",
+        _ if image && bin_dir => "--image is for containers and --pg-bin for processes: use only one of them",
         RuntimeChoice::Process if image => {
             "--image is for containers, and --runtime process asks for processes: use only one of them"
         }
-        RuntimeChoice::Docker if folder => {
+        RuntimeChoice::Docker if bin_dir => {
             "--pg-bin is for processes, and --runtime docker asks for containers: use only one of them"
         }
         _ => return None,
@@ -142,13 +142,13 @@ fn contradiction(common: &Common) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn common(runtime: RuntimeChoice, image: Option<&str>, pg_bin: Option<&str>, postgres: Option<u32>) -> Common {
+    fn common(runtime: RuntimeChoice, image: Option<&str>, pg_bin: Option<&str>, postgres: Option<u32>) -> GlobalOptions {
         let (image, pg_bin) = (image.map(str::to_owned), pg_bin.map(Into::into));
-        Common { runtime, image, pg_bin, postgres, ..Common::default() }
+        GlobalOptions { runtime, image, pg_bin, postgres, ..GlobalOptions::default() }
     }
 
     #[test]
-    fn auto_chooses_only_among_what_was_left_open() {
+    fn auto_chooses_only_allowed_runtimes() {
         use RuntimeChoice::{Auto, Docker, Process};
         for (runtime, image, pg_bin, docker, process) in [
             (Auto, None, None, true, true),
@@ -158,31 +158,31 @@ mod tests {
             (Process, None, Some("/x"), false, true),
         ] {
             let common = common(runtime, image, pg_bin, Some(18));
-            let required = Requirements::of(&common, Needs::default()).expect("no contradiction");
+            let required = Requirements::of(&common, RuntimeNeeds::default()).expect("no contradiction");
             assert_eq!((required.allows_docker(), required.allows_process()), (docker, process), "{common:?}");
         }
         for (runtime, image, pg_bin) in
             [(Auto, Some("x"), Some("/x")), (Process, Some("x"), None), (Docker, None, Some("/x"))]
         {
             let common = common(runtime, image, pg_bin, None);
-            let why = Requirements::of(&common, Needs::default()).expect_err("contradictory options");
+            let why = Requirements::of(&common, RuntimeNeeds::default()).expect_err("contradictory options");
             assert!(why.is::<UsageError>() && why.to_string().contains("use only one of them"), "{why}");
         }
     }
 
     #[test]
-    fn a_version_that_is_named_is_had_or_refused() {
-        let least = |least| Needs { least: Some(least), ..Needs::default() };
+    fn explicit_version_is_used_or_rejected() {
+        let min_version = |min_version| RuntimeNeeds { min_version: Some(min_version), ..RuntimeNeeds::default() };
         let named = common(RuntimeChoice::Auto, None, None, Some(17));
-        let why = Requirements::of(&named, least(18)).expect_err("too old").to_string();
+        let why = Requirements::of(&named, min_version(18)).expect_err("too old").to_string();
         assert!(why.contains("needs PostgreSQL 18") && why.contains("--postgres 18"), "{why}");
         let old = common(RuntimeChoice::Auto, None, None, Some(14));
-        assert!(Requirements::of(&old, Needs::default()).expect_err("too old").to_string().contains("too old"));
+        assert!(Requirements::of(&old, RuntimeNeeds::default()).expect_err("too old").to_string().contains("too old"));
         let open = common(RuntimeChoice::Auto, None, None, None);
-        let major = |least| {
-            Requirements::of(&open, Needs { least, ..Needs::default() }).expect("no contradiction").image().major
+        let major = |min_version| {
+            Requirements::of(&open, RuntimeNeeds { min_version, ..RuntimeNeeds::default() }).expect("no contradiction").image().major
         };
         assert_eq!((major(None), major(Some(15)), major(Some(POSTGRES + 1))), (POSTGRES, POSTGRES, POSTGRES + 1));
-        assert_eq!(Requirements::of(&named, least(16)).expect("no contradiction").image().major, 17);
+        assert_eq!(Requirements::of(&named, min_version(16)).expect("no contradiction").image().major, 17);
     }
 }

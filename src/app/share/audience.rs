@@ -6,23 +6,25 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::model::Lab;
-use crate::ui::class::{Pair, Room};
+use crate::ui::class::{PairProgress, ClassStatus};
 
 /// The maximum number of votes per question, of stuck viewers, and of pairs.
-const PEOPLE: usize = 1_000;
+const MAX_PARTICIPANTS: usize = 1_000;
 /// A pair that hasn't reported for this long is shown as away.
-const AWAY: Duration = Duration::from_secs(20);
+const AWAY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The body of a request to `/WORD/say`.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Message {
-    pub who: u32,
-    pub says: Says,
+pub(super) struct AudienceMessage {
+    #[serde(rename = "who")]
+pub sender: u32,
+    #[serde(rename = "says")]
+pub feedback: Feedback,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Says {
+pub(super) enum Feedback {
     /// Both count from 0.
     Vote {
         step: usize,
@@ -30,7 +32,7 @@ pub(super) enum Says {
     },
     /// The step that the viewer is stuck at; None clears it.
     Stuck(Option<usize>),
-    Pair(Pair),
+    Pair(PairProgress),
 }
 
 #[derive(Debug, Default)]
@@ -39,11 +41,11 @@ pub(super) struct Audience {
     /// The number of the text of each step.
     texts: Vec<usize>,
     /// The step of the question that is asked now, and how many choices it has.
-    asked: Option<(usize, usize)>,
+    open_question: Option<(usize, usize)>,
     votes: BTreeMap<usize, BTreeMap<u32, usize>>,
     /// The text that each is stuck at.
     stuck: BTreeMap<u32, usize>,
-    pairs: Vec<(u32, Instant, Pair)>,
+    pairs: Vec<(u32, Instant, PairProgress)>,
 }
 
 impl Audience {
@@ -55,24 +57,24 @@ impl Audience {
             *self = Self { lab: lab.shared.lab.clone(), texts: texts.collect(), pairs, ..Self::default() };
         }
         let asking = lab.shared.script.as_ref().filter(|script| script.asks());
-        self.asked = asking.and_then(|script| Some((script.at, script.question(script.at)?.choices.len())));
+        self.open_question = asking.and_then(|script| Some((script.at, script.question(script.at)?.choices.len())));
     }
 
     /// Returns the response body, which for a pair is its number in the list. None if the message is rejected.
-    pub(super) fn hear(&mut self, Message { who, says }: Message) -> Option<String> {
-        let keep = |all: &mut BTreeMap<u32, usize>, value| (all.len() < PEOPLE).then(|| all.insert(who, value));
-        match says {
-            Says::Vote { step, choice } => {
-                self.asked.filter(|(asked, choices)| *asked == step && choice < *choices)?;
+    pub(super) fn receive(&mut self, AudienceMessage { sender, feedback }: AudienceMessage) -> Option<String> {
+        let keep = |all: &mut BTreeMap<u32, usize>, value| (all.len() < MAX_PARTICIPANTS).then(|| all.insert(sender, value));
+        match feedback {
+            Feedback::Vote { step, choice } => {
+                self.open_question.filter(|(asked, choices)| *asked == step && choice < *choices)?;
                 keep(self.votes.entry(step).or_default(), choice)?
             }
-            Says::Stuck(Some(step)) => keep(&mut self.stuck, self.texts.get(step).copied().unwrap_or(0))?,
-            Says::Stuck(None) => self.stuck.remove(&who),
-            Says::Pair(pair) => {
-                let known = self.pairs.iter().position(|(other, ..)| *other == who);
+            Feedback::Stuck(Some(step)) => keep(&mut self.stuck, self.texts.get(step).copied().unwrap_or(0))?,
+            Feedback::Stuck(None) => self.stuck.remove(&sender),
+            Feedback::Pair(pair) => {
+                let known = self.pairs.iter().position(|(other, ..)| *other == sender);
                 match known {
-                    Some(at) => self.pairs[at] = (who, Instant::now(), pair),
-                    None if self.pairs.len() < PEOPLE => self.pairs.push((who, Instant::now(), pair)),
+                    Some(at) => self.pairs[at] = (sender, Instant::now(), pair),
+                    None if self.pairs.len() < MAX_PARTICIPANTS => self.pairs.push((sender, Instant::now(), pair)),
                     None => return None,
                 }
                 return Some(known.map_or(self.pairs.len(), |at| at + 1).to_string());
@@ -82,7 +84,7 @@ impl Audience {
     }
 
     /// The class status, without the address and viewer count.
-    pub(super) fn room(&self) -> Room {
+    pub(super) fn class_status(&self) -> ClassStatus {
         let counted = |all: &BTreeMap<u32, usize>| {
             let mut counts = BTreeMap::new();
             for value in all.values() {
@@ -90,15 +92,15 @@ impl Audience {
             }
             counts
         };
-        Room {
+        ClassStatus {
             votes: self.votes.iter().map(|(step, votes)| (*step, counted(votes))).collect(),
             stuck: counted(&self.stuck),
             pairs: self
                 .pairs
                 .iter()
-                .map(|(_, at, pair)| Pair { is_away: at.elapsed() > AWAY, ..pair.clone() })
+                .map(|(_, at, pair)| PairProgress { is_away: at.elapsed() > AWAY_TIMEOUT, ..pair.clone() })
                 .collect(),
-            ..Room::default()
+            ..ClassStatus::default()
         }
     }
 }

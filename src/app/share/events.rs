@@ -7,29 +7,29 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 /// Bytes of events that are kept for viewers who join late or reconnect.
-const KEPT: usize = 16 << 20;
+const RETAINED_BYTES: usize = 16 << 20;
 /// After this long without an event a viewer gets an empty one, meaning that the connection is alive but no lab is running.
-const IDLE: Duration = Duration::from_secs(3);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The events since the last keyframe.
 #[derive(Debug, Default)]
-pub(super) struct Events(watch::Sender<Log>);
+pub(super) struct EventFeed(watch::Sender<EventLog>);
 
 #[derive(Debug, Default)]
-struct Log {
+struct EventLog {
     /// The number of the first event that is kept.
     first: usize,
     events: Vec<Bytes>,
     bytes: usize,
 }
 
-impl Events {
+impl EventFeed {
     /// Adds a single-line event. A keyframe doesn't depend on earlier events, so those are discarded.
-    pub(super) fn add(&self, data: &str, is_whole: bool) {
+    pub(super) fn add(&self, data: &str, is_keyframe: bool) {
         self.0.send_modify(|log| {
             let number = log.first + log.events.len();
-            if is_whole {
-                *log = Log { first: number, ..Log::default() };
+            if is_keyframe {
+                *log = EventLog { first: number, ..EventLog::default() };
             }
             log.bytes += data.len();
             log.events.push(Bytes::copy_from_slice(format!("id: {number}\ndata: {data}\n\n").as_bytes()));
@@ -37,7 +37,7 @@ impl Events {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.0.borrow().bytes > KEPT
+        self.0.borrow().bytes > RETAINED_BYTES
     }
 
     pub(super) fn viewers(&self) -> usize {
@@ -51,14 +51,14 @@ impl Events {
 }
 
 pub(super) struct Viewer {
-    log: watch::Receiver<Log>,
+    log: watch::Receiver<EventLog>,
     next: usize,
 }
 
 impl Viewer {
     pub(super) async fn next(&mut self) -> Option<Bytes> {
         let next = self.next;
-        let Ok(log) = timeout(IDLE, self.log.wait_for(|log| log.first + log.events.len() > next)).await else {
+        let Ok(log) = timeout(KEEPALIVE_INTERVAL, self.log.wait_for(|log| log.first + log.events.len() > next)).await else {
             return Some(Bytes::from_static(b"data: {}\n\n"));
         };
         let log = log.ok()?;
@@ -73,10 +73,10 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_viewer_goes_on_where_it_was_or_at_the_last_whole_picture() {
-        let events = Events::default();
-        for (data, is_whole) in [("a", true), ("b", false), ("c", true), ("d", false)] {
-            events.add(data, is_whole);
+    async fn viewer_resumes_at_its_position_or_last_keyframe() {
+        let events = EventFeed::default();
+        for (data, is_keyframe) in [("a", true), ("b", false), ("c", true), ("d", false)] {
+            events.add(data, is_keyframe);
         }
         for (next, gets) in [(1, "id: 2\ndata: c\n\n"), (3, "id: 3\ndata: d\n\n"), (4, "data: {}\n\n")] {
             assert_eq!(events.viewer(next).next().await.unwrap(), gets);

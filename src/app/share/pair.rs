@@ -12,20 +12,20 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::audience::{Message, Says};
+use super::audience::{AudienceMessage, Feedback};
 use crate::model::commands::Command;
 use crate::model::lessons::script::{Step, StepKind};
 use crate::model::{Lab, safe_text};
-use crate::ui::class::Pair;
+use crate::ui::class::PairProgress;
 
 /// A pair reports on each change, and at least this often. Also the request timeout.
-const EVERY: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// How many recent commands are reported as the pair's solution.
-const WAY: usize = 12;
+const MAX_COMMANDS: usize = 12;
 
 #[derive(Debug)]
-pub(super) struct Reporter {
-    pair: watch::Sender<Pair>,
+pub(super) struct PairReporter {
+    pair: watch::Sender<PairProgress>,
     /// Its number in the list; None while the teacher's lab doesn't answer.
     number: watch::Receiver<Option<usize>>,
     /// The lab that it plays in.
@@ -34,18 +34,18 @@ pub(super) struct Reporter {
     _sending: AbortOnDropHandle<()>,
 }
 
-impl Reporter {
+impl PairReporter {
     /// Joins the list at `HOST:PORT/WORD`. The error says why not.
     pub(super) async fn join(address: &str) -> Result<Self, String> {
-        let (address, who) =
+        let (address, id) =
             (address.trim_start_matches("http://").trim_end_matches('/').to_owned(), fastrand::u32(..));
-        let first = report(&address, who, Pair::default()).await;
+        let first = report(&address, id, PairProgress::default()).await;
         let first = first.map_err(|why| safe_text(&format!("can't join {address}: {why}")))?;
-        let ((pair, mut changes), (answered, number)) = (watch::channel(Pair::default()), watch::channel(Some(first)));
+        let ((pair, mut changes), (answered, number)) = (watch::channel(PairProgress::default()), watch::channel(Some(first)));
         let sending = tokio::spawn(async move {
-            while !matches!(timeout(EVERY, changes.changed()).await, Ok(Err(_))) {
+            while !matches!(timeout(REPORT_INTERVAL, changes.changed()).await, Ok(Err(_))) {
                 let pair = changes.borrow_and_update().clone();
-                answered.send_replace(report(&address, who, pair).await.ok());
+                answered.send_replace(report(&address, id, pair).await.ok());
             }
         });
         Ok(Self { pair, number, lab: String::new(), has_task: false, _sending: AbortOnDropHandle::new(sending) })
@@ -56,21 +56,21 @@ impl Reporter {
         let mut now = self.pair.borrow().clone();
         if self.lab != lab.shared.lab || script.jump.is_some() {
             self.lab.clone_from(&lab.shared.lab);
-            now = Pair { lesson: script.stem().to_owned(), ..Pair::default() };
+            now = PairProgress { lesson: script.stem().to_owned(), ..PairProgress::default() };
         }
         let goals = |steps: &[Step]| steps.iter().filter(|step| matches!(step.kind, StepKind::Goal { .. })).count();
-        let reached = goals(&script.steps[..script.stands_at().min(script.steps.len())]);
+        let reached = goals(&script.steps[..script.current_index().min(script.steps.len())]);
         self.has_task = !script.goal().is_empty();
         now.is_stuck &= reached == now.reached;
         // A jump makes the lab complete the goals that it passes.
-        now.was_shown |= script.shows_way || (reached > 0 && script.skipped && now.way.is_empty());
+        now.saw_solution |= script.showing_solution || (reached > 0 && script.skipped && now.commands.is_empty());
         (now.text, now.reached, now.goals) = (script.page().0, reached, goals(&script.steps));
         if *self.pair.borrow() != now {
             self.pair.send_replace(now);
         }
     }
 
-    pub(super) fn note_command(&mut self, command: &Command) {
+    pub(super) fn record_command(&mut self, command: &Command) {
         if !self.has_task {
             return;
         }
@@ -82,8 +82,8 @@ impl Reporter {
             _ => usize::MAX,
         };
         self.pair.send_modify(|pair| {
-            pair.way.push(text.split(' ').take(words).collect::<Vec<_>>().join(" "));
-            pair.way.drain(..pair.way.len().saturating_sub(WAY));
+            pair.commands.push(text.split(' ').take(words).collect::<Vec<_>>().join(" "));
+            pair.commands.drain(..pair.commands.len().saturating_sub(MAX_COMMANDS));
         });
     }
 
@@ -102,11 +102,11 @@ impl Reporter {
 }
 
 /// Returns the pair's number in the list.
-async fn report(address: &str, who: u32, pair: Pair) -> Result<usize> {
-    let (host, word) =
+async fn report(address: &str, id: u32, pair: PairProgress) -> Result<usize> {
+    let (host, code) =
         address.split_once('/').ok_or_else(|| eyre!("write it as the projector shows it, HOST:PORT/WORD"))?;
-    let body = Full::<Bytes>::from(serde_json::to_vec(&Message { who, says: Says::Pair(pair) })?);
-    let request = Request::post(format!("/{word}/say")).header(header::HOST, host).body(body)?;
+    let body = Full::<Bytes>::from(serde_json::to_vec(&AudienceMessage { sender: id, feedback: Feedback::Pair(pair) })?);
+    let request = Request::post(format!("/{code}/say")).header(header::HOST, host).body(body)?;
     let exchange = async {
         let stream = TokioIo::new(TcpStream::connect(host).await?);
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
@@ -116,5 +116,5 @@ async fn report(address: &str, who: u32, pair: Pair) -> Result<usize> {
         let answer = String::from_utf8_lossy(&answer);
         answer.parse().map_err(|_| eyre!("{answer}"))
     };
-    timeout(EVERY, exchange).await.map_err(|_| eyre!("no response. Are both machines on the same network?"))?
+    timeout(REPORT_INTERVAL, exchange).await.map_err(|_| eyre!("no response. Are both machines on the same network?"))?
 }

@@ -24,31 +24,31 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::audience::Audience;
-use super::events::Events;
+use super::events::EventFeed;
 use super::own_address;
 use crate::app::page::html;
 use crate::model::locked;
 use crate::pg::secret::random_bytes;
-use crate::ui::class::Room;
+use crate::ui::class::ClassStatus;
 
 /// The default port, used unless another is given or it is in use.
-const PORT: u16 = 7432;
+const DEFAULT_PORT: u16 = 7432;
 /// Maximum concurrent connections. The lab's relays need the rest of the usual 1,024 file descriptors.
-const CONNECTIONS: usize = 500;
+const MAX_CONNECTIONS: usize = 500;
 /// A connection that accepts no event for this long is dropped.
-const STALLED: Duration = Duration::from_secs(10);
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes buffered per viewer, both in this process and in the kernel; also the request size limit.
-const BUFFER: usize = 16 << 10;
+const BUFFER_BYTES: usize = 16 << 10;
 const SYLLABLES: usize = 4;
 /// After this many distinct wrong codes within this period, a client is refused for the rest of it. A stale tab repeats one code.
-const GUESSES: (usize, Duration) = (30, Duration::from_mins(1));
-const POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; frame-ancestors 'none'";
+const GUESS_LIMIT: (usize, Duration) = (30, Duration::from_mins(1));
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; frame-ancestors 'none'";
 
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 /// A running server. Dropping it closes all connections.
 #[derive(Debug)]
-pub(super) struct Server {
+pub(super) struct ShareServer {
     pub site: Arc<Site>,
     at: SocketAddr,
     _accepting: AbortOnDropHandle<()>,
@@ -56,22 +56,22 @@ pub(super) struct Server {
 
 #[derive(Debug)]
 pub(super) struct Site {
-    pub events: Events,
+    pub events: EventFeed,
     pub audience: Mutex<Audience>,
     /// The only host name that is served, to prevent DNS rebinding.
     host: String,
-    word: String,
+    access_code: String,
     page: Bytes,
     guesses: Mutex<HashMap<IpAddr, (HashSet<String>, Instant)>>,
 }
 
-impl Server {
-    /// Listens at `HOST` or `HOST:PORT`. The error says why not, and what would work.
+impl ShareServer {
+    /// Listens at `HOST` or `HOST:DEFAULT_PORT`. The error says why not, and what would work.
     pub(super) fn start(address: &str) -> Result<Self, String> {
         let refused =
             |why: &str| format!("can't share at {address}: {why}. This machine's address is {}", own_address());
         let (host, port) = host_and_port(address).ok_or_else(|| refused("expected HOST or HOST:PORT"))?;
-        let found = format!("{host}:{}", port.unwrap_or(PORT)).to_socket_addrs().into_iter().flatten();
+        let found = format!("{host}:{}", port.unwrap_or(DEFAULT_PORT)).to_socket_addrs().into_iter().flatten();
         let at = found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| refused("the name doesn't resolve"))?;
         if at.ip().is_unspecified() {
             return Err(refused("that means every network, so choose one"));
@@ -86,24 +86,24 @@ impl Server {
             _ => refused(&why.to_string()),
         };
         let listener = listener.map_err(failed)?;
-        let (at, word) = (listener.local_addr().map_err(failed)?, word().map_err(failed)?);
+        let (at, access_code) = (listener.local_addr().map_err(failed)?, random_access_code().map_err(failed)?);
         let (events, audience, guesses) = Default::default();
-        let site = Arc::new(Site { events, audience, host, word, page: html::live().into(), guesses });
+        let site = Arc::new(Site { events, audience, host, access_code, page: html::live().into(), guesses });
         let accepting = AbortOnDropHandle::new(tokio::spawn(accept(listener, Arc::clone(&site))));
         Ok(Self { site, at, _accepting: accepting })
     }
 
     pub(super) fn url(&self) -> String {
-        format!("http://{}:{}/{}", self.site.host, self.at.port(), self.site.word)
+        format!("http://{}:{}/{}", self.site.host, self.at.port(), self.site.access_code)
     }
 
-    pub(super) fn in_words(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let who = if self.at.ip().is_loopback() { "only browsers on this machine" } else { "browsers" };
         format!("listening on {}: {who} see the lab at {}", self.at, self.url())
     }
 
-    pub(super) fn room(&self) -> Room {
-        Room { url: self.url(), viewers: self.site.events.viewers(), ..locked(&self.site.audience).room() }
+    pub(super) fn class_status(&self) -> ClassStatus {
+        ClassStatus { url: self.url(), viewers: self.site.events.viewers(), ..locked(&self.site.audience).class_status() }
     }
 }
 
@@ -116,7 +116,7 @@ fn host_and_port(address: &str) -> Option<(String, Option<u16>)> {
 }
 
 /// A pronounceable access code, one of 16 million.
-fn word() -> io::Result<String> {
+fn random_access_code() -> io::Result<String> {
     let syllable = |byte: u8| [b"bdfghjklmnprstvz"[usize::from(byte % 16)], b"aeio"[usize::from(byte / 64)]];
     Ok(random_bytes::<SYLLABLES>()?.into_iter().flat_map(syllable).map(char::from).collect())
 }
@@ -124,16 +124,16 @@ fn word() -> io::Result<String> {
 fn listen(at: SocketAddr) -> io::Result<TcpListener> {
     let socket = if at.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
-    socket.set_send_buffer_size(BUFFER as u32)?;
+    socket.set_send_buffer_size(BUFFER_BYTES as u32)?;
     socket.bind(at)?;
-    socket.listen(CONNECTIONS as u32)
+    socket.listen(MAX_CONNECTIONS as u32)
 }
 
 async fn accept(listener: TcpListener, site: Arc<Site>) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            accepted = listener.accept(), if connections.len() < CONNECTIONS => match accepted {
+            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                 Ok((stream, from)) => drop(connections.spawn(serve(stream, from.ip(), Arc::clone(&site)))),
                 // Out of file descriptors, most likely.
                 Err(_) => sleep(Duration::from_millis(50)).await,
@@ -145,17 +145,17 @@ async fn accept(listener: TcpListener, site: Arc<Site>) {
 
 async fn serve(stream: TcpStream, from: IpAddr, site: Arc<Site>) {
     // hyper asks for the next event only when it has buffer space.
-    let took = Arc::new(Notify::new());
-    let service = service_fn(|request| async { Ok::<_, Infallible>(site.answer(request, from, &took).await) });
+    let progress = Arc::new(Notify::new());
+    let service = service_fn(|request| async { Ok::<_, Infallible>(site.respond(request, from, &progress).await) });
     let mut http = http1::Builder::new();
     tokio::select! {
-        _ = http.keep_alive(false).max_buf_size(BUFFER).serve_connection(TokioIo::new(stream), service) => {}
-        () = async { while timeout(STALLED, took.notified()).await.is_ok() {} } => {}
+        _ = http.keep_alive(false).max_buf_size(BUFFER_BYTES).serve_connection(TokioIo::new(stream), service) => {}
+        () = async { while timeout(STALL_TIMEOUT, progress.notified()).await.is_ok() {} } => {}
     }
 }
 
 impl Site {
-    async fn answer(&self, request: Request<Incoming>, from: IpAddr, took: &Arc<Notify>) -> Response<Body> {
+    async fn respond(&self, request: Request<Incoming>, from: IpAddr, progress: &Arc<Notify>) -> Response<Body> {
         let (head, body) = request.into_parts();
         let host = head.headers.get(header::HOST).and_then(|host| host_and_port(host.to_str().ok()?));
         if host.is_none_or(|(host, _)| host != self.host) {
@@ -168,18 +168,18 @@ impl Site {
         match (head.method, &path[1..]) {
             (Method::GET, []) => response("text/html; charset=utf-8", Full::new(self.page.clone()).boxed_unsync()),
             (Method::GET, ["events", next]) => {
-                let viewer = (self.events.viewer(next.parse().unwrap_or(0)), Arc::clone(took));
-                let events = futures_util::stream::unfold(viewer, |(mut viewer, took)| async {
-                    took.notify_one();
-                    Some((Ok(Frame::data(viewer.next().await?)), (viewer, took)))
+                let viewer = (self.events.viewer(next.parse().unwrap_or(0)), Arc::clone(progress));
+                let events = futures_util::stream::unfold(viewer, |(mut viewer, progress)| async {
+                    progress.notify_one();
+                    Some((Ok(Frame::data(viewer.next().await?)), (viewer, progress)))
                 });
                 response("text/event-stream", StreamBody::new(events).boxed_unsync())
             }
             (Method::POST, ["say"]) => {
-                let body = Limited::new(body, BUFFER).collect().await.ok();
+                let body = Limited::new(body, BUFFER_BYTES).collect().await.ok();
                 let message = body.and_then(|body| serde_json::from_slice(&body.to_bytes()).ok());
-                match message.and_then(|message| locked(&self.audience).hear(message)) {
-                    Some(answer) => plain(StatusCode::OK, &answer),
+                match message.and_then(|message| locked(&self.audience).receive(message)) {
+                    Some(respond) => plain(StatusCode::OK, &respond),
                     None => plain(StatusCode::BAD_REQUEST, "That message can't be accepted now."),
                 }
             }
@@ -187,18 +187,18 @@ impl Site {
         }
     }
 
-    fn refusal(&self, word: &str, from: IpAddr) -> Option<Response<Body>> {
+    fn refusal(&self, code: &str, from: IpAddr) -> Option<Response<Body>> {
         let mut guesses = locked(&self.guesses);
-        guesses.retain(|_, (_, since)| since.elapsed() < GUESSES.1);
-        if guesses.get(&from).is_some_and(|(wrong, _)| wrong.len() >= GUESSES.0) {
+        guesses.retain(|_, (_, since)| since.elapsed() < GUESS_LIMIT.1);
+        if guesses.get(&from).is_some_and(|(wrong, _)| wrong.len() >= GUESS_LIMIT.0) {
             return Some(plain(StatusCode::TOO_MANY_REQUESTS, "Too many wrong access codes. Try again in a minute."));
         }
-        if word.eq_ignore_ascii_case(&self.word) {
+        if code.eq_ignore_ascii_case(&self.access_code) {
             return None;
         }
         // Browsers request icons automatically.
-        if word.len() == self.word.len() {
-            guesses.entry(from).or_insert_with(|| (HashSet::new(), Instant::now())).0.insert(word.to_owned());
+        if code.len() == self.access_code.len() {
+            guesses.entry(from).or_insert_with(|| (HashSet::new(), Instant::now())).0.insert(code.to_owned());
         }
         Some(plain(StatusCode::NOT_FOUND, "The address must end with the access code that the presenter shows."))
     }
@@ -212,7 +212,7 @@ fn plain(status: StatusCode, text: &str) -> Response<Body> {
 
 fn response(kind: &'static str, body: Body) -> Response<Body> {
     let headers =
-        [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, "no-store"), (header::CONTENT_SECURITY_POLICY, POLICY)];
+        [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, "no-store"), (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY)];
     let mut response = Response::new(body);
     response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
     response
@@ -225,33 +225,33 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_viewer_that_does_not_read_is_dropped() {
-        let server = Server::start("127.0.0.1:0").unwrap();
+    async fn stalled_viewer_is_dropped() {
+        let server = ShareServer::start("127.0.0.1:0").unwrap();
         (0..200).for_each(|_| server.site.events.add(&"x".repeat(50_000), false));
         let mut viewer = TcpStream::connect(server.at).await.unwrap();
-        let request = format!("GET /{}/events/0 HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n", server.site.word);
+        let request = format!("GET /{}/events/0 HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n", server.site.access_code);
         viewer.write_all(request.as_bytes()).await.unwrap();
         viewer.peek(&mut [0]).await.unwrap();
-        assert_eq!(server.room().viewers, 1);
+        assert_eq!(server.class_status().viewers, 1);
         tokio::time::pause();
-        sleep(STALLED * 10).await;
-        assert_eq!(server.room().viewers, 0);
+        sleep(STALL_TIMEOUT * 10).await;
+        assert_eq!(server.class_status().viewers, 0);
     }
 
     #[tokio::test]
-    async fn guessing_the_word_is_slow() {
-        let server = Server::start("127.0.0.1:0").unwrap();
+    async fn access_code_guesses_are_rate_limited() {
+        let server = ShareServer::start("127.0.0.1:0").unwrap();
         let status =
-            |word: &str, from: u8| server.site.refusal(word, [127, 0, 0, from].into()).map(|r| r.status().as_u16());
-        (0..GUESSES.0).for_each(|_| assert_eq!(status("aaaaaaaa", 1), Some(404)));
-        assert_eq!(status(&server.site.word, 1), None);
-        (1..GUESSES.0).for_each(|n| assert_eq!(status(&format!("{n:08}"), 1), Some(404)));
-        assert_eq!((status(&server.site.word, 1), status(&server.site.word, 2)), (Some(429), None));
+            |code: &str, from: u8| server.site.refusal(code, [127, 0, 0, from].into()).map(|r| r.status().as_u16());
+        (0..GUESS_LIMIT.0).for_each(|_| assert_eq!(status("aaaaaaaa", 1), Some(404)));
+        assert_eq!(status(&server.site.access_code, 1), None);
+        (1..GUESS_LIMIT.0).for_each(|n| assert_eq!(status(&format!("{n:08}"), 1), Some(404)));
+        assert_eq!((status(&server.site.access_code, 1), status(&server.site.access_code, 2)), (Some(429), None));
     }
 
     #[tokio::test]
-    async fn an_address_that_does_not_work_is_refused_with_the_cause() {
-        let server = Server::start("127.0.0.1:0").unwrap();
+    async fn unusable_address_is_rejected_with_cause() {
+        let server = ShareServer::start("127.0.0.1:0").unwrap();
         let taken = server.at.to_string();
         for (address, cause) in [
             ("0.0.0.0", "every network"),
@@ -260,7 +260,7 @@ mod tests {
             ("http://127.0.0.1/", "expected HOST"),
             (&taken, "is in use"),
         ] {
-            let why = Server::start(address).unwrap_err();
+            let why = ShareServer::start(address).unwrap_err();
             assert!(why.contains(cause), "{why}");
         }
     }

@@ -1,8 +1,8 @@
 //! Reverts a comparison's temporary changes, even if the comparison failed.
 
-use crate::drive::compare::ask;
+use crate::drive::compare::query_local;
 use crate::drive::{Context, Result, link};
-use crate::model::work::comparison::{Bench, Subject};
+use crate::model::work::comparison::{BenchTarget, ComparisonSubject};
 use crate::model::{NodeName, locked};
 use crate::pg::sql::compare;
 use crate::runtime::Power;
@@ -25,19 +25,19 @@ pub async fn undo(lab: &Context<impl Power>) -> Result<()> {
     done
 }
 
-async fn undo_all(lab: &Context<impl Power>, subject: Subject, bench: &Bench) -> Result<()> {
+async fn undo_all(lab: &Context<impl Power>, subject: ComparisonSubject, bench: &BenchTarget) -> Result<()> {
     for standby in &bench.standbys {
         link::sever(lab, standby, &bench.primary, false);
     }
-    if subject == Subject::Reads {
+    if subject == ComparisonSubject::Reads {
         for node in std::iter::once(&bench.primary).chain(&bench.standbys) {
             // A removed node has no CPU limit to reset.
-            drop(lab.runtime.share(node, None).await);
+            drop(lab.runtime.limit_cpu(node, None).await);
         }
     }
-    if subject == Subject::Rules {
+    if subject == ComparisonSubject::Rules {
         lab.control(&bench.primary)?.set_rule(&bench.rule).await?;
-        lab.look(&bench.primary).await;
+        lab.sample_node(&bench.primary).await;
     }
-    ask(lab, &bench.primary, &[compare::DROP]).await.map(drop)
+    query_local(lab, &bench.primary, &[compare::DROP]).await.map(drop)
 }

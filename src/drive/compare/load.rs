@@ -15,75 +15,75 @@ use crate::pg::sql::compare;
 
 /// What a client repeats: a statement with two parameters, and their values in its n-th run.
 #[derive(Clone, Copy)]
-pub struct Job {
+pub struct BenchStatement {
     pub text: &'static str,
-    pub numbers: fn(i32, i32) -> [i32; 2],
+    pub params: fn(i32, i32) -> [i32; 2],
 }
 
 /// Writes a row with the client's number and the run's.
-pub const WRITE: Job = Job { text: compare::INSERT, numbers: |client, run| [client, run] };
+pub const WRITE: BenchStatement = BenchStatement { text: compare::INSERT, params: |client, run| [client, run] };
 /// Reads that row.
-pub const SEEN: Job = Job { text: compare::SEEN, numbers: |client, run| [client, run] };
+pub const READ_BACK: BenchStatement = BenchStatement { text: compare::READ_BACK, params: |client, run| [client, run] };
 
 /// A client and the latency of each completed statement.
-pub struct Client {
+pub struct BenchClient {
     pub number: i32,
     driver: Driver,
     statement: Statement,
-    job: Job,
-    took: Mutex<Vec<Duration>>,
+    job: BenchStatement,
+    latencies: Mutex<Vec<Duration>>,
 }
 
 /// The throughput and the latency of some clients.
-pub struct Figures {
+pub struct LoadMetrics {
     pub per_second: f64,
     /// In milliseconds, and so is `p99`.
     pub median: f64,
     pub p99: f64,
 }
 
-impl Client {
+impl BenchClient {
     /// Logs in; `level` is the session's `synchronous_commit`.
-    pub async fn open(address: SocketAddr, password: &Secret, level: &str, job: Job, number: i32) -> Result<Self> {
+    pub async fn open(address: SocketAddr, password: &Secret, level: &str, job: BenchStatement, number: i32) -> Result<Self> {
         let driver = Driver::connect(address, password, level).await?;
         let statement = driver.prepare(job.text).await?;
-        Ok(Self { number, driver, statement, job, took: Mutex::default() })
+        Ok(Self { number, driver, statement, job, latencies: Mutex::default() })
     }
 
     /// Runs the statement once; the number of rows that it returned or changed.
-    pub async fn once(&self) -> Result<u64> {
-        let numbers = (self.job.numbers)(self.number, self.answered() + 1);
-        let began = Instant::now();
+    pub async fn run_once(&self) -> Result<u64> {
+        let numbers = (self.job.params)(self.number, self.completed() + 1);
+        let started = Instant::now();
         let rows = self.driver.execute(&self.statement, numbers).await?;
-        locked(&self.took).push(began.elapsed());
+        locked(&self.latencies).push(started.elapsed());
         Ok(rows)
     }
 
     /// The last run that completed; 0 before the first.
-    pub fn answered(&self) -> i32 {
-        locked(&self.took).len() as i32
+    pub fn completed(&self) -> i32 {
+        locked(&self.latencies).len() as i32
     }
 
     async fn repeat(&self) -> Result<()> {
         loop {
-            self.once().await?;
+            self.run_once().await?;
         }
     }
 }
 
 /// Runs all clients at once for `length`. Statements that are still in flight at the end are abandoned.
-pub async fn flat_out(clients: &[Client], length: Duration) -> Result<Figures> {
-    flat_out_until(clients, length, || ()).await
+pub async fn run_load(clients: &[BenchClient], length: Duration) -> Result<LoadMetrics> {
+    run_load_then(clients, length, || ()).await
 }
 
-/// Like [`flat_out`], but calls `end` before any further response is read.
-pub async fn flat_out_until(clients: &[Client], length: Duration, end: impl FnOnce()) -> Result<Figures> {
+/// Like [`run_load`], but calls `end` before any further response is read.
+pub async fn run_load_then(clients: &[BenchClient], length: Duration, end: impl FnOnce()) -> Result<LoadMetrics> {
     tokio::select! {
-        Err(why) = try_join_all(clients.iter().map(Client::repeat)) => return Err(why),
+        Err(why) = try_join_all(clients.iter().map(BenchClient::repeat)) => return Err(why),
         () = sleep(length) => end(),
     }
-    let mut took: Vec<Duration> = clients.iter().flat_map(|client| locked(&client.took).clone()).collect();
+    let mut took: Vec<Duration> = clients.iter().flat_map(|client| locked(&client.latencies).clone()).collect();
     took.sort_unstable();
     let ms = |percent: usize| took.get(took.len() * percent / 100).map_or(f64::NAN, |time| time.as_secs_f64() * 1e3);
-    Ok(Figures { per_second: took.len() as f64 / length.as_secs_f64(), median: ms(50), p99: ms(99) })
+    Ok(LoadMetrics { per_second: took.len() as f64 / length.as_secs_f64(), median: ms(50), p99: ms(99) })
 }

@@ -3,55 +3,55 @@
 use std::time::Duration;
 
 use crate::drive::Result;
-use crate::drive::compare::Comparing;
-use crate::drive::compare::load::{Client, Job, WRITE, flat_out};
+use crate::drive::compare::ComparisonRun;
+use crate::drive::compare::load::{BenchClient, BenchStatement, WRITE, run_load};
 use crate::model::NodeName;
-use crate::model::work::comparison::Column;
+use crate::model::work::comparison::ComparisonColumn;
 use crate::pg::sql::compare;
 use crate::runtime::Power;
 
 /// CPU limit per server, in thousandths of a core: three servers and their clients fit on two cores.
-const SHARE: u32 = 100;
+const CPU_LIMIT_MILLICORES: u32 = 100;
 const READERS: i32 = 6;
 const WRITERS: i32 = 2;
-const LENGTH: Duration = Duration::from_millis(1_200);
+const DURATION: Duration = Duration::from_millis(1_200);
 const CASES: [(&str, &str); 3] =
     [("one_server", "1 server"), ("two_servers", "2 servers"), ("three_servers", "3 servers")];
 
-const READ: Job = Job { text: compare::READ, numbers: |_, run| [run % 7, 0] };
+const READ: BenchStatement = BenchStatement { text: compare::READ, params: |_, run| [run % 7, 0] };
 
-pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<()> {
+pub async fn measure(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
     let (lab, bench) = (comparing.lab, comparing.bench);
     comparing.run(&bench.primary, compare::FILL).await?;
-    comparing.until_caught_up().await?;
+    comparing.wait_for_catch_up().await?;
     let servers: Vec<NodeName> =
         std::iter::once(&bench.primary).chain(&bench.standbys).take(CASES.len()).cloned().collect();
     let mut shared = true;
     for server in &servers {
-        shared &= lab.runtime.share(server, Some(SHARE)).await?;
+        shared &= lab.runtime.limit_cpu(server, Some(CPU_LIMIT_MILLICORES)).await?;
     }
     comparing.note(notes(shared));
     for (count, (name, label)) in CASES.into_iter().enumerate().take(servers.len()) {
         let readers = clients(comparing, &servers[..=count], READERS, READ).await?;
-        let read = flat_out(&readers, LENGTH).await?;
+        let read = run_load(&readers, DURATION).await?;
         let writers = clients(comparing, &servers[..1], WRITERS, WRITE).await?;
-        let written = flat_out(&writers, LENGTH / 2).await?;
-        let alone = comparing.found.cases.first().and_then(|case| case.get(Column::Rate)).unwrap_or(read.per_second);
-        let figures = vec![
-            (Column::Rate, read.per_second),
-            (Column::Times, read.per_second / alone),
-            (Column::Writes, written.per_second),
-            (Column::Median, read.median),
-            (Column::Slowest, read.p99),
+        let written = run_load(&writers, DURATION / 2).await?;
+        let alone = comparing.results.cases.first().and_then(|case| case.get(ComparisonColumn::Rate)).unwrap_or(read.per_second);
+        let metrics = vec![
+            (ComparisonColumn::Rate, read.per_second),
+            (ComparisonColumn::Times, read.per_second / alone),
+            (ComparisonColumn::Writes, written.per_second),
+            (ComparisonColumn::Median, read.median),
+            (ComparisonColumn::Slowest, read.p99),
         ];
-        comparing.add(name, label, figures).await?;
+        comparing.add(name, label, metrics).await?;
     }
     Ok(())
 }
 
 fn notes(shared: bool) -> String {
     let limit = if shared {
-        format!("Limit: {} % of one processor for each server.", SHARE / 10)
+        format!("Limit: {} % of one processor for each server.", CPU_LIMIT_MILLICORES / 10)
     } else {
         "The servers have no limit of their own and share all processors, so more servers help little here.".to_owned()
     };
@@ -61,11 +61,11 @@ fn notes(shared: bool) -> String {
 }
 
 async fn clients(
-    comparing: &Comparing<'_, impl Power>,
+    comparing: &ComparisonRun<'_, impl Power>,
     servers: &[NodeName],
     count: i32,
-    job: Job,
-) -> Result<Vec<Client>> {
+    job: BenchStatement,
+) -> Result<Vec<BenchClient>> {
     let mut clients = Vec::new();
     for (number, server) in (1..=count).zip(servers.iter().cycle()) {
         clients.push(comparing.client(server, "local", job, number).await?);

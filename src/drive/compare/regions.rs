@@ -5,102 +5,102 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use crate::drive::compare::load::{Client, SEEN, WRITE, flat_out};
-use crate::drive::compare::{Comparing, ask};
+use crate::drive::compare::load::{BenchClient, READ_BACK, WRITE, run_load};
+use crate::drive::compare::{ComparisonRun, query_local};
 use crate::drive::{Context, Result};
 use crate::model::NodeName;
-use crate::model::network::places::Places;
-use crate::model::nodes::topology::PlaceName;
-use crate::model::work::comparison::Column;
+use crate::model::network::regions::Regions;
+use crate::model::nodes::topology::RegionName;
+use crate::model::work::comparison::ComparisonColumn;
 use crate::pg::control::Control;
 use crate::pg::sql::compare;
 use crate::runtime::Power;
 
-const LENGTH: Duration = Duration::from_millis(900);
+const DURATION: Duration = Duration::from_millis(900);
 /// A write that has not arrived within this won't arrive.
-const LIMIT: Duration = Duration::from_secs(5);
-const ARRIVAL_EVERY: Duration = Duration::from_millis(2);
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(5);
+const ARRIVAL_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-struct Server {
+struct RegionServer {
     name: NodeName,
-    place: PlaceName,
+    region: RegionName,
     control: Control,
     is_primary: bool,
 }
 
-pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<()> {
-    let places = comparing.lab.conditions().places.clone();
-    let servers = servers(comparing.lab, &places).await;
+pub async fn measure(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
+    let regions = comparing.lab.conditions().regions.clone();
+    let servers = servers(comparing.lab, &regions).await;
     // The primaries of other groups have no table yet.
-    let others: Vec<&Server> =
+    let others: Vec<&RegionServer> =
         servers.iter().filter(|one| one.is_primary && one.name != comparing.bench.primary).collect();
     for server in &others {
         comparing.run(&server.name, compare::CREATE).await?;
     }
     comparing.note("Clients write to the nearest primary and read from the nearest server. Abroad: from the nearest server of another region.");
     comparing.note("Behind: how late the region sees a write of another region. At risk: writes younger than this have not reached any other region.");
-    let mut done = measure_regions(comparing, &places, &servers).await;
+    let mut done = measure_regions(comparing, &regions, &servers).await;
     for server in &others {
-        done = done.and(ask(comparing.lab, &server.name, &[compare::DROP]).await.map(drop));
+        done = done.and(query_local(comparing.lab, &server.name, &[compare::DROP]).await.map(drop));
     }
     done
 }
 
-async fn servers(lab: &Context<impl Power>, places: &Places) -> Vec<Server> {
+async fn servers(lab: &Context<impl Power>, regions: &Regions) -> Vec<RegionServer> {
     let mut found = Vec::new();
-    for place in places.all() {
-        for name in places.nodes_at(place) {
+    for region in regions.all() {
+        for name in regions.nodes_in(region) {
             let Ok(control) = lab.control(name) else { continue };
             let Ok(recovers) = control.is_in_recovery().await else { continue };
-            found.push(Server { name: name.clone(), place: place.clone(), control, is_primary: !recovers });
+            found.push(RegionServer { name: name.clone(), region: region.clone(), control, is_primary: !recovers });
         }
     }
     found
 }
 
-async fn measure_regions(comparing: &mut Comparing<'_, impl Power>, places: &Places, servers: &[Server]) -> Result<()> {
-    for (n, place) in places.all().into_iter().enumerate() {
-        let nearest = |fits: &dyn Fn(&Server) -> bool| {
+async fn measure_regions(comparing: &mut ComparisonRun<'_, impl Power>, regions: &Regions, servers: &[RegionServer]) -> Result<()> {
+    for (n, region) in regions.all().into_iter().enumerate() {
+        let nearest = |fits: &dyn Fn(&RegionServer) -> bool| {
             let all = servers.iter().filter(|server| fits(server));
-            all.min_by_key(|server| places.apart_us(place, &server.place))
+            all.min_by_key(|server| regions.between_regions_us(region, &server.region))
         };
         let number = n as i32 + 1;
-        let mut figures = Vec::new();
+        let mut metrics = Vec::new();
         for (column, server, job) in [
-            (Column::Write, nearest(&|server| server.is_primary), WRITE),
-            (Column::Read, nearest(&|_| true), SEEN),
-            (Column::Abroad, nearest(&|server| server.place != *place), SEEN),
+            (ComparisonColumn::Write, nearest(&|server| server.is_primary), WRITE),
+            (ComparisonColumn::Read, nearest(&|_| true), READ_BACK),
+            (ComparisonColumn::Abroad, nearest(&|server| server.region != *region), READ_BACK),
         ] {
             let Some(server) = server else { continue };
             let link = comparing.link_to(&server.name).await?;
-            let client = Client::open(link.relay.address(), &comparing.lab.passwords.lesson, "on", job, number).await?;
-            link.set_round_trip(places.apart_us(place, &server.place));
-            figures.push((column, flat_out(&[client], LENGTH).await?.median));
+            let client = BenchClient::open(link.relay.address(), &comparing.lab.passwords.lesson, "on", job, number).await?;
+            link.set_round_trip(regions.between_regions_us(region, &server.region));
+            metrics.push((column, run_load(&[client], DURATION).await?.median));
         }
-        let (here, abroad): (Vec<&Server>, Vec<&Server>) = servers.iter().partition(|server| server.place == *place);
+        let (here, abroad): (Vec<&RegionServer>, Vec<&RegionServer>) = servers.iter().partition(|server| server.region == *region);
         if let Some(source) = abroad.iter().find(|server| server.is_primary) {
-            figures.extend(arrival_ms(source, &here).await?.map(|ms| (Column::Behind, ms)));
+            metrics.extend(arrival_ms(source, &here).await?.map(|ms| (ComparisonColumn::Behind, ms)));
         }
         let risk = match here.iter().find(|server| server.is_primary) {
             Some(own) => arrival_ms(own, &abroad).await?,
             None => Some(0.0),
         };
-        figures.extend(risk.map(|ms| (Column::AtRisk, ms)));
-        comparing.add(place.as_str(), place.as_str(), figures).await?;
+        metrics.extend(risk.map(|ms| (ComparisonColumn::AtRisk, ms)));
+        comparing.add(region.as_str(), region.as_str(), metrics).await?;
     }
     Ok(())
 }
 
 /// Milliseconds until the first of these servers has a write made on the source now; None on timeout.
-async fn arrival_ms(source: &Server, to: &[&Server]) -> Result<Option<f64>> {
-    let mark = source.control.mark(&source.name).await?;
-    let began = Instant::now();
-    while began.elapsed() < LIMIT {
-        let looks = join_all(to.iter().map(|server| server.control.has(&source.name, &mark))).await;
-        if looks.into_iter().any(|has| has.is_ok_and(|has| has)) {
-            return Ok(Some(began.elapsed().as_secs_f64() * 1e3));
+async fn arrival_ms(source: &RegionServer, to: &[&RegionServer]) -> Result<Option<f64>> {
+    let mark = source.control.write_marker(&source.name).await?;
+    let started = Instant::now();
+    while started.elapsed() < ARRIVAL_TIMEOUT {
+        let checks = join_all(to.iter().map(|server| server.control.has_marker(&source.name, &mark))).await;
+        if checks.into_iter().any(|has| has.is_ok_and(|has| has)) {
+            return Ok(Some(started.elapsed().as_secs_f64() * 1e3));
         }
-        sleep(ARRIVAL_EVERY).await;
+        sleep(ARRIVAL_POLL_INTERVAL).await;
     }
     Ok(None)
 }

@@ -1,38 +1,38 @@
 //! The cost and durability of each synchronous rule, and of logical replication to other primaries, if any.
 
 use crate::drive::compare::trial::{self, Replica};
-use crate::drive::compare::{Comparing, ask};
+use crate::drive::compare::{ComparisonRun, query_local};
 use crate::drive::{Context, Failure, Result, link, rule};
 use crate::model::NodeName;
-use crate::model::primaries::subscriptions::PlacedSubscription;
+use crate::model::primaries::subscriptions::ResolvedSubscription;
 use crate::model::replication::sync_rule::SyncRule;
-use crate::model::work::comparison::Bench;
+use crate::model::work::comparison::BenchTarget;
 use crate::pg::sql::{compare, tables};
 use crate::runtime::Power;
 
 /// A rule to try; `min_standbys`: how many standbys it needs; `level`: the commits' `synchronous_commit`.
-struct Choice {
+struct RuleCandidate {
     name: &'static str,
     label: &'static str,
     rule: Option<&'static str>,
-    least: usize,
+    min_standbys: usize,
     level: &'static str,
 }
 
-const CHOICES: [Choice; 7] = [
-    Choice { name: "async", label: "no rule", rule: None, least: 1, level: "on" },
-    Choice { name: "remote_write", label: "FIRST 1, remote_write", rule: FIRST_1, least: 1, level: "remote_write" },
-    Choice { name: "first_1", label: "FIRST 1, on", rule: FIRST_1, least: 1, level: "on" },
-    Choice { name: "remote_apply", label: "FIRST 1, remote_apply", rule: FIRST_1, least: 1, level: "remote_apply" },
-    Choice { name: "any_1", label: "ANY 1, on", rule: Some("ANY 1"), least: 2, level: "on" },
-    Choice { name: "first_2", label: "FIRST 2, on", rule: Some("FIRST 2"), least: 2, level: "on" },
-    Choice { name: "any_2", label: "ANY 2, on", rule: Some("ANY 2"), least: 3, level: "on" },
+const CANDIDATES: [RuleCandidate; 7] = [
+    RuleCandidate { name: "async", label: "no rule", rule: None, min_standbys: 1, level: "on" },
+    RuleCandidate { name: "remote_write", label: "FIRST 1, remote_write", rule: FIRST_1, min_standbys: 1, level: "remote_write" },
+    RuleCandidate { name: "first_1", label: "FIRST 1, on", rule: FIRST_1, min_standbys: 1, level: "on" },
+    RuleCandidate { name: "remote_apply", label: "FIRST 1, remote_apply", rule: FIRST_1, min_standbys: 1, level: "remote_apply" },
+    RuleCandidate { name: "any_1", label: "ANY 1, on", rule: Some("ANY 1"), min_standbys: 2, level: "on" },
+    RuleCandidate { name: "first_2", label: "FIRST 2, on", rule: Some("FIRST 2"), min_standbys: 2, level: "on" },
+    RuleCandidate { name: "any_2", label: "ANY 2, on", rule: Some("ANY 2"), min_standbys: 3, level: "on" },
 ];
 const FIRST_1: Option<&str> = Some("FIRST 1");
 
-pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<()> {
-    let Comparing { lab, bench, .. } = *comparing;
-    ask(lab, &bench.primary, &[compare::INDEX]).await?;
+pub async fn measure(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
+    let ComparisonRun { lab, bench, .. } = *comparing;
+    query_local(lab, &bench.primary, &[compare::INDEX]).await?;
     let peers = peers(lab, &bench.primary).await;
     comparing.note(
         "4 clients write. Then all standbys are cut off at once. Lost: acknowledged writes that no standby has. Without a rule a 0 is luck: no commit waited.",
@@ -47,17 +47,17 @@ pub async fn measure(comparing: &mut Comparing<'_, impl Power>) -> Result<()> {
     if peers.is_empty() { Ok(()) } else { measure_peers(comparing, &peers).await }
 }
 
-async fn measure_rules(comparing: &mut Comparing<'_, impl Power>) -> Result<()> {
-    let Bench { primary, standbys, .. } = comparing.bench;
+async fn measure_rules(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
+    let BenchTarget { primary, standbys, .. } = comparing.bench;
     let names: Vec<&str> = standbys.iter().map(NodeName::as_str).collect();
     let replicas: Vec<_> =
         standbys.iter().map(|node| Replica { node: node.clone(), sender: node.to_string() }).collect();
-    for (n, choice) in CHOICES.iter().enumerate().filter(|(_, choice)| choice.least <= names.len()) {
+    for (n, choice) in CANDIDATES.iter().enumerate().filter(|(_, choice)| choice.min_standbys <= names.len()) {
         let rule = choice.rule.map_or(String::new(), |rule| format!("{rule} ({})", names.join(", ")));
         let rule = SyncRule::from_setting(&rule).ok_or_else(|| Failure(format!("no rule: {rule}")))?;
         rule::apply(comparing.op, primary, &rule, true).await?;
-        let figures = trial::run(comparing, &replicas, n, choice.level).await?;
-        comparing.add(choice.name, choice.label, figures).await?;
+        let metrics = trial::run(comparing, &replicas, n, choice.level).await?;
+        comparing.add(choice.name, choice.label, metrics).await?;
     }
     Ok(())
 }
@@ -65,7 +65,7 @@ async fn measure_rules(comparing: &mut Comparing<'_, impl Power>) -> Result<()> 
 /// The primaries of other groups that subscribe to this one, with their subscriptions. Those that don't answer are left out.
 async fn peers(lab: &Context<impl Power>, primary: &NodeName) -> Vec<Replica> {
     let mut found = Vec::new();
-    for PlacedSubscription { plan, subscriber, .. } in lab.subscriptions.published_by(primary) {
+    for ResolvedSubscription { plan, subscriber, .. } in lab.subscriptions.published_by(primary) {
         if let Ok(control) = lab.control(&subscriber)
             && control.is_in_recovery().await.is_ok()
         {
@@ -76,27 +76,27 @@ async fn peers(lab: &Context<impl Power>, primary: &NodeName) -> Vec<Replica> {
 }
 
 /// Measures without a rule, while the other primaries have the table, too.
-async fn measure_peers(comparing: &mut Comparing<'_, impl Power>, peers: &[Replica]) -> Result<()> {
+async fn measure_peers(comparing: &mut ComparisonRun<'_, impl Power>, peers: &[Replica]) -> Result<()> {
     let (lab, primary) = (comparing.lab, &comparing.bench.primary);
     lab.control(primary)?.set_rule("").await?;
     let done = async {
         for peer in peers {
-            ask(lab, &peer.node, &[compare::CREATE, compare::INDEX]).await?;
+            query_local(lab, &peer.node, &[compare::CREATE, compare::INDEX]).await?;
         }
-        ask(lab, primary, &[compare::SHARE]).await?;
+        query_local(lab, primary, &[compare::SHARE]).await?;
         for peer in peers {
-            ask(lab, &peer.node, &[&tables::refresh(&peer.sender)]).await?;
+            query_local(lab, &peer.node, &[&tables::refresh(&peer.sender)]).await?;
         }
-        trial::run(comparing, peers, CHOICES.len(), "on").await
+        trial::run(comparing, peers, CANDIDATES.len(), "on").await
     };
     let done = done.await;
     // Every server is cleaned up, even if another one fails.
-    let mut undone = ask(lab, primary, &[compare::UNSHARE]).await;
+    let mut undone = query_local(lab, primary, &[compare::UNSHARE]).await;
     for peer in peers {
         link::sever(lab, &peer.node, primary, false);
-        undone = undone.and(ask(lab, &peer.node, &[&tables::refresh(&peer.sender), compare::DROP]).await);
+        undone = undone.and(query_local(lab, &peer.node, &[&tables::refresh(&peer.sender), compare::DROP]).await);
     }
-    let figures = done?;
+    let metrics = done?;
     undone?;
-    comparing.add("other_primaries", "other primaries", figures).await
+    comparing.add("other_primaries", "other primaries", metrics).await
 }

@@ -6,29 +6,29 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::drive::compare::load::{Client, SEEN, WRITE, flat_out, flat_out_until};
-use crate::drive::compare::{Comparing, ask};
-use crate::drive::polling::until;
+use crate::drive::compare::load::{BenchClient, READ_BACK, WRITE, run_load, run_load_then};
+use crate::drive::compare::{ComparisonRun, query_local};
+use crate::drive::polling::poll_until;
 use crate::drive::{Context, Result, link};
 use crate::model::NodeName;
 use crate::model::nodes::sample::Role;
-use crate::model::work::comparison::Column;
+use crate::model::work::comparison::ComparisonColumn;
 use crate::pg::sql::compare;
 use crate::runtime::Power;
 
 const WRITERS: i32 = 4;
-const LENGTH: Duration = Duration::from_secs(1);
-const AWAY: Duration = Duration::from_millis(600);
+const DURATION: Duration = Duration::from_secs(1);
+const OUTAGE_DURATION: Duration = Duration::from_millis(600);
 /// The measurement continues without replicas that are not back within this.
-const BACK_LIMIT: Duration = Duration::from_secs(5);
-const ASK_EVERY: Duration = Duration::from_millis(20);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A subscriber has applied all that it received when no new row comes for so long.
-const STILL: Duration = Duration::from_millis(150);
+const QUIET_PERIOD: Duration = Duration::from_millis(150);
 /// The client numbers of each trial: no two trials share one.
-const NUMBERS: i32 = 20;
+const CLIENT_IDS_PER_TRIAL: i32 = 20;
 
 /// The last write of each client.
-type Last = BTreeMap<i32, i32>;
+type LastWrites = BTreeMap<i32, i32>;
 
 /// A server that receives the writes.
 pub struct Replica {
@@ -37,8 +37,8 @@ pub struct Replica {
     pub sender: String,
 }
 
-struct Trial<'a, R: Power> {
-    comparing: &'a Comparing<'a, R>,
+struct RuleTrial<'a, R: Power> {
+    comparing: &'a ComparisonRun<'a, R>,
     primary: &'a NodeName,
     replicas: &'a [Replica],
     first_client: i32,
@@ -47,40 +47,40 @@ struct Trial<'a, R: Power> {
 
 /// `number`: the trial's own, so that its clients have other numbers than those of other trials.
 pub async fn run(
-    comparing: &Comparing<'_, impl Power>,
+    comparing: &ComparisonRun<'_, impl Power>,
     replicas: &[Replica],
     number: usize,
     level: &str,
-) -> Result<Vec<(Column, f64)>> {
-    let first_client = number as i32 * NUMBERS + 1;
-    let trial = Trial { comparing, primary: &comparing.bench.primary, replicas, first_client, level };
+) -> Result<Vec<(ComparisonColumn, f64)>> {
+    let first_client = number as i32 * CLIENT_IDS_PER_TRIAL + 1;
+    let trial = RuleTrial { comparing, primary: &comparing.bench.primary, replicas, first_client, level };
     let writers = trial.writers(first_client).await?;
-    let (mut looks, mut missing) = (0, 0);
+    let (mut reads, mut missing) = (0, 0);
     let commits = tokio::select! {
-        done = flat_out_until(&writers, LENGTH, || trial.cut(replicas, true)) => done?,
-        Err(why) = trial.look_for_writes(&mut looks, &mut missing) => return Err(why),
+        done = run_load_then(&writers, DURATION, || trial.cut(replicas, true)) => done?,
+        Err(why) = trial.count_stale_reads(&mut reads, &mut missing) => return Err(why),
     };
     // No response was read since the cut, so every counted write was acknowledged before it.
-    let answered = writers.into_iter().map(|writer| (writer.number, writer.answered())).collect();
-    let unseen = if looks > 0 { f64::from(missing) * 100.0 / f64::from(looks) } else { f64::NAN };
+    let answered = writers.into_iter().map(|writer| (writer.number, writer.completed())).collect();
+    let unseen = if reads > 0 { f64::from(missing) * 100.0 / f64::from(reads) } else { f64::NAN };
     Ok(vec![
-        (Column::Median, commits.median),
-        (Column::Lost, trial.lost(&answered).await?),
-        (Column::WithoutOne, trial.without_one().await?),
-        (Column::Unseen, unseen),
-        (Column::Rate, commits.per_second),
-        (Column::Slowest, commits.p99),
+        (ComparisonColumn::Median, commits.median),
+        (ComparisonColumn::Lost, trial.lost(&answered).await?),
+        (ComparisonColumn::WithoutOne, trial.without_one().await?),
+        (ComparisonColumn::Unseen, unseen),
+        (ComparisonColumn::Rate, commits.per_second),
+        (ComparisonColumn::Slowest, commits.p99),
     ])
 }
 
-impl<R: Power> Trial<'_, R> {
+impl<R: Power> RuleTrial<'_, R> {
     fn cut(&self, replicas: &[Replica], severed: bool) {
         for replica in replicas {
             link::sever(self.comparing.lab, &replica.node, self.primary, severed);
         }
     }
 
-    async fn writers(&self, first: i32) -> Result<Vec<Client>> {
+    async fn writers(&self, first: i32) -> Result<Vec<BenchClient>> {
         let mut writers = Vec::new();
         for number in first..first + WRITERS {
             writers.push(self.comparing.client(self.primary, self.level, WRITE, number).await?);
@@ -89,22 +89,22 @@ impl<R: Power> Trial<'_, R> {
     }
 
     /// Reads each write back on the first replica as soon as it is acknowledged; counts the reads and the misses.
-    async fn look_for_writes(&self, looks: &mut i32, missing: &mut i32) -> Result<()> {
+    async fn count_stale_reads(&self, reads: &mut i32, missing: &mut i32) -> Result<()> {
         let number = self.first_client + WRITERS;
         let writer = self.comparing.client(self.primary, self.level, WRITE, number).await?;
-        let reader = self.comparing.client(&self.replicas[0].node, self.level, SEEN, number).await?;
+        let reader = self.comparing.client(&self.replicas[0].node, self.level, READ_BACK, number).await?;
         loop {
-            writer.once().await?;
-            *missing += i32::from(reader.once().await? == 0);
-            *looks += 1;
+            writer.run_once().await?;
+            *missing += i32::from(reader.run_once().await? == 0);
+            *reads += 1;
         }
     }
 
     /// Acknowledged writes that even the most complete replica lacks, once each has replayed all that it has.
-    async fn lost(&self, answered: &Last) -> Result<f64> {
+    async fn lost(&self, answered: &LastWrites) -> Result<f64> {
         let mut least = f64::INFINITY;
         for replica in self.replicas {
-            let there = all_that_came(self.comparing.lab, &replica.node).await?;
+            let there = final_rows(self.comparing.lab, &replica.node).await?;
             let missing = answered.iter().map(|(client, last)| (last - there.get(client).unwrap_or(&0)).max(0));
             least = least.min(f64::from(missing.sum::<i32>()));
         }
@@ -115,36 +115,36 @@ impl<R: Power> Trial<'_, R> {
     async fn without_one(&self) -> Result<f64> {
         let (away, others) = self.replicas.split_at(1);
         self.cut(others, false);
-        self.until_streaming(others).await?;
+        self.wait_for_streaming(others).await?;
         let writers = self.writers(self.first_client + WRITERS + 1).await?;
-        let commits = flat_out(&writers, AWAY).await?;
+        let commits = run_load(&writers, OUTAGE_DURATION).await?;
         self.cut(away, false);
         drop(writers);
-        self.until_streaming(self.replicas).await?;
-        self.comparing.until_caught_up().await?;
+        self.wait_for_streaming(self.replicas).await?;
+        self.comparing.wait_for_catch_up().await?;
         Ok(commits.per_second)
     }
 
-    async fn until_streaming(&self, replicas: &[Replica]) -> Result<()> {
+    async fn wait_for_streaming(&self, replicas: &[Replica]) -> Result<()> {
         let control = self.comparing.lab.control(self.primary)?;
         let senders: Vec<String> = replicas.iter().map(|replica| replica.sender.clone()).collect();
-        until(BACK_LIMIT, ASK_EVERY, || control.streams_to(&senders)).await?;
+        poll_until(RECONNECT_TIMEOUT, POLL_INTERVAL, || control.streams_to(&senders)).await?;
         Ok(())
     }
 }
 
 /// A server's rows once it has applied all it received. A standby knows what it still has to replay; a subscriber doesn't, so its rows must stop changing.
-async fn all_that_came(lab: &Context<impl Power>, node: &NodeName) -> Result<Last> {
+async fn final_rows(lab: &Context<impl Power>, node: &NodeName) -> Result<LastWrites> {
     let number = |cell: Option<&Option<String>>| cell?.as_ref()?.parse().ok();
-    let end = Instant::now() + BACK_LIMIT;
+    let end = Instant::now() + RECONNECT_TIMEOUT;
     let mut before = None;
     loop {
         let sample = lab.control(node)?.sample().await?;
-        let rows = ask(lab, node, &[compare::LAST]).await?;
-        let now: Last = rows.iter().filter_map(|row| number(row.first()).zip(number(row.get(1)))).collect();
+        let rows = query_local(lab, node, &[compare::LAST]).await?;
+        let now: LastWrites = rows.iter().filter_map(|row| number(row.first()).zip(number(row.get(1)))).collect();
         let (is_complete, pause) = match sample.role {
-            Role::Standby => (sample.replayed >= Some(sample.wal), ASK_EVERY),
-            Role::Primary => (before.as_ref() == Some(&now), STILL),
+            Role::Standby => (sample.replayed >= Some(sample.wal), POLL_INTERVAL),
+            Role::Primary => (before.as_ref() == Some(&now), QUIET_PERIOD),
         };
         if is_complete || Instant::now() >= end {
             return Ok(now);

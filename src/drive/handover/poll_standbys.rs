@@ -5,21 +5,21 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::drive::{Context, Done, Failure, Operation};
+use crate::drive::{Context, ActionResult, Failure, Operation};
 use crate::model::NodeName;
-use crate::model::failover::election::Answer;
-use crate::model::lab::messages::Happened;
+use crate::model::failover::election::PollAnswer;
+use crate::model::lab::messages::OpOutput;
 use crate::runtime::{Nodes, Power};
 
-const ANSWER_LIMIT: Duration = Duration::from_millis(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(300);
 /// A stream that is stalled for this long counts as ended: over a cut link it would never end.
-const STILL_LIMIT: Duration = Duration::from_millis(60);
-const STREAM_END_LIMIT: Duration = Duration::from_secs(1);
-const ASK_EVERY: Duration = Duration::from_millis(1);
+const STALL_THRESHOLD: Duration = Duration::from_millis(60);
+const STREAM_END_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Fences the old primary, if asked to, and asks the standbys for their positions, once they have
 /// all that it sent. With `counts` it matters only which standbys answer, so they are asked at once.
-pub async fn poll(op: &Operation<impl Power>, standbys: &[NodeName], fence: Option<&NodeName>, counts: bool) -> Done {
+pub async fn poll(op: &Operation<impl Power>, standbys: &[NodeName], fence: Option<&NodeName>, counts: bool) -> ActionResult {
     let lab = &op.lab;
     if let Some(old) = fence {
         op.steps.node(old, "kill", "kill -9 of the postmaster and all its children (fenced)");
@@ -28,12 +28,12 @@ pub async fn poll(op: &Operation<impl Power>, standbys: &[NodeName], fence: Opti
     }
     // A position is final only when no more WAL can come, so after the fence.
     let to_ask = if counts { standbys.to_vec() } else { wait_for_streams(lab, standbys).await };
-    let answers = join_all(to_ask.iter().map(|node| ask_position(lab, node))).await;
-    let answers: Vec<Answer> = answers.into_iter().flatten().collect();
-    for Answer { node, timeline, wal } in &answers {
+    let answers = join_all(to_ask.iter().map(|node| query_position(lab, node))).await;
+    let answers: Vec<PollAnswer> = answers.into_iter().flatten().collect();
+    for PollAnswer { node, timeline, wal } in &answers {
         op.steps.note(format!("{node}: received or replayed up to {wal} on timeline {timeline} (self-reported)"));
     }
-    Ok(Happened::StandbysPolled(answers))
+    Ok(OpOutput::StandbysPolled(answers))
 }
 
 /// Waits until the standbys have all that the old primary sent; returns those that answer.
@@ -48,23 +48,23 @@ async fn stream_end(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
         return true;
     }
     let Ok(control) = lab.control(node) else { return false };
-    let began = Instant::now();
-    let (mut last, mut moved) = (None, began);
+    let started = Instant::now();
+    let (mut last, mut moved) = (None, started);
     loop {
-        let Ok(Ok(stream)) = timeout(ANSWER_LIMIT, control.stream()).await else { return false };
+        let Ok(Ok(stream)) = timeout(RESPONSE_TIMEOUT, control.stream()).await else { return false };
         let Some(at) = stream else { return true };
         if last != Some(at) {
             (last, moved) = (Some(at), Instant::now());
         }
-        if moved.elapsed() >= STILL_LIMIT || began.elapsed() >= STREAM_END_LIMIT {
+        if moved.elapsed() >= STALL_THRESHOLD || started.elapsed() >= STREAM_END_TIMEOUT {
             return true;
         }
-        sleep(ASK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn ask_position(lab: &Context<impl Nodes>, node: &NodeName) -> Option<Answer> {
+async fn query_position(lab: &Context<impl Nodes>, node: &NodeName) -> Option<PollAnswer> {
     let control = lab.control(node).ok()?;
-    let sample = timeout(ANSWER_LIMIT, control.sample()).await.ok()?.ok()?;
-    Some(Answer { node: node.clone(), timeline: sample.timeline, wal: sample.wal })
+    let sample = timeout(RESPONSE_TIMEOUT, control.sample()).await.ok()?.ok()?;
+    Some(PollAnswer { node: node.clone(), timeline: sample.timeline, wal: sample.wal })
 }

@@ -6,9 +6,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::drive::polling::sample_until;
 use crate::drive::subscriptions::failover;
-use crate::drive::{Context, Done, Failure, Operation, Result, link, rule};
+use crate::drive::{Context, ActionResult, Failure, Operation, Result, link, rule};
 use crate::model::NodeName;
-use crate::model::lab::messages::{Happened, Reached};
+use crate::model::lab::messages::{OpOutput, Milestone};
 use crate::model::nodes::sample::{Role, Sample};
 use crate::model::replication::sync_rule::SyncRule;
 use crate::pg::control::Control;
@@ -16,26 +16,26 @@ use crate::pg::sql;
 use crate::runtime::Nodes;
 
 /// Promotion of a lab's small server takes some 20 ms; a checkpoint may delay it.
-const PROMOTE_LIMIT: Duration = Duration::from_secs(30);
+const PROMOTE_TIMEOUT: Duration = Duration::from_secs(30);
 /// PostgreSQL doesn't report when a server has left recovery: it is polled this often.
-const PROMOTED_EVERY: Duration = Duration::from_millis(1);
+const PROMOTION_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// After this long the startup process of a promoted server may be asleep.
-const WAKE_EVERY: Duration = Duration::from_millis(20);
+const WAKE_INTERVAL: Duration = Duration::from_millis(20);
 /// While the checkpointer syncs files it doesn't read a new rule (docs/facts.md). A promotion waits for that no longer than this.
-const RULE_LIMIT: Duration = Duration::from_secs(5);
+const RULE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `promote`: nothing is done for the other nodes.
-pub async fn by_hand(op: &Operation<impl Nodes>, node: &NodeName) -> Done {
+pub async fn promote_manually(op: &Operation<impl Nodes>, node: &NodeName) -> ActionResult {
     let control = op.lab.control(node)?;
     let before = control.sample().await?;
     op.execute(node, sql::PROMOTE).await?;
-    until_promoted(op, node, &control).await?;
+    wait_for_promotion(op, node, &control).await?;
     failover::create_slots(op, node).await?;
     let is_promoted = |now: &Sample| now.role == Role::Primary && now.timeline != before.timeline;
-    let after = sample_until(&control, PROMOTE_LIMIT, is_promoted).await?;
+    let after = sample_until(&control, PROMOTE_TIMEOUT, is_promoted).await?;
     leave_upstream(&op.lab, node);
-    op.lab.look(node).await;
-    Ok(Happened::Promoted {
+    op.lab.sample_node(node).await;
+    Ok(OpOutput::Promoted {
         timeline: after.timeline,
         fork: control.fork_point(after.timeline).await.ok().flatten(),
         names: after.settings.synchronous_standby_names,
@@ -47,37 +47,37 @@ pub async fn promote(
     op: &Operation<impl Nodes>,
     node: &NodeName,
     rule: Option<&SyncRule>,
-    followers: &[NodeName],
+    standbys: &[NodeName],
 ) -> Result<Control> {
     let control = op.lab.control(node)?;
     if let Some(rule) = rule {
         op.steps.setting(node, rule::SETTING, Some(&rule.setting()));
         control.alter_system(rule::SETTING, Some(&rule.setting())).await?;
-        if *rule != SyncRule::Off && !rule::until_followed(&control, RULE_LIMIT).await? {
-            let limit = RULE_LIMIT.as_secs();
+        if *rule != SyncRule::Off && !rule::wait_until_effective(&control, RULE_TIMEOUT).await? {
+            let limit = RULE_TIMEOUT.as_secs();
             op.steps.note(format!(
                 "(its checkpointer has been busy for {limit} s: {node} may acknowledge first writes without waiting for a standby)"
             ));
         }
     }
-    let slots: Vec<&str> = followers.iter().map(NodeName::as_str).collect();
+    let slots: Vec<&str> = standbys.iter().map(NodeName::as_str).collect();
     let create_slots = sql::create_slots(&slots);
     op.steps.sql(node, sql::PROMOTE);
     if !slots.is_empty() {
         op.steps.sql(node, &create_slots);
     }
     // On one connection, one after the other: the slots are created while the server leaves recovery.
-    let (started, made) = tokio::join!(control.execute(sql::PROMOTE), control.execute(&create_slots));
-    started.and(made)?;
-    until_promoted(op, node, &control).await?;
+    let (started, created) = tokio::join!(control.execute(sql::PROMOTE), control.execute(&create_slots));
+    started.and(created)?;
+    wait_for_promotion(op, node, &control).await?;
     failover::create_slots(op, node).await?;
-    report_open(op, node).await;
+    report_writable(op, node).await;
     Ok(control)
 }
 
 /// Reports that a node accepts writes.
-pub async fn report_open(op: &Operation<impl Nodes>, node: &NodeName) {
-    op.reached(Reached::Open(node.clone())).await;
+pub async fn report_writable(op: &Operation<impl Nodes>, node: &NodeName) {
+    op.report_progress(Milestone::Open(node.clone())).await;
     leave_upstream(&op.lab, node);
 }
 
@@ -89,18 +89,18 @@ fn leave_upstream(lab: &Context<impl Nodes>, node: &NodeName) {
 
 /// Waits until a promoted server has left recovery. Its startup process may have asked for a WAL receiver that doesn't run yet: then it
 /// first waits out wal_retrieve_retry_interval (500 ms here; facts, "A promotion that takes half a second more"). A reload wakes it.
-async fn until_promoted(op: &Operation<impl Nodes>, node: &NodeName, control: &Control) -> Result<()> {
-    let began = Instant::now();
+async fn wait_for_promotion(op: &Operation<impl Nodes>, node: &NodeName, control: &Control) -> Result<()> {
+    let started = Instant::now();
     // The pauses grow: each reload is a line in the log, and a promotion that has much to replay takes its time.
-    let mut every = WAKE_EVERY;
-    let mut wake = began + every;
+    let mut every = WAKE_INTERVAL;
+    let mut wake = started + every;
     while control.is_in_recovery().await? {
-        if began.elapsed() >= PROMOTE_LIMIT {
-            let limit = PROMOTE_LIMIT.as_secs();
+        if started.elapsed() >= PROMOTE_TIMEOUT {
+            let limit = PROMOTE_TIMEOUT.as_secs();
             return Err(Failure(format!("{node} is not promoted after {limit} s; see its log")));
         }
         if Instant::now() >= wake {
-            if every == WAKE_EVERY {
+            if every == WAKE_INTERVAL {
                 op.steps.sql(node, sql::RELOAD);
                 op.steps.note("(the reload wakes the startup process, which may wait for wal_retrieve_retry_interval)");
             }
@@ -108,7 +108,7 @@ async fn until_promoted(op: &Operation<impl Nodes>, node: &NodeName, control: &C
             every *= 2;
             wake = Instant::now() + every;
         }
-        sleep(PROMOTED_EVERY).await;
+        sleep(PROMOTION_POLL_INTERVAL).await;
     }
     Ok(())
 }

@@ -11,37 +11,37 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::drive::{Context, Done, Failure, Operation, Result};
+use crate::drive::{Context, ActionResult, Failure, Operation, Result};
 use crate::model::commands::Sql;
-use crate::model::lab::messages::{Happened, Msg};
+use crate::model::lab::messages::{OpOutput, Msg};
 use crate::model::nodes::sql_result::{SessionState, SqlResult};
 use crate::model::{NodeName, locked};
-use crate::pg::console::{Answer, Console, Limits, Rights, Said};
+use crate::pg::console::{QueryResponse, Console, QueryLimits, Privileges, ServerMessage};
 use crate::runtime::Nodes;
 
 /// How long a statement in a persistent session may run: some sessions are there to show a commit that waits.
-const KEPT: Duration = Duration::from_mins(10);
+const SESSION_STATEMENT_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The persistent sessions.
 #[derive(Debug, Default)]
 pub struct Consoles {
-    open: BTreeMap<NodeName, mpsc::Sender<Request>>,
+    open: BTreeMap<NodeName, mpsc::Sender<StatementRequest>>,
     end: CancellationToken,
 }
 
 /// A statement, and where its answer goes.
-type Request = (String, oneshot::Sender<Result<Answer>>);
+type StatementRequest = (String, oneshot::Sender<Result<QueryResponse>>);
 
 /// `opens`: the session isn't there yet, and is opened now. `lesson`: with a lesson's rights.
-pub async fn run(op: &Operation<impl Nodes>, sql: &Sql, opens: bool, lesson: bool) -> Done {
+pub async fn run(op: &Operation<impl Nodes>, sql: &Sql, opens: bool, lesson: bool) -> ActionResult {
     let (lab, Sql { node, session, text }) = (&op.lab, sql);
     op.steps.sql(node, text);
     let result = match session {
-        None => result_of(lab.control(node)?.run_text(lab.rights(lesson), text, Limits::default()).await?),
+        None => result_of(lab.control(node)?.run_text(lab.rights(lesson), text, QueryLimits::default()).await?),
         Some(session) => in_session(lab, sql, session, opens.then(|| lab.rights(lesson))).await?,
     };
-    lab.look(node).await;
-    Ok(Happened::Sql(result))
+    lab.sample_node(node).await;
+    Ok(OpOutput::Sql(result))
 }
 
 /// `opening`: the rights of a session that is opened now.
@@ -49,20 +49,20 @@ async fn in_session<R: Nodes>(
     lab: &Arc<Context<R>>,
     sql: &Sql,
     session: &NodeName,
-    opening: Option<Rights<'_>>,
+    opening: Option<Privileges<'_>>,
 ) -> Result<SqlResult> {
     let (kept, end) = {
         let consoles = locked(&lab.consoles);
         (consoles.open.get(session).cloned(), consoles.end.clone())
     };
     let work = async {
-        let line = match (opening, kept) {
+        let sender = match (opening, kept) {
             (Some(rights), _) => open(lab, &sql.node, session, rights).await?,
-            (None, Some(line)) => line,
+            (None, Some(sender)) => sender,
             (None, None) => return Ok(None),
         };
         let (reply, answer) = oneshot::channel();
-        drop(line.send((sql.text.clone(), reply)).await);
+        drop(sender.send((sql.text.clone(), reply)).await);
         answer.await.ok().transpose()
     };
     let answer = tokio::select! {
@@ -70,7 +70,7 @@ async fn in_session<R: Nodes>(
         () = end.cancelled() => {
             return Ok(SqlResult {
                 notices: vec![format!("session {session} was closed while this ran: it may still be executed")],
-                standing: SessionState::Closed,
+                session_state: SessionState::Closed,
                 ..SqlResult::default()
             });
         }
@@ -84,30 +84,30 @@ async fn open<R: Nodes>(
     lab: &Arc<Context<R>>,
     node: &NodeName,
     session: &NodeName,
-    rights: Rights<'_>,
-) -> Result<mpsc::Sender<Request>> {
-    let opened = timeout(Limits::default().time, lab.control(node)?.console(rights, KEPT)).await;
+    rights: Privileges<'_>,
+) -> Result<mpsc::Sender<StatementRequest>> {
+    let opened = timeout(QueryLimits::default().time, lab.control(node)?.console(rights, SESSION_STATEMENT_TIMEOUT)).await;
     let console = opened.map_err(|_| Failure(format!("{node} accepts no connections")))??;
-    let (line, requests) = mpsc::channel(1);
+    let (sender, requests) = mpsc::channel(1);
     let mut consoles = locked(&lab.consoles);
-    consoles.open.insert(session.clone(), line.clone());
+    consoles.open.insert(session.clone(), sender.clone());
     let (lab, session, end) = (Arc::clone(lab), session.clone(), consoles.end.clone());
     tokio::spawn(async move {
         tokio::select! {
-            why = run_statements(console, requests) => if let Some(why) = why { lab.tell(Msg::SessionEnded(session, why)).await },
+            why = run_statements(console, requests) => if let Some(why) = why { lab.notify(Msg::SessionEnded(session, why)).await },
             () = end.cancelled() => {}
         }
     });
-    Ok(line)
+    Ok(sender)
 }
 
 /// Runs a session's statements until it ends. If the server ended it while nothing ran: the server's last message, perhaps empty.
-async fn run_statements(mut console: Console, mut requests: mpsc::Receiver<Request>) -> Option<String> {
-    let limits = Limits { time: KEPT, ..Limits::default() };
+async fn run_statements(mut console: Console, mut requests: mpsc::Receiver<StatementRequest>) -> Option<String> {
+    let limits = QueryLimits { time: SESSION_STATEMENT_TIMEOUT, ..QueryLimits::default() };
     loop {
         let (text, reply) = tokio::select! {
             request = requests.recv() => request?,
-            said = console.ended() => return Some(said.unwrap_or_default()),
+            message = console.ended() => return Some(message.unwrap_or_default()),
         };
         let answer = console.run(&text, limits).await;
         let over = answer.as_ref().map_or(true, |a| a.unfinished);
@@ -124,23 +124,23 @@ pub fn close_all<R: Nodes>(lab: &Context<R>) {
     std::mem::take(&mut *locked(&lab.consoles)).end.cancel();
 }
 
-pub fn result_of(answer: Answer) -> SqlResult {
+pub fn result_of(answer: QueryResponse) -> SqlResult {
     let mut result = SqlResult::default();
-    for said in answer.said {
-        match said {
-            Said::Rows { columns, rows, more } => (result.columns, result.rows, result.more) = (columns, rows, more),
-            Said::Tag(tag) => result.tag = tag,
-            Said::Notice(n) => result.notices.push(format!("{}: {}", n.severity, n.message)),
-            Said::Error(e) => result.error = Some((e.code, e.message)),
+    for message in answer.messages {
+        match message {
+            ServerMessage::Rows { columns, rows, more } => (result.columns, result.rows, result.more) = (columns, rows, more),
+            ServerMessage::Tag(tag) => result.tag = tag,
+            ServerMessage::Notice(n) => result.notices.push(format!("{}: {}", n.severity, n.message)),
+            ServerMessage::Error(e) => result.error = Some((e.code, e.message)),
         }
     }
-    result.standing = answer.standing;
+    result.session_state = answer.session_state;
     if answer.unfinished {
-        result.is_late = answer.lost.is_none();
+        result.timed_out = answer.lost.is_none();
         let why =
             answer.lost.map_or_else(|| "no answer in time".to_owned(), |why| format!("the connection is gone ({why})"));
         result.notices.push(format!("{why}: the statement may still be executed"));
-        result.standing = SessionState::Closed;
+        result.session_state = SessionState::Closed;
     }
     result
 }

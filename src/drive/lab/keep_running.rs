@@ -8,13 +8,13 @@ use crate::drive::compare::cleanup;
 use crate::drive::member::standby;
 use crate::drive::{Context, Result};
 use crate::model::NodeName;
-use crate::model::primaries::subscriptions::PlacedSubscription;
+use crate::model::primaries::subscriptions::ResolvedSubscription;
 use crate::pg::conf::{self, Upstream};
 use crate::pg::sql::{self, CONTROL_ROLE, DATABASE};
 use crate::runtime::{Nodes, Runtime};
 
 /// Shuts down the lab except for its servers. Returns instructions for connecting to and removing them. The password file is written to `dir`.
-pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, folder: &Path) -> Result<Vec<String>> {
+pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, dir: &Path) -> Result<Vec<String>> {
     lab.stop_writers().await;
     let nodes = lab.nodes().clone();
     let mut lines = Vec::new();
@@ -27,17 +27,17 @@ pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, folder: &Path) -> R
     }
     for subscription in lab.subscriptions.all() {
         if let Err(why) = repoint_subscription(lab, &subscription).await {
-            let PlacedSubscription { publisher, subscriber, .. } = subscription;
+            let ResolvedSubscription { publisher, subscriber, .. } = subscription;
             lines.push(format!(
                 "{subscriber} could not be repointed to {publisher} and will receive no more changes: {why}"
             ));
         }
     }
-    lab.end.cancel();
+    lab.shutdown.cancel();
     if let Err(why) = cleanup::undo(lab).await {
         lines.push(format!("what `compare` had changed could not be undone: {why}"));
     }
-    let passfile = write_passfile(lab, folder)?;
+    let passfile = write_passfile(lab, dir)?;
     lines.push(format!("lab {} keeps running without replab; connect with:", lab.id));
     for (name, handle) in &nodes {
         let role = handle.upstream.as_ref().map_or("no upstream".to_owned(), |up| format!("follows {up}"));
@@ -60,19 +60,19 @@ async fn repoint(lab: &Context<impl Nodes>, name: &NodeName, upstream: &NodeName
     standby::point(lab, name, &Upstream::with_slot(host, port, name)).await.map(drop)
 }
 
-async fn repoint_subscription(lab: &Context<impl Nodes>, subscription: &PlacedSubscription) -> Result<()> {
-    let PlacedSubscription { plan, publisher, subscriber } = subscription;
+async fn repoint_subscription(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {
+    let ResolvedSubscription { plan, publisher, subscriber } = subscription;
     let (host, port) = lab.runtime.direct_address(publisher).await?;
     let conninfo = conf::subscription_conninfo(&Upstream { host, port, slot: None }, &lab.passfile(subscriber));
     Ok(lab.control(subscriber)?.execute(&sql::move_subscription(&plan.name(), &conninfo)).await?)
 }
 
 /// Writes the control role's password to a file that only its owner can read (manual, "The Password File").
-fn write_passfile(lab: &Context<impl Nodes>, folder: &Path) -> io::Result<PathBuf> {
+fn write_passfile(lab: &Context<impl Nodes>, dir: &Path) -> io::Result<PathBuf> {
     use std::io::Write;
     use std::os::unix::fs::OpenOptionsExt;
-    fs::create_dir_all(folder)?;
-    let path = folder.join(format!("{}.pgpass", lab.id));
+    fs::create_dir_all(dir)?;
+    let path = dir.join(format!("{}.pgpass", lab.id));
     let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
     writeln!(file, "127.0.0.1:*:*:{CONTROL_ROLE}:{}", lab.passwords.control.reveal())?;
     Ok(path)

@@ -15,15 +15,15 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::drive::member;
-use crate::drive::member::standby::{self, STREAM_LIMIT};
-use crate::drive::polling::ASK_EVERY;
+use crate::drive::member::standby::{self, STREAM_TIMEOUT};
+use crate::drive::polling::POLL_INTERVAL;
 use crate::drive::{Context, Failure, Result, link, node};
 use crate::model::NodeName;
 use crate::model::nodes::topology::{NodePlan, Topology, marker};
 use crate::pg::control::Control;
 use crate::pg::secret::Secret;
 use crate::pg::{conf, sql};
-use crate::runtime::{Origin, Runtime};
+use crate::runtime::{DataOrigin, Runtime};
 
 /// A standby that was started streams long before this; if not, the lab checks whether it runs, and then this often whether it reaches its upstream.
 const CHECK_AFTER: Duration = Duration::from_secs(1);
@@ -33,12 +33,12 @@ pub struct Startup<'a, R: Runtime> {
     topology: &'a Topology,
     pub standbys: Vec<&'a NodePlan>,
     /// Whether a primary is being started.
-    begun: watch::Sender<bool>,
-    started: Arrivals,
+    primary_starting: watch::Sender<bool>,
+    started: StageBarrier,
     /// Nodes that respond and accept standby connections.
-    open: Arrivals,
+    open: StageBarrier,
     /// Standbys that stream, as their upstream reports.
-    streaming: Arrivals,
+    streaming: StageBarrier,
 }
 
 impl<'a, R: Runtime> Startup<'a, R> {
@@ -55,11 +55,11 @@ impl<'a, R: Runtime> Startup<'a, R> {
             (left, below) = (later, now);
         }
         let (begun, started, open, streaming) = Default::default();
-        Ok(Self { lab, topology, standbys, begun, started, open, streaming })
+        Ok(Self { lab, topology, standbys, primary_starting: begun, started, open, streaming })
     }
 
-    fn template(&self, plan: &NodePlan) -> Origin {
-        Origin::Template(self.topology.groups().iter().position(|group| *group == plan.group).unwrap_or(0))
+    fn template(&self, plan: &NodePlan) -> DataOrigin {
+        DataOrigin::Template(self.topology.groups().iter().position(|group| *group == plan.group).unwrap_or(0))
     }
 
     /// Starts a primary, and waits until all its standbys stream; returns the system identifier.
@@ -69,18 +69,18 @@ impl<'a, R: Runtime> Startup<'a, R> {
         let files = conf::primary_files(primary, &lab.passwords, &lab.settings(), &[]);
         lab.runtime.create(primary, self.template(plan), &files).await?;
         lab.phase(primary, "starting").await;
-        self.begun.send_replace(true);
-        let control = self.start(plan, lab.template_keys()).await?;
-        node::until_ready(lab, primary, &control).await?;
+        self.primary_starting.send_replace(true);
+        let control = self.start(plan, lab.template_passwords()).await?;
+        node::wait_until_ready(lab, primary, &control).await?;
         let marker = marker(&lab.id, plan.group.as_ref().filter(|_| self.topology.groups().len() > 1));
         let mut statements = lab.passwords.statements()?;
         // `lc_messages` for user sessions, where it is set.
-        statements.extend(self.topology.settings.get(conf::LANGUAGE).map(|language| sql::speak(language)));
-        control.settle_in(&statements, &lab.passwords, &marker, &self.slots(primary)).await?;
+        statements.extend(self.topology.settings.get(conf::LANGUAGE).map(|language| sql::set_message_language(language)));
+        control.initialize_cluster(&statements, &lab.passwords, &marker, &self.slots(primary)).await?;
         self.open(primary).await?;
-        let identifier = control.value::<i64>(sql::SYSTEM_IDENTIFIER).await?.cast_unsigned();
+        let identifier = control.query_value::<i64>(sql::SYSTEM_IDENTIFIER).await?.cast_unsigned();
         lab.phase(primary, "").await;
-        self.until_followed(primary, &control).await?;
+        self.wait_for_standbys(primary, &control).await?;
         Ok(identifier)
     }
 
@@ -90,47 +90,47 @@ impl<'a, R: Runtime> Startup<'a, R> {
         let Some(upstream) = &plan.upstream else { return Ok(()) };
         lab.phase(name, "copying the template").await;
         // Meanwhile the engine creates the lab's network: the link needs it, the container doesn't yet.
-        let made = async { Ok(lab.runtime.create(name, self.template(plan), &[]).await?) };
-        let (from, ()) = try_join(link::lay(lab, name, upstream), made).await?;
+        let created = async { Ok(lab.runtime.create(name, self.template(plan), &[]).await?) };
+        let (from, ()) = try_join(link::prepare(lab, name, upstream), created).await?;
         lab.runtime.put(name, &standby::files(lab, name, &from, &[])?).await?;
         if lab.direct().is_some() {
             lab.phase(name, &format!("waiting for {upstream}")).await;
-            self.open.until_all(&[upstream]).await;
+            self.open.wait_for_all(&[upstream]).await;
         }
         // This can't fail: both ends of the channel live as long as `self`.
-        drop(self.begun.subscribe().wait_for(|begun| *begun).await);
+        drop(self.primary_starting.subscribe().wait_for(|begun| *begun).await);
         lab.phase(name, "starting").await;
         let slots = self.slots(name);
         if slots.is_empty() {
             // When it is asked, it has replayed the lab's passwords, or will within a moment.
-            let control = self.start(plan, lab.keys()).await?;
+            let control = self.start(plan, lab.control_passwords()).await?;
             let all: Vec<&NodeName> = self.standbys.iter().map(|plan| &plan.name).collect();
             tokio::select! {
-                () = self.streaming.until_all(&all) => {}
-                failure = node::until_ended(lab, name) => return Err(failure),
+                () = self.streaming.wait_for_all(&all) => {}
+                failure = node::wait_for_exit(lab, name) => return Err(failure),
             }
-            return node::until_ready(lab, name, &control).await;
+            return node::wait_until_ready(lab, name, &control).await;
         }
-        let control = self.start(plan, lab.template_keys()).await?;
-        node::until_ready(lab, name, &control).await?;
+        let control = self.start(plan, lab.template_passwords()).await?;
+        node::wait_until_ready(lab, name, &control).await?;
         control.execute(&sql::create_slots(&slots)).await?;
         self.open(name).await?;
-        self.until_followed(name, &control).await
+        self.wait_for_standbys(name, &control).await
     }
 
     async fn start(&self, plan: &NodePlan, keys: Vec<Secret>) -> Result<Control> {
         let control = member::launch(self.lab, &plan.name, plan.upstream.as_ref(), keys).await?;
         self.started.add(&plan.name);
-        Ok(control.patient())
+        Ok(control.with_long_timeout())
     }
 
-    fn followers(&self, node: &NodeName) -> Vec<&NodeName> {
+    fn standbys_of(&self, node: &NodeName) -> Vec<&NodeName> {
         self.standbys.iter().filter(|plan| plan.upstream.as_ref() == Some(node)).map(|plan| &plan.name).collect()
     }
 
     /// Each standby has a slot of its name.
     fn slots(&self, node: &NodeName) -> Vec<&str> {
-        self.followers(node).into_iter().map(NodeName::as_str).collect()
+        self.standbys_of(node).into_iter().map(NodeName::as_str).collect()
     }
 
     async fn open(&self, node: &NodeName) -> Result<()> {
@@ -140,16 +140,16 @@ impl<'a, R: Runtime> Startup<'a, R> {
     }
 
     /// Waits until all standbys of this node stream. It is polled only once they are all started, which is what takes long.
-    async fn until_followed(&self, node: &NodeName, control: &Control) -> Result<()> {
-        let mut waiting = self.followers(node);
-        self.started.until_all(&waiting).await;
+    async fn wait_for_standbys(&self, node: &NodeName, control: &Control) -> Result<()> {
+        let mut waiting = self.standbys_of(node);
+        self.started.wait_for_all(&waiting).await;
         let mut since = Instant::now();
         let (mut all_run, mut next_check) = (false, since + CHECK_AFTER);
         while let Some(name) = waiting.first() {
-            if since.elapsed() >= STREAM_LIMIT {
-                return Err(standby::late(name, node, STREAM_LIMIT));
+            if since.elapsed() >= STREAM_TIMEOUT {
+                return Err(standby::stream_timeout_error(name, node, STREAM_TIMEOUT));
             }
-            let streaming = control.texts(sql::STREAMING).await?;
+            let streaming = control.query_column(sql::STREAMING).await?;
             let streams = |name: &&NodeName| streaming.iter().any(|sender| sender == name.as_str());
             let (arrived, late): (Vec<_>, Vec<_>) = waiting.into_iter().partition(streams);
             for name in arrived {
@@ -167,7 +167,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
                 }
                 (all_run, next_check) = (true, Instant::now() + CHECK_AFTER);
             }
-            sleep(ASK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -175,7 +175,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
     /// Checks standbys that don't stream: on a busy machine they may not run yet, or they can't reach this host. True if something has changed.
     async fn check_late(&self, late: &[&NodeName], upstream: &NodeName, all_run: bool) -> Result<bool> {
         if !all_run {
-            try_join_all(late.iter().map(|name| async { node::until_ready(self.lab, name, &self.probe(name)?).await }))
+            try_join_all(late.iter().map(|name| async { node::wait_until_ready(self.lab, name, &self.probe(name)?).await }))
                 .await?;
             return Ok(true);
         }
@@ -188,20 +188,20 @@ impl<'a, R: Runtime> Startup<'a, R> {
 
     /// A separate connection to a standby: it may have nothing but the template's passwords yet.
     fn probe(&self, name: &NodeName) -> Result<Control> {
-        Ok(Control::new(self.lab.control(name)?.address(), self.lab.template_keys()))
+        Ok(Control::new(self.lab.control(name)?.address(), self.lab.template_passwords()))
     }
 }
 
 /// The nodes that have reached a given startup stage.
 #[derive(Default)]
-struct Arrivals(watch::Sender<BTreeSet<NodeName>>);
+struct StageBarrier(watch::Sender<BTreeSet<NodeName>>);
 
-impl Arrivals {
+impl StageBarrier {
     fn add(&self, node: &NodeName) {
         self.0.send_modify(|nodes| nodes.extend([node.clone()]));
     }
 
-    async fn until_all(&self, all: &[&NodeName]) {
+    async fn wait_for_all(&self, all: &[&NodeName]) {
         // This can't fail: the sender lives as long as this call.
         drop(self.0.subscribe().wait_for(|nodes| all.iter().all(|node| nodes.contains(*node))).await);
     }

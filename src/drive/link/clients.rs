@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use crate::drive::link::{self, Link, clients_to, in_words};
-use crate::drive::workload::Orders;
+use crate::drive::link::{self, Link, clients_to, describe_faults};
+use crate::drive::workload::ClientConfig;
 use crate::drive::{Operation, Result};
 use crate::model::NodeName;
 use crate::runtime::Nodes;
@@ -15,12 +15,12 @@ use crate::runtime::Nodes;
 pub async fn reroute(op: &Operation<impl Nodes>) -> Result<()> {
     let lab = &op.lab;
     lab.apply_to_endpoints();
-    let mut all = lab.clients.orders.lock().await;
+    let mut all = lab.clients.configs.lock().await;
     for node in lab.node_names() {
         let pair = clients_to(&node);
-        let writers = all.values_mut().find(|orders| orders.target.as_ref().is_some_and(|(at, _)| *at == node));
+        let writers = all.values_mut().find(|config| config.target.as_ref().is_some_and(|(at, _)| *at == node));
         let has_relay = lab.links().contains_key(&pair);
-        let needs_relay = lab.conditions().touch(&pair);
+        let needs_relay = lab.conditions().affects(&pair);
         if needs_relay && !has_relay {
             add_relay(op, writers, &node).await?;
         } else if has_relay && !needs_relay {
@@ -31,14 +31,14 @@ pub async fn reroute(op: &Operation<impl Nodes>) -> Result<()> {
             lab.links().remove(&pair);
         }
     }
-    for orders in all.values().filter(|orders| orders.reads.clients > 0) {
-        lab.send_read_plan(orders).await;
+    for config in all.values().filter(|config| config.reads.clients > 0) {
+        lab.send_read_plan(config).await;
     }
     Ok(())
 }
 
 /// `writers`: the clients that write to this node and so must move, if any.
-async fn add_relay(op: &Operation<impl Nodes>, writers: Option<&mut Orders>, node: &NodeName) -> Result<()> {
+async fn add_relay(op: &Operation<impl Nodes>, writers: Option<&mut ClientConfig>, node: &NodeName) -> Result<()> {
     let (lab, pair) = (&op.lab, clients_to(node));
     let link = Link::local()?;
     // A server that is down is dialled when it starts.
@@ -54,8 +54,8 @@ async fn add_relay(op: &Operation<impl Nodes>, writers: Option<&mut Orders>, nod
     lab.links().insert(pair.clone(), Arc::new(link));
     // The server may have started or ended meanwhile.
     if link::dial(lab, node).await.is_err() {
-        link::dial_again(lab, node).await;
+        link::redial(lab, node).await;
     }
-    op.steps.note(format!("relay client to {node}: {}", in_words(&pair, &conditions.faults)));
+    op.steps.note(format!("relay client to {node}: {}", describe_faults(&pair, &conditions.faults)));
     Ok(())
 }

@@ -6,13 +6,13 @@ use std::collections::btree_map::Entry;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::MutexGuard;
 
-use crate::drive::link::{Conditions, Link, clients_to, current_address};
+use crate::drive::link::{NetworkConditions, Link, clients_to, current_address};
 use crate::drive::{Context, Result};
 use crate::model::network::links::Traffic;
-use crate::model::nodes::topology::PlaceName;
+use crate::model::nodes::topology::RegionName;
 use crate::model::{NodeName, locked};
 use crate::pg::conf;
-use crate::relay::{Dialled, Door};
+use crate::relay::{DialTarget, ListenAddress};
 use crate::runtime::Nodes;
 
 /// What an address leads to.
@@ -25,18 +25,18 @@ pub enum Endpoint {
     /// This node, in any role.
     Node(NodeName),
     /// This node, for the lab's readers in that region.
-    From(PlaceName, NodeName),
+    From(RegionName, NodeName),
 }
 
 impl Endpoint {
-    fn is_for_programs(&self) -> bool {
+    fn is_external(&self) -> bool {
         !matches!(self, Self::From(..))
     }
 }
 
 /// The nodes that have these roles now.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Parts {
+pub struct RoleHolders {
     /// The primary, while it answers.
     pub primary: Option<NodeName>,
     /// The first standby that answers.
@@ -45,28 +45,28 @@ pub struct Parts {
 
 /// An endpoint's relay, and the node that it leads to now.
 #[derive(Debug)]
-pub(super) struct Route {
+pub(super) struct EndpointRoute {
     link: Link,
     to: Option<NodeName>,
 }
 
-impl Route {
-    fn apply(&self, endpoint: &Endpoint, conditions: &Conditions) {
+impl EndpointRoute {
+    fn apply(&self, endpoint: &Endpoint, conditions: &NetworkConditions) {
         let Some(node) = &self.to else { return };
-        if let Endpoint::From(place, _) = endpoint {
-            self.link.apply(&clients_to(node), &conditions.with_clients_at(place, node));
+        if let Endpoint::From(region, _) = endpoint {
+            self.link.apply(&clients_to(node), &conditions.with_clients_at(region, node));
         } else {
             self.link.apply(&clients_to(node), conditions);
         }
     }
 }
 
-pub(super) type Endpoints = BTreeMap<Endpoint, Route>;
+pub(super) type Endpoints = BTreeMap<Endpoint, EndpointRoute>;
 
 /// Starts a relay for applications, at `at` if possible. On a machine with only one loopback address any port of that one must do.
 fn start_relay(at: Option<SocketAddr>) -> Result<Link> {
     // Refuse connections while the server is down: a multi-host client then tries the next one.
-    let relay = |at: SocketAddr| Link::start(Door::at(at).shutting());
+    let relay = |at: SocketAddr| Link::start(ListenAddress::at(at).close_when_down());
     at.and_then(|at| relay(at).ok()).map_or_else(|| relay((Ipv4Addr::LOCALHOST, 0).into()), Ok)
 }
 
@@ -79,8 +79,8 @@ fn free_address(endpoints: &Endpoints) -> Option<SocketAddr> {
 
 impl<R: Nodes> Context<R> {
     /// The text of a password file for external applications.
-    pub fn program_passfile(&self) -> String {
-        conf::program_passfile(&self.passwords.lesson)
+    pub fn application_passfile(&self) -> String {
+        conf::application_passfile(&self.passwords.lesson)
     }
 
     fn endpoints(&self) -> MutexGuard<'_, Endpoints> {
@@ -88,7 +88,7 @@ impl<R: Nodes> Context<R> {
     }
 
     /// All application addresses; creates missing relays.
-    pub async fn addresses(&self, parts: &Parts) -> Result<Vec<(Endpoint, SocketAddr)>> {
+    pub async fn addresses(&self, roles: &RoleHolders) -> Result<Vec<(Endpoint, SocketAddr)>> {
         let nodes = self.node_names();
         self.endpoints().retain(|endpoint, _| match endpoint {
             Endpoint::Primary | Endpoint::Standby => true,
@@ -97,23 +97,23 @@ impl<R: Nodes> Context<R> {
         let wanted = [Endpoint::Primary, Endpoint::Standby].into_iter().chain(nodes.into_iter().map(Endpoint::Node));
         for endpoint in wanted {
             let free = free_address(&self.endpoints());
-            if let Entry::Vacant(place) = self.endpoints().entry(endpoint) {
-                place.insert(Route { link: start_relay(free)?, to: None });
+            if let Entry::Vacant(entry) = self.endpoints().entry(endpoint) {
+                entry.insert(EndpointRoute { link: start_relay(free)?, to: None });
             }
         }
-        self.lead(parts).await;
+        self.route_endpoints(roles).await;
         let all = self.endpoints();
-        let for_programs = all.iter().filter(|(endpoint, _)| endpoint.is_for_programs());
-        Ok(for_programs.map(|(endpoint, route)| (endpoint.clone(), route.link.relay.address())).collect())
+        let external = all.iter().filter(|(endpoint, _)| endpoint.is_external());
+        Ok(external.map(|(endpoint, route)| (endpoint.clone(), route.link.relay.address())).collect())
     }
 
     /// The address of a node for readers in a region.
-    pub(crate) async fn address_from(&self, place: &PlaceName, node: &NodeName) -> Result<SocketAddr> {
-        let endpoint = Endpoint::From(place.clone(), node.clone());
+    pub(crate) async fn address_from(&self, region: &RegionName, node: &NodeName) -> Result<SocketAddr> {
+        let endpoint = Endpoint::From(region.clone(), node.clone());
         if let Some(route) = self.endpoints().get(&endpoint) {
             return Ok(route.link.relay.address());
         }
-        let route = Route { link: Link::local()?, to: Some(node.clone()) };
+        let route = EndpointRoute { link: Link::local()?, to: Some(node.clone()) };
         route.link.dial(self.runtime.peer_address(node).await?);
         route.apply(&endpoint, &self.conditions());
         let address = route.link.relay.address();
@@ -121,18 +121,18 @@ impl<R: Nodes> Context<R> {
         Ok(address)
     }
 
-    pub(super) fn traffic_of_programs(&self) -> Vec<Traffic> {
-        let is_used = |(endpoint, route): &(&Endpoint, &Route)| {
-            endpoint.is_for_programs() && route.link.relay.reading().opened > 0
+    pub(super) fn application_traffic(&self) -> Vec<Traffic> {
+        let is_used = |(endpoint, route): &(&Endpoint, &EndpointRoute)| {
+            endpoint.is_external() && route.link.relay.stats().opened > 0
         };
         let traffic =
-            |route: &Route| Some(Traffic { programs: true, ..route.link.traffic(clients_to(route.to.as_ref()?)) });
+            |route: &EndpointRoute| Some(Traffic { external: true, ..route.link.traffic(clients_to(route.to.as_ref()?)) });
         self.endpoints().iter().filter(is_used).filter_map(|(_, route)| traffic(route)).collect()
     }
 
     /// Points each address to the node that has its role now, with the faults of the link to that node.
-    pub async fn lead(&self, parts: &Parts) {
-        let _in_turn = self.network.dialling.lock().await;
+    pub async fn route_endpoints(&self, roles: &RoleHolders) {
+        let _guard = self.network.dialling.lock().await;
         let mut addresses = BTreeMap::new();
         for node in self.node_names() {
             addresses.extend(current_address(self, &node).await.map(|address| (node, address)));
@@ -141,8 +141,8 @@ impl<R: Nodes> Context<R> {
         let conditions = self.conditions().clone();
         for (endpoint, route) in all.iter_mut() {
             let to = match endpoint {
-                Endpoint::Primary => parts.primary.clone(),
-                Endpoint::Standby => parts.standby.clone(),
+                Endpoint::Primary => roles.primary.clone(),
+                Endpoint::Standby => roles.standby.clone(),
                 Endpoint::Node(name) | Endpoint::From(_, name) => Some(name.clone()),
             };
             let before = std::mem::replace(&mut route.to, to);
@@ -150,7 +150,7 @@ impl<R: Nodes> Context<R> {
                 // Connections to the old node would get the new one's faults.
                 route.link.relay.hang_up();
             }
-            if let Some(address) = route.to.as_ref().map_or(Some(&Dialled::Nowhere), |node| addresses.get(node)) {
+            if let Some(address) = route.to.as_ref().map_or(Some(&DialTarget::Down), |node| addresses.get(node)) {
                 route.link.dial(address.clone());
             }
             route.apply(endpoint, &conditions);
@@ -164,8 +164,8 @@ impl<R: Nodes> Context<R> {
         all.iter().for_each(|(endpoint, route)| route.apply(endpoint, &conditions));
     }
 
-    pub(super) fn for_endpoints_to(&self, node: &NodeName, act: impl Fn(&Link)) {
-        self.endpoints().values().filter(|route| route.to.as_ref() == Some(node)).for_each(|route| act(&route.link));
+    pub(super) fn for_endpoints_to(&self, node: &NodeName, apply: impl Fn(&Link)) {
+        self.endpoints().values().filter(|route| route.to.as_ref() == Some(node)).for_each(|route| apply(&route.link));
     }
 
     pub(super) fn has_endpoints_to(&self, node: &NodeName) -> bool {

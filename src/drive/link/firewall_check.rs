@@ -11,22 +11,22 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use crate::drive::Context;
-use crate::drive::link::{Pair, firewall_hint};
+use crate::drive::link::{LinkEnds, firewall_hint};
 use crate::model::NodeName;
-use crate::model::nodes::sample::Look;
+use crate::model::nodes::sample::NodeObservation;
 use crate::observe::{every, tick};
 use crate::pg::sql;
-use crate::relay::Reading;
+use crate::relay::RelayStats;
 use crate::runtime::Nodes;
 
-const EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Between a container and its host a connection takes far less than this.
-const DOUBT: Duration = Duration::from_secs(3);
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+const SUSPECT_AFTER: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The last observed state of a link.
-struct Seen {
-    reading: Reading,
+struct LinkActivity {
+    reading: RelayStats,
     /// Since then nothing has connected, and nothing has passed.
     since: Instant,
     is_reported: bool,
@@ -40,42 +40,42 @@ pub fn watch<R: Nodes>(lab: &Arc<Context<R>>) {
     }
     let lab = Arc::clone(lab);
     tokio::spawn(async move {
-        let (mut clock, mut seen) = (every(EVERY), BTreeMap::new());
-        while tick(&mut clock, &lab.end).await {
-            look(&lab, &mut seen).await;
+        let (mut clock, mut seen) = (every(CHECK_INTERVAL), BTreeMap::new());
+        while tick(&mut clock, &lab.shutdown).await {
+            check_links(&lab, &mut seen).await;
         }
     });
 }
 
-async fn look(lab: &Context<impl Nodes>, all: &mut BTreeMap<Pair, Seen>) {
+async fn check_links(lab: &Context<impl Nodes>, all: &mut BTreeMap<LinkEnds, LinkActivity>) {
     if lab.cluster.is_starting.load(Ordering::Relaxed) {
         all.clear();
         return;
     }
-    let links: BTreeMap<Pair, (u16, Reading)> = lab
+    let links: BTreeMap<LinkEnds, (u16, RelayStats)> = lab
         .links()
         .iter()
-        .map(|(pair, link)| (pair.clone(), (link.relay.address().port(), link.relay.reading())))
+        .map(|(pair, link)| (pair.clone(), (link.relay.address().port(), link.relay.stats())))
         .collect();
     all.retain(|pair, _| links.contains_key(pair));
     let (faults, now) = (lab.conditions().faults.clone(), Instant::now());
     for (pair, (port, reading)) in links {
         let (Some(standby), Some(upstream)) = (pair.0.node(), pair.1.node()) else { continue };
-        let seen = all.entry(pair.clone()).or_insert(Seen { reading, since: now, is_reported: false });
-        if reading != seen.reading || faults.touches(&pair.0, &pair.1) {
-            let came = seen.is_reported && reading.opened != seen.reading.opened;
-            *seen = Seen { reading, since: now, is_reported: seen.is_reported && !came };
-            if came {
-                lab.observed(standby, Look::KeptAway(None)).await;
+        let seen = all.entry(pair.clone()).or_insert(LinkActivity { reading, since: now, is_reported: false });
+        if reading != seen.reading || faults.has_fault(&pair.0, &pair.1) {
+            let connected = seen.is_reported && reading.opened != seen.reading.opened;
+            *seen = LinkActivity { reading, since: now, is_reported: seen.is_reported && !connected };
+            if connected {
+                lab.report_observation(standby, NodeObservation::HostUnreachable(None)).await;
             }
-        } else if reading.open == 0 && !seen.is_reported && now.duration_since(seen.since) >= DOUBT {
+        } else if reading.open == 0 && !seen.is_reported && now.duration_since(seen.since) >= SUSPECT_AFTER {
             seen.since = now;
             // A connection that came while the standby was asked, or while replab itself was stalled, disproves a
             // firewall. So does an open one without traffic: it has reached this host, and its upstream may be frozen.
             let connects = connects(lab, standby, port).await;
-            seen.is_reported = connects && lab.links().get(&pair).is_some_and(|link| link.relay.reading() == reading);
+            seen.is_reported = connects && lab.links().get(&pair).is_some_and(|link| link.relay.stats() == reading);
             if let Some(command) = lab.runtime.firewall_command().filter(|_| seen.is_reported) {
-                lab.observed(standby, Look::KeptAway(Some(firewall_hint(standby, upstream, command)))).await;
+                lab.report_observation(standby, NodeObservation::HostUnreachable(Some(firewall_hint(standby, upstream, command)))).await;
             }
         }
     }
@@ -83,5 +83,5 @@ async fn look(lab: &Context<impl Nodes>, all: &mut BTreeMap<Pair, Seen>) {
 
 async fn connects(lab: &Context<impl Nodes>, standby: &NodeName, port: u16) -> bool {
     let Ok(control) = lab.control(standby) else { return false };
-    matches!(timeout(ANSWER_LIMIT, control.has_row(&sql::connecting_to(port))).await, Ok(Ok(true)))
+    matches!(timeout(RESPONSE_TIMEOUT, control.has_row(&sql::connecting_to(port))).await, Ok(Ok(true)))
 }

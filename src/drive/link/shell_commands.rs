@@ -1,28 +1,28 @@
 //! Linux shell commands that would make the same change to a link between real servers. The lab's own relays need none.
 
-use crate::model::network::links::{End, Lane, Links};
+use crate::model::network::links::{LinkEnd, DirectionFaults, Links};
 
-pub(crate) fn commands(pair: &(End, End), before: &Links, now: &Links) -> Vec<String> {
+pub(crate) fn commands(pair: &(LinkEnd, LinkEnd), before: &Links, now: &Links) -> Vec<String> {
     let (a, b) = pair;
-    let lane = |from: &End, to: &End| changes(from, to, before.lane(from, to), now.lane(from, to));
+    let lane = |from: &LinkEnd, to: &LinkEnd| changes(from, to, before.direction_faults(from, to), now.direction_faults(from, to));
     lane(a, b).into_iter().chain(lane(b, a)).collect()
 }
 
 /// Packets are dropped where they arrive, and slowed where they leave.
-fn changes(from: &End, to: &End, before: Lane, now: Lane) -> Vec<String> {
+fn changes(from: &LinkEnd, to: &LinkEnd, before: DirectionFaults, now: DirectionFaults) -> Vec<String> {
     let rule = |was: bool, is: bool, what: &str| {
         let flag = if is { "-I" } else { "-D" };
         (was != is).then(|| format!("on {to}: iptables {flag} INPUT -s {from} {what}"))
     };
     let refuse = "-p tcp --dport 5432 -j REJECT --reject-with tcp-reset";
-    let slowed = ((before.slow, before.rate) != (now.slow, now.rate)).then(|| slows(from, now));
+    let slowed = ((before.slow, before.rate) != (now.slow, now.rate)).then(|| netem_command(from, now));
     [rule(before.cut, now.cut, "-j DROP"), rule(before.refuse, now.refuse, refuse), slowed]
         .into_iter()
         .flatten()
         .collect()
 }
 
-fn slows(from: &End, lane: Lane) -> String {
+fn netem_command(from: &LinkEnd, lane: DirectionFaults) -> String {
     let delay = lane.slow.map_or(String::new(), |slow| format!(" delay {}us {}us", slow.delay_us, slow.jitter_us));
     let rate = lane.rate.map_or(String::new(), |bytes| format!(" rate {bytes}bps"));
     if delay.is_empty() && rate.is_empty() {
@@ -34,33 +34,33 @@ fn slows(from: &End, lane: Lane) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::network::links::Harm;
+    use crate::model::network::links::LinkFaultKind;
 
     #[test]
-    fn each_change_of_a_link_has_its_command() {
-        let ends: (End, End) = ("p".parse().unwrap(), "s1".parse().unwrap());
-        let link = |harms: &[Harm]| {
+    fn link_changes_map_to_shell_commands() {
+        let ends: (LinkEnd, LinkEnd) = ("p".parse().unwrap(), "s1".parse().unwrap());
+        let link = |kinds: &[LinkFaultKind]| {
             let mut links = Links::default();
-            for harm in harms {
-                links.harm(vec![ends.clone()], *harm);
+            for kind in kinds {
+                links.inject(vec![ends.clone()], *kind);
             }
             links
         };
-        let (well, slow) = (link(&[]), Harm::Slow("80ms".parse().unwrap()));
+        let (healthy, slow) = (link(&[]), LinkFaultKind::Slow("80ms".parse().unwrap()));
         for (before, now, command) in [
-            (&well, &link(&[Harm::Cut]), "on s1: iptables -I INPUT -s p -j DROP"),
-            (&link(&[Harm::Cut]), &well, "on s1: iptables -D INPUT -s p -j DROP"),
+            (&healthy, &link(&[LinkFaultKind::Cut]), "on s1: iptables -I INPUT -s p -j DROP"),
+            (&link(&[LinkFaultKind::Cut]), &healthy, "on s1: iptables -D INPUT -s p -j DROP"),
             (
-                &well,
-                &link(&[Harm::Refuse]),
+                &healthy,
+                &link(&[LinkFaultKind::Refuse]),
                 "on s1: iptables -I INPUT -s p -p tcp --dport 5432 -j REJECT --reject-with tcp-reset",
             ),
             (
                 &link(&[slow]),
-                &link(&[slow, Harm::Throttle(40_000)]),
+                &link(&[slow, LinkFaultKind::Throttle(40_000)]),
                 "on p: tc qdisc replace dev eth0 root netem delay 80000us 0us rate 40000bps, which slows all that p sends",
             ),
-            (&link(&[slow]), &well, "on p: tc qdisc del dev eth0 root"),
+            (&link(&[slow]), &healthy, "on p: tc qdisc del dev eth0 root"),
         ] {
             assert_eq!(commands(&ends, before, now), [command]);
         }

@@ -15,25 +15,25 @@ use tokio::time::{Instant, sleep};
 use crate::drive::member::{slots, standby};
 use crate::drive::polling::poll;
 use crate::drive::subscriptions::failover;
-use crate::drive::{Context, Done, Failure, Operation, Result, link, node};
+use crate::drive::{Context, ActionResult, Failure, Operation, Result, link, node};
 use crate::model::basics::terms::Stream;
 use crate::model::commands::RejoinMethod;
-use crate::model::failover::lineage::{Pair, Parting, Rejoined, Road};
-use crate::model::lab::messages::{Happened, Reached};
+use crate::model::failover::lineage::{HistoryPair, Divergence, Rejoined, RejoinedBy};
+use crate::model::lab::messages::{OpOutput, Milestone};
 use crate::model::nodes::sample::Sample;
-use crate::model::work::ledger::{self, Ids};
+use crate::model::work::ledger::{self, WriteIds};
 use crate::model::work::node_rows::NodeReading;
 use crate::model::{Lsn, NodeName};
 use crate::pg::conf::{self, Setting, Upstream};
 use crate::pg::control::Control;
 use crate::pg::sql;
-use crate::runtime::{Job, NodeFile, NodePath, Runtime};
+use crate::runtime::{NodeJob, NodeFile, NodePath, Runtime};
 
-const STOP_LIMIT: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A rewound node that doesn't stream after this won't: its source lacks the WAL.
-const STREAM_LIMIT: Duration = Duration::from_secs(10);
+const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 /// A standby has replayed all of its own WAL when its position is unchanged for this long.
-const STILL: Duration = Duration::from_millis(50);
+const QUIET_PERIOD: Duration = Duration::from_millis(50);
 
 /// The arguments of `rejoin`.
 #[derive(Clone, Copy)]
@@ -42,36 +42,36 @@ pub struct Rejoin<'a> {
     /// The node that it will follow.
     pub source: &'a NodeName,
     /// Rewind or rebuild, if the command says which.
-    pub way: Option<RejoinMethod>,
+    pub method: Option<RejoinMethod>,
     /// Their histories, as far as the lab saw them.
-    pub histories: &'a Pair,
+    pub histories: &'a HistoryPair,
     /// The clients whose rows are counted: rows of others come from other groups, which still have them.
     pub clients: &'a RangeInclusive<u32>,
 }
 
 /// What was found on the node: rows that only this node has, its timeline, and the end of its WAL.
-struct Found {
-    only: Ids,
+struct LocalData {
+    only: WriteIds,
     timeline: u32,
     end: Lsn,
 }
 
 /// What was found, or why the node has no rows that can be read.
-type Counted = Result<Found, String>;
+type CountResult = Result<LocalData, String>;
 
 /// What is left of a node's old data when a base backup fails.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Has {
-    All,
+enum RemainingData {
+    Intact,
     /// `pg_rewind` has changed it, in part or completely.
     Changed,
     Nothing,
 }
 
-impl Has {
-    fn in_words(self, node: &NodeName) -> String {
+impl RemainingData {
+    fn describe(self, node: &NodeName) -> String {
         match self {
-            Self::All => format!("{node} keeps the data that it had"),
+            Self::Intact => format!("{node} keeps the data that it had"),
             Self::Changed => {
                 format!("pg_rewind already ran on {node}, so its data has changed")
             }
@@ -81,11 +81,11 @@ impl Has {
 }
 
 /// A rejoin in progress.
-struct Return<'a, R: Runtime> {
+struct RejoinRun<'a, R: Runtime> {
     op: &'a Operation<R>,
     node: &'a NodeName,
     source: &'a NodeName,
-    histories: &'a Pair,
+    histories: &'a HistoryPair,
     from: Upstream,
     own: Vec<Setting>,
     /// Why it has no complete database, if so.
@@ -94,44 +94,44 @@ struct Return<'a, R: Runtime> {
     other_slots: OnceLock<Vec<String>>,
 }
 
-pub async fn rejoin(op: &Operation<impl Runtime>, asked: Rejoin<'_>) -> Done {
-    let done = bring_back(op, asked).await;
-    op.lab.phase(asked.node, "").await;
+pub async fn rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> ActionResult {
+    let done = run_rejoin(op, request).await;
+    op.lab.phase(request.node, "").await;
     let done = done?;
-    failover::sync_slots(&op.lab, asked.source);
-    op.lab.look_around().await;
-    Ok(Happened::Rejoined(done))
+    failover::sync_slots(&op.lab, request.source);
+    op.lab.sample_all().await;
+    Ok(OpOutput::Rejoined(done))
 }
 
 /// Makes a cleanly stopped primary follow its successor, which has everything, without a rewind.
-pub async fn follow_straight(op: &Operation<impl Runtime>, node: &NodeName, source: &NodeName) -> Result<()> {
-    let histories = Pair::default();
-    let back = Return::new(op, node, source, &histories, read_settings(&op.lab, node).await?).await?;
+pub async fn follow_without_rewind(op: &Operation<impl Runtime>, node: &NodeName, source: &NodeName) -> Result<()> {
+    let histories = HistoryPair::default();
+    let back = RejoinRun::new(op, node, source, &histories, read_settings(&op.lab, node).await?).await?;
     back.put_files().await?;
     let done = back.start().await;
     op.lab.phase(node, "").await;
     done
 }
 
-async fn bring_back(op: &Operation<impl Runtime>, asked: Rejoin<'_>) -> Result<Rejoined> {
-    let Rejoin { node, source, way, histories, clients } = asked;
+async fn run_rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> Result<Rejoined> {
+    let Rejoin { node, source, method, histories, clients } = request;
     op.lab.phase(node, "stopping").await;
     stop_node(op, node).await?;
-    let there = op.lab.control(source)?;
+    let source_control = op.lab.control(source)?;
     let slot = sql::create_slots(&[node.as_str()]);
     op.steps.sql(source, sql::CHECKPOINT);
     op.steps.sql(source, &slot);
     let prepare_source = async {
-        there.checkpoint().await?;
-        Ok(there.execute(&slot).await?)
+        source_control.checkpoint().await?;
+        Ok(source_control.execute(&slot).await?)
     };
     let is_down = |why: Failure| Failure(format!("{why}; {node} is down now, and `rejoin {node}` tries again"));
     // Reading a file from a container takes about 125 ms, so prepare the source concurrently.
     let (settings, ()) = try_join(read_settings(&op.lab, node), prepare_source).await.map_err(is_down)?;
-    let back = Return::new(op, node, source, histories, settings).await.map_err(is_down)?;
+    let back = RejoinRun::new(op, node, source, histories, settings).await.map_err(is_down)?;
     let found = match back.count(clients).await {
         Ok(found) => found,
-        Err(Failure(why)) if way == Some(RejoinMethod::Rebuild) => Err(why),
+        Err(Failure(why)) if method == Some(RejoinMethod::Rebuild) => Err(why),
         // The rows may be fine though they could not be counted: only `rejoin NODE rebuild` may discard them.
         Err(why) => {
             // If the user starts the node, it is a normal standby.
@@ -144,38 +144,38 @@ async fn bring_back(op: &Operation<impl Runtime>, asked: Rejoin<'_>) -> Result<R
     };
     // These rows can still be inspected now; the next steps may discard them.
     if let Ok(found) = &found {
-        op.reached(Reached::Counted(found.only.clone())).await;
+        op.report_progress(Milestone::Counted(found.only.clone())).await;
     }
-    let (source_end, parting) = parting(&there, histories, &found).await.map_err(is_down)?;
-    let fork = match parting {
-        Ok(Parting::Left(at) | Parting::Diverged(at)) => at,
+    let (source_end, divergence) = find_divergence(&source_control, histories, &found).await.map_err(is_down)?;
+    let fork = match divergence {
+        Ok(Divergence::SourceSwitched(at) | Divergence::Diverged(at)) => at,
         _ => None,
     };
-    let (road, detour) = back.return_to_source(&found, parting, source_end, way).await?;
+    let (route, detour) = back.return_to_source(&found, divergence, source_end, method).await?;
     let end = found.as_ref().ok().map(|found| found.end);
-    Ok(Rejoined { road, detour, source: source.clone(), fork, end, only: found.map(|found| found.only) })
+    Ok(Rejoined { method: route, fallback_reason: detour, source: source.clone(), fork, end, only: found.map(|found| found.only) })
 }
 
 /// The end of the source's WAL, and where the two histories diverge. The lab knows them; the
 /// source's history file says where it left a common timeline. Inner error: it can't be known.
-async fn parting(source: &Control, histories: &Pair, found: &Counted) -> Result<(Lsn, Result<Parting, String>)> {
+async fn find_divergence(source: &Control, histories: &HistoryPair, found: &CountResult) -> Result<(Lsn, Result<Divergence, String>)> {
     let sample = source.sample().await?;
-    let parting = match found {
-        Ok(found) => match histories.parting(found.timeline, sample.timeline) {
-            Ok(Parting::Left(_)) => {
+    let divergence = match found {
+        Ok(found) => match histories.divergence(found.timeline, sample.timeline) {
+            Ok(Divergence::SourceSwitched(_)) => {
                 let forks = source.forks(sample.timeline).await?;
-                Ok(Parting::Left(forks.into_iter().find(|(left, _)| *left == found.timeline).map(|(_, at)| at)))
+                Ok(Divergence::SourceSwitched(forks.into_iter().find(|(left, _)| *left == found.timeline).map(|(_, at)| at)))
             }
             known => known,
         },
         Err(why) => Err(why.clone()),
     };
-    Ok((sample.wal, parting))
+    Ok((sample.wal, divergence))
 }
 
 /// The file in the node's private directory that names the program modifying its data directory; empty: none.
 fn job_marker(program: &str) -> NodeFile {
-    NodeFile { place: NodePath::Private("half-way".to_owned()), text: program.to_owned() }
+    NodeFile { path: NodePath::Private("half-way".to_owned()), text: program.to_owned() }
 }
 
 async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> {
@@ -184,7 +184,7 @@ async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> 
         return Ok(());
     }
     op.steps.node(node, "stop", "pg_ctl stop -m fast");
-    if runtime.stop(node, STOP_LIMIT).await.is_err() {
+    if runtime.stop(node, STOP_TIMEOUT).await.is_err() {
         op.steps.node(node, "kill", "kill -9: it did not stop in time");
         runtime.kill(node).await?;
     }
@@ -193,7 +193,7 @@ async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> 
 
 /// The node's own settings, from its files, and why its rows can't be read, if so.
 async fn read_settings(lab: &Context<impl Runtime>, node: &NodeName) -> Result<(Vec<Setting>, Option<String>)> {
-    let (settings, marker) = (NodePath::Data(conf::AUTO_CONF.to_owned()), job_marker("").place);
+    let (settings, marker) = (NodePath::Data(conf::AUTO_CONF.to_owned()), job_marker("").path);
     let (text, program) = try_join(lab.runtime.read(node, &settings), lab.runtime.read(node, &marker)).await?;
     let own = |text: &str| failover::before_holding(lab, node, conf::own_settings(text));
     let damage = match (&text, program.filter(|program| !program.is_empty())) {
@@ -204,15 +204,15 @@ async fn read_settings(lab: &Context<impl Runtime>, node: &NodeName) -> Result<(
         (Some(text), None) => return Ok((own(text), None)),
     };
     // By now the data directory may have its source's settings, or none.
-    let kept = lab.runtime.read(node, &conf::kept_file(&[]).place).await?.or(text);
+    let kept = lab.runtime.read(node, &conf::saved_settings_file(&[]).path).await?.or(text);
     Ok((kept.map(|text| own(&text)).unwrap_or_default(), Some(damage)))
 }
 
-async fn sample_when_still(control: &Control) -> Result<Sample> {
+async fn sample_when_stable(control: &Control) -> Result<Sample> {
     let mut last = control.sample().await?;
     let mut since = Instant::now();
-    while since.elapsed() < STILL {
-        sleep(STILL / 5).await;
+    while since.elapsed() < QUIET_PERIOD {
+        sleep(QUIET_PERIOD / 5).await;
         let now = control.sample().await?;
         if now.wal != last.wal {
             since = Instant::now();
@@ -222,13 +222,13 @@ async fn sample_when_still(control: &Control) -> Result<Sample> {
     Ok(last)
 }
 
-impl<'a, R: Runtime> Return<'a, R> {
+impl<'a, R: Runtime> RejoinRun<'a, R> {
     /// Raises the node's own settings to the source's limits, and opens its link.
     async fn new(
         op: &'a Operation<R>,
         node: &'a NodeName,
         source: &'a NodeName,
-        histories: &'a Pair,
+        histories: &'a HistoryPair,
         (own, damage): (Vec<Setting>, Option<String>),
     ) -> Result<Self> {
         let own = conf::at_least(own, &op.lab.control(source)?.altered_limits().await?);
@@ -237,29 +237,29 @@ impl<'a, R: Runtime> Return<'a, R> {
     }
 
     /// Starts the node as a standby without an upstream, reads its rows, and stops it. The outer error says nothing about the rows.
-    async fn count(&self, clients: &RangeInclusive<u32>) -> Result<Counted> {
+    async fn count(&self, clients: &RangeInclusive<u32>) -> Result<CountResult> {
         if let Some(damage) = &self.damage {
             return Ok(Err(damage.clone()));
         }
         let (lab, node) = (&self.op.lab, self.node);
         lab.phase(node, "counting, cut off").await;
-        let files = conf::cut_off_files(node, &lab.settings(), &self.own);
+        let files = conf::isolated_files(node, &lab.settings(), &self.own);
         self.op.steps.files(node, &files);
         self.op.steps.note(format!("{node}: started, as a standby with no upstream that accepts only the lab's connections"));
         let found = self.compare_rows(&files, clients).await;
-        if lab.runtime.stop(node, STOP_LIMIT).await.is_err() {
+        if lab.runtime.stop(node, STOP_TIMEOUT).await.is_err() {
             lab.runtime.kill(node).await?;
         }
         found
     }
 
-    async fn compare_rows(&self, files: &[NodeFile], clients: &RangeInclusive<u32>) -> Result<Counted> {
+    async fn compare_rows(&self, files: &[NodeFile], clients: &RangeInclusive<u32>) -> Result<CountResult> {
         let (lab, node) = (&self.op.lab, self.node);
         lab.runtime.start_to_rework(node, files).await?;
-        let (sample, own) = match self.own_rows(&lab.control_anew(node).await?).await {
+        let (sample, own) = match self.own_rows(&lab.refresh_control(node).await?).await {
             Ok(own) => own,
             // A server that ended with an error of its own has no rows to read. One that was killed, or lost its container, still has them.
-            Err(Failure(why)) if lab.runtime.gave_up(node).await? => return Ok(Err(why)),
+            Err(Failure(why)) if lab.runtime.has_failed(node).await? => return Ok(Err(why)),
             Err(why) => return Err(why),
         };
         match (own, lab.control(self.source)?.read_rows().await?) {
@@ -269,7 +269,7 @@ impl<'a, R: Runtime> Return<'a, R> {
             ) if system_identifier == wanted => {
                 let mut only = ledger::minus(&own, &source);
                 only.retain(|client, _| clients.contains(client));
-                Ok(Ok(Found { only, timeline: sample.timeline, end: sample.wal }))
+                Ok(Ok(LocalData { only, timeline: sample.timeline, end: sample.wal }))
             }
             _ => Ok(Err("it is another cluster: its system identifier differs".to_owned())),
         }
@@ -277,8 +277,8 @@ impl<'a, R: Runtime> Return<'a, R> {
 
     async fn own_rows(&self, control: &Control) -> Result<(Sample, NodeReading)> {
         let lab = &self.op.lab;
-        node::until_ready(lab, self.node, control).await?;
-        let sample = sample_when_still(control).await?;
+        node::wait_until_ready(lab, self.node, control).await?;
+        let sample = sample_when_stable(control).await?;
         self.other_slots.get_or_init(|| slots::own_and_others(lab, &sample).1);
         failover::drop_slots(lab, control).await?;
         Ok((sample, control.read_rows().await?))
@@ -287,38 +287,38 @@ impl<'a, R: Runtime> Return<'a, R> {
     /// Rejoins the node with the fastest method that works, or the requested one. The text says why a faster method failed.
     async fn return_to_source(
         &self,
-        found: &Counted,
-        parting: Result<Parting, String>,
+        found: &CountResult,
+        divergence: Result<Divergence, String>,
         source_end: Lsn,
-        way: Option<RejoinMethod>,
-    ) -> Result<(Road, Option<String>)> {
-        let had = if self.damage.is_none() { Has::All } else { Has::Nothing };
-        let (detour, has) = match (found, parting, way) {
+        method: Option<RejoinMethod>,
+    ) -> Result<(RejoinedBy, Option<String>)> {
+        let had = if self.damage.is_none() { RemainingData::Intact } else { RemainingData::Nothing };
+        let (detour, has) = match (found, divergence, method) {
             (_, _, Some(RejoinMethod::Rebuild)) => (None, had),
             (Err(why), _, Some(RejoinMethod::Rewind)) => return Err(self.stays_down(why)),
             (Err(why), _, None) => (Some(why.clone()), had),
             // Where the histories diverged is unknown: neither streaming nor pg_rewind can be trusted.
             (_, Err(why), Some(RejoinMethod::Rewind)) => return Err(self.stays_down(&why)),
             (_, Err(why), None) => (Some(why), had),
-            (Ok(found), Ok(parting), way) => {
-                let parted = match parting {
-                    Parting::Nowhere => found.end > source_end,
-                    Parting::Left(at) => at.is_none_or(|at| found.end > at),
-                    Parting::Diverged(_) => true,
+            (Ok(found), Ok(divergence), method) => {
+                let diverged = match divergence {
+                    Divergence::Identical => found.end > source_end,
+                    Divergence::SourceSwitched(at) => at.is_none_or(|at| found.end > at),
+                    Divergence::Diverged(_) => true,
                 };
-                let road = if parted { Road::Rewound } else { Road::Straight };
-                match self.rewind_and_follow(road).await {
-                    Ok(()) => return Ok((road, None)),
-                    Err(why) if way == Some(RejoinMethod::Rewind) => {
+                let route = if diverged { RejoinedBy::Rewound } else { RejoinedBy::Straight };
+                match self.rewind_and_follow(route).await {
+                    Ok(()) => return Ok((route, None)),
+                    Err(why) if method == Some(RejoinMethod::Rewind) => {
                         let rows = ledger::count(&found.only);
                         return Err(self.stays_down(&format!("{rows} rows were only there; {why}")));
                     }
-                    Err(Failure(why)) => (Some(why), if parted { Has::Changed } else { Has::All }),
+                    Err(Failure(why)) => (Some(why), if diverged { RemainingData::Changed } else { RemainingData::Intact }),
                 }
             }
         };
         self.rebuild(has).await?;
-        Ok((Road::Rebuilt, detour))
+        Ok((RejoinedBy::Rebuilt, detour))
     }
 
     fn stays_down(&self, why: &str) -> Failure {
@@ -326,12 +326,12 @@ impl<'a, R: Runtime> Return<'a, R> {
     }
 
     /// Rewinds the node if necessary, and makes it follow its source. Whatever fails, the node is no primary afterwards.
-    async fn rewind_and_follow(&self, road: Road) -> Result<()> {
-        if road == Road::Rewound {
+    async fn rewind_and_follow(&self, route: RejoinedBy) -> Result<()> {
+        if route == RejoinedBy::Rewound {
             self.op.lab.phase(self.node, "pg_rewind").await;
             // The data directory is overwritten: the node's own settings may exist nowhere else then.
-            let before = vec![job_marker("pg_rewind"), conf::kept_file(&self.own)];
-            let job = Job { before, after: self.files_after_job()?, ..conf::rewind_job(&self.from) };
+            let before = vec![job_marker("pg_rewind"), conf::saved_settings_file(&self.own)];
+            let job = NodeJob { before, after: self.files_after_job()?, ..conf::rewind_job(&self.from) };
             if let Err(failure) = standby::run_job(self.op, self.node, &job).await {
                 // pg_rewind may have removed standby.signal and copied the source's settings, even if it failed half-way.
                 self.put_files().await?;
@@ -362,22 +362,22 @@ impl<'a, R: Runtime> Return<'a, R> {
         Ok(self.op.lab.runtime.put(self.node, &self.files()?).await?)
     }
 
-    async fn rebuild(&self, has: Has) -> Result<()> {
+    async fn rebuild(&self, has: RemainingData) -> Result<()> {
         let (lab, node) = (&self.op.lab, self.node);
         lab.phase(node, "pg_basebackup").await;
         // The slot may have been lost while another method was tried.
         lab.control(self.source)?.execute(&sql::create_slots(&[node.as_str()])).await?;
-        let (before, after) = (vec![conf::kept_file(&self.own)], self.files_after_job()?);
-        let job = Job { before, after, anew: true, ..conf::base_backup_job(&self.from) };
+        let (before, after) = (vec![conf::saved_settings_file(&self.own)], self.files_after_job()?);
+        let job = NodeJob { before, after, replaces_data: true, ..conf::base_backup_job(&self.from) };
         if let Err(why) = standby::run_job(self.op, node, &job).await {
             // The job may have failed while the copy replaced the old data directory.
             let gone = lab.runtime.read(node, &NodePath::Data(conf::AUTO_CONF.to_owned())).await?.is_none();
-            let has = if gone { Has::Nothing } else { has };
-            if has != Has::Nothing {
+            let has = if gone { RemainingData::Nothing } else { has };
+            if has != RemainingData::Nothing {
                 // Its files let only the lab in: if the user starts it, it must be a normal standby.
                 self.put_files().await?;
             }
-            let left = has.in_words(node);
+            let left = has.describe(node);
             return Err(Failure(format!("{why}; {left}. {node} stays down, `rejoin {node}` tries again")));
         }
         self.op.steps.note(format!("{node}: the copy replaces its data directory"));
@@ -392,26 +392,26 @@ impl<'a, R: Runtime> Return<'a, R> {
         op.steps
             .note(format!("{node}: standby.signal, its own name and settings, primary_conninfo to {source}; started"));
         lab.runtime.start(node).await?;
-        let control = lab.control_anew(node).await?;
+        let control = lab.refresh_control(node).await?;
         link::dial(lab, node).await?;
-        node::until_ready(lab, node, &control).await?;
-        standby::until_streaming(lab, node, source, STREAM_LIMIT).await?;
-        self.until_on_timeline(&control).await?;
+        node::wait_until_ready(lab, node, &control).await?;
+        standby::wait_for_streaming(lab, node, source, STREAM_TIMEOUT).await?;
+        self.wait_for_timeline(&control).await?;
         standby::change_upstream(op, node, source).await;
         control.alter_system(standby::RETRY_INTERVAL, None).await?;
-        slots::tidy(lab, node, source, self.other_slots.get().map_or(&[], Vec::as_slice)).await
+        slots::clean_up(lab, node, source, self.other_slots.get().map_or(&[], Vec::as_slice)).await
     }
 
     /// Waits for the source's timeline: right after a promotion a rewind that did nothing streams, too, for a moment (facts, "Speed").
-    async fn until_on_timeline(&self, control: &Control) -> Result<()> {
+    async fn wait_for_timeline(&self, control: &Control) -> Result<()> {
         let Self { op, node, source, histories, .. } = *self;
         let wanted = op.lab.control(source)?.sample().await?.timeline;
         let streams = |now: &Sample| now.receiver.as_ref().is_some_and(|receiver| receiver.status == Stream::Streaming);
         let follows = |now: &Sample| now.timeline == wanted && streams(now);
-        let sample = poll(STREAM_LIMIT, STILL / 5, || control.sample(), follows).await?;
-        let own = histories.called(sample.timeline);
+        let sample = poll(STREAM_TIMEOUT, QUIET_PERIOD / 5, || control.sample(), follows).await?;
+        let own = histories.describe_timeline(sample.timeline);
         if sample.timeline != wanted {
-            let wanted = histories.called(wanted);
+            let wanted = histories.describe_timeline(wanted);
             return Err(Failure(format!("{node} stays on {own} and doesn't follow {source} to {wanted}")));
         }
         if !streams(&sample) {

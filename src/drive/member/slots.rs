@@ -18,8 +18,8 @@ pub fn own_and_others(lab: &Context<impl Nodes>, sample: &Sample) -> (Vec<String
 
 /// Drops slots of standbys that no longer follow `node`: they would keep WAL for ever. Reports what became
 /// of the slots of other programs; `before`: those that were there before the node's data was changed.
-pub async fn tidy(lab: &Context<impl Nodes>, node: &NodeName, source: &NodeName, before: &[String]) -> Result<()> {
-    let (control, there) = (lab.control(node)?, lab.control(source)?);
+pub async fn clean_up(lab: &Context<impl Nodes>, node: &NodeName, source: &NodeName, before: &[String]) -> Result<()> {
+    let (control, source_control) = (lab.control(node)?, lab.control(source)?);
     let (own, others) = own_and_others(lab, &control.sample().await?);
     for slot in own {
         let follows = lab.nodes().get(slot.as_str()).is_some_and(|handle| handle.upstream.as_ref() == Some(node));
@@ -30,11 +30,11 @@ pub async fn tidy(lab: &Context<impl Nodes>, node: &NodeName, source: &NodeName,
     let gone = before.iter().filter(|slot| !others.contains(slot)).cloned().collect();
     let mut report = OtherSlots { source: source.clone(), kept: Vec::new(), moved: Vec::new(), gone };
     for slot in others {
-        let has_moved = there.has_row(&sql::is_copy(&slot)).await? && drop_unused(&control, &slot).await?;
+        let has_moved = source_control.has_row(&sql::is_synced_slot(&slot)).await? && drop_unused(&control, &slot).await?;
         if has_moved { report.moved.push(slot) } else { report.kept.push(slot) }
     }
     if !report.is_empty() {
-        lab.tell(Msg::OtherSlots(node.clone(), report)).await;
+        lab.notify(Msg::OtherSlots(node.clone(), report)).await;
     }
     Ok(())
 }
@@ -42,7 +42,7 @@ pub async fn tidy(lab: &Context<impl Nodes>, node: &NodeName, source: &NodeName,
 /// Drops a slot unless something is connected to it; true if it is dropped.
 async fn drop_unused(control: &Control, slot: &str) -> Result<bool, ControlError> {
     match control.execute(&sql::drop_slot(slot)).await {
-        Err(error) if error.code() == Some(standby::IN_USE) => Ok(false),
+        Err(error) if error.code() == Some(standby::OBJECT_IN_USE) => Ok(false),
         done => done.map(|()| true),
     }
 }

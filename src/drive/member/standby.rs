@@ -4,35 +4,35 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::drive::polling::{ASK_EVERY, until};
+use crate::drive::polling::{POLL_INTERVAL, poll_until};
 use crate::drive::subscriptions::failover;
 use crate::drive::{Context, Failure, Operation, Result, link};
 use crate::model::NodeName;
 use crate::pg::conf::{self, Setting, Upstream};
 use crate::pg::control::Control;
 use crate::pg::sql;
-use crate::runtime::{Job, NodeFile, Nodes, Provision};
+use crate::runtime::{NodeJob, NodeFile, Nodes, Provision};
 
-pub const STREAM_LIMIT: Duration = Duration::from_secs(30);
+pub const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
 pub const CONNINFO: &str = "primary_conninfo";
 pub const RETRY_INTERVAL: &str = "wal_retrieve_retry_interval";
 /// While starting, a standby that finds its upstream not ready tries again after this long (facts, "Speed").
-const EAGER: &str = "20ms";
+const STARTUP_RETRY_INTERVAL: &str = "20ms";
 /// The SQLSTATE for a slot that something is connected to.
-pub const IN_USE: &str = "55006";
-const IN_USE_LIMIT: Duration = Duration::from_secs(5);
-/// If a new standby accepts no connections for so long, a transaction may be the cause. After [`CLOSED_LIMIT`] the lab gives up.
-const CLOSED: Duration = Duration::from_secs(5);
-const CLOSED_LIMIT: Duration = Duration::from_secs(50);
+pub const OBJECT_IN_USE: &str = "55006";
+const SLOT_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+/// If a new standby accepts no connections for so long, a transaction may be the cause. After [`BLOCKED_TIMEOUT`] the lab gives up.
+const BLOCKED_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const BLOCKED_TIMEOUT: Duration = Duration::from_secs(50);
 
 pub fn files(lab: &Context<impl Nodes>, node: &NodeName, from: &Upstream, own: &[Setting]) -> Result<Vec<NodeFile>> {
     let mut own = failover::hold_slot_sync(lab, node, own.to_vec());
-    own.push(Setting::new(RETRY_INTERVAL, EAGER)?);
+    own.push(Setting::new(RETRY_INTERVAL, STARTUP_RETRY_INTERVAL)?);
     Ok(conf::standby_files(node, from, &lab.passfile(node), &lab.passwords, &lab.settings(), &own))
 }
 
 /// Runs a PostgreSQL program for a node, and shows it among the steps.
-pub async fn run_job(op: &Operation<impl Provision>, node: &NodeName, job: &Job) -> Result<()> {
+pub async fn run_job(op: &Operation<impl Provision>, node: &NodeName, job: &NodeJob) -> Result<()> {
     op.steps.program(node, job);
     let done = op.lab.runtime.run(node, job).await?;
     if done.code == Some(0) {
@@ -64,11 +64,11 @@ pub async fn change_upstream(op: &Operation<impl Nodes>, standby: &NodeName, ups
 /// Drops a slot, once its WAL sender has ended: that takes moments when the node is gone.
 /// A subscriber keeps reconnecting until it knows the new primary, so its connection is ended here.
 pub async fn drop_slot(control: &Control, slot: &str) -> Result<()> {
-    let end = Instant::now() + IN_USE_LIMIT;
+    let end = Instant::now() + SLOT_RELEASE_TIMEOUT;
     loop {
         match control.execute(&sql::drop_slot(slot)).await {
-            Err(error) if error.code() == Some(IN_USE) && Instant::now() < end => {
-                sleep(ASK_EVERY).await;
+            Err(error) if error.code() == Some(OBJECT_IN_USE) && Instant::now() < end => {
+                sleep(POLL_INTERVAL).await;
                 control.execute(&sql::free_slot(slot)).await?;
             }
             done => return Ok(done?),
@@ -76,34 +76,34 @@ pub async fn drop_slot(control: &Control, slot: &str) -> Result<()> {
     }
 }
 
-pub async fn until_streaming(
+pub async fn wait_for_streaming(
     lab: &Context<impl Nodes>,
     standby: &NodeName,
     upstream: &NodeName,
     limit: Duration,
 ) -> Result<()> {
     let (control, names) = (lab.control(upstream)?, [standby.to_string()]);
-    let arrivals = link::arrivals(lab, standby, upstream);
-    if until(limit, ASK_EVERY, || control.streams_to(&names)).await? {
+    let arrivals = link::connection_count(lab, standby, upstream);
+    if poll_until(limit, POLL_INTERVAL, || control.streams_to(&names)).await? {
         return Ok(());
     }
-    Err(link::blocked(lab, standby, upstream, arrivals).unwrap_or_else(|| late(standby, upstream, limit)))
+    Err(link::blocked(lab, standby, upstream, arrivals).unwrap_or_else(|| stream_timeout_error(standby, upstream, limit)))
 }
 
-pub fn late(standby: &NodeName, upstream: &NodeName, limit: Duration) -> Failure {
+pub fn stream_timeout_error(standby: &NodeName, upstream: &NodeName, limit: Duration) -> Failure {
     Failure(format!("{standby} does not stream from {upstream} after {} s; its log says why", limit.as_secs()))
 }
 
 /// Returns when a new standby has accepted no connections for long, because of an open transaction on its upstream: with many subtransactions
 /// it can't tell which rows are visible before that has ended (manual, "Hot Standby"). Reports such a transaction early; without one it never returns.
-pub async fn stays_closed(lab: &Context<impl Nodes>, name: &NodeName, upstream: &NodeName) -> Failure {
-    let began = Instant::now();
+pub async fn detect_blocked_startup(lab: &Context<impl Nodes>, name: &NodeName, upstream: &NodeName) -> Failure {
+    let started = Instant::now();
     loop {
-        sleep(CLOSED).await;
+        sleep(BLOCKED_CHECK_INTERVAL).await;
         let Ok(control) = lab.control(upstream) else { continue };
-        let Ok(writer) = control.value::<String>(sql::OPEN_WRITER).await else { continue };
+        let Ok(writer) = control.query_value::<String>(sql::OPEN_WRITER).await else { continue };
         let why = format!("{name} accepts no connections until a transaction on {upstream} has ended: {writer}");
-        if began.elapsed() >= CLOSED_LIMIT {
+        if started.elapsed() >= BLOCKED_TIMEOUT {
             return Failure(why);
         }
         lab.phase(name, &why).await;

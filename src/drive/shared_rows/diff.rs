@@ -6,91 +6,91 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::drive::shared_rows::SHOWN;
-use crate::drive::shared_rows::markers::{self, DRAIN_LIMIT, Readings};
-use crate::drive::shared_rows::tables::{self, Session, ask_both};
-use crate::drive::{Context, Done, Operation, Result};
-use crate::model::lab::messages::Happened;
-use crate::model::primaries::shared_rows::{DiffResult, OtherRowDifference, Pair};
+use crate::drive::shared_rows::MAX_ROWS_SHOWN;
+use crate::drive::shared_rows::markers::{self, DRAIN_TIMEOUT, DiffRounds};
+use crate::drive::shared_rows::tables::{self, TableSession, query_both};
+use crate::drive::{Context, ActionResult, Operation, Result};
+use crate::model::lab::messages::OpOutput;
+use crate::model::primaries::shared_rows::{DiffResult, OtherRowDifference, ReplicationPair};
 use crate::pg::sql::fingerprints::{self, Fingerprint, Slice};
-use crate::pg::sql::rows::Texts;
+use crate::pg::sql::rows::TextRows;
 use crate::runtime::Nodes;
 
 /// The search ends after this many differing rows; the result then says "at least".
-const MOST: u64 = 10_000;
+const MAX_DIFFERENCES: u64 = 10_000;
 /// How long a part is read again while its rows keep changing.
-const AGAIN: Duration = Duration::from_secs(5);
+const REREAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long all parts that differ are read, together.
-const IN_ALL: Duration = Duration::from_secs(30);
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Parts that are read at once while clients write.
-const STRETCH: usize = 50;
+const PARTS_PER_BATCH: usize = 50;
 /// Then the comparison sleeps for this multiple of its read time: else the clients would complete a fifth fewer writes (bench `diff`).
-const REST: u32 = 5;
-const SLICE: u64 = 10_000;
+const THROTTLE_FACTOR: u32 = 5;
+const ROWS_PER_SLICE: u64 = 10_000;
 
 /// The rows of a part: the hash of each key, then the hash of each row with that key, and how many such rows there are.
-type Part = BTreeMap<i64, BTreeMap<i64, i64>>;
+type RowHashes = BTreeMap<i64, BTreeMap<i64, i64>>;
 /// The number of rows and the sum of their hashes, for each part.
-type Sums = BTreeMap<usize, (u64, String)>;
+type PartChecksums = BTreeMap<usize, (u64, String)>;
 
 /// A comparison, with all that `resolve` needs to repair the table.
-pub struct Compared<'a> {
-    pub sides: [Session<'a>; 2],
-    pub print: Fingerprint,
+pub struct TableDiff<'a> {
+    pub sides: [TableSession<'a>; 2],
+    pub fingerprint: Fingerprint,
     pub bounds: Vec<String>,
     /// The hashes of the keys that differ, by part.
-    pub odd: Vec<(usize, Vec<i64>)>,
-    pub found: DiffResult,
+    pub differing_keys: Vec<(usize, Vec<i64>)>,
+    pub result: DiffResult,
 }
 
 /// Compares a table once all writes in flight have arrived.
-pub async fn table(op: &Operation<impl Nodes>, pair: &Pair, table: &str) -> Done {
+pub async fn table(op: &Operation<impl Nodes>, pair: &ReplicationPair, table: &str) -> ActionResult {
     let mut compared = compare(op, pair, table).await?;
-    let strange = compared.first_differences().await?;
-    Ok(Happened::Diffed(DiffResult { strange, ..compared.found }))
+    let differences = compared.first_differences().await?;
+    Ok(OpOutput::Diffed(DiffResult { other_tables: differences, ..compared.result }))
 }
 
-pub async fn compare<'a>(op: &Operation<impl Nodes>, pair: &'a Pair, table: &str) -> Result<Compared<'a>> {
+pub async fn compare<'a>(op: &Operation<impl Nodes>, pair: &'a ReplicationPair, table: &str) -> Result<TableDiff<'a>> {
     let lab = &op.lab;
     let (mut sides, shared) = tables::open(lab, &pair.nodes, table).await?;
-    let key = sides[0].ask(&fingerprints::key_of(&shared.name)).await?;
-    let print = Fingerprint::new(&shared.name, &shared.columns, &key);
-    let bounds = sides[0].ask(&print.bounds()).await?;
+    let key = sides[0].query(&fingerprints::key_of(&shared.name)).await?;
+    let fingerprint = Fingerprint::new(&shared.name, &shared.columns, &key);
+    let bounds = sides[0].query(&fingerprint.bounds()).await?;
     let bounds: Vec<String> = bounds.into_iter().filter_map(|row| row.into_iter().next()?).collect();
     for node in &pair.nodes {
-        op.steps.sql(node, print.parts(&bounds, &(0..bounds.len() + 1)));
+        op.steps.sql(node, fingerprint.parts(&bounds, &(0..bounds.len() + 1)));
     }
-    let found = DiffResult { drained: drain(lab, &sides).await, ..DiffResult::default() };
-    let mut compared = Compared { sides, print, bounds, odd: Vec::new(), found };
-    if compared.found.drained == [true; 2] {
+    let result = DiffResult { drained: drain(lab, &sides).await, ..DiffResult::default() };
+    let mut compared = TableDiff { sides, fingerprint, bounds, differing_keys: Vec::new(), result };
+    if compared.result.drained == [true; 2] {
         compared.compare_parts(lab).await?;
     }
     Ok(compared)
 }
 
-impl Compared<'_> {
+impl TableDiff<'_> {
     async fn compare_parts(&mut self, lab: &Context<impl Nodes>) -> Result<()> {
-        let (mut here, mut there) = (Sums::new(), Sums::new());
-        let at_once = if lab.is_written_to() { STRETCH } else { usize::MAX };
+        let (mut here, mut there) = (PartChecksums::new(), PartChecksums::new());
+        let at_once = if lab.has_write_load() { PARTS_PER_BATCH } else { usize::MAX };
         let mut took = Duration::ZERO;
-        for parts in self.print.stretches(&self.bounds, at_once) {
-            sleep(took * REST).await;
-            let began = Instant::now();
-            let [mine, theirs] = ask_both(&mut self.sides, &self.print.parts(&self.bounds, &parts)).await?;
+        for parts in self.fingerprint.batches(&self.bounds, at_once) {
+            sleep(took * THROTTLE_FACTOR).await;
+            let started = Instant::now();
+            let [mine, theirs] = query_both(&mut self.sides, &self.fingerprint.parts(&self.bounds, &parts)).await?;
             here.extend(sums(&mine));
             there.extend(sums(&theirs));
-            took = if at_once == STRETCH { began.elapsed() } else { Duration::ZERO };
+            took = if at_once == PARTS_PER_BATCH { started.elapsed() } else { Duration::ZERO };
         }
         let parts: BTreeSet<usize> = here.keys().chain(there.keys()).copied().collect();
         let (equal, suspects): (Vec<usize>, Vec<usize>) = parts.iter().partition(|n| here.get(n) == there.get(n));
-        let rows = |of: &Sums, part| of.get(&part).map_or(0, |(count, _)| *count);
-        self.found.alike = equal.into_iter().map(|part| rows(&here, part)).sum();
-        let began = Instant::now();
+        let rows = |of: &PartChecksums, part| of.get(&part).map_or(0, |(count, _)| *count);
+        self.result.identical = equal.into_iter().map(|part| rows(&here, part)).sum();
+        let started = Instant::now();
         for part in suspects {
-            let count = rows(&here, part).max(rows(&there, part)) / SLICE + 1;
+            let count = rows(&here, part).max(rows(&there, part)) / ROWS_PER_SLICE + 1;
             for number in 0..count {
-                if self.found.differing >= MOST || began.elapsed() > IN_ALL {
-                    self.found.more = true;
+                if self.result.differing >= MAX_DIFFERENCES || started.elapsed() > TOTAL_TIMEOUT {
+                    self.result.more = true;
                     return Ok(());
                 }
                 self.compare_rows(lab, part, Slice { number, count }).await?;
@@ -101,20 +101,20 @@ impl Compared<'_> {
 
     /// Reads a slice of a part until each of its rows is known to be equal or not.
     async fn compare_rows(&mut self, lab: &Context<impl Nodes>, part: usize, slice: Slice) -> Result<()> {
-        let text = self.print.rows(&self.bounds, part, slice);
-        let mut readings = Readings::within(AGAIN);
+        let text = self.fingerprint.rows(&self.bounds, part, slice);
+        let mut readings = DiffRounds::within(REREAD_TIMEOUT);
         loop {
-            let [mut here, mut there] = ask_both(&mut self.sides, &text).await?.map(hashes);
+            let [mut here, mut there] = query_both(&mut self.sides, &text).await?.map(hashes);
             let keys: BTreeSet<i64> = here.keys().chain(there.keys()).copied().collect();
             let mut rows: Vec<_> = keys.into_iter().map(|key| (key, here.remove(&key), there.remove(&key))).collect();
-            let alike = rows.extract_if(.., |(_, mine, theirs)| mine == theirs).count() as u64;
+            let identical = rows.extract_if(.., |(_, mine, theirs)| mine == theirs).count() as u64;
             let moving = readings.keep_differing(&mut rows, Clone::clone);
-            if readings.are_over(moving) || drain(lab, &self.sides).await != [true; 2] {
-                self.found.alike += alike;
-                self.found.differing += rows.len() as u64;
-                self.found.moving += moving;
+            if readings.is_finished(moving) || drain(lab, &self.sides).await != [true; 2] {
+                self.result.identical += identical;
+                self.result.differing += rows.len() as u64;
+                self.result.changing += moving;
                 if !rows.is_empty() {
-                    self.odd.push((part, rows.into_iter().map(|(key, ..)| key).collect()));
+                    self.differing_keys.push((part, rows.into_iter().map(|(key, ..)| key).collect()));
                 }
                 return Ok(());
             }
@@ -124,15 +124,15 @@ impl Compared<'_> {
     /// The texts of the first rows that differ.
     async fn first_differences(&mut self) -> Result<Vec<OtherRowDifference>> {
         let mut all = Vec::new();
-        for (part, keys) in &self.odd {
-            let keys = &keys[..keys.len().min(SHOWN - all.len())];
-            let both = ask_both(&mut self.sides, &self.print.texts(&self.bounds, *part, keys)).await?;
+        for (part, keys) in &self.differing_keys {
+            let keys = &keys[..keys.len().min(MAX_ROWS_SHOWN - all.len())];
+            let both = query_both(&mut self.sides, &self.fingerprint.texts(&self.bounds, *part, keys)).await?;
             for key in keys {
                 let sides = both.each_ref().map(|rows| key_and_row(rows, *key));
                 let key = sides.iter().flatten().map(|(key, _)| key.clone()).next().unwrap_or_default();
                 all.push(OtherRowDifference { key, sides: sides.map(|side| side.map(|(_, row)| row)) });
             }
-            if all.len() >= SHOWN {
+            if all.len() >= MAX_ROWS_SHOWN {
                 break;
             }
         }
@@ -141,12 +141,12 @@ impl Compared<'_> {
 }
 
 /// For each side, whether its writes have reached the other.
-async fn drain(lab: &Context<impl Nodes>, [a, b]: &[Session<'_>; 2]) -> [bool; 2] {
-    let there = markers::drain(lab, a.name, b.name, DRAIN_LIMIT).await.is_ok();
-    [there, markers::drain(lab, b.name, a.name, DRAIN_LIMIT).await.is_ok()]
+async fn drain(lab: &Context<impl Nodes>, [a, b]: &[TableSession<'_>; 2]) -> [bool; 2] {
+    let there = markers::drain(lab, a.name, b.name, DRAIN_TIMEOUT).await.is_ok();
+    [there, markers::drain(lab, b.name, a.name, DRAIN_TIMEOUT).await.is_ok()]
 }
 
-fn sums(rows: &Texts) -> Sums {
+fn sums(rows: &TextRows) -> PartChecksums {
     let part = |row: &Vec<Option<String>>| {
         let [Some(part), Some(count), Some(sum)] = row.as_slice() else { return None };
         Some((part.parse().ok()?, (count.parse().ok()?, sum.clone())))
@@ -154,8 +154,8 @@ fn sums(rows: &Texts) -> Sums {
     rows.iter().filter_map(part).collect()
 }
 
-fn hashes(rows: Texts) -> Part {
-    let mut all = Part::new();
+fn hashes(rows: TextRows) -> RowHashes {
+    let mut all = RowHashes::new();
     for row in rows {
         let numbers: Vec<i64> = row.iter().flatten().filter_map(|number| number.parse().ok()).collect();
         if let [key, row, count] = numbers[..] {
@@ -166,7 +166,7 @@ fn hashes(rows: Texts) -> Part {
 }
 
 /// The texts of the key with this hash and of its row.
-fn key_and_row(rows: &Texts, hash: i64) -> Option<(String, String)> {
+fn key_and_row(rows: &TextRows, hash: i64) -> Option<(String, String)> {
     let row = rows.iter().find(|row| row[0] == Some(hash.to_string()))?;
     let times = row[3].as_deref().filter(|times| *times != "1");
     let times = times.map_or(String::new(), |times| format!(", {times} times"));

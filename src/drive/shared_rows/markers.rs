@@ -8,19 +8,19 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::drive::polling::{ASK_EVERY, until};
+use crate::drive::polling::{POLL_INTERVAL, poll_until};
 use crate::drive::{Context, Failure, Result};
 use crate::model::NodeName;
 use crate::runtime::Nodes;
 
 /// Writes that have not arrived within this are reported as missing.
-pub const DRAIN_LIMIT: Duration = Duration::from_secs(3);
+pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Waits until everything that one server has written by now has reached another.
 pub async fn drain(lab: &Context<impl Nodes>, from: &NodeName, to: &NodeName, limit: Duration) -> Result<()> {
-    let (source, target, began) = (lab.control(from)?, lab.control(to)?, Instant::now());
-    let mark = source.mark(from).await?;
-    if !until(limit.saturating_sub(began.elapsed()), ASK_EVERY, || target.has(from, &mark)).await? {
+    let (source, target, started) = (lab.control(from)?, lab.control(to)?, Instant::now());
+    let mark = source.write_marker(from).await?;
+    if !poll_until(limit.saturating_sub(started.elapsed()), POLL_INTERVAL, || target.has_marker(from, &mark)).await? {
         return Err(Failure(format!("writes of {from} did not arrive within {} s", limit.as_secs())));
     }
     Ok(())
@@ -28,12 +28,12 @@ pub async fn drain(lab: &Context<impl Nodes>, from: &NodeName, to: &NodeName, li
 
 /// Readings of two copies, with markers sent both ways between them. A row differs only if both
 /// sides still have the versions `V` of the reading before: else a change may still be in transit.
-pub struct Readings<V> {
+pub struct DiffRounds<V> {
     end: Instant,
     before: BTreeSet<V>,
 }
 
-impl<V: Ord> Readings<V> {
+impl<V: Ord> DiffRounds<V> {
     pub fn within(limit: Duration) -> Self {
         Self { end: Instant::now() + limit, before: BTreeSet::new() }
     }
@@ -45,7 +45,7 @@ impl<V: Ord> Readings<V> {
     }
 
     /// Whether another reading is of no use: no row is changing, or the time is up.
-    pub fn are_over(&self, changing: u64) -> bool {
+    pub fn is_finished(&self, changing: u64) -> bool {
         changing == 0 || Instant::now() > self.end
     }
 }

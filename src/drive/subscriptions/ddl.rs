@@ -1,7 +1,7 @@
 //! Changes of tables that all groups share. Logical replication sends rows and no DDL, and a server stops at a row that
 //! doesn't fit its table. So the change is tried and rolled back first; then all servers commit it together ([`one_commit`]).
 
-mod one_commit;
+mod coordinated_commit;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,22 +10,22 @@ use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::drive::shared_rows::markers;
-use crate::drive::{Done, Failure, Operation, Result};
+use crate::drive::{ActionResult, Failure, Operation, Result};
 use crate::model::NodeName;
-use crate::model::lab::messages::Happened;
-use crate::model::primaries::subscriptions::PlacedSubscription;
-use crate::pg::console::{Console, Limits};
-use crate::pg::sql::rows::Texts;
-use crate::pg::sql::tables::{self, Column, Sent, Table};
+use crate::model::lab::messages::OpOutput;
+use crate::model::primaries::subscriptions::ResolvedSubscription;
+use crate::pg::console::{Console, QueryLimits};
+use crate::pg::sql::rows::TextRows;
+use crate::pg::sql::tables::{self, ColumnDefinition, PublishedTables, TableDefinition};
 use crate::runtime::Nodes;
 
 /// Even a busy server's last rows arrive within this.
-const ARRIVE_LIMIT: Duration = Duration::from_secs(15);
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(15);
 /// An answer has a row for each column of each table.
-const LIMITS: Limits = Limits { rows: 10_000, value: 2_000, time: Duration::from_secs(20) };
-const LOCK_LIMIT: Duration = Duration::from_secs(20);
+const LIMITS: QueryLimits = QueryLimits { rows: 10_000, value: 2_000, time: Duration::from_secs(20) };
+const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause between two tries. Clients continue meanwhile: during a try all of them wait behind the DDL that waits for the lock.
-const LOCK_PAUSE: Duration = Duration::from_millis(500);
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// A change of tables, and the servers that get it.
 pub struct Ddl<'a, R: Nodes> {
@@ -34,33 +34,33 @@ pub struct Ddl<'a, R: Nodes> {
     /// The groups' primaries.
     pub nodes: &'a [NodeName],
     /// The subscriptions between them.
-    pub placed: &'a [PlacedSubscription],
+    pub placed: &'a [ResolvedSubscription],
     /// Whether it runs with a lesson's rights.
     pub lesson: bool,
 }
 
-type Tables = BTreeMap<String, Table>;
+type Tables = BTreeMap<String, TableDefinition>;
 
 impl<R: Nodes> Ddl<'_, R> {
-    pub async fn everywhere(&self) -> Done {
+    pub async fn apply_to_all(&self) -> ActionResult {
         let before = self.tables_of_each().await?;
         let (Some(node), Some(first)) = (self.nodes.first(), before.first()) else {
             return Err(Failure("no groups share tables".to_owned()));
         };
         let tried = async {
-            let after = self.rehearse(node, first).await?;
+            let after = self.dry_run(node, first).await?;
             check_keys(first, &after)?;
             self.check_new_columns(first, &after).await?;
             self.drain().await?;
-            Ok(broken_tables(first, &after))
+            Ok(incompatible_tables(first, &after))
         };
         let broken = tried.await.map_err(unchanged)?;
-        one_commit::commit(self, &broken).await?;
+        coordinated_commit::commit(self, &broken).await?;
         let published = self.publish_tables(&before).await;
-        one_commit::open(self, &broken).await?;
+        coordinated_commit::unblock_writes(self, &broken).await?;
         published?;
         self.drain().await.map_err(|why| Failure(format!("every server has the change, but {why}")))?;
-        Ok(Happened::Plain)
+        Ok(OpOutput::Plain)
     }
 
     async fn publish_tables(&self, before: &[Tables]) -> Result<()> {
@@ -69,7 +69,7 @@ impl<R: Nodes> Ddl<'_, R> {
         statements.extend(self.placed.iter().map(|one| (&one.subscriber, tables::refresh(&one.plan.name()))));
         for (node, text) in statements {
             self.op.steps.sql(node, &text);
-            self.op.lab.control(node)?.patient().execute(&text).await?;
+            self.op.lab.control(node)?.with_long_timeout().execute(&text).await?;
         }
         Ok(())
     }
@@ -77,15 +77,15 @@ impl<R: Nodes> Ddl<'_, R> {
     /// Waits until every subscriber has all that its publisher has written by now.
     async fn drain(&self) -> Result<()> {
         let all =
-            self.placed.iter().map(|one| markers::drain(&self.op.lab, &one.publisher, &one.subscriber, ARRIVE_LIMIT));
+            self.placed.iter().map(|one| markers::drain(&self.op.lab, &one.publisher, &one.subscriber, ARRIVAL_TIMEOUT));
         try_join_all(all).await.map(drop)
     }
 
     /// The tables as they would be after the change. An error where it can't run on each server separately, with an alternative that works.
-    async fn rehearse(&self, node: &NodeName, before: &Tables) -> Result<Tables> {
-        let mut results = self.run(node, &tables::rehearsal(self.text)).await.map_err(|Failure(why)| {
+    async fn dry_run(&self, node: &NodeName, before: &Tables) -> Result<Tables> {
+        let mut results = self.run(node, &tables::dry_run(self.text)).await.map_err(|Failure(why)| {
             // This SQLSTATE has other causes, too; it only chooses a hint here.
-            let is_transaction = why.contains(tables::HAS_TRANSACTION) && why.contains("transaction commands");
+            let is_transaction = why.contains(tables::FEATURE_NOT_SUPPORTED) && why.contains("transaction commands");
             let hint = ". Leave BEGIN and COMMIT out: on each server it is one transaction";
             Failure(if is_transaction { why + hint } else { why })
         })?;
@@ -102,13 +102,13 @@ impl<R: Nodes> Ddl<'_, R> {
     async fn check_new_columns(&self, before: &Tables, after: &Tables) -> Result<()> {
         for (name, old) in before.iter().filter(|(_, table)| table.published) {
             let Some(table) = after.get(name) else { continue };
-            let new = table.columns.iter().filter(|column| column.is_filled && is_new(column, old));
+            let new = table.columns.iter().filter(|column| column.has_default && is_new(column, old));
             let new: Vec<&str> = new.map(|column| column.name.as_str()).collect();
             if new.is_empty() {
                 continue;
             }
-            let filled = self.run_on_each(&tables::filling(self.text, name, &new)).await?;
-            let filled: Texts = filled.into_iter().filter_map(|mut rows| rows.pop()).collect();
+            let filled = self.run_on_each(&tables::new_column_values(self.text, name, &new)).await?;
+            let filled: TextRows = filled.into_iter().filter_map(|mut rows| rows.pop()).collect();
             for (column, at) in new.iter().zip((0..).step_by(3)) {
                 let all = filled.iter().filter_map(|row| row.get(at..at + 3));
                 // Without rows there is nothing to fill.
@@ -129,17 +129,17 @@ impl<R: Nodes> Ddl<'_, R> {
     }
 
     /// The last result on each server.
-    async fn run_on_each(&self, text: &str) -> Result<Vec<Texts>> {
+    async fn run_on_each(&self, text: &str) -> Result<Vec<TextRows>> {
         let all = try_join_all(self.nodes.iter().map(|node| self.run(node, text))).await?;
         Ok(all.into_iter().map(|mut results| results.pop().unwrap_or_default()).collect())
     }
 
     /// Runs SQL on a node, and tries again while its table is locked.
-    async fn run(&self, node: &NodeName, text: &str) -> Result<Vec<Texts>> {
-        let began = Instant::now();
+    async fn run(&self, node: &NodeName, text: &str) -> Result<Vec<TextRows>> {
+        let started = Instant::now();
         loop {
-            match results(&mut self.session(node).await?, &tables::impatient(text)).await {
-                Err(why) => wait_if_locked(why, began).await?,
+            match results(&mut self.session(node).await?, &tables::with_lock_timeout(text)).await {
+                Err(why) => wait_if_locked(why, started).await?,
                 done => return done,
             }
         }
@@ -150,7 +150,7 @@ impl<R: Nodes> Ddl<'_, R> {
     }
 }
 
-async fn results(console: &mut Console, text: &str) -> Result<Vec<Texts>> {
+async fn results(console: &mut Console, text: &str) -> Result<Vec<TextRows>> {
     console.run(text, LIMITS).await?.results().map_err(|error| match error {
         Some(error) => Failure(format!("{} (SQLSTATE {})", error.message, error.code)),
         None => Failure(format!("no answer within {} s", LIMITS.time.as_secs())),
@@ -158,15 +158,15 @@ async fn results(console: &mut Console, text: &str) -> Result<Vec<Texts>> {
 }
 
 /// Sleeps before a retry, or fails if a retry is pointless. `started`: the time of the first attempt.
-async fn wait_if_locked(why: Failure, began: Instant) -> Result<()> {
-    if !why.0.contains(tables::IS_LOCKED) {
+async fn wait_if_locked(why: Failure, started: Instant) -> Result<()> {
+    if !why.0.contains(tables::LOCK_NOT_AVAILABLE) {
         return Err(why);
     }
-    if began.elapsed() >= LOCK_LIMIT {
-        let limit = LOCK_LIMIT.as_secs();
+    if started.elapsed() >= LOCK_TIMEOUT {
+        let limit = LOCK_TIMEOUT.as_secs();
         return Err(Failure(format!("a transaction has held the table for {limit} s. End that transaction ({why})")));
     }
-    sleep(LOCK_PAUSE).await;
+    sleep(LOCK_RETRY_DELAY).await;
     Ok(())
 }
 
@@ -175,7 +175,7 @@ fn unchanged(why: Failure) -> Failure {
 }
 
 /// What to publish: the tables that were published before, and new ones that all servers have. Where columns differ, only those that all have.
-fn tables_to_publish(before: &[Tables], now: &[Tables]) -> Sent {
+fn tables_to_publish(before: &[Tables], now: &[Tables]) -> PublishedTables {
     let on_all = |tables: &[Tables], name: &String| tables.iter().all(|all| all.contains_key(name));
     let is_sent = |name: &String| now.iter().any(|all| all[name].published);
     let is_new = |name: &String| !on_all(before, name) && now.iter().all(|all| all[name].has_key);
@@ -202,17 +202,17 @@ fn check_keys(before: &Tables, after: &Tables) -> Result<()> {
 
 /// Tables in which an older row no longer fits after the change: the table or a column is renamed or
 /// gone, or the row breaks a new constraint. A new column alone is safe, unless it needs a value.
-fn broken_tables(before: &Tables, after: &Tables) -> Vec<String> {
-    let breaks = |(name, old): &(&String, &Table)| {
+fn incompatible_tables(before: &Tables, after: &Tables) -> Vec<String> {
+    let breaks = |(name, old): &(&String, &TableDefinition)| {
         let Some(new) = after.get(*name) else { return true };
-        old.columns.iter().any(|column| !new.has(column))
-            || old.rules != new.rules
-            || new.columns.iter().any(|column| column.is_needed && is_new(column, old))
+        old.columns.iter().any(|column| !new.has_column(column))
+            || old.constraints != new.constraints
+            || new.columns.iter().any(|column| column.is_required && is_new(column, old))
     };
     before.iter().filter(|(_, table)| table.published).filter(breaks).map(|(name, _)| name.clone()).collect()
 }
 
 /// A renamed column keeps its number.
-fn is_new(column: &Column, before: &Table) -> bool {
+fn is_new(column: &ColumnDefinition, before: &TableDefinition) -> bool {
     before.columns.iter().all(|old| old.number != column.number)
 }

@@ -6,23 +6,23 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::drive::polling::{ASK_EVERY, until};
+use crate::drive::polling::{POLL_INTERVAL, poll_until};
 use crate::drive::subscriptions::conninfo;
-use crate::drive::{Context, Done, Failure, Operation, Result, link};
-use crate::model::lab::messages::Happened;
+use crate::drive::{Context, ActionResult, Failure, Operation, Result, link};
+use crate::model::lab::messages::OpOutput;
 use crate::model::nodes::sample::Role;
-use crate::model::primaries::subscriptions::PlacedSubscription;
+use crate::model::primaries::subscriptions::ResolvedSubscription;
 use crate::model::{Lsn, NodeName, locked};
 use crate::pg::conf::{SYNC_SLOTS, Setting};
 use crate::pg::control::Control;
 use crate::pg::sql;
 use crate::runtime::Nodes;
 
-const WORKER_LIMIT: Duration = Duration::from_secs(5);
+const WORKER_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long [`sync_slots`] runs: a rejoining standby may have much to replay first.
-const SYNC_LIMIT: Duration = Duration::from_mins(10);
+const SYNC_TIMEOUT: Duration = Duration::from_mins(10);
 /// Its polling interval: the slot sync worker polls five times a second.
-const SYNC_EVERY: Duration = Duration::from_millis(250);
+const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The subscriptions to this node's group. Their publisher is this node, or one that it follows, perhaps through other standbys.
 fn published(lab: &Context<impl Nodes>, node: &NodeName) -> Vec<String> {
@@ -36,7 +36,7 @@ fn published(lab: &Context<impl Nodes>, node: &NodeName) -> Vec<String> {
 pub async fn create_slots(op: &Operation<impl Nodes>, node: &NodeName) -> Result<()> {
     let published = published(&op.lab, node);
     if !published.is_empty() {
-        op.execute(node, sql::shared_rows::LEAVE_KEYS_OUT).await?;
+        op.execute(node, sql::shared_rows::SKIP_ISSUED_KEYS).await?;
     }
     for name in published {
         create_missing_slot(op, node, &name).await?;
@@ -45,8 +45,8 @@ pub async fn create_slots(op: &Operation<impl Nodes>, node: &NodeName) -> Result
 }
 
 async fn create_missing_slot(op: &Operation<impl Nodes>, node: &NodeName, name: &str) -> Result<()> {
-    let text = sql::create_logical_slot(name, op.lab.copies_slots());
-    if op.lab.control(node)?.patient().has_row(&text).await? {
+    let text = sql::create_logical_slot(name, op.lab.syncs_slots());
+    if op.lab.control(node)?.with_long_timeout().has_row(&text).await? {
         op.steps.sql(node, text);
     }
     Ok(())
@@ -63,7 +63,7 @@ pub async fn drop_slots(lab: &Context<impl Nodes>, control: &Control) -> Result<
 /// Keeps a standby from copying slots until it has caught up ([`sync_slots`]); then its own setting is restored. The slot
 /// sync worker waits for replay, and replay may wait for that worker's snapshot: for 30 seconds, where catalogs have changed.
 pub fn hold_slot_sync(lab: &Context<impl Nodes>, node: &NodeName, mut own: Vec<Setting>) -> Vec<Setting> {
-    if lab.copies_slots() {
+    if lab.syncs_slots() {
         let before = own.iter().position(|s| s.name() == SYNC_SLOTS).map(|at| own.remove(at));
         own.extend(Setting::new(SYNC_SLOTS, "off"));
         locked(&lab.subscriptions.held_slot_sync).insert(node.clone(), before);
@@ -82,19 +82,19 @@ pub fn before_holding(lab: &Context<impl Nodes>, node: &NodeName, mut own: Vec<S
 
 /// Helps the standbys of a primary, in the background, to get copies of its slots that outlast a promotion.
 pub fn sync_slots<R: Nodes>(lab: &Arc<Context<R>>, primary: &NodeName) {
-    if !lab.copies_slots() {
+    if !lab.syncs_slots() {
         return;
     }
     let (lab, primary) = (Arc::clone(lab), primary.clone());
     tokio::spawn(async move {
-        let (end, mut goals) = (Instant::now() + SYNC_LIMIT, BTreeMap::new());
-        while Instant::now() < end && !lab.end.is_cancelled() {
+        let (end, mut goals) = (Instant::now() + SYNC_TIMEOUT, BTreeMap::new());
+        while Instant::now() < end && !lab.shutdown.is_cancelled() {
             match sync_once(&lab, &primary, &mut goals).await {
                 Ok(true) => return,
                 Ok(false) => {}
                 Err(why) => tracing::debug!(%primary, %why, "its standbys have no copies of its slots yet"),
             }
-            sleep(SYNC_EVERY).await;
+            sleep(SYNC_POLL_INTERVAL).await;
         }
     });
 }
@@ -121,7 +121,7 @@ async fn sync_once(
         all &= slots.is_some_and(|slots| wanted.iter().all(|slot| slots.contains(slot)));
     }
     if !all && !wanted.is_empty() {
-        control.execute(sql::LOG_RUNNING).await?;
+        control.execute(sql::LOG_STANDBY_SNAPSHOT).await?;
     }
     Ok(all)
 }
@@ -144,31 +144,31 @@ async fn copied_slots(
         }
         *goal = None;
     }
-    Ok(Some(standby.texts(sql::RIPE_SLOTS).await?))
+    Ok(Some(standby.query_column(sql::PERSISTENT_LOGICAL_SLOTS).await?))
 }
 
 /// Moves all subscriptions from and to a group to its new primary.
-pub async fn reconnect(op: &Operation<impl Nodes>, node: &NodeName, placed: &[PlacedSubscription]) -> Done {
-    let (mut led, mut missed) = (Vec::new(), Vec::new());
-    let mut anew = std::mem::take(&mut *locked(&op.lab.subscriptions.moved_without_slot));
+pub async fn reconnect(op: &Operation<impl Nodes>, node: &NodeName, placed: &[ResolvedSubscription]) -> ActionResult {
+    let (mut repointed, mut missed) = (Vec::new(), Vec::new());
+    let mut recreated = std::mem::take(&mut *locked(&op.lab.subscriptions.moved_without_slot));
     for subscription in placed {
         match repoint(op, node, subscription).await {
             Ok(had_no_slot) => {
-                led.push(subscription.clone());
-                anew.extend(had_no_slot.then(|| subscription.plan.to.clone()));
+                repointed.push(subscription.clone());
+                recreated.extend(had_no_slot.then(|| subscription.plan.to.clone()));
             }
             Err(Failure(why)) => missed.push((subscription.plan.name(), why)),
         }
     }
     sync_slots(&op.lab, node);
-    Ok(Happened::Reconnected { led, anew, missed })
+    Ok(OpOutput::Reconnected { moved: repointed, new_slots: recreated, missed })
 }
 
 /// Moves subscribers from a former primary to its successor before the former one starts as a standby: that would send them the
 /// successor's writes, and they would get them twice. A subscriber that doesn't answer now is moved with the others ([`reconnect`]).
 pub async fn move_subscribers(op: &Operation<impl Nodes>, old: &NodeName, node: &NodeName) {
     for subscription in op.lab.subscriptions.published_by(old) {
-        let moved = PlacedSubscription { publisher: node.clone(), ..subscription };
+        let moved = ResolvedSubscription { publisher: node.clone(), ..subscription };
         match repoint(op, node, &moved).await {
             Ok(true) => locked(&op.lab.subscriptions.moved_without_slot).push(moved.plan.to),
             Ok(false) => {}
@@ -178,45 +178,45 @@ pub async fn move_subscribers(op: &Operation<impl Nodes>, old: &NodeName, node: 
 }
 
 /// Moves one subscription. True where its slot had to be created, now or at the promotion.
-async fn repoint(op: &Operation<impl Nodes>, node: &NodeName, moved: &PlacedSubscription) -> Result<bool> {
-    let (lab, PlacedSubscription { plan, publisher, subscriber }) = (&op.lab, moved);
-    let (name, there) = (plan.name(), lab.control(subscriber)?);
+async fn repoint(op: &Operation<impl Nodes>, node: &NodeName, moved: &ResolvedSubscription) -> Result<bool> {
+    let (lab, ResolvedSubscription { plan, publisher, subscriber }) = (&op.lab, moved);
+    let (name, subscriber_control) = (plan.name(), lab.control(subscriber)?);
     let is_moved = lab.subscriptions.published_by(publisher).iter().any(|kept| kept.plan == *plan);
-    let mut anew = false;
+    let mut recreated = false;
     // The other group may have a new primary, too: then the subscription is moved in that one's turn.
     if publisher == node || !is_moved {
         let control = lab.control(publisher)?;
         create_missing_slot(op, publisher, &name).await?;
-        anew = !is_moved && !control.has_row(&sql::is_copy(&name)).await?;
+        recreated = !is_moved && !control.has_row(&sql::is_synced_slot(&name)).await?;
         let fork = control.fork_point(control.sample().await?.timeline).await?;
         // Only once: a subscriber that is rewound twice receives duplicates.
         if let Some(fork) = fork.filter(|_| !is_moved) {
-            turn_back(op, subscriber, &name, fork).await?;
+            rewind_origin(op, subscriber, &name, fork).await?;
         }
     }
     op.execute(subscriber, &sql::move_subscription(&name, &conninfo(lab, moved).await?)).await?;
-    there.execute(&sql::enable_subscription(&name, true)).await?;
+    subscriber_control.execute(&sql::enable_subscription(&name, true)).await?;
     if let Some(kept) = locked(&lab.subscriptions.placed).iter_mut().find(|kept| kept.plan == *plan)
         && kept != moved
     {
         link::remove(lab, &kept.subscriber, &kept.publisher);
         kept.clone_from(moved);
     }
-    Ok(anew)
+    Ok(recreated)
 }
 
 /// Rewinds a subscriber's origin to `fork`, if it has received more of the old primary's WAL than the new one has. It asks for changes
 /// from an LSN on, and past the fork the same LSN is a different position in the new history: it would miss that much of the new writes.
-async fn turn_back(op: &Operation<impl Nodes>, subscriber: &NodeName, name: &str, fork: Lsn) -> Result<()> {
+async fn rewind_origin(op: &Operation<impl Nodes>, subscriber: &NodeName, name: &str, fork: Lsn) -> Result<()> {
     // A running worker may still advance.
     let control = op.lab.control(subscriber)?;
     control.execute(&sql::enable_subscription(name, false)).await?;
-    let has_ended = || async { control.has_row(&sql::end_worker(name)).await.map(|runs| !runs) };
-    if !until(WORKER_LIMIT, ASK_EVERY, has_ended).await? {
+    let has_ended = || async { control.has_row(&sql::terminate_worker(name)).await.map(|runs| !runs) };
+    if !poll_until(WORKER_EXIT_TIMEOUT, POLL_INTERVAL, has_ended).await? {
         return Err(Failure(format!("the worker of {name} on {subscriber} does not end")));
     }
     if control.has_row(&sql::has_passed(name, fork)).await? {
-        op.execute(subscriber, &sql::turn_back(name, fork)).await?;
+        op.execute(subscriber, &sql::rewind_origin(name, fork)).await?;
     }
     Ok(())
 }

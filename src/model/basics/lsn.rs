@@ -48,13 +48,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_printed_reads_back(value: u64) {
+        fn display_round_trips(value: u64) {
             prop_assert_eq!(Lsn(value).to_string().parse::<Lsn>(), Ok(Lsn(value)));
         }
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_input_is_rejected() {
         for text in ["", "0", "0/", "/0", "G/0", "123456789/0", "0/+1", "0/0/0"] {
             assert!(text.parse::<Lsn>().is_err(), "{text}");
         }

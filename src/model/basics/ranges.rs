@@ -56,7 +56,7 @@ impl Ranges {
 
     /// What is in `self` and not in `other`.
     #[must_use]
-    pub fn minus(&self, other: &Self) -> Self {
+    pub fn difference(&self, other: &Self) -> Self {
         let mut rest = Vec::new();
         let mut holes = other.0.iter().peekable();
         'ranges: for &(mut first, last) in &self.0 {
@@ -77,8 +77,8 @@ impl Ranges {
 
     /// What is in both sets.
     #[must_use]
-    pub fn and(&self, other: &Self) -> Self {
-        self.minus(&self.minus(other))
+    pub fn intersection(&self, other: &Self) -> Self {
+        self.difference(&self.difference(other))
     }
 }
 
@@ -98,7 +98,7 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
-    fn some() -> impl Strategy<Value = Vec<(u64, u64)>> {
+    fn arb_ranges() -> impl Strategy<Value = Vec<(u64, u64)>> {
         prop::collection::vec((0u64..80, 0u64..12).prop_map(|(a, n)| (a, a + n)), 0..20)
     }
 
@@ -106,24 +106,24 @@ mod tests {
         ranges.iter().flat_map(|(a, b)| *a..=*b).collect()
     }
 
-    fn listed(set: &Ranges) -> BTreeSet<u64> {
+    fn to_set(set: &Ranges) -> BTreeSet<u64> {
         naive(set.as_slice())
     }
 
     proptest! {
         #[test]
-        fn it_is_a_set(a in some(), b in some()) {
+        fn behaves_like_btree_set(a in arb_ranges(), b in arb_ranges()) {
             let (x, y): (Ranges, Ranges) = (a.iter().copied().collect(), b.iter().copied().collect());
             let (nx, ny) = (naive(&a), naive(&b));
-            prop_assert_eq!(listed(&x), nx.clone());
+            prop_assert_eq!(to_set(&x), nx.clone());
             prop_assert_eq!(x.count(), nx.len() as u64);
             prop_assert!(x.as_slice().windows(2).all(|w| w[0].1 + 1 < w[1].0), "ranges touch: {:?}", x);
-            prop_assert_eq!(listed(&x.minus(&y)), nx.difference(&ny).copied().collect());
-            prop_assert_eq!(listed(&x.and(&y)), nx.intersection(&ny).copied().collect());
+            prop_assert_eq!(to_set(&x.difference(&y)), nx.difference(&ny).copied().collect());
+            prop_assert_eq!(to_set(&x.intersection(&y)), nx.intersection(&ny).copied().collect());
             for n in 0..95 { prop_assert_eq!(x.contains(n), nx.contains(&n)); }
             let mut both = x.clone();
             both.extend(&y);
-            prop_assert_eq!(listed(&both), nx.union(&ny).copied().collect());
+            prop_assert_eq!(to_set(&both), nx.union(&ny).copied().collect());
         }
     }
 }

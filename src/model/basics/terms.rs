@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_is_kept_as_itself_and_a_strange_one_is_unknown() {
+    fn known_words_round_trip_and_others_are_unknown() {
         for word in Stream::WORDS {
             assert_eq!(Stream::from(*word).word(), *word);
             let text = format!("\"{word}\"");

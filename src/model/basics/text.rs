@@ -11,7 +11,7 @@ pub fn safe_text(text: &str) -> String {
             '\t' => out.push(' '),
             '\n' => out.push_str("\\n"),
             '\r' => out.push_str("\\r"),
-            c if is_risky(c) => out.extend(c.escape_unicode()),
+            c if is_unsafe_char(c) => out.extend(c.escape_unicode()),
             c => out.push(c),
         }
     }
@@ -19,7 +19,7 @@ pub fn safe_text(text: &str) -> String {
 }
 
 /// The text with its first letter in upper case.
-pub fn first_up(text: &str) -> String {
+pub fn capitalize(text: &str) -> String {
     let mut letters = text.chars();
     letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
 }
@@ -64,13 +64,13 @@ pub fn minutes(seconds: u64) -> String {
 }
 
 /// The singular or plural that goes with `n`: `session`, `sessions`.
-pub fn things(n: u64, thing: &str) -> String {
+pub fn pluralize(n: u64, thing: &str) -> String {
     format!("{thing}{}", if n == 1 { "" } else { "s" })
 }
 
 /// `1 session`, `2 sessions`. `ui::figures::plural` also puts commas into the number.
 pub fn plural(n: u64, thing: &str) -> String {
-    format!("{n} {}", things(n, thing))
+    format!("{n} {}", pluralize(n, thing))
 }
 
 /// The items as text, with a separator between them.
@@ -84,12 +84,12 @@ pub fn conf_value(value: &str) -> String {
 }
 
 /// The word that goes with `n` where adding an s isn't enough: `is` or `are`.
-pub fn one_or<'a>(n: u64, one: &'a str, many: &'a str) -> &'a str {
+pub fn singular_or_plural<'a>(n: u64, one: &'a str, many: &'a str) -> &'a str {
     if n == 1 { one } else { many }
 }
 
 /// Whether a character could move the cursor, colour the screen or turn the reading direction.
-pub(crate) fn is_risky(c: char) -> bool {
+pub(crate) fn is_unsafe_char(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61C}' | '\u{200B}' | '\u{200E}' | '\u{200F}' | '\u{2028}' | '\u{2029}' | '\u{FEFF}')
         || matches!(c, '\u{202A}'..='\u{202E}' | '\u{2060}'..='\u{2069}')
@@ -122,30 +122,30 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_dangerous_survives(text: String) {
+        fn unsafe_characters_are_escaped(text: String) {
             prop_assert_eq!(survives(&text), None);
         }
 
         #[test]
-        fn making_safe_twice_changes_nothing(text: String) {
+        fn escaping_is_idempotent(text: String) {
             let once = safe_text(&text);
             prop_assert_eq!(safe_text(&once), once);
         }
 
         #[test]
-        fn ordinary_text_stays(text in "[ -~äöü€—]{0,80}") {
+        fn ordinary_text_is_unchanged(text in "[ -~äöü€—]{0,80}") {
             prop_assert_eq!(safe_text(&text), text);
         }
     }
 
     #[test]
-    fn one_is_not_many() {
+    fn plural_depends_on_count() {
         assert_eq!([0, 1, 2].map(|n| plural(n, "session")), ["0 sessions", "1 session", "2 sessions"]);
-        assert_eq!([0, 1, 2].map(|n| one_or(n, "is", "are")), ["are", "is", "are"]);
+        assert_eq!([0, 1, 2].map(|n| singular_or_plural(n, "is", "are")), ["are", "is", "are"]);
     }
 
     #[test]
-    fn every_named_character_is_caught() {
+    fn control_and_bidi_characters_are_escaped() {
         let named = (0..0x20).chain(0x7f..=0x9f).chain(0x202A..=0x202E).chain(0x2066..=0x2069);
         for code in named.chain([0x200E, 0x200F, 0x061C]) {
             let text: String = char::from_u32(code).into_iter().collect();
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn an_escape_sequence_is_shown_not_obeyed() {
+    fn terminal_escape_sequences_are_neutralized() {
         assert_eq!(safe_text("a\x1b[31mb\tc\n"), "a\\u{1b}[31mb c\\n");
         assert_eq!(safe_lines("a\nb\r\n"), ["a", "b"]);
         assert_eq!(safe_prose("a\r\nb\x1bc\rd\n\n"), "a\nb\\u{1b}c\\rd\n\n");

@@ -49,7 +49,7 @@ pub fn names(units: &Units) -> String {
 }
 
 /// PostgreSQL's spelling of a unit: the screen says µs, so users type that, too.
-pub fn spelled(unit: &str) -> &str {
+pub fn normalize_unit(unit: &str) -> &str {
     if unit == "µs" { "us" } else { unit }
 }
 
@@ -60,14 +60,14 @@ pub fn split(text: &str) -> (&str, &str) {
 }
 
 /// Reads a number with its unit, in the smallest unit, rounded; None if either is missing or the number is negative.
-pub fn measured(text: &str, units: &Units) -> Option<u64> {
+pub fn parse_quantity(text: &str, units: &Units) -> Option<u64> {
     let (number, unit) = split(text);
-    let value = number.parse::<f64>().ok()? * factor(units, spelled(unit))? as f64;
+    let value = number.parse::<f64>().ok()? * factor(units, normalize_unit(unit))? as f64;
     (0.0..=1e18).contains(&value).then(|| value.round() as u64)
 }
 
 /// The number in the largest unit that divides it, so that it reads back as the same.
-pub fn exact(n: u64, units: &Units) -> String {
+pub fn format_exact(n: u64, units: &Units) -> String {
     let (unit, factor) = units.iter().rfind(|(_, factor)| n.is_multiple_of(*factor)).unwrap_or(&("", 1));
     format!("{}{unit}", n / factor)
 }
@@ -78,8 +78,8 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_number_needs_its_unit() {
-        for (text, units, is) in [
+    fn quantity_requires_a_unit() {
+        for (text, units, expected) in [
             ("1.5MB", SIZES, Some(1_572_864)),
             ("64 kB", SIZES, Some(65_536)),
             ("5µs", TIMES, Some(5)),
@@ -90,15 +90,15 @@ mod tests {
             ("-1ms", TIMES, None),
             ("1e3ms", TIMES, None),
         ] {
-            assert_eq!(measured(text, units), is, "{text}");
+            assert_eq!(parse_quantity(text, units), expected, "{text}");
         }
     }
 
     proptest! {
         #[test]
-        fn what_is_exact_reads_back(n in 0_u64..1 << 52) {
+        fn exact_format_round_trips(n in 0_u64..1 << 52) {
             for units in [SIZES, TIMES] {
-                prop_assert_eq!(measured(&exact(n, units), units), Some(n));
+                prop_assert_eq!(parse_quantity(&format_exact(n, units), units), Some(n));
             }
         }
     }

@@ -2,23 +2,23 @@
 
 use crate::model::basics::terms::Stream;
 use crate::model::commands::handler::Admission;
-use crate::model::commands::{Command, Part};
+use crate::model::commands::{Command, PrimaryEffect};
 use crate::model::nodes::sample::{NodeState, Role};
-use crate::model::replication::status::Link;
+use crate::model::replication::status::LinkStatus;
 use crate::model::{Model, Node, NodeName};
 
-pub fn exists<'a>(model: Model<'a>, name: &NodeName) -> Result<&'a Node, String> {
+pub fn require_node<'a>(model: Model<'a>, name: &NodeName) -> Result<&'a Node, String> {
     model.group.node(name).ok_or_else(|| {
         let names: Vec<&str> = model.nodes.iter().map(|n| n.name.as_str()).collect();
         format!("there is no node {name}; the nodes are {}", names.join(", "))
     })
 }
 
-pub fn all_exist(model: Model, names: &[NodeName]) -> Admission {
-    names.iter().try_for_each(|name| exists(model, name).map(drop))
+pub fn require_nodes(model: Model, names: &[NodeName]) -> Admission {
+    names.iter().try_for_each(|name| require_node(model, name).map(drop))
 }
 
-pub fn answers(primary: Option<&Node>) -> Admission {
+pub fn require_primary(primary: Option<&Node>) -> Admission {
     let node = primary.ok_or("there is no primary; promote a standby first")?;
     match node.state {
         NodeState::Running => Ok(()),
@@ -29,45 +29,45 @@ pub fn answers(primary: Option<&Node>) -> Admission {
     }
 }
 
-pub fn up(model: Model, name: &NodeName) -> Admission {
-    match exists(model, name)?.state {
+pub fn require_up(model: Model, name: &NodeName) -> Admission {
+    match require_node(model, name)?.state {
         NodeState::Exited(_) => Err(format!("{name} is already down")),
-        NodeState::Created => Err(not_known(model, name)),
+        NodeState::Created => Err(unknown_state_error(model, name)),
         NodeState::Running | NodeState::Frozen | NodeState::Unknown => Ok(()),
     }
 }
 
-pub fn running(model: Model, name: &NodeName) -> Admission {
-    match exists(model, name)?.state {
+pub fn require_running(model: Model, name: &NodeName) -> Admission {
+    match require_node(model, name)?.state {
         NodeState::Running => Ok(()),
         NodeState::Frozen => Err(format!("{name} is frozen; `thaw {name}` first")),
         NodeState::Exited(_) => Err(format!("{name} is down; `start {name}` first")),
-        NodeState::Created | NodeState::Unknown => Err(not_known(model, name)),
+        NodeState::Created | NodeState::Unknown => Err(unknown_state_error(model, name)),
     }
 }
 
 /// The error for a node that is neither known to run nor known to be down: it is being created, or can't be queried.
-pub fn not_known(model: Model, name: &NodeName) -> String {
-    not_returning(model, name).err().unwrap_or_else(|| format!("the state of {name} is not known yet"))
+pub fn unknown_state_error(model: Model, name: &NodeName) -> String {
+    require_not_rejoining(model, name).err().unwrap_or_else(|| format!("the state of {name} is not known yet"))
 }
 
-pub fn not_returning(model: Model, name: &NodeName) -> Admission {
-    model.return_of(name).map_or(Ok(()), |already| Err(format!("`{already}` is in progress")))
+pub fn require_not_rejoining(model: Model, name: &NodeName) -> Admission {
+    model.pending_start_of(name).map_or(Ok(()), |already| Err(format!("`{already}` is in progress")))
 }
 
-pub fn down(model: Model, name: &NodeName) -> Admission {
-    match exists(model, name)?.state {
-        NodeState::Exited(_) | NodeState::Created => not_returning(model, name),
+pub fn require_down(model: Model, name: &NodeName) -> Admission {
+    match require_node(model, name)?.state {
+        NodeState::Exited(_) | NodeState::Created => require_not_rejoining(model, name),
         NodeState::Frozen => Err(format!("{name} is frozen, not down; `thaw {name}`")),
         NodeState::Running | NodeState::Unknown => Err(format!("{name} is already running")),
     }
 }
 
 pub fn promotable(model: Model, name: &NodeName) -> Admission {
-    running(model, name)?;
-    not_returning(model, name)?;
-    nobody_comes_back(model)?;
-    match exists(model, name)?.role() {
+    require_running(model, name)?;
+    require_not_rejoining(model, name)?;
+    require_no_rejoin(model)?;
+    match require_node(model, name)?.role() {
         Some(Role::Primary) => Err(format!("{name} is already a primary")),
         Some(Role::Standby) => model.stopped_by(name).map_or(Ok(()), |why| {
             Err(format!("{name} has stopped replaying ({why}): PostgreSQL can't promote it; `raise {name}` first"))
@@ -77,34 +77,34 @@ pub fn promotable(model: Model, name: &NodeName) -> Admission {
 }
 
 /// Whether a standby streams from its upstream. Across a cut it doesn't, whatever the last sample says.
-pub fn streams(model: Model, node: &Node) -> bool {
+pub fn is_streaming(model: Model, node: &Node) -> bool {
     let cut = node.upstream.as_ref().is_some_and(|up| model.is_cut(up, &node.name));
-    node.runs() && !cut && model.rung(node).link == Link::Connected(Stream::Streaming)
+    node.runs() && !cut && model.standby_status(node).link == LinkStatus::Connected(Stream::Streaming)
 }
 
 /// Fails while another command changes the primary or rejoins a node.
-pub fn nothing_else(model: Model) -> Admission {
-    nobody_moves(model)?;
-    nobody_comes_back(model)
+pub fn require_stable_topology(model: Model) -> Admission {
+    require_no_handover(model)?;
+    require_no_rejoin(model)
 }
 
 /// Fails while a node rejoins: it needs the primary that it copies.
-pub fn nobody_comes_back(model: Model) -> Admission {
-    none_under_way(model, |c| c.facts().is_return())
+pub fn require_no_rejoin(model: Model) -> Admission {
+    require_none_in_progress(model, |c| c.facts().is_rejoin())
 }
 
 /// Fails while a command makes another node the primary.
-pub fn nobody_moves(model: Model) -> Admission {
-    none_under_way(model, |c| c.facts().part == Part::Moves)
+pub fn require_no_handover(model: Model) -> Admission {
+    require_none_in_progress(model, |c| c.facts().primary_effect == PrimaryEffect::Changes)
 }
 
 /// Fails while another command changes subscriptions or writes rows that they carry: these run one at a time in the whole lab.
-pub fn subscriptions_are_free(model: Model) -> Admission {
-    let mut under_way = model.shared.ops.values().filter(|op| !op.put_off).filter_map(|op| op.command.as_ref());
-    let busy = under_way.find(|command| command.facts().shares);
+pub fn require_idle_subscriptions(model: Model) -> Admission {
+    let mut in_progress = model.shared.ops.values().filter(|op| !op.deferred).filter_map(|op| op.command.as_ref());
+    let busy = in_progress.find(|command| command.facts().uses_subscriptions);
     busy.map_or(Ok(()), |command| Err(format!("`{command}` is in progress")))
 }
 
-pub fn none_under_way(model: Model, what: impl Fn(&Command) -> bool) -> Admission {
-    model.begun().find(|c| what(c)).map_or(Ok(()), |c| Err(format!("`{c}` is in progress")))
+pub fn require_none_in_progress(model: Model, predicate: impl Fn(&Command) -> bool) -> Admission {
+    model.active_commands().find(|c| predicate(c)).map_or(Ok(()), |c| Err(format!("`{c}` is in progress")))
 }

@@ -1,10 +1,10 @@
 //! `exam`: the shop, a script that ships with the lab, runs one trial with a connection string.
 
 use crate::model::commands::Origin;
-use crate::model::commands::checks::{answers, nothing_else};
-use crate::model::commands::facts::{Facts, Reach};
-use crate::model::commands::handler::{Admission, Begun, Handler};
-use crate::model::commands::spelling::spellings;
+use crate::model::commands::checks::{require_primary, require_stable_topology};
+use crate::model::commands::facts::{CommandFacts, CommandScope};
+use crate::model::commands::handler::{Admission, Started, CommandHandler};
+use crate::model::commands::syntax::spellings;
 use crate::model::lab::messages::Effect;
 use crate::model::work::exam::{Grade, Trial};
 use crate::model::{Model, ModelMut, NodeName};
@@ -65,13 +65,13 @@ impl ExamCommand {
         self.1.iter().filter(|(keyword, _)| keyword == "host").flat_map(|(_, hosts)| hosts.split(','))
     }
 
-    pub(super) fn facts(&self) -> Facts {
-        Facts { reach: Reach::Lab, severs: self.0 == Trial::Cut, needs_engine: true, ..Facts::default() }
+    pub(super) fn facts(&self) -> CommandFacts {
+        CommandFacts { scope: CommandScope::Lab, cuts_links: self.0 == Trial::Cut, needs_engine: true, ..CommandFacts::default() }
     }
 }
 
-impl Handler for ExamCommand {
-    fn judge(&self, model: Model) -> Admission {
+impl CommandHandler for ExamCommand {
+    fn validate(&self, model: Model) -> Admission {
         self.1.iter().try_for_each(|(keyword, value)| check(keyword, value))?;
         let known: Vec<&str> = model.names().map(NodeName::as_str).chain([PRIMARY_HOST]).collect();
         if let Some(host) = self.hosts().find(|host| !known.contains(host)) {
@@ -83,12 +83,12 @@ impl Handler for ExamCommand {
         if !model.faults().is_empty() {
             return Err("the cluster has a fault: `heal` first".to_owned());
         }
-        nothing_else(model)?;
-        answers(model.primary_node()).map(drop)
+        require_stable_topology(model)?;
+        require_primary(model.primary_node()).map(drop)
     }
 
-    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
+    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
         model.shared.exam = Some((self.0, Grade::Running, "the shop starts".to_owned()));
-        Ok(Begun::AtOnce(self.to_string(), vec![Effect::Exam(self.0, self.1.clone())]))
+        Ok(Started::Immediate(self.to_string(), vec![Effect::Exam(self.0, self.1.clone())]))
     }
 }

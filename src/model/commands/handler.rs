@@ -1,9 +1,9 @@
 //! The trait that every command family implements: validation, start, completion and reporting.
 
-use crate::model::commands::act::Act;
+use crate::model::commands::action::Action;
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, Happened};
+use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::{Model, ModelMut, Op, OpId};
 
 /// Whether something is allowed; the error is a sentence that says why not and what would help.
@@ -11,58 +11,58 @@ pub type Admission = Result<(), String>;
 
 /// How a command starts.
 #[derive(Debug)]
-pub enum Begun {
+pub enum Started {
     /// It is done already: the sentence for the journal, and the effects.
-    AtOnce(String, Vec<Effect>),
+    Immediate(String, Vec<Effect>),
     /// It is merged into an operation in progress.
-    TakenIn(OpId),
+    Merged(OpId),
     /// `drive` must execute this action.
-    Work(Act),
+    Work(Action),
 }
 
 /// An operation that succeeded.
 #[derive(Clone, Copy, Debug)]
-pub struct Ended<'a> {
+pub struct Completed<'a> {
     pub id: OpId,
     /// The operation, as it was registered.
     pub op: &'a Op,
-    pub happened: &'a Happened,
+    pub outcome: &'a OpOutput,
 }
 
 /// A family of commands.
-pub trait Handler {
+pub trait CommandHandler {
     /// Whether it may run by the latest samples.
-    fn judge(&self, model: Model) -> Admission;
+    fn validate(&self, model: Model) -> Admission;
 
     /// What the user should know before confirming it.
-    fn warn(&self, _model: Model) -> String {
+    fn warning(&self, _model: Model) -> String {
         "This can't be undone.".to_owned()
     }
 
     /// Updates the desired state and returns the work needed to reach it.
-    fn begin(&self, model: &mut ModelMut, origin: Origin) -> Result<Begun, String>;
+    fn start(&self, model: &mut ModelMut, origin: Origin) -> Result<Started, String>;
 
     /// Called just before the operation starts: records what `op` needs later, warns the user, and returns effects to run first.
-    fn book(&self, _model: &mut ModelMut, _id: OpId, _op: &mut Op) -> Vec<Effect> {
+    fn register(&self, _model: &mut ModelMut, _id: OpId, _op: &mut Op) -> Vec<Effect> {
         Vec::new()
     }
 
     /// The operation failed: rolls back the model changes.
-    fn fail(&self, _model: &mut ModelMut) {}
+    fn on_failure(&self, _model: &mut ModelMut) {}
 
     /// The operation succeeded: updates the model.
-    fn end(&self, _model: &mut ModelMut, _ended: &Ended<'_>) -> Vec<Effect> {
+    fn on_success(&self, _model: &mut ModelMut, _ended: &Completed<'_>) -> Vec<Effect> {
         Vec::new()
     }
 
     /// The journal message: what happened, why, and what to look at. The tone rates the effect, not the call: damage is never good news.
-    fn tell(&self, _model: Model, _ended: &Ended<'_>) -> (Tone, String) {
+    fn describe(&self, _model: Model, _ended: &Completed<'_>) -> (Tone, String) {
         (Tone::Plain, "done".to_owned())
     }
 }
 
 /// The family of a command.
-pub fn handler_of(command: &Command) -> &dyn Handler {
+pub fn handler_of(command: &Command) -> &dyn CommandHandler {
     match command {
         Command::Rule(command) => command,
         Command::Workload(command) => command,

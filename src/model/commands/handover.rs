@@ -2,25 +2,24 @@
 
 use crate::model::basics::text::size;
 use crate::model::basics::units;
-use crate::model::commands::act::Act;
-use crate::model::commands::checks::{exists, none_under_way, nothing_else, promotable, running, streams, up};
-use crate::model::commands::facts::{Facts, Fate, NodeScope, Part};
-use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::spelling::spellings;
-use crate::model::commands::{Command, Origin, Power};
-use crate::model::failover::detector::{AutoFailover, Cause};
-use crate::model::failover::election::{Answer, Election};
-use crate::model::failover::handover::Kind;
+use crate::model::commands::action::Action;
+use crate::model::commands::checks::{require_node, require_none_in_progress, require_stable_topology, promotable, require_running, is_streaming, require_up};
+use crate::model::commands::facts::{CommandFacts, ProcessEffect, NodeScope, PrimaryEffect};
+use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::syntax::spellings;
+use crate::model::commands::{Command, Origin, PowerAction};
+use crate::model::failover::detector::{AutoFailover, FailoverCause};
+use crate::model::failover::election::{PollAnswer, Election};
+use crate::model::failover::handover::HandoverKind;
 use crate::model::failover::{poll_standbys, promotion};
-use crate::model::lab::journal::{Tone, Who};
-use crate::model::lab::messages::{Effect, Happened, Taken};
+use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::messages::{Effect, OpOutput, HandoverResult};
 use crate::model::nodes::sample::{NodeState, Role};
-use crate::model::replication::status::{Link, Rung};
+use crate::model::replication::status::{LinkStatus, StandbyStatus};
 use crate::model::{Lsn, Model, ModelMut, Node, NodeName, Op, OpId};
 
 /// A command about which node is the primary.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum HandoverCommand {
     Promote(NodeName),
     Switchover(NodeName),
@@ -50,26 +49,26 @@ spellings! {
 }
 
 impl C {
-    pub(super) fn facts(&self) -> Facts {
-        let moves = Facts {
-            part: Part::Moves,
+    pub(super) fn facts(&self) -> CommandFacts {
+        let moves = CommandFacts {
+            primary_effect: PrimaryEffect::Changes,
             needs_engine: true,
-            judged_by: NodeScope::Everybody,
-            shows_on: NodeScope::Everybody,
-            ..Facts::default()
+            validated_against: NodeScope::AllNodes,
+            observed_on: NodeScope::AllNodes,
+            ..CommandFacts::default()
         };
         match self {
-            Self::Promote(n) => Facts { part: Part::Moves, judged_by: NodeScope::Named, ..Facts::about(&[n]) },
-            Self::Switchover(n) => Facts { names: vec![n.clone()], ..moves },
+            Self::Promote(n) => CommandFacts { primary_effect: PrimaryEffect::Changes, validated_against: NodeScope::Named, ..CommandFacts::about(&[n]) },
+            Self::Switchover(n) => CommandFacts { names: vec![n.clone()], ..moves },
             Self::Failover { .. } => moves,
-            Self::AutoFailover(_) => Facts::default(),
-            Self::Fence(n) => Facts {
-                part: Part::IsUnsettled,
-                asks_first: true,
+            Self::AutoFailover(_) => CommandFacts::default(),
+            Self::Fence(n) => CommandFacts {
+                primary_effect: PrimaryEffect::Uncertain,
+                needs_confirmation: true,
                 keeps_running_primary: true,
-                judged_by: NodeScope::Named,
-                shows_on: NodeScope::ItsAndUpstreams,
-                ..Facts::of(Fate::Ends, n)
+                validated_against: NodeScope::Named,
+                observed_on: NodeScope::TargetAndUpstream,
+                ..CommandFacts::of(ProcessEffect::Terminates, n)
             },
         }
     }
@@ -89,7 +88,7 @@ fn auto_failover(a: &str) -> Option<C> {
     while let Some(word) = words.next() {
         match word {
             "timeout" => {
-                let ms = units::measured(words.next()?, units::TIMES)? / 1_000;
+                let ms = units::parse_quantity(words.next()?, units::TIMES)? / 1_000;
                 auto.timeout_ms = Some(ms).filter(|ms| (100..=600_000).contains(ms))?;
             }
             "no-fence" => auto.fence = false,
@@ -100,23 +99,23 @@ fn auto_failover(a: &str) -> Option<C> {
     Some(C::AutoFailover(Some(auto)))
 }
 
-impl Handler for C {
-    fn judge(&self, model: Model) -> Admission {
+impl CommandHandler for C {
+    fn validate(&self, model: Model) -> Admission {
         match self {
-            Self::Promote(n) => promotable_by_hand(model, n),
-            Self::Switchover(n) => switchable(model, n),
-            Self::Failover { allow_loss } => failable(model, *allow_loss),
+            Self::Promote(n) => validate_promote(model, n),
+            Self::Switchover(n) => validate_switchover(model, n),
+            Self::Failover { allow_loss } => validate_failover(model, *allow_loss),
             Self::AutoFailover(None) if model.detector.auto.is_none() => {
                 Err("automatic failover is already off".to_owned())
             }
             Self::AutoFailover(_) => Ok(()),
-            Self::Fence(n) => fenceable(model, n),
+            Self::Fence(n) => validate_fence(model, n),
         }
     }
 
-    fn warn(&self, model: Model) -> String {
+    fn warning(&self, model: Model) -> String {
         match self {
-            Self::Promote(n) => match model.ahead_in_words(n, size) {
+            Self::Promote(n) => match model.promotion_warning(n, size) {
                 Some(ahead) => format!("{ahead} {n} can still be promoted."),
                 None => format!("No standby is known to be ahead of {n}."),
             },
@@ -127,55 +126,55 @@ impl Handler for C {
         }
     }
 
-    fn begin(&self, model: &mut ModelMut, origin: Origin) -> Result<Begun, String> {
+    fn start(&self, model: &mut ModelMut, origin: Origin) -> Result<Started, String> {
         Ok(match self {
-            Self::Promote(node) => Begun::Work(Act::Promote(node.clone())),
+            Self::Promote(node) => Started::Work(Action::Promote(node.clone())),
             Self::Switchover(node) => {
                 let old = model.primary.clone().ok_or("there is no primary")?;
-                Begun::Work(poll_standbys::switchover(model.view(), old, node.clone()))
+                Started::Work(poll_standbys::switchover(model.view(), old, node.clone()))
             }
             Self::Failover { allow_loss } => {
                 let waiting = if *allow_loss { poll_standbys::allow_loss_in_election(model, origin) } else { None };
-                waiting.map_or_else(|| Begun::Work(poll_standbys::poll_act(model.view(), 0)), Begun::TakenIn)
+                waiting.map_or_else(|| Started::Work(poll_standbys::poll_action(model.view(), 0)), Started::Merged)
             }
             Self::AutoFailover(auto) => {
                 let effect = poll_standbys::set_detector(model, auto.clone());
-                Begun::AtOnce(describe_detector(auto.as_ref()), vec![effect])
+                Started::Immediate(describe_detector(auto.as_ref()), vec![effect])
             }
-            Self::Fence(node) => Begun::Work(Act::Power(Power::Kill, node.clone())),
+            Self::Fence(node) => Started::Work(Action::Power(PowerAction::Kill, node.clone())),
         })
     }
 
-    fn book(&self, model: &mut ModelMut, id: OpId, op: &mut Op) -> Vec<Effect> {
+    fn register(&self, model: &mut ModelMut, id: OpId, op: &mut Op) -> Vec<Effect> {
         match self {
             // A standby that is behind another may be promoted; the journal warns.
             Self::Promote(node) => {
-                if let Some(ahead) = model.ahead_in_words(node, |bytes| format!("{bytes} bytes")) {
-                    model.say(Who::Lab, Tone::Warn, ahead);
+                if let Some(ahead) = model.promotion_warning(node, |bytes| format!("{bytes} bytes")) {
+                    model.log(Actor::Lab, Tone::Warn, ahead);
                 }
-                op.unsafe_election = election_doubt(model.view(), node);
+                op.unsafe_election = unsafe_election_reason(model.view(), node);
             }
-            Self::Switchover(_) => poll_standbys::by_order(model, id, Kind::Switchover),
-            Self::Failover { .. } => poll_standbys::by_order(model, id, Kind::Failover(Cause::Ordered)),
+            Self::Switchover(_) => poll_standbys::start_requested(model, id, HandoverKind::Switchover),
+            Self::Failover { .. } => poll_standbys::start_requested(model, id, HandoverKind::Failover(FailoverCause::Ordered)),
             Self::AutoFailover(_) | Self::Fence(_) => {}
         }
         Vec::new()
     }
 
-    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
-        match (self, ended.happened) {
+    fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
+        match (self, ended.outcome) {
             // Before `become_primary`: that forgets the node's upstream, and so the history that the new timeline came from.
             (Self::Promote(node), happened) => {
-                if let Happened::Promoted { timeline, fork, names } = happened {
+                if let OpOutput::Promoted { timeline, fork, names } = happened {
                     promotion::record_promotion(model, node, *timeline, *fork, names);
                 }
                 return promotion::become_primary(model, node, ended.op.unsafe_election.clone());
             }
             (Self::Fence(node), _) => {
                 model.set_state(node, NodeState::Exited(Some(137)));
-                return fenced(model, node);
+                return on_fenced(model, node);
             }
-            (Self::Switchover(_) | Self::Failover { .. }, Happened::HandedOver(taken)) => {
+            (Self::Switchover(_) | Self::Failover { .. }, OpOutput::HandedOver(taken)) => {
                 promotion::handed_over(model, ended.id, taken);
             }
             (Self::Switchover(_) | Self::Failover { .. } | Self::AutoFailover(_), _) => {}
@@ -183,13 +182,13 @@ impl Handler for C {
         Vec::new()
     }
 
-    fn tell(&self, model: Model, ended: &Ended<'_>) -> (Tone, String) {
-        match (self, ended.happened) {
-            (Self::Promote(n), Happened::Promoted { timeline, fork, names }) => {
-                promoted(model, n, *timeline, *fork, names)
+    fn describe(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+        match (self, ended.outcome) {
+            (Self::Promote(n), OpOutput::Promoted { timeline, fork, names }) => {
+                describe_promotion(model, n, *timeline, *fork, names)
             }
-            (_, Happened::HandedOver(taken)) => taken_over(model, taken),
-            (Self::Fence(n), _) => (Tone::Warn, only_one_left(model, n)),
+            (_, OpOutput::HandedOver(taken)) => describe_handover(model, taken),
+            (Self::Fence(n), _) => (Tone::Warn, describe_fence(model, n)),
             _ => (Tone::Plain, format!("{self}: done")),
         }
     }
@@ -204,27 +203,27 @@ fn describe_detector(auto: Option<&AutoFailover>) -> String {
 }
 
 /// A manual promotion ends a waiting election. Any other handover forbids it, because that creates its own primary.
-fn promotable_by_hand(model: Model, name: &NodeName) -> Admission {
+fn validate_promote(model: Model, name: &NodeName) -> Admission {
     if model.waiting_election().is_none() {
-        none_under_way(model, |c| c.facts().part == Part::Moves && c.promotes().is_none())?;
+        require_none_in_progress(model, |c| c.facts().primary_effect == PrimaryEffect::Changes && c.promotes().is_none())?;
     }
     promotable(model, name)
 }
 
-fn switchable(model: Model, name: &NodeName) -> Admission {
-    nothing_else(model)?;
+fn validate_switchover(model: Model, name: &NodeName) -> Admission {
+    require_stable_topology(model)?;
     promotable(model, name)?;
     let primary = model.primary_node().ok_or("there is no primary to switch over from; `promote` a standby")?;
-    running(model, &primary.name).map_err(|why| format!("{why}; use `failover` to replace a failed primary"))?;
-    let node = exists(model, name)?;
+    require_running(model, &primary.name).map_err(|why| format!("{why}; use `failover` to replace a failed primary"))?;
+    let node = require_node(model, name)?;
     if !node.follows(&primary.name) {
         return Err(format!("{name} doesn't follow {0} directly; `follow {name} {0}` first", primary.name));
     }
-    if !streams(model, node) {
-        let cure = how_to_stream(model, node, &primary.name);
-        return Err(format!("{name} doesn't stream from {}, so it can't receive all WAL; {cure}", primary.name));
+    if !is_streaming(model, node) {
+        let fix = streaming_fix(model, node, &primary.name);
+        return Err(format!("{name} doesn't stream from {}, so it can't receive all WAL; {fix}", primary.name));
     }
-    match model.ladder().iter().find(|r| r.upstream.as_ref() == Some(&primary.name) && is_silent(model, r)) {
+    match model.replication_status().iter().find(|r| r.upstream.as_ref() == Some(&primary.name) && is_silent(model, r)) {
         Some(r) => Err(format!(
             "{0} is silent: {1} would wait for it until wal_sender_timeout before it stops; `heal` or `kill {0}` first",
             r.name, primary.name
@@ -233,46 +232,46 @@ fn switchable(model: Model, name: &NodeName) -> Admission {
     }
 }
 
-fn how_to_stream(model: Model, node: &Node, from: &NodeName) -> String {
+fn streaming_fix(model: Model, node: &Node, from: &NodeName) -> String {
     let name = &node.name;
     if model.is_cut(from, name) {
         return format!("`heal {from} {name}` first");
     }
-    if model.rung(node).link == Link::Forked || model.slot_of(node).is_some_and(|slot| slot.is_lost()) {
+    if model.standby_status(node).link == LinkStatus::Forked || model.slot_of(node).is_some_and(|slot| slot.is_lost()) {
         return format!("`rejoin {name}` first");
     }
     format!("the log of {name} says why; `rejoin {name}` brings {name} back")
 }
 
 /// A shutdown waits until each connected standby has confirmed everything. One behind a cut can't, noticed yet or not.
-fn is_silent(model: Model, standby: &Rung) -> bool {
+fn is_silent(model: Model, standby: &StandbyStatus) -> bool {
     let cut = |up: &NodeName| model.is_cut(up, &standby.name);
     match standby.link {
-        Link::LastKnown { .. } => true,
-        Link::Connected(_) => standby.upstream.as_ref().is_some_and(cut),
-        Link::Disconnected | Link::Forked | Link::Unseen => false,
+        LinkStatus::LastKnown { .. } => true,
+        LinkStatus::Connected(_) => standby.upstream.as_ref().is_some_and(cut),
+        LinkStatus::Disconnected | LinkStatus::Forked | LinkStatus::Unseen => false,
     }
 }
 
-fn failable(model: Model, allow_loss: bool) -> Admission {
+fn validate_failover(model: Model, allow_loss: bool) -> Admission {
     // A waiting election continues with the answers that it has.
     if allow_loss && model.waiting_election().is_some() {
         return Ok(());
     }
-    nothing_else(model)?;
+    require_stable_topology(model)?;
     let primary = model.primary_node().ok_or("there is no primary to replace; `promote` a standby")?;
     let standby = |n: &&Node| n.is_standby() && !model.has_diverged(n);
     let standbys: Vec<&Node> = model.nodes.iter().filter(standby).collect();
     if standbys.is_empty() {
-        let first = start_or_thaw(primary).map_or(String::new(), |cure| cure + " first, then ");
+        let first = start_or_thaw(primary).map_or(String::new(), |fix| fix + " first, then ");
         return Err(format!("there is no standby to fail over to; {first}`add NODE` creates one"));
     }
     if !standbys.iter().any(|n| n.answers()) {
-        let cures: Vec<String> = standbys.iter().filter_map(|n| start_or_thaw(n)).collect();
-        let cures = if cures.is_empty() { "their logs say why".to_owned() } else { cures.join(" or ") + " first" };
-        return Err(format!("no standby answers, so failover is impossible: {cures}"));
+        let fixes: Vec<String> = standbys.iter().filter_map(|n| start_or_thaw(n)).collect();
+        let fixes = if fixes.is_empty() { "their logs say why".to_owned() } else { fixes.join(" or ") + " first" };
+        return Err(format!("no standby answers, so failover is impossible: {fixes}"));
     }
-    let follows = |n: &&&Node| n.follows(&primary.name) && streams(model, n);
+    let follows = |n: &&&Node| n.follows(&primary.name) && is_streaming(model, n);
     match standbys.iter().find(follows).filter(|_| primary.answers()) {
         Some(n) => Err(format!(
             "{p} answers and {n} streams from it; use `switchover {n}`, or `kill {p}` first",
@@ -291,9 +290,9 @@ fn start_or_thaw(node: &Node) -> Option<String> {
     }
 }
 
-fn fenceable(model: Model, name: &NodeName) -> Admission {
-    up(model, name)?;
-    if exists(model, name)?.role() != Some(Role::Primary) {
+fn validate_fence(model: Model, name: &NodeName) -> Admission {
+    require_up(model, name)?;
+    if require_node(model, name)?.role() != Some(Role::Primary) {
         return Err(format!("{name} is not a primary: there is nothing to fence; `kill {name}` kills it"));
     }
     let only = || format!("{name} is the only primary; fencing ends one of two. `kill {name}` kills it");
@@ -312,32 +311,32 @@ fn runs_as_primary(node: &Node) -> bool {
 }
 
 /// Why the durability guarantee doesn't cover a manual promotion, if so (see `election`).
-fn election_doubt(model: Model, chosen: &NodeName) -> Option<String> {
+fn unsafe_election_reason(model: Model, chosen: &NodeName) -> Option<String> {
     let rule = model.election_rule();
     if let (Some(node), Some(primary)) = (model.node(chosen).filter(|n| model.has_diverged(n)), &model.primary) {
         return Some(format!("{} is on another history than {primary}", node.name));
     }
     let asked = |n: &&Node| n.is_standby() && n.answers() && !model.has_diverged(n);
     let standbys: Vec<&Node> = model.nodes.iter().filter(asked).collect();
-    let answers: Vec<Answer> = standbys
+    let answers: Vec<PollAnswer> = standbys
         .iter()
         .filter_map(|n| {
             let sample = n.sample.as_ref()?;
-            Some(Answer { node: n.name.clone(), timeline: sample.timeline, wal: sample.wal })
+            Some(PollAnswer { node: n.name.clone(), timeline: sample.timeline, wal: sample.wal })
         })
         .collect();
     let standbys: Vec<NodeName> = standbys.iter().map(|n| n.name.clone()).collect();
-    Election { rule: rule.as_ref(), standbys: &standbys, answers: &answers }.doubt(chosen)
+    Election { rule: rule.as_ref(), standbys: &standbys, answers: &answers }.loss_risk(chosen)
 }
 
 /// If the fenced node was the lab's primary, the other primary takes its place.
-fn fenced(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
+fn on_fenced(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
     let other = other_primary(model.view(), name).filter(|_| model.primary.as_ref() == Some(name));
     let Some(other) = other else { return Vec::new() };
     promotion::become_primary(model, &other, Some(format!("{name} was fenced, and {other} was kept")))
 }
 
-fn promoted(model: Model, node: &NodeName, timeline: u32, fork: Option<Lsn>, names: &str) -> (Tone, String) {
+fn describe_promotion(model: Model, node: &NodeName, timeline: u32, fork: Option<Lsn>, names: &str) -> (Tone, String) {
     let fork = fork.map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
     let twin = same_timeline_number(model, node).map_or(String::new(), |other| {
         format!(" ({other} started another timeline {timeline}: two histories with one number)")
@@ -358,10 +357,10 @@ fn same_timeline_number<'a>(model: Model<'a>, node: &NodeName) -> Option<&'a Nod
     others.map(|(_, t)| &t.node).next_back()
 }
 
-fn taken_over(model: Model, taken: &Taken) -> (Tone, String) {
+fn describe_handover(model: Model, taken: &HandoverResult) -> (Tone, String) {
     let name = model.primary.as_ref().map_or("nobody", NodeName::as_str);
     let fork = taken.fork.map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
-    let (tone, rule) = match (taken.names.as_str(), rule_before(model)) {
+    let (tone, rule) = match (taken.names.as_str(), previous_rule(model)) {
         ("", Some(rule)) => {
             (Tone::Warn, format!("the rule {rule} lists no other standby and is gone: commits wait for no standby"))
         }
@@ -372,13 +371,13 @@ fn taken_over(model: Model, taken: &Taken) -> (Tone, String) {
 }
 
 /// The rule of the primary before the last handover, by its last sample.
-fn rule_before(model: Model) -> Option<String> {
+fn previous_rule(model: Model) -> Option<String> {
     let old = model.handovers.last()?.old.as_ref()?;
     let names = &model.node(old)?.sample.as_ref()?.settings.synchronous_standby_names;
     Some(names.trim().to_owned()).filter(|names| !names.is_empty())
 }
 
-fn only_one_left(model: Model, name: &NodeName) -> String {
+fn describe_fence(model: Model, name: &NodeName) -> String {
     let runs = |n: &&Node| n.name != *name && runs_as_primary(n);
     let primary = model.primary_node().filter(runs).into_iter();
     let left: Vec<&str> = primary.chain(model.rivals().filter(runs)).map(|n| n.name.as_str()).collect();
@@ -394,6 +393,6 @@ fn only_one_left(model: Model, name: &NodeName) -> String {
 impl Model<'_> {
     /// Whether a standby is being promoted by hand.
     pub fn is_promoting(self) -> bool {
-        self.begun().any(|command| command.promotes().is_some())
+        self.active_commands().any(|command| command.promotes().is_some())
     }
 }

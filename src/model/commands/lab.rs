@@ -5,22 +5,22 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::text::plural;
-use crate::model::commands::act::Act;
-use crate::model::commands::checks::exists;
-use crate::model::commands::facts::{Facts, NodeScope, Part, Reach};
-use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::spelling::spellings;
+use crate::model::commands::action::Action;
+use crate::model::commands::checks::require_node;
+use crate::model::commands::facts::{CommandFacts, NodeScope, PrimaryEffect, CommandScope};
+use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, Happened};
-use crate::model::lessons::script::in_a_line;
+use crate::model::lab::messages::{Effect, OpOutput};
+use crate::model::lessons::script::summarize_result;
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::marker;
 use crate::model::primaries::row_changes;
-use crate::model::work::ledger::{Ids, count, listed, or};
-use crate::model::work::node_rows::Reading;
-use crate::model::work::verdict::{self, Case, Side, Verdict, Verification};
-use crate::model::{Model, ModelMut, NodeName, Op, OpId, Stage};
+use crate::model::work::ledger::{WriteIds, count, listed, or};
+use crate::model::work::node_rows::ClusterReading;
+use crate::model::work::verdict::{self, VerificationInput, SplitBrainSide, Verdict, Verification};
+use crate::model::{Model, ModelMut, NodeName, Op, OpId, LabStage};
 
 /// SQL for a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +48,6 @@ impl fmt::Display for Sql {
 
 /// A command for the lab as a whole.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum LabCommand {
     Heartbeat(bool),
     Verify,
@@ -74,18 +73,18 @@ spellings! {
 }
 
 impl C {
-    pub(super) fn facts(&self) -> Facts {
+    pub(super) fn facts(&self) -> CommandFacts {
         match self {
-            Self::Heartbeat(_) => Facts { reach: Reach::EachGroup, ..Facts::default() },
-            Self::Verify => Facts { only_looks: true, reach: Reach::EachGroup, ..Facts::default() },
-            Self::Reset => Facts {
-                reach: Reach::Lab,
-                part: Part::IsUnsettled,
+            Self::Heartbeat(_) => CommandFacts { scope: CommandScope::EachGroup, ..CommandFacts::default() },
+            Self::Verify => CommandFacts { read_only: true, scope: CommandScope::EachGroup, ..CommandFacts::default() },
+            Self::Reset => CommandFacts {
+                scope: CommandScope::Lab,
+                primary_effect: PrimaryEffect::Uncertain,
                 needs_engine: true,
-                asks_first: true,
-                ..Facts::default()
+                needs_confirmation: true,
+                ..CommandFacts::default()
             },
-            Self::Sql(sql) => Facts { shows_on: NodeScope::Named, ..Facts::about(&[&sql.node]) },
+            Self::Sql(sql) => CommandFacts { observed_on: NodeScope::Named, ..CommandFacts::about(&[&sql.node]) },
         }
     }
 }
@@ -98,44 +97,44 @@ impl Command {
 }
 
 fn sql(a: &str) -> Option<C> {
-    let (place, text) = a.split_once(char::is_whitespace)?;
-    let (node, session) = place.split_once(':').map_or((place, None), |(node, session)| (node, Some(session)));
+    let (target, text) = a.split_once(char::is_whitespace)?;
+    let (node, session) = target.split_once(':').map_or((target, None), |(node, session)| (node, Some(session)));
     let session = session.map(str::parse).transpose().ok()?;
     Some(C::Sql(Sql { node: node.parse().ok()?, session, text: text.trim().to_owned() }))
 }
 
-impl Handler for C {
-    fn judge(&self, model: Model) -> Admission {
+impl CommandHandler for C {
+    fn validate(&self, model: Model) -> Admission {
         match self {
             Self::Heartbeat(on) if *on == model.heartbeat => {
                 Err(format!("the heartbeat is already {}", if *on { "on" } else { "off" }))
             }
             Self::Sql(Sql { node, session, .. }) => {
-                exists(model, node)?;
-                session.as_ref().map_or(Ok(()), |name| model.shared.may_ask(name, node))
+                require_node(model, node)?;
+                session.as_ref().map_or(Ok(()), |name| model.shared.check_session(name, node))
             }
             Self::Heartbeat(_) | Self::Verify | Self::Reset => Ok(()),
         }
     }
 
-    fn warn(&self, _: Model) -> String {
+    fn warning(&self, _: Model) -> String {
         "Every node is discarded and the initial cluster is rebuilt. Writes, timelines and added nodes are gone."
             .to_owned()
     }
 
-    fn begin(&self, model: &mut ModelMut, origin: Origin) -> Result<Begun, String> {
-        Ok(Begun::Work(match self.clone() {
+    fn start(&self, model: &mut ModelMut, origin: Origin) -> Result<Started, String> {
+        Ok(Started::Work(match self.clone() {
             Self::Heartbeat(on) => return Ok(heartbeat(model, on)),
-            Self::Verify => Act::Verify(model.names().cloned().collect()),
-            Self::Reset => Act::Reset(model.shared.topology.clone()),
+            Self::Verify => Action::Verify(model.names().cloned().collect()),
+            Self::Reset => Action::Reset(model.shared.topology.clone()),
             Self::Sql(sql) => {
                 let opens = sql.session.as_ref().is_some_and(|name| !model.shared.has_session(name));
-                Act::Sql { sql, opens, lesson: origin == Origin::Script }
+                Action::Sql { sql, opens, lesson: origin == Origin::Script }
             }
         }))
     }
 
-    fn book(&self, model: &mut ModelMut, id: OpId, op: &mut Op) -> Vec<Effect> {
+    fn register(&self, model: &mut ModelMut, id: OpId, op: &mut Op) -> Vec<Effect> {
         match self {
             Self::Verify => op.ledger = Some(model.ledger.clone()),
             Self::Reset => {
@@ -143,7 +142,7 @@ impl Handler for C {
                 return vec![Effect::Heartbeat(None), Effect::Writer(model.writer.plan.clone())];
             }
             Self::Sql(Sql { node, session: Some(session), .. }) => {
-                model.shared.session_begins(session, node, id, op.origin);
+                model.shared.statement_started(session, node, id, op.origin);
             }
             Self::Sql(_) | Self::Heartbeat(_) => {}
         }
@@ -151,33 +150,33 @@ impl Handler for C {
     }
 
     /// `outcomes` fills in the reason.
-    fn fail(&self, model: &mut ModelMut) {
+    fn on_failure(&self, model: &mut ModelMut) {
         if *self == Self::Reset {
-            model.shared.stage = Stage::Failed(String::new());
+            model.shared.stage = LabStage::Failed(String::new());
         }
     }
 
-    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
-        match (self, ended.happened) {
-            (Self::Verify, Happened::Verified(reading)) => verified(model, reading, ended.op),
-            (Self::Sql(sql), Happened::Sql(result)) => {
+    fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
+        match (self, ended.outcome) {
+            (Self::Verify, OpOutput::Verified(reading)) => record_verification(model, reading, ended.op),
+            (Self::Sql(sql), OpOutput::Sql(result)) => {
                 model.shared.sql = Some((sql.node.clone(), result.clone()));
                 if ended.op.origin != Origin::Script {
-                    model.shared.own_sql.clone_from(&model.shared.sql);
+                    model.shared.user_sql.clone_from(&model.shared.sql);
                 }
             }
-            (Self::Reset, happened) => return model.begin_anew(happened),
+            (Self::Reset, happened) => return model.reset_state(happened),
             (Self::Verify | Self::Sql(_) | Self::Heartbeat(_), _) => {}
         }
         Vec::new()
     }
 
-    fn tell(&self, model: Model, ended: &Ended<'_>) -> (Tone, String) {
-        match (self, ended.happened) {
-            (Self::Verify, _) => verdict_in_words(model),
-            (Self::Sql(Sql { node, .. }), Happened::Sql(result)) => match &result.error {
+    fn describe(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+        match (self, ended.outcome) {
+            (Self::Verify, _) => describe_verdict(model),
+            (Self::Sql(Sql { node, .. }), OpOutput::Sql(result)) => match &result.error {
                 Some((state, message)) => (Tone::Bad, format!("{node} refused: {message} (SQLSTATE {state})")),
-                None => (Tone::Plain, format!("{node} answers: {}", answer(result))),
+                None => (Tone::Plain, format!("{node} answers: {}", summarize_answer(result))),
             },
             (Self::Reset, _) => {
                 let seconds = model.shared.now.ms_since(ended.op.since) as f64 / 1e3;
@@ -188,34 +187,34 @@ impl Handler for C {
     }
 }
 
-fn heartbeat(model: &mut ModelMut, on: bool) -> Begun {
+fn heartbeat(model: &mut ModelMut, on: bool) -> Started {
     model.heartbeat = on;
-    model.heart_since = model.shared.now;
+    model.heartbeat_since = model.shared.now;
     let sentence = if on {
         "heartbeat on: a small write every 100 ms keeps standbys answering"
     } else {
         "heartbeat off: on an idle primary a standby now answers only every wal_receiver_status_interval"
     };
-    Begun::AtOnce(sentence.to_owned(), vec![Effect::Heartbeat(model.primary.clone().filter(|_| on))])
+    Started::Immediate(sentence.to_owned(), vec![Effect::Heartbeat(model.primary.clone().filter(|_| on))])
 }
 
-fn verified(model: &mut ModelMut, reading: &Reading, op: &Op) {
+fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) {
     let (mut reading, meshed) = (reading.clone(), !model.shared.subscription_status.is_empty());
-    let foreign = if meshed { reading.part(&model.clients(), model.primary.as_ref()) } else { Ids::default() };
+    let foreign = if meshed { reading.split_off_foreign(&model.clients(), model.primary.as_ref()) } else { WriteIds::default() };
     let ledger = op.ledger.clone().unwrap_or_else(|| model.ledger.clone());
     let rivals: Vec<NodeName> = model.rivals().map(|n| n.name.clone()).collect();
-    let mut verification = verdict::judge(&Case {
+    let mut verification = verdict::evaluate(&VerificationInput {
         at: model.shared.now,
         ledger: &ledger,
         now: &model.ledger,
         reading: &reading,
         primary: model.primary.as_ref(),
         system_identifier: model.system_identifier,
-        marker: &marker(&model.shared.lab, model.called.as_ref()),
+        marker: &marker(&model.shared.lab, model.group_name.as_ref()),
         rivals: &rivals,
     });
     verification.asked = op.since;
-    verification.missing_wal = model.missing_wal().filter(|_| model.shared.has_programs);
+    verification.missing_wal = model.missing_wal().filter(|_| model.shared.has_external_clients);
     if meshed {
         (verification.acked, verification.foreign) = (or(&ledger.acked, &ledger.warned), foreign);
     }
@@ -223,31 +222,31 @@ fn verified(model: &mut ModelMut, reading: &Reading, op: &Op) {
     if model.view().is_promoting() || model.view().handover().is_some() {
         let why = "a promotion is in progress".to_owned();
         verification =
-            Verification { judged: false, lost: 0, stranded: 0, verdict: Verdict::Unknown(why), ..verification };
+            Verification { evaluated: false, lost: 0, stranded: 0, verdict: Verdict::Unknown(why), ..verification };
     }
     model.verification = Some(verification);
 }
 
 /// The first rows in one line; the command tag if there are none.
-fn answer(result: &SqlResult) -> String {
-    let rows = in_a_line(result);
+fn summarize_answer(result: &SqlResult) -> String {
+    let rows = summarize_result(result);
     if result.rows.is_empty() || rows.is_empty() { result.tag.clone() } else { rows }
 }
 
-fn verdict_in_words(model: Model) -> (Tone, String) {
+fn describe_verdict(model: Model) -> (Tone, String) {
     let Some(v) = &model.verification else { return (Tone::Bad, "nothing was read".to_owned()) };
     let tone = match v.verdict {
-        Verdict::Sound if v.is_well() => Tone::Good,
+        Verdict::Sound if v.is_healthy() => Tone::Good,
         Verdict::Sound => Tone::Warn,
         Verdict::Unknown(_) | Verdict::Broken(_) => Tone::Bad,
     };
-    let own = |(n, s): (&NodeName, &Side)| match count(&s.only) {
+    let own = |(n, s): (&NodeName, &SplitBrainSide)| match count(&s.only) {
         0 => format!("{n} has no writer rows that the others lack"),
         rows => format!("only {n} has {} of the writer ({})", plural(rows, "row"), listed(&s.only)),
     };
     let sides: String = v.sides.iter().map(own).map(|text| format!("; {text}")).collect();
     let nodes: String = v.by_node().map(|(_, text)| format!("; {text}")).collect();
     let written =
-        v.written.as_deref().and_then(row_changes::in_words).map_or(String::new(), |text| format!("; {text}"));
-    (tone, format!("{}; {}{sides}{nodes}{written}", v.promises_in_words(), v.in_words()))
+        v.written.as_deref().and_then(row_changes::describe_lost_changes).map_or(String::new(), |text| format!("; {text}"));
+    (tone, format!("{}; {}{sides}{nodes}{written}", v.describe_guarantee(), v.describe_losses()))
 }

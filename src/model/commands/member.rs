@@ -2,19 +2,19 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{one_or, plural};
-use crate::model::commands::act::Act;
-use crate::model::commands::checks::{answers, exists, nobody_moves, not_returning, running, streams};
-use crate::model::commands::facts::{Facts, Fate, NodeScope, Part};
-use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::spelling::spellings;
+use crate::model::basics::text::{singular_or_plural, plural};
+use crate::model::commands::action::Action;
+use crate::model::commands::checks::{require_primary, require_node, require_no_handover, require_not_rejoining, require_running, is_streaming};
+use crate::model::commands::facts::{CommandFacts, ProcessEffect, NodeScope, PrimaryEffect};
+use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Command, Origin};
-use crate::model::failover::lineage::{Rejoined, Road};
+use crate::model::failover::lineage::{Rejoined, RejoinedBy};
 use crate::model::failover::promotion;
-use crate::model::lab::journal::{Tone, Who};
-use crate::model::lab::messages::{Effect, Happened};
+use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::nodes::sample::{NodeState, Role};
-use crate::model::work::ledger::{Ids, and, count, listed, or};
+use crate::model::work::ledger::{WriteIds, and, count, listed, or};
 use crate::model::{Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
 
 /// How a node that has left the cluster's history rejoins.
@@ -28,11 +28,10 @@ pub enum RejoinMethod {
 
 /// A command about members and their upstreams.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum MemberCommand {
     Follow { standby: NodeName, upstream: NodeName },
     FollowAll(NodeName),
-    Rejoin { node: NodeName, way: Option<RejoinMethod> },
+    Rejoin { node: NodeName, method: Option<RejoinMethod> },
     Add { name: NodeName, from: Option<NodeName> },
     AddFresh(NodeName),
     Remove(NodeName),
@@ -46,9 +45,9 @@ spellings! {
         ["all" node] => FollowAll(node);
         [standby upstream] => Follow { standby, upstream };
     "rejoin" "NODE [rewind | rebuild]" "rejoin a node as a standby: count its stranded rows, then run pg_rewind or else pg_basebackup":
-        [node] => Rejoin { node, way: None };
-        [node "rewind"] => Rejoin { node, way: Some(RejoinMethod::Rewind) };
-        [node "rebuild"] => Rejoin { node, way: Some(RejoinMethod::Rebuild) };
+        [node] => Rejoin { node, method: None };
+        [node "rewind"] => Rejoin { node, method: Some(RejoinMethod::Rewind) };
+        [node "rebuild"] => Rejoin { node, method: Some(RejoinMethod::Rebuild) };
     "add" "NAME [from NODE] | NAME fresh" "a new standby by pg_basebackup, or a separately initialised server":
         [name] => Add { name, from: None };
         [name "from" from] => Add { name, from: Some(from) };
@@ -58,56 +57,56 @@ spellings! {
 }
 
 impl C {
-    pub(super) fn facts(&self) -> Facts {
+    pub(super) fn facts(&self) -> CommandFacts {
         match self {
-            Self::Follow { standby, upstream } => Facts {
-                judged_by: NodeScope::Named,
-                shows_on: NodeScope::Named,
+            Self::Follow { standby, upstream } => CommandFacts {
+                validated_against: NodeScope::Named,
+                observed_on: NodeScope::Named,
                 repoints: true,
-                ..Facts::about(&[standby, upstream])
+                ..CommandFacts::about(&[standby, upstream])
             },
-            Self::FollowAll(n) => Facts {
+            Self::FollowAll(n) => CommandFacts {
                 repoints: true,
-                judged_by: NodeScope::Everybody,
-                shows_on: NodeScope::Everybody,
-                ..Facts::about(&[n])
+                validated_against: NodeScope::AllNodes,
+                observed_on: NodeScope::AllNodes,
+                ..CommandFacts::about(&[n])
             },
-            Self::Rejoin { node, .. } => Facts {
-                part: Part::IsUnsettled,
-                asks_first: true,
+            Self::Rejoin { node, .. } => CommandFacts {
+                primary_effect: PrimaryEffect::Uncertain,
+                needs_confirmation: true,
                 keeps_running_primary: true,
-                judged_by: NodeScope::ItsAndUpstreams,
-                shows_on: NodeScope::ItsAndPrimarys,
-                ..Facts::of(Fate::IsCopied, node)
+                validated_against: NodeScope::TargetAndUpstream,
+                observed_on: NodeScope::TargetAndPrimary,
+                ..CommandFacts::of(ProcessEffect::IsCopied, node)
             },
-            Self::Add { name, from } => Facts {
+            Self::Add { name, from } => CommandFacts {
                 names: Vec::from_iter(from.clone()),
-                makes: Some(name.clone()),
-                shows_on: NodeScope::ItsAndUpstreams,
+                creates: Some(name.clone()),
+                observed_on: NodeScope::TargetAndUpstream,
                 repoints: true,
-                ..Facts::of(Fate::IsCopied, name)
+                ..CommandFacts::of(ProcessEffect::IsCopied, name)
             },
             Self::AddFresh(name) => {
-                Facts { names: Vec::new(), makes: Some(name.clone()), ..Facts::of(Fate::Starts, name) }
+                CommandFacts { names: Vec::new(), creates: Some(name.clone()), ..CommandFacts::of(ProcessEffect::Starts, name) }
             }
-            Self::Remove(n) => Facts { asks_first: true, ..Facts::of(Fate::IsTakenAway, n) },
+            Self::Remove(n) => CommandFacts { needs_confirmation: true, ..CommandFacts::of(ProcessEffect::IsRemoved, n) },
         }
     }
 }
 
-impl Handler for C {
-    fn judge(&self, model: Model) -> Admission {
+impl CommandHandler for C {
+    fn validate(&self, model: Model) -> Admission {
         match self {
-            Self::Follow { standby, upstream } => followable(model, standby, upstream),
-            Self::FollowAll(upstream) => followable_by_all(model, upstream),
-            Self::Rejoin { node, way } => rejoinable(model, node, *way),
-            Self::Add { name, from } => addable(model, name, from.as_ref()),
-            Self::AddFresh(name) => unused(model, name),
-            Self::Remove(n) => removable(model, n),
+            Self::Follow { standby, upstream } => validate_follow(model, standby, upstream),
+            Self::FollowAll(upstream) => validate_follow_all(model, upstream),
+            Self::Rejoin { node, method } => validate_rejoin(model, node, *method),
+            Self::Add { name, from } => validate_add(model, name, from.as_ref()),
+            Self::AddFresh(name) => require_unused_name(model, name),
+            Self::Remove(n) => validate_remove(model, n),
         }
     }
 
-    fn warn(&self, model: Model) -> String {
+    fn warning(&self, model: Model) -> String {
         match self {
             Self::Rejoin { node, .. } => format!(
                 "{}{node} becomes a standby. The lab counts the writer's rows that only {node} has, where they can be read. Then everything that \
@@ -120,29 +119,29 @@ impl Handler for C {
         }
     }
 
-    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
+    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
         let primary = || model.primary.clone().ok_or("there is no primary");
-        Ok(Begun::Work(match self.clone() {
-            Self::Follow { standby, upstream } => Act::Follow { standby, upstream },
+        Ok(Started::Work(match self.clone() {
+            Self::Follow { standby, upstream } => Action::Follow { standby, upstream },
             Self::FollowAll(upstream) => {
-                Act::FollowAll { standbys: all_that_can_follow(model.view(), &upstream), upstream }
+                Action::FollowAll { standbys: eligible_standbys(model.view(), &upstream), upstream }
             }
-            Self::Rejoin { node, way } => {
+            Self::Rejoin { node, method } => {
                 let source = primary_to_follow(model.view()).map(|n| n.name.clone()).ok_or("there is no primary")?;
-                Act::Rejoin { histories: model.pair(&node, &source), clients: model.clients(), node, source, way }
+                Action::Rejoin { histories: model.pair(&node, &source), clients: model.clients(), node, source, method }
             }
-            Self::Add { name, from } => Act::Add { name, upstream: from.map_or_else(primary, Ok)? },
-            Self::AddFresh(name) => Act::AddFresh(name),
-            Self::Remove(node) => Act::Remove { upstream: model.node(&node).and_then(|n| n.upstream.clone()), node },
+            Self::Add { name, from } => Action::Add { name, upstream: from.map_or_else(primary, Ok)? },
+            Self::AddFresh(name) => Action::AddFresh(name),
+            Self::Remove(node) => Action::Remove { upstream: model.node(&node).and_then(|n| n.upstream.clone()), node },
         }))
     }
 
-    fn book(&self, model: &mut ModelMut, _: OpId, op: &mut Op) -> Vec<Effect> {
+    fn register(&self, model: &mut ModelMut, _: OpId, op: &mut Op) -> Vec<Effect> {
         match self {
-            Self::FollowAll(upstream) => op.targets = all_that_can_follow(model.view(), upstream),
+            Self::FollowAll(upstream) => op.targets = eligible_standbys(model.view(), upstream),
             Self::Rejoin { node, .. } => {
                 let effects = adopt_running_primary(model);
-                warn_of_one_number(model, node);
+                warn_of_timeline_id_clash(model, node);
                 return effects;
             }
             Self::Add { name, from } => add_to_model(model, name, from.clone().or_else(|| model.primary.clone())),
@@ -152,39 +151,39 @@ impl Handler for C {
         Vec::new()
     }
 
-    fn fail(&self, model: &mut ModelMut) {
+    fn on_failure(&self, model: &mut ModelMut) {
         if let Self::Add { name, .. } | Self::AddFresh(name) = self {
             model.nodes.retain(|n| n.name != *name || n.sample.is_some());
         }
     }
 
-    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
+    fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         match self {
             Self::Follow { standby, upstream } => follow(model, standby, upstream),
-            Self::FollowAll(upstream) => followed_all(model, upstream, ended.happened, ended.op),
-            Self::Rejoin { node, .. } => has_rejoined(model, node, ended.happened),
+            Self::FollowAll(upstream) => on_followed_all(model, upstream, ended.outcome, ended.op),
+            Self::Rejoin { node, .. } => on_rejoined(model, node, ended.outcome),
             Self::Add { name, .. } | Self::AddFresh(name) => {
                 model.set_state(name, NodeState::Running);
                 if let Some(node) = model.node_mut(name) {
                     node.phase = None;
                 }
             }
-            Self::Remove(n) => return removed(model, n),
+            Self::Remove(n) => return on_removed(model, n),
         }
         Vec::new()
     }
 
-    fn tell(&self, model: Model, ended: &Ended<'_>) -> (Tone, String) {
-        match (self, ended.happened) {
+    fn describe(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+        match (self, ended.outcome) {
             (Self::Follow { standby, upstream }, _) => (Tone::Plain, format!("repointed {standby} to {upstream}")),
-            (Self::FollowAll(upstream), Happened::Followed { missed }) if !missed.is_empty() => {
+            (Self::FollowAll(upstream), OpOutput::Followed { missed }) if !missed.is_empty() => {
                 let list: Vec<String> = missed.iter().map(|(n, why)| format!("{n} ({why})")).collect();
                 (Tone::Warn, format!("repointed all standbys to {upstream} except {}", list.join(", ")))
             }
             (Self::FollowAll(upstream), _) => {
                 (Tone::Plain, format!("repointed all eligible standbys to {upstream}"))
             }
-            (Self::Rejoin { node, .. }, Happened::Rejoined(how)) => describe_rejoin(model, node, how, ended.op.since),
+            (Self::Rejoin { node, .. }, OpOutput::Rejoined(how)) => describe_rejoin(model, node, how, ended.op.since),
             (Self::Rejoin { .. }, _) => (Tone::Plain, format!("{self}: done")),
             (Self::Add { name, .. }, _) => (Tone::Good, format!("{name} is a standby created by pg_basebackup")),
             (Self::AddFresh(n), _) => {
@@ -198,24 +197,24 @@ impl Handler for C {
     }
 }
 
-fn followable(model: Model, standby: &NodeName, upstream: &NodeName) -> Admission {
-    exists(model, upstream)?;
+fn validate_follow(model: Model, standby: &NodeName, upstream: &NodeName) -> Admission {
+    require_node(model, upstream)?;
     if standby == upstream {
         return Err(format!("{standby} can't follow itself"));
     }
-    running(model, standby)?;
-    match exists(model, standby)?.role() {
+    require_running(model, standby)?;
+    match require_node(model, standby)?.role() {
         Some(Role::Primary) => {
             let hands_over =
-                model.primary.as_ref() == Some(standby) && exists(model, upstream)?.role() != Some(Role::Primary);
-            let cure = if hands_over {
+                model.primary.as_ref() == Some(standby) && require_node(model, upstream)?.role() != Some(Role::Primary);
+            let fix = if hands_over {
                 format!("`switchover {upstream}` makes it the standby")
             } else {
                 format!("`fence {standby}`, then `rejoin {standby}` makes it a standby")
             };
-            Err(format!("{standby} is a primary; it can't simply follow: its history may have forked. {cure}"))
+            Err(format!("{standby} is a primary; it can't simply follow: its history may have forked. {fix}"))
         }
-        Some(Role::Standby) if parted(model, standby, upstream) => Err(format!(
+        Some(Role::Standby) if has_diverged_from(model, standby, upstream) => Err(format!(
             "{standby} has diverged from {upstream}: their histories have forked; `rejoin {standby}` makes it a copy of the primary"
         )),
         Some(Role::Standby) if follows_already(model, upstream, standby) => {
@@ -228,8 +227,8 @@ fn followable(model: Model, standby: &NodeName, upstream: &NodeName) -> Admissio
     }
 }
 
-fn parted(model: Model, node: &NodeName, from: &NodeName) -> bool {
-    model.node(node).zip(model.node(from)).is_some_and(|(node, from)| model.has_parted(node, from))
+fn has_diverged_from(model: Model, node: &NodeName, from: &NodeName) -> bool {
+    model.node(node).zip(model.node(from)).is_some_and(|(node, from)| model.has_diverged_from(node, from))
 }
 
 /// Directly or through other nodes.
@@ -245,21 +244,21 @@ fn follows_already(model: Model, node: &NodeName, other: &NodeName) -> bool {
     false
 }
 
-fn unused(model: Model, name: &NodeName) -> Admission {
-    let being_made = model.begun().any(|c| c.facts().makes.as_ref() == Some(name));
-    if model.node(name).is_some() || being_made { Err(format!("node {name} already exists")) } else { Ok(()) }
+fn require_unused_name(model: Model, name: &NodeName) -> Admission {
+    let being_created = model.active_commands().any(|c| c.facts().creates.as_ref() == Some(name));
+    if model.node(name).is_some() || being_created { Err(format!("node {name} already exists")) } else { Ok(()) }
 }
 
-fn addable(model: Model, name: &NodeName, from: Option<&NodeName>) -> Admission {
-    unused(model, name)?;
+fn validate_add(model: Model, name: &NodeName, from: Option<&NodeName>) -> Admission {
+    require_unused_name(model, name)?;
     match from {
-        Some(from) => running(model, from),
-        None => answers(model.primary_node()),
+        Some(from) => require_running(model, from),
+        None => require_primary(model.primary_node()),
     }
 }
 
-fn removable(model: Model, name: &NodeName) -> Admission {
-    exists(model, name)?;
+fn validate_remove(model: Model, name: &NodeName) -> Admission {
+    require_node(model, name)?;
     if model.primary.as_ref() == Some(name) {
         Err(format!("{name} is the primary; promote a standby first, or `reset`"))
     } else {
@@ -267,16 +266,16 @@ fn removable(model: Model, name: &NodeName) -> Admission {
     }
 }
 
-fn followable_by_all(model: Model, upstream: &NodeName) -> Admission {
-    running(model, upstream)?;
-    let none = all_that_can_follow(model, upstream).is_empty();
+fn validate_follow_all(model: Model, upstream: &NodeName) -> Admission {
+    require_running(model, upstream)?;
+    let none = eligible_standbys(model, upstream).is_empty();
     if none { Err(format!("every eligible standby already follows {upstream}")) } else { Ok(()) }
 }
 
 /// The primary that a rejoining server will follow: the lab's primary. If that is down and exactly one other primary runs, the other one.
 fn primary_to_follow(model: Model<'_>) -> Option<&Node> {
     let primary = model.group.primary_node();
-    let is_down = |node: &Node| node.is_down() && model.return_of(&node.name).is_none();
+    let is_down = |node: &Node| node.is_down() && model.pending_start_of(&node.name).is_none();
     let mut others = model.group.rivals();
     match (others.next(), others.next()) {
         (Some(other), None) if primary.is_some_and(is_down) => Some(other),
@@ -292,15 +291,15 @@ fn change_of_primary(model: Model) -> Option<(NodeName, NodeName)> {
 
 fn adopt_running_primary(model: &mut ModelMut) -> Vec<Effect> {
     let Some((old, new)) = change_of_primary(model.view()) else { return Vec::new() };
-    model.say(Who::Lab, Tone::Warn, format!("{old} is down: {new} becomes the lab's primary"));
+    model.log(Actor::Lab, Tone::Warn, format!("{old} is down: {new} becomes the lab's primary"));
     promotion::become_primary(model, &new, Some(format!("{old} was down, and {new} was kept")))
 }
 
 /// Several nodes may rejoin at once, each on its own, to the same primary.
-fn rejoinable(model: Model, name: &NodeName, way: Option<RejoinMethod>) -> Admission {
-    nobody_moves(model)?;
-    let node = exists(model, name)?;
-    not_returning(model, name)?;
+fn validate_rejoin(model: Model, name: &NodeName, method: Option<RejoinMethod>) -> Admission {
+    require_no_handover(model)?;
+    let node = require_node(model, name)?;
+    require_not_rejoining(model, name)?;
     let primary = primary_to_follow(model).ok_or("there is no primary to follow; promote a standby first")?;
     if primary.name == *name {
         let rival = model.rivals().map(|n| &n.name).find(|n| *n != name);
@@ -316,7 +315,7 @@ fn rejoinable(model: Model, name: &NodeName, way: Option<RejoinMethod>) -> Admis
             _ => format!("{name} was the last primary: `start {name}`, or promote a standby first"),
         });
     }
-    running(model, &primary.name)?;
+    require_running(model, &primary.name)?;
     if model.rivals().any(|rival| rival.name == *name) {
         return Err(format!(
             "{name} runs as a primary alongside {} and may still acknowledge writes; `fence {name}` first, then `rejoin {name}`",
@@ -334,10 +333,10 @@ fn rejoinable(model: Model, name: &NodeName, way: Option<RejoinMethod>) -> Admis
     if model.is_cut(name, &primary.name) {
         return Err(format!("the link between {name} and {0} is cut; `heal {name} {0}` first", primary.name));
     }
-    if let Some(why) = model.pair(name, &primary.name).one_number().filter(|_| way == Some(RejoinMethod::Rewind)) {
+    if let Some(why) = model.pair(name, &primary.name).id_collision().filter(|_| method == Some(RejoinMethod::Rewind)) {
         return Err(format!("pg_rewind would confuse the timelines: {why}; `rejoin {name}` rebuilds it"));
     }
-    let healthy = node.is_standby() && streams(model, node) && !model.has_diverged(node);
+    let healthy = node.is_standby() && is_streaming(model, node) && !model.has_diverged(node);
     if healthy {
         let upstream = node.upstream.as_ref().unwrap_or(&primary.name);
         let follow = if *upstream == primary.name {
@@ -351,8 +350,8 @@ fn rejoinable(model: Model, name: &NodeName, way: Option<RejoinMethod>) -> Admis
 }
 
 /// The standbys that `follow all` repoints: all running ones, except those that follow `upstream` already and those that it follows itself.
-fn all_that_can_follow(model: Model, upstream: &NodeName) -> Vec<NodeName> {
-    let can = |n: &&Node| !n.follows(upstream) && followable(model, &n.name, upstream).is_ok();
+fn eligible_standbys(model: Model, upstream: &NodeName) -> Vec<NodeName> {
+    let can = |n: &&Node| !n.follows(upstream) && validate_follow(model, &n.name, upstream).is_ok();
     model.nodes.iter().filter(can).map(|n| n.name.clone()).collect()
 }
 
@@ -360,7 +359,7 @@ fn all_that_can_follow(model: Model, upstream: &NodeName) -> Vec<NodeName> {
 fn add_to_model(model: &mut ModelMut, name: &NodeName, upstream: Option<NodeName>) {
     if model.node(name).is_none() {
         if let Some(upstream) = &upstream {
-            model.shared.places.join(name, upstream);
+            model.shared.regions.join(name, upstream);
         }
         let history = upstream.as_ref().and_then(|u| model.node(u)).and_then(|n| n.history);
         model.nodes.push(Node { history, ..Node::new(name.clone(), upstream) });
@@ -368,28 +367,28 @@ fn add_to_model(model: &mut ModelMut, name: &NodeName, upstream: Option<NodeName
 }
 
 /// Warns before the rejoin begins if a timeline that only the node has shares its number with one of the primary's.
-fn warn_of_one_number(model: &mut ModelMut, node: &NodeName) {
+fn warn_of_timeline_id_clash(model: &mut ModelMut, node: &NodeName) {
     let Some(source) = model.primary.clone() else { return };
-    if let Some(why) = model.pair(node, &source).one_number() {
+    if let Some(why) = model.pair(node, &source).id_collision() {
         let text = format!(
             "{node} has diverged from {source}: {why}. PostgreSQL compares only numbers, so neither streaming nor pg_rewind would notice. \
              The rows that only {node} has are counted where they can be read, then {node} is rebuilt"
         );
-        model.say(Who::Lab, Tone::Warn, text);
+        model.log(Actor::Lab, Tone::Warn, text);
     }
 }
 
-fn followed_all(model: &mut ModelMut, upstream: &NodeName, happened: &Happened, op: &Op) {
-    let Happened::Followed { missed } = happened else { return };
-    for standby in all_that_can_follow(model.view(), upstream) {
+fn on_followed_all(model: &mut ModelMut, upstream: &NodeName, happened: &OpOutput, op: &Op) {
+    let OpOutput::Followed { missed } = happened else { return };
+    for standby in eligible_standbys(model.view(), upstream) {
         if op.targets.contains(&standby) && !missed.iter().any(|(n, _)| *n == standby) {
             follow(model, &standby, upstream);
         }
     }
 }
 
-fn has_rejoined(model: &mut ModelMut, name: &NodeName, happened: &Happened) {
-    let Happened::Rejoined(how) = happened else { return };
+fn on_rejoined(model: &mut ModelMut, name: &NodeName, happened: &OpOutput) {
+    let OpOutput::Rejoined(how) = happened else { return };
     let served = model.serving().cloned();
     follow(model, name, &how.source);
     model.copy_history(name, &how.source);
@@ -420,54 +419,54 @@ fn follow(model: &mut ModelMut, standby: &NodeName, upstream: &NodeName) {
     }
 }
 
-fn removed(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
+fn on_removed(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
     if model.serving() == Some(name) {
         // The commits that waited there went with it.
         model.reported_waiting = 0;
     }
     model.nodes.retain(|n| n.name != *name);
     model.shared.links.forget(name);
-    model.shared.places.forget(name);
+    model.shared.regions.forget(name);
     drop_from_verification(model, name);
     if model.writer.plan.target.as_ref() != Some(name) {
         return Vec::new();
     }
     model.writer.follows = true;
     model.group.writer.plan.target.clone_from(&model.group.primary);
-    model.say(Who::Lab, Tone::Plain, "the writer follows the primary again: its target is gone");
+    model.log(Actor::Lab, Tone::Plain, "the writer follows the primary again: its target is gone");
     vec![Effect::Writer(model.writer.plan.clone())]
 }
 
 /// Reports the rows that only the rejoining node has, before they are discarded.
-pub fn counted(model: &mut ModelMut, id: OpId, only: &Ids) {
+pub fn report_stranded_rows(model: &mut ModelMut, id: OpId, only: &WriteIds) {
     let command = model.shared.ops.get(&id).and_then(|op| op.command.as_ref());
     let Some(Command::Member(C::Rejoin { node, .. })) = command.filter(|_| !only.is_empty()) else { return };
     let node = node.clone();
-    let text = stranded(model.view(), &node, only);
-    model.say(Who::Lab, Tone::Warn, text);
+    let text = describe_stranded(model.view(), &node, only);
+    model.log(Actor::Lab, Tone::Warn, text);
 }
 
-fn stranded(model: Model, node: &NodeName, only: &Ids) -> String {
+fn describe_stranded(model: Model, node: &NodeName, only: &WriteIds) -> String {
     let (rows, acked) = (count(only), acknowledged(model, only));
     format!(
         "{} of the writer {} only on {node}: stranded ({}), {acked} of them acknowledged",
         plural(rows, "row"),
-        one_or(rows, "is", "are"),
+        singular_or_plural(rows, "is", "are"),
         listed(only)
     )
 }
 
-fn acknowledged(model: Model, ids: &Ids) -> u64 {
+fn acknowledged(model: Model, ids: &WriteIds) -> u64 {
     count(&and(ids, &or(&model.ledger.acked, &model.ledger.warned)))
 }
 
 fn describe_rejoin(model: Model, node: &NodeName, how: &Rejoined, since: Stamp) -> (Tone, String) {
-    let way = match how.road {
-        Road::Straight => format!("{node} had nothing that {} lacks", how.source),
-        Road::Rewound => format!("pg_rewind rewound {node}"),
-        Road::Rebuilt => format!("pg_basebackup rebuilt {node}"),
+    let method = match how.method {
+        RejoinedBy::Straight => format!("{node} had nothing that {} lacks", how.source),
+        RejoinedBy::Rewound => format!("pg_rewind rewound {node}"),
+        RejoinedBy::Rebuilt => format!("pg_basebackup rebuilt {node}"),
     };
-    let detour = how.detour.as_ref().map_or(String::new(), |why| format!(" ({why})"));
+    let detour = how.fallback_reason.as_ref().map_or(String::new(), |why| format!(" ({why})"));
     let beyond = how.fork.zip(how.end).filter(|(fork, end)| end > fork);
     let fork = beyond.map_or(String::new(), |(fork, end)| {
         format!(
@@ -480,21 +479,21 @@ fn describe_rejoin(model: Model, node: &NodeName, how: &Rejoined, since: Stamp) 
         Err(why) => format!("; the rows that only {node} had could not be counted: {why}"),
         // Only the writer's rows are counted; what the user wrote is WAL beyond the fork, too.
         Ok(only) if only.is_empty() && beyond.is_some() => ": WAL beyond the fork, but no row of the writer".to_owned(),
-        Ok(only) if only.is_empty() && matches!(how.road, Road::Straight) => String::new(),
+        Ok(only) if only.is_empty() && matches!(how.method, RejoinedBy::Straight) => String::new(),
         Ok(only) if only.is_empty() => format!("; {node} had no row of the writer that {} lacks", how.source),
         Ok(only) => {
             let (n, acked) = (count(only), acknowledged(model, only));
-            let (rows, are) = (plural(n, "row"), one_or(n, "is", "are"));
+            let (rows, are) = (plural(n, "row"), singular_or_plural(n, "is", "are"));
             format!(
                 "; {rows} of the writer that only {node} had ({}) {are} discarded, {acked} of them acknowledged",
                 listed(only)
             )
         }
     };
-    let may_hold_more = beyond.is_some() && model.shared.has_programs;
+    let may_hold_more = beyond.is_some() && model.shared.has_external_clients;
     let others = if may_hold_more { "; whatever other programs committed there is discarded, too" } else { "" };
-    let nothing = how.only.as_ref().is_ok_and(Ids::is_empty) && !may_hold_more;
+    let nothing = how.only.as_ref().is_ok_and(WriteIds::is_empty) && !may_hold_more;
     let seconds = model.shared.now.ms_since(since) as f64 / 1e3;
     let tone = if nothing { Tone::Good } else { Tone::Warn };
-    (tone, format!("{node} follows {} after {seconds:.1} s: {way}{detour}{fork}{rows}{others}", how.source))
+    (tone, format!("{node} follows {} after {seconds:.1} s: {method}{detour}{fork}{rows}{others}", how.source))
 }

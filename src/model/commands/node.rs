@@ -1,22 +1,22 @@
 //! Commands for one node: its processes, replay and settings. The journal message for each says which other servers notice at once.
 
-use crate::model::basics::text::{one_or, plural};
+use crate::model::basics::text::{singular_or_plural, plural};
 use crate::model::basics::text::is_setting_name;
-use crate::model::commands::act::Act;
-use crate::model::commands::checks::{all_exist, down, exists, not_known, not_returning, running, up};
-use crate::model::commands::facts::{Facts, Fate, NodeScope, Part, Reach};
-use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::spelling::spellings;
+use crate::model::commands::action::Action;
+use crate::model::commands::checks::{require_nodes, require_down, require_node, unknown_state_error, require_not_rejoining, require_running, require_up};
+use crate::model::commands::facts::{CommandFacts, ProcessEffect, NodeScope, PrimaryEffect, CommandScope};
+use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, Happened};
+use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::nodes::sample::{NodeState, SenderRow};
-use crate::model::replication::wal_senders::{Feed, is_called};
+use crate::model::replication::wal_senders::{SenderMatch, has_name};
 use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// What is done to all processes of a node at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Power {
+pub enum PowerAction {
     /// SIGKILL, as in a crash.
     Kill,
     /// A clean shutdown, in fast mode.
@@ -31,47 +31,46 @@ pub enum Power {
     Thaw,
 }
 
-impl Power {
+impl PowerAction {
     /// The command that does it to this node.
     pub fn of(self, node: NodeName) -> Command {
-        NodeCommand::Power(self, node).into()
+        NodeCommand::PowerAction(self, node).into()
     }
 }
 
 /// A file of a server into which a command can write a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ByHand {
+pub enum ConfigFile {
     /// Settings (see "Setting Parameters").
     Settings,
     /// Client authentication (see "The pg_hba.conf File").
-    Logins,
+    Hba,
     /// An empty file that makes the server a standby.
-    Standby,
+    StandbySignal,
 }
 
-impl ByHand {
-    const ALL: [Self; 3] = [Self::Settings, Self::Logins, Self::Standby];
+impl ConfigFile {
+    const ALL: [Self; 3] = [Self::Settings, Self::Hba, Self::StandbySignal];
 
     /// Its name in the data directory.
     pub fn name(self) -> &'static str {
         match self {
             Self::Settings => "postgresql.conf",
-            Self::Logins => "pg_hba.conf",
-            Self::Standby => "standby.signal",
+            Self::Hba => "pg_hba.conf",
+            Self::StandbySignal => "standby.signal",
         }
     }
 }
 
 /// A command for one node.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum NodeCommand {
-    Power(Power, NodeName),
+    PowerAction(PowerAction, NodeName),
     Raise(NodeName),
     PauseReplay(NodeName),
     ResumeReplay(NodeName),
     Set { name: String, value: String, node: Option<NodeName> },
-    File { node: NodeName, file: ByHand, line: String },
+    File { node: NodeName, file: ConfigFile, line: String },
     Files(NodeName),
 }
 
@@ -80,17 +79,17 @@ use NodeCommand as C;
 spellings! {
     NodeCommand;
     "kill" "NODE" "SIGKILL every process of a node, as a crash would":
-        [node] => Power(Power::Kill, node);
+        [node] => PowerAction(PowerAction::Kill, node);
     "stop" "NODE" "shut a node down cleanly (fast)":
-        [node] => Power(Power::Stop, node);
+        [node] => PowerAction(PowerAction::Stop, node);
     "start" "NODE" "start a node that is down":
-        [node] => Power(Power::Start, node);
+        [node] => PowerAction(PowerAction::Start, node);
     "restart" "NODE" "shut a node down cleanly and start it: some settings need a restart":
-        [node] => Power(Power::Restart, node);
+        [node] => PowerAction(PowerAction::Restart, node);
     "freeze" "NODE" "freeze every process of a node: connected, but silent":
-        [node] => Power(Power::Freeze, node);
+        [node] => PowerAction(PowerAction::Freeze, node);
     "thaw" "NODE" "resume a frozen node":
-        [node] => Power(Power::Thaw, node);
+        [node] => PowerAction(PowerAction::Thaw, node);
     "raise" "NODE" "raise the settings of a standby that must not be lower than its primary's (max_connections and four more), and restart it":
         [node] => Raise(node);
     "replay" "pause NODE | resume NODE" "pause or resume replay on a standby (it keeps receiving WAL)":
@@ -103,33 +102,33 @@ spellings! {
     display {
         Self::Set { name, value, node: Some(node) } => ("set {name} '{value}' on {node}"),
         Self::Set { name, value, node: None } => ("set {name} '{value}'"),
-        Self::File { node, file: file @ ByHand::Standby, .. } => ("file {node} {}", file.name()),
+        Self::File { node, file: file @ ConfigFile::StandbySignal, .. } => ("file {node} {}", file.name()),
         Self::File { node, file, line } => ("file {node} {} {line}", file.name()),
     }
 }
 
 impl C {
-    pub(super) fn facts(&self) -> Facts {
-        let shows_on = NodeScope::ItsAndUpstreams;
+    pub(super) fn facts(&self) -> CommandFacts {
+        let shows_on = NodeScope::TargetAndUpstream;
         match self {
-            Self::Power(Power::Kill | Power::Stop, n) => Facts { shows_on, ..Facts::of(Fate::Ends, n) },
-            Self::Power(Power::Start | Power::Restart, n) => {
-                Facts { shows_on, part: Part::IsUnsettled, ..Facts::of(Fate::Starts, n) }
+            Self::PowerAction(PowerAction::Kill | PowerAction::Stop, n) => CommandFacts { observed_on: shows_on, ..CommandFacts::of(ProcessEffect::Terminates, n) },
+            Self::PowerAction(PowerAction::Start | PowerAction::Restart, n) => {
+                CommandFacts { observed_on: shows_on, primary_effect: PrimaryEffect::Uncertain, ..CommandFacts::of(ProcessEffect::Starts, n) }
             }
-            Self::Power(Power::Freeze, n) => Facts::of(Fate::Freezes, n),
-            Self::Power(Power::Thaw, n) => Facts { shows_on, ..Facts::of(Fate::Thaws, n) },
-            Self::Raise(n) => Facts { shows_on, ..Facts::of(Fate::Starts, n) },
+            Self::PowerAction(PowerAction::Freeze, n) => CommandFacts::of(ProcessEffect::Freezes, n),
+            Self::PowerAction(PowerAction::Thaw, n) => CommandFacts { observed_on: shows_on, ..CommandFacts::of(ProcessEffect::Thaws, n) },
+            Self::Raise(n) => CommandFacts { observed_on: shows_on, ..CommandFacts::of(ProcessEffect::Starts, n) },
             Self::PauseReplay(n) | Self::ResumeReplay(n) => {
-                Facts { judged_by: NodeScope::Named, shows_on: NodeScope::Named, ..Facts::about(&[n]) }
+                CommandFacts { validated_against: NodeScope::Named, observed_on: NodeScope::Named, ..CommandFacts::about(&[n]) }
             }
             Self::Set { node, .. } => {
-                let reach = if node.is_none() { Reach::EachGroup } else { Reach::Group };
-                Facts { configures: true, reach, ..Facts::about(&Vec::from_iter(node)) }
+                let reach = if node.is_none() { CommandScope::EachGroup } else { CommandScope::Group };
+                CommandFacts { configures: true, scope: reach, ..CommandFacts::about(&Vec::from_iter(node)) }
             }
-            Self::Files(n) => Facts { only_looks: true, ..Facts::about(&[n]) },
+            Self::Files(n) => CommandFacts { read_only: true, ..CommandFacts::about(&[n]) },
             Self::File { node, line, .. } => {
                 let names = std::iter::once(node.clone()).chain(conninfo_node(line)).collect();
-                Facts { names, ..Facts::default() }
+                CommandFacts { names, ..CommandFacts::default() }
             }
         }
     }
@@ -137,7 +136,7 @@ impl C {
 
 /// When a server applies the new value of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum When {
+pub enum SettingContext {
     /// When it starts.
     Start,
     /// At a reload, while it runs.
@@ -146,13 +145,13 @@ pub enum When {
 
 impl Command {
     /// The setting that it changes, the new value, and when the server applies it.
-    pub fn setting(&self) -> Option<(&str, &str, When)> {
+    pub fn setting(&self) -> Option<(&str, &str, SettingContext)> {
         if let Self::Node(C::Set { name, value, .. }) = self {
-            return Some((name, value, When::Reload));
+            return Some((name, value, SettingContext::Reload));
         }
-        let Self::Node(C::File { file: ByHand::Settings, line, .. }) = self else { return None };
+        let Self::Node(C::File { file: ConfigFile::Settings, line, .. }) = self else { return None };
         // `primary_conninfo` has a check of its own: `is_safe_line`.
-        assignment(line).filter(|(name, _)| *name != UPSTREAM).map(|(name, value)| (name, value, When::Start))
+        assignment(line).filter(|(name, _)| *name != UPSTREAM).map(|(name, value)| (name, value, SettingContext::Start))
     }
 }
 
@@ -178,23 +177,23 @@ const METHODS: [&str; 4] = ["md5", "peer", "reject", "scram-sha-256"];
 fn file(a: &str) -> Option<C> {
     let (name, rest) = a.split_once(char::is_whitespace)?;
     let (file, line) = rest.trim().split_once(char::is_whitespace).unwrap_or((rest.trim(), ""));
-    let (node, file) = (name.parse().ok()?, ByHand::ALL.into_iter().find(|known| known.name() == file)?);
+    let (node, file) = (name.parse().ok()?, ConfigFile::ALL.into_iter().find(|known| known.name() == file)?);
     let line = line.trim();
-    is_harmless(file, line).then(|| C::File { node, file, line: line.to_owned() })
+    is_safe_line(file, line).then(|| C::File { node, file, line: line.to_owned() })
 }
 
 /// Whether an untrusted lesson may write this line: it has the file's own form, reads no other file and doesn't open the server.
-fn is_harmless(file: ByHand, line: &str) -> bool {
+fn is_safe_line(file: ConfigFile, line: &str) -> bool {
     let plain = !line.chars().any(char::is_control) && !line.contains('#');
     plain
         && match file {
-            ByHand::Settings => assignment(line).is_some_and(|(name, value)| name != UPSTREAM || stays_in_lab(value)),
-            ByHand::Logins => {
+            ConfigFile::Settings => assignment(line).is_some_and(|(name, value)| name != UPSTREAM || stays_in_lab(value)),
+            ConfigFile::Hba => {
                 let fields: Vec<&str> = line.split_whitespace().collect();
                 let known = fields.last().is_some_and(|method| METHODS.contains(method));
                 known && fields.len() > 3 && ["host", "local"].contains(&fields[0]) && !line.contains('@')
             }
-            ByHand::Standby => line.is_empty(),
+            ConfigFile::StandbySignal => line.is_empty(),
         }
 }
 
@@ -223,53 +222,53 @@ fn assignment(line: &str) -> Option<(&str, &str)> {
     (shape && !value.contains('\'')).then_some((name, value))
 }
 
-impl Handler for C {
-    fn judge(&self, model: Model) -> Admission {
+impl CommandHandler for C {
+    fn validate(&self, model: Model) -> Admission {
         match self {
-            Self::Power(Power::Kill, n) => up(model, n),
-            Self::Power(Power::Stop | Power::Restart, n) | Self::Files(n) => running(model, n),
-            Self::Power(Power::Start, n) => down(model, n),
-            Self::Power(Power::Freeze, n) => freezable(model, n),
-            Self::Power(Power::Thaw, n) => thawable(model, n),
-            Self::Raise(n) => raisable(model, n),
+            Self::PowerAction(PowerAction::Kill, n) => require_up(model, n),
+            Self::PowerAction(PowerAction::Stop | PowerAction::Restart, n) | Self::Files(n) => require_running(model, n),
+            Self::PowerAction(PowerAction::Start, n) => require_down(model, n),
+            Self::PowerAction(PowerAction::Freeze, n) => validate_freeze(model, n),
+            Self::PowerAction(PowerAction::Thaw, n) => validate_thaw(model, n),
+            Self::Raise(n) => validate_raise(model, n),
             Self::PauseReplay(n) => check_replay(model, n, false),
             Self::ResumeReplay(n) => check_replay(model, n, true),
-            Self::Set { .. } | Self::File { .. } => all_exist(model, &self.facts().names),
+            Self::Set { .. } | Self::File { .. } => require_nodes(model, &self.facts().names),
         }
     }
 
-    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
-        Ok(Begun::Work(match self.clone() {
-            Self::Power(power, node) => Act::Power(power, node),
+    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
+        Ok(Started::Work(match self.clone() {
+            Self::PowerAction(power, node) => Action::Power(power, node),
             Self::Raise(node) => {
                 let low = model.node(&node).map(|n| model.shortfalls(n)).unwrap_or_default();
-                Act::Raise { node, settings: low.into_iter().map(|s| (s.setting, s.needed)).collect() }
+                Action::Raise { node, settings: low.into_iter().map(|s| (s.setting, s.needed)).collect() }
             }
-            Self::PauseReplay(node) => Act::Replay { node, pause: true },
-            Self::ResumeReplay(node) => Act::Replay { node, pause: false },
+            Self::PauseReplay(node) => Action::Replay { node, pause: true },
+            Self::ResumeReplay(node) => Action::Replay { node, pause: false },
             Self::Set { name, value, node } => {
                 let nodes = node.map_or_else(|| model.names().cloned().collect(), |n| vec![n]);
-                Act::Set { nodes, name, value }
+                Action::Set { nodes, name, value }
             }
-            Self::Files(node) => Act::Files(node),
-            Self::File { node, file, line } => Act::File { node, file: file.name(), line },
+            Self::Files(node) => Action::Files(node),
+            Self::File { node, file, line } => Action::File { node, file: file.name(), line },
         }))
     }
 
-    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
+    fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         match self {
-            Self::Power(Power::Kill, n) => model.set_state(n, NodeState::Exited(Some(137))),
-            Self::Power(Power::Stop, n) => model.set_state(n, NodeState::Exited(Some(0))),
-            Self::Power(Power::Freeze, n) => model.set_state(n, NodeState::Frozen),
-            Self::Power(Power::Start | Power::Restart | Power::Thaw, n) | Self::Raise(n) => {
+            Self::PowerAction(PowerAction::Kill, n) => model.set_state(n, NodeState::Exited(Some(137))),
+            Self::PowerAction(PowerAction::Stop, n) => model.set_state(n, NodeState::Exited(Some(0))),
+            Self::PowerAction(PowerAction::Freeze, n) => model.set_state(n, NodeState::Frozen),
+            Self::PowerAction(PowerAction::Start | PowerAction::Restart | PowerAction::Thaw, n) | Self::Raise(n) => {
                 model.set_state(n, NodeState::Running);
-                model.heart_since = model.shared.now;
+                model.heartbeat_since = model.shared.now;
             }
             Self::PauseReplay(n) => set_replay_paused(model, n, true),
             Self::ResumeReplay(n) => set_replay_paused(model, n, false),
             Self::Set { node, .. } => record_setting(model, node.as_ref(), &Command::from(self.clone())),
             Self::Files(n) => {
-                if let (Some(node), Happened::Files(result)) = (model.group.node_mut(n), ended.happened) {
+                if let (Some(node), OpOutput::Files(result)) = (model.group.node_mut(n), ended.outcome) {
                     node.files = Some((model.shared.now, result.clone()));
                 }
             }
@@ -278,16 +277,16 @@ impl Handler for C {
         Vec::new()
     }
 
-    fn tell(&self, model: Model, ended: &Ended<'_>) -> (Tone, String) {
+    fn describe(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         match self {
-            Self::Power(Power::Kill, n) => (Tone::Warn, killed(model, n)),
-            Self::Power(Power::Stop, n) => (Tone::Warn, stopped(model, n)),
-            Self::Power(Power::Start, n) => (Tone::Good, format!("{n} is started")),
-            Self::Power(Power::Restart, n) => {
+            Self::PowerAction(PowerAction::Kill, n) => (Tone::Warn, describe_kill(model, n)),
+            Self::PowerAction(PowerAction::Stop, n) => (Tone::Warn, describe_stop(model, n)),
+            Self::PowerAction(PowerAction::Start, n) => (Tone::Good, format!("{n} is started")),
+            Self::PowerAction(PowerAction::Restart, n) => {
                 (Tone::Good, format!("{n} is restarted, and has reread its configuration files"))
             }
-            Self::Power(Power::Freeze, n) => (Tone::Warn, frozen(model, n)),
-            Self::Power(Power::Thaw, n) => (Tone::Good, format!("{n} is thawed and running again")),
+            Self::PowerAction(PowerAction::Freeze, n) => (Tone::Warn, describe_freeze(model, n)),
+            Self::PowerAction(PowerAction::Thaw, n) => (Tone::Good, format!("{n} is thawed and running again")),
             Self::Raise(n) => {
                 (Tone::Plain, format!("{n} is restarted with settings as high as its primary's, and replays again"))
             }
@@ -297,7 +296,7 @@ impl Handler for C {
             Self::ResumeReplay(n) => (Tone::Good, format!("replay on {n} is resumed")),
             Self::Set { name, value, .. } => (Tone::Plain, format!("{name} = {value} is in force after a reload")),
             Self::Files(n) => {
-                let lines = if let Happened::Files(result) = ended.happened { result.rows.len() as u64 } else { 0 };
+                let lines = if let OpOutput::Files(result) = ended.outcome { result.rows.len() as u64 } else { 0 };
                 (
                     Tone::Plain,
                     format!(
@@ -322,18 +321,18 @@ fn record_setting(model: &mut ModelMut, node: Option<&NodeName>, command: &Comma
     }
 }
 
-fn freezable(model: Model, name: &NodeName) -> Admission {
-    running(model, name)?;
+fn validate_freeze(model: Model, name: &NodeName) -> Admission {
+    require_running(model, name)?;
     model.shared.platform.no_freezer.as_ref().map_or(Ok(()), |why| Err(format!("nodes can't be frozen here: {why}")))
 }
 
-fn thawable(model: Model, name: &NodeName) -> Admission {
-    if exists(model, name)?.state == NodeState::Frozen { Ok(()) } else { Err(format!("{name} is not frozen")) }
+fn validate_thaw(model: Model, name: &NodeName) -> Admission {
+    if require_node(model, name)?.state == NodeState::Frozen { Ok(()) } else { Err(format!("{name} is not frozen")) }
 }
 
 fn check_replay(model: Model, name: &NodeName, paused: bool) -> Admission {
-    running(model, name)?;
-    let node = exists(model, name)?;
+    require_running(model, name)?;
+    let node = require_node(model, name)?;
     if node.is_primary() {
         return Err(format!("{name} is a primary: it replays nothing"));
     }
@@ -350,13 +349,13 @@ fn check_replay(model: Model, name: &NodeName, paused: bool) -> Admission {
 }
 
 /// A node that is down may be raised, too: started as it is, it would shut down again.
-fn raisable(model: Model, name: &NodeName) -> Admission {
-    let node = exists(model, name)?;
-    not_returning(model, name)?;
+fn validate_raise(model: Model, name: &NodeName) -> Admission {
+    let node = require_node(model, name)?;
+    require_not_rejoining(model, name)?;
     match node.state {
         NodeState::Running | NodeState::Exited(_) => {}
         NodeState::Frozen => return Err(format!("{name} is frozen; `thaw {name}` first")),
-        NodeState::Created | NodeState::Unknown => return Err(not_known(model, name)),
+        NodeState::Created | NodeState::Unknown => return Err(unknown_state_error(model, name)),
     }
     if model.shortfalls(node).is_empty() {
         return Err(format!("no setting of {name} is known to be too low for a standby"));
@@ -366,7 +365,7 @@ fn raisable(model: Model, name: &NodeName) -> Admission {
 
 fn set_replay_paused(model: &mut ModelMut, name: &NodeName, paused: bool) {
     if let Some(node) = model.node_mut(name) {
-        node.paused_by_hand = paused;
+        node.paused_by_user = paused;
         // `heal` needs this before the next sample.
         if let Some(sample) = &mut node.sample {
             sample.replay_paused = paused;
@@ -374,11 +373,11 @@ fn set_replay_paused(model: &mut ModelMut, name: &NodeName, paused: bool) {
     }
 }
 
-fn killed(model: Model, name: &NodeName) -> String {
+fn describe_kill(model: Model, name: &NodeName) -> String {
     let others: Vec<&str> = model.rivals().filter(|n| n.name != *name).map(|n| n.name.as_str()).collect();
     if model.primary.as_ref() == Some(name) {
         // Primaries of other groups keep running.
-        let none = match &model.called {
+        let none = match &model.group_name {
             Some(group) if model.shared.group_names.len() > 1 => format!("no server of group {group} accepts writes"),
             _ => "no server accepts writes".to_owned(),
         };
@@ -386,24 +385,24 @@ fn killed(model: Model, name: &NodeName) -> String {
             ([], true) => format!("{name} is killed: {none} until {name} is started or a standby is promoted"),
             ([], false) => format!("{name} is killed: {none} until {name} is started"),
             (others, _) => {
-                let accept = one_or(others.len() as u64, "accepts", "accept");
+                let accept = singular_or_plural(others.len() as u64, "accepts", "accept");
                 format!("{name} is killed; {} still {accept} writes", others.join(", "))
             }
         };
     }
     format!(
         "{name} is killed{}",
-        model.node(name).map_or(String::new(), |node| whether_its_upstream_knows(model, node))
+        model.node(name).map_or(String::new(), |node| describe_upstream_awareness(model, node))
     )
 }
 
 /// By the server's last sample. A connection that only bears the standby's name doesn't count; a server that is down has none.
 fn has_standby(model: Model, server: &Node, standby: &Node) -> bool {
-    !server.is_down() && model.feed(server, standby) != Feed::None
+    !server.is_down() && model.sender_of(server, standby) != SenderMatch::None
 }
 
 /// The upstream learns of the closed connection over the link from the standby: a cut, delay or limit there holds that back.
-fn whether_its_upstream_knows(model: Model, node: &Node) -> String {
+fn describe_upstream_awareness(model: Model, node: &Node) -> String {
     let Some(upstream) = model.upstream_of(node) else { return String::new() };
     let up = &upstream.name;
     let connected = has_standby(model, upstream, node);
@@ -431,11 +430,11 @@ fn whether_its_upstream_knows(model: Model, node: &Node) -> String {
 }
 
 /// A primary that shuts down waits for each connected standby; on one behind a cut it gives up at last.
-fn stopped(model: Model, name: &NodeName) -> String {
+fn describe_stop(model: Model, name: &NodeName) -> String {
     let is = format!("{name} is shut down cleanly");
     let Some(node) = model.node(name).filter(|n| n.is_primary()) else { return is };
     // It is down by now: its last sample shows which standbys were connected.
-    let connected = model.nodes.iter().filter(|n| n.name != *name && model.feed(node, n) != Feed::None);
+    let connected = model.nodes.iter().filter(|n| n.name != *name && model.sender_of(node, n) != SenderMatch::None);
     let reached = |n: &&Node| n.runs() && !model.is_cut(name, &n.name);
     let (have, lack): (Vec<&Node>, Vec<&Node>) = connected.partition(reached);
     let list = |nodes: &[&Node]| nodes.iter().map(|n| n.name.as_str()).collect::<Vec<_>>().join(", ");
@@ -449,11 +448,11 @@ fn stopped(model: Model, name: &NodeName) -> String {
     }
 }
 
-fn frozen(model: Model, name: &NodeName) -> String {
+fn describe_freeze(model: Model, name: &NodeName) -> String {
     let Some(node) = model.node(name) else { return format!("{name} is frozen") };
     let upstream = model.upstream_of(node);
     let gone = |row: &SenderRow| {
-        let standby = model.nodes.iter().find(|n| is_called(row, n.name.as_str()));
+        let standby = model.nodes.iter().find(|n| has_name(row, n.name.as_str()));
         standby.is_some_and(Node::is_down)
     };
     let followed = node.senders().any(|row| !gone(row));
@@ -471,8 +470,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_by_hand_neither_runs_programs_nor_opens_the_server() {
-        let taken = [
+    fn file_command_rejects_unsafe_lines() {
+        let accepted = [
             "s1 standby.signal",
             "p pg_hba.conf host replication all all scram-sha-256",
             "p pg_hba.conf local all all reject",
@@ -481,7 +480,7 @@ mod tests {
             "s1 postgresql.conf primary_conninfo = 'application_name=a host=smk port=5432 user=postgres password=postgres'",
             "s1 postgresql.conf primary_conninfo = '{to p} application_name=a'",
         ];
-        for line in taken {
+        for line in accepted {
             let command = file(line).unwrap_or_else(|| panic!("{line} is refused"));
             assert_eq!(command.to_string(), format!("file {line}"));
         }

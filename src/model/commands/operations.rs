@@ -1,9 +1,9 @@
 //! Operations in progress. A command that waits for a new sample (`model/commands/requests.rs`) is registered too, so that its caller can wait
-//! for its end. It has not started, and [`Model::begun`] leaves it out.
+//! for its end. It has not started, and [`Model::active_commands`] leaves it out.
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::{Command, Facts, NodeScope, Origin, Part};
+use crate::model::commands::{Command, CommandFacts, NodeScope, Origin, PrimaryEffect};
 use crate::model::failover::handover::Handover;
 use crate::model::work::ledger::Ledger;
 use crate::model::{Group, Model, ModelMut, Node, NodeName, OpId, Shared, Stamp};
@@ -24,7 +24,8 @@ pub struct Op {
     /// For `follow all`: the standbys that it repoints.
     pub targets: Vec<NodeName>,
     /// Whether it is deferred: it waits for a sample newer than the last action.
-    pub put_off: bool,
+    #[serde(rename = "put_off")]
+pub deferred: bool,
     /// The number of its group.
     pub group: usize,
     /// Whether the journal has said why it takes long.
@@ -32,47 +33,48 @@ pub struct Op {
     /// The journal entry that reports its start.
     pub entry: Option<usize>,
     /// Whether a lesson is retrying its statement, because the last answer was not the expected one.
-    pub again: bool,
+    #[serde(rename = "again")]
+pub is_retry: bool,
 }
 
 /// A lab's small server answers within this time after its start, also where it recovers from a crash.
-const STARTS_MS: u64 = 10_000;
+const STARTUP_TIMEOUT_MS: u64 = 10_000;
 
 /// How many ended operations are remembered, for lessons that wait for them.
-pub(in crate::model) const ENDED: usize = 64;
+pub(in crate::model) const MAX_FINISHED_OPS: usize = 64;
 
 impl Shared {
     /// Takes the number of the next operation.
-    pub(in crate::model) fn number(&mut self) -> OpId {
+    pub(in crate::model) fn next_op_id(&mut self) -> OpId {
         self.next_op += 1;
         OpId(self.next_op - 1)
     }
 
     /// Keeps how an operation ended, for callers that wait for it.
-    pub(in crate::model) fn remember(&mut self, id: OpId, error: Option<String>) {
-        self.ended.insert(id, error);
-        while self.ended.len() > ENDED {
-            self.ended.pop_first();
+    pub(in crate::model) fn record_result(&mut self, id: OpId, error: Option<String>) {
+        self.finished_ops.insert(id, error);
+        while self.finished_ops.len() > MAX_FINISHED_OPS {
+            self.finished_ops.pop_first();
         }
     }
 
     /// Whether `reset` is in progress: samples show nodes that end and begin meanwhile.
     pub fn is_resetting(&self) -> bool {
-        self.ops.values().any(|op| !op.put_off && op.command == Some(Command::RESET))
+        self.ops.values().any(|op| !op.deferred && op.command == Some(Command::RESET))
     }
 }
 
 impl Group {
     /// The nodes that `scope` means for a command with these facts.
-    pub(in crate::model) fn nodes_in_scope(&self, facts: &Facts, scope: NodeScope) -> Vec<NodeName> {
-        let its = facts.fate.as_ref().map(|(_, node)| node);
-        let upstream = || self.node(its?)?.upstream.as_ref();
+    pub(in crate::model) fn nodes_in_scope(&self, facts: &CommandFacts, scope: NodeScope) -> Vec<NodeName> {
+        let target = facts.process_effect.as_ref().map(|(_, node)| node);
+        let upstream = || self.node(target?)?.upstream.as_ref();
         match scope {
-            NodeScope::Nobody => Vec::new(),
+            NodeScope::NoNodes => Vec::new(),
             NodeScope::Named => facts.names.clone(),
-            NodeScope::ItsAndUpstreams => its.into_iter().chain(upstream()).cloned().collect(),
-            NodeScope::ItsAndPrimarys => its.into_iter().chain(&self.primary).cloned().collect(),
-            NodeScope::Everybody => self.names().cloned().collect(),
+            NodeScope::TargetAndUpstream => target.into_iter().chain(upstream()).cloned().collect(),
+            NodeScope::TargetAndPrimary => target.into_iter().chain(&self.primary).cloned().collect(),
+            NodeScope::AllNodes => self.names().cloned().collect(),
         }
     }
 }
@@ -84,19 +86,19 @@ impl<'a> Model<'a> {
     }
 
     /// The commands of operations that have started and not ended, oldest first.
-    pub fn begun(self) -> impl Iterator<Item = &'a Command> {
-        let here = move |op: &&Op| !op.put_off && (op.group == self.number || op.command == Some(Command::RESET));
+    pub fn active_commands(self) -> impl Iterator<Item = &'a Command> {
+        let here = move |op: &&Op| !op.deferred && (op.group == self.number || op.command == Some(Command::RESET));
         self.shared.ops.values().filter(here).filter_map(|op| op.command.as_ref())
     }
 
     /// Whether `compare rules` is in progress: it cuts standbys off for moments, and samples show that.
-    pub fn is_trying_rules(self) -> bool {
-        self.begun().any(|command| command.facts().severs)
+    pub fn is_comparing_rules(self) -> bool {
+        self.active_commands().any(|command| command.facts().cuts_links)
     }
 
     /// The command in progress that creates, starts or rejoins this node.
-    pub fn return_of(self, name: &NodeName) -> Option<&'a Command> {
-        self.begun().find(|command| command.facts().brings(name))
+    pub fn pending_start_of(self, name: &NodeName) -> Option<&'a Command> {
+        self.active_commands().find(|command| command.facts().starts(name))
     }
 
     /// Whether a server that doesn't answer is only starting: it was started a moment ago, or a command in progress starts it.
@@ -104,14 +106,14 @@ impl<'a> Model<'a> {
         let Some((_, why)) = node.unreachable.as_ref().filter(|_| node.runs()) else {
             return false;
         };
-        let lately = node.seen < Some(node.state_since) && self.shared.now.ms_since(node.state_since) < STARTS_MS;
+        let recently = node.seen < Some(node.state_since) && self.shared.now.ms_since(node.state_since) < STARTUP_TIMEOUT_MS;
         // One that was frozen gives no answer; one that starts refuses connections or closes them.
-        (lately && !why.contains("no answer")) || self.return_of(&node.name).is_some()
+        (recently && !why.contains("no answer")) || self.pending_start_of(&node.name).is_some()
     }
 
     /// Whether a command in progress may take the primary down, or bring up another one.
-    pub(in crate::model) fn is_unsettled(self) -> bool {
-        self.begun().any(|command| command.facts().part != Part::Stays)
+    pub(in crate::model) fn primary_may_change(self) -> bool {
+        self.active_commands().any(|command| command.facts().primary_effect != PrimaryEffect::Unchanged)
     }
 
     /// The handover in progress.
@@ -127,8 +129,8 @@ impl<'a> Model<'a> {
 
 impl ModelMut<'_> {
     /// Registers an operation that the lab itself starts.
-    pub(in crate::model) fn book(&mut self, command: Option<Command>, origin: Origin) -> OpId {
-        let id = self.shared.number();
+    pub(in crate::model) fn register_op(&mut self, command: Option<Command>, origin: Origin) -> OpId {
+        let id = self.shared.next_op_id();
         let op = self.view().op(command, origin);
         self.shared.ops.insert(id, op);
         id

@@ -1,31 +1,30 @@
 //! Regions: outages, partitions and the delays between regions.
 
-use crate::model::basics::units::{self, TIMES, exact};
-use crate::model::commands::act::Act;
-use crate::model::commands::facts::{Facts, NodeScope, Reach};
-use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::spelling::spellings;
-use crate::model::commands::{Command, Origin, Power};
+use crate::model::basics::units::{self, TIMES, format_exact};
+use crate::model::commands::action::Action;
+use crate::model::commands::facts::{CommandFacts, NodeScope, CommandScope};
+use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::syntax::spellings;
+use crate::model::commands::{Command, Origin, PowerAction};
 use crate::model::lab::journal::Tone;
-use crate::model::network::links::Harm;
-use crate::model::network::places::Places;
-use crate::model::nodes::topology::PlaceName;
+use crate::model::network::links::LinkFaultKind;
+use crate::model::network::regions::Regions;
+use crate::model::nodes::topology::RegionName;
 use crate::model::{Model, ModelMut};
 
 /// The longest round trip, in microseconds: by satellite it takes 600 ms.
-pub const LONGEST_US: u64 = 2_000_000;
+pub const MAX_ROUND_TRIP_US: u64 = 2_000_000;
 
 /// A command about regions.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum RegionCommand {
-    Region(What, PlaceName),
-    Distance { between: [PlaceName; 2], round_trip_us: u64 },
+    Region(RegionAction, RegionName),
+    Distance { between: [RegionName; 2], round_trip_us: u64 },
 }
 
 /// What happens to a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum RegionAction {
     /// Its links to all other regions are cut.
     Cut,
     /// These links work again.
@@ -41,106 +40,106 @@ use RegionCommand as C;
 spellings! {
     RegionCommand;
     "region" "cut | heal | down | up REGION" "cut: nothing passes between the region and others. heal: remove all faults of these links. down: kill all servers there. up: start them":
-        ["cut" place] => Region(What::Cut, place);
-        ["heal" place] => Region(What::Heal, place);
-        ["down" place] => Region(What::Down, place);
-        ["up" place] => Region(What::Up, place);
+        ["cut" place] => Region(RegionAction::Cut, place);
+        ["heal" place] => Region(RegionAction::Heal, place);
+        ["down" place] => Region(RegionAction::Down, place);
+        ["up" place] => Region(RegionAction::Up, place);
     "distance" "REGION REGION TIME" "set the round-trip time between two regions (80ms: 40 ms each way)" by distance:
     display {
-        Self::Distance { between: [a, b], round_trip_us } => ("distance {a} {b} {}", exact(*round_trip_us, TIMES)),
+        Self::Distance { between: [a, b], round_trip_us } => ("distance {a} {b} {}", format_exact(*round_trip_us, TIMES)),
     }
 }
 
 impl C {
-    pub(super) fn facts(&self) -> Facts {
+    pub(super) fn facts(&self) -> CommandFacts {
         let shows_on =
-            if matches!(self, Self::Region(What::Heal, _)) { NodeScope::Everybody } else { NodeScope::Nobody };
-        Facts { reach: Reach::Lab, shows_on, ..Facts::default() }
+            if matches!(self, Self::Region(RegionAction::Heal, _)) { NodeScope::AllNodes } else { NodeScope::NoNodes };
+        CommandFacts { scope: CommandScope::Lab, observed_on: shows_on, ..CommandFacts::default() }
     }
 }
 
 impl Command {
     /// For `region down` and `region up`: the commands for each server there.
-    pub fn in_parts(&self, places: &Places) -> Option<Vec<Self>> {
-        let Self::Region(C::Region(what, place)) = self else { return None };
+    pub fn expand(&self, regions: &Regions) -> Option<Vec<Self>> {
+        let Self::Region(C::Region(what, region)) = self else { return None };
         let power = match what {
-            What::Down => Power::Kill,
-            What::Up => Power::Start,
-            What::Cut | What::Heal => return None,
+            RegionAction::Down => PowerAction::Kill,
+            RegionAction::Up => PowerAction::Start,
+            RegionAction::Cut | RegionAction::Heal => return None,
         };
-        Some(places.nodes_at(place).map(|node| power.of(node.clone())).collect())
+        Some(regions.nodes_in(region).map(|node| power.of(node.clone())).collect())
     }
 }
 
 fn distance(a: &str) -> Option<C> {
     let [one, other, time] = a.split_whitespace().collect::<Vec<_>>()[..] else { return None };
-    let round_trip_us = units::measured(time, TIMES).filter(|us| (1..=LONGEST_US).contains(us))?;
+    let round_trip_us = units::parse_quantity(time, TIMES).filter(|us| (1..=MAX_ROUND_TRIP_US).contains(us))?;
     Some(C::Distance { between: [one.parse().ok()?, other.parse().ok()?], round_trip_us })
 }
 
-impl Handler for C {
-    fn judge(&self, model: Model) -> Admission {
+impl CommandHandler for C {
+    fn validate(&self, model: Model) -> Admission {
         match self {
-            Self::Region(what, place) => {
-                there_is(model, place)?;
-                let crossing = model.shared.places.crossing(place);
+            Self::Region(what, region) => {
+                require_region(model, region)?;
+                let crossing = model.shared.regions.crossing(region);
                 if crossing.is_empty() {
-                    return Err(format!("all servers and clients are in {place}"));
+                    return Err(format!("all servers and clients are in {region}"));
                 }
-                let cut = crossing.iter().all(|(a, b)| model.shared.links.lane(a, b).cut);
+                let cut = crossing.iter().all(|(a, b)| model.shared.links.direction_faults(a, b).cut);
                 match (what, &model.shared.platform.direct_links) {
-                    (What::Cut, Some(why)) => Err(format!("links can't be cut here, they are direct: {why}")),
-                    (What::Cut, None) if cut => Err(format!("{place} is already cut off")),
-                    (What::Heal, _) if !crossing.iter().any(|(a, b)| model.shared.links.touches(a, b)) => {
-                        Err(format!("no link between {place} and another region has a fault"))
+                    (RegionAction::Cut, Some(why)) => Err(format!("links can't be cut here, they are direct: {why}")),
+                    (RegionAction::Cut, None) if cut => Err(format!("{region} is already cut off")),
+                    (RegionAction::Heal, _) if !crossing.iter().any(|(a, b)| model.shared.links.has_fault(a, b)) => {
+                        Err(format!("no link between {region} and another region has a fault"))
                     }
                     _ => Ok(()),
                 }
             }
             Self::Distance { between: [a, b], .. } => {
-                there_is(model, a)?;
-                there_is(model, b)?;
+                require_region(model, a)?;
+                require_region(model, b)?;
                 if a == b { Err(format!("{a} has no distance to itself")) } else { Ok(()) }
             }
         }
     }
 
-    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
+    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
         match self {
-            Self::Region(What::Cut, place) => model.shared.links.harm(model.shared.places.crossing(place), Harm::Cut),
-            Self::Region(What::Heal, place) => model.shared.links.heal(&model.shared.places.crossing(place)),
-            Self::Region(What::Down | What::Up, place) => return Err(format!("{place} has no server")),
+            Self::Region(RegionAction::Cut, region) => model.shared.links.inject(model.shared.regions.crossing(region), LinkFaultKind::Cut),
+            Self::Region(RegionAction::Heal, region) => model.shared.links.heal(&model.shared.regions.crossing(region)),
+            Self::Region(RegionAction::Down | RegionAction::Up, region) => return Err(format!("{region} has no server")),
             Self::Distance { between, round_trip_us } => {
-                model.shared.places.move_apart(between, *round_trip_us);
-                return Ok(Begun::Work(Act::Places(model.shared.places.clone())));
+                model.shared.regions.set_distance(between, *round_trip_us);
+                return Ok(Started::Work(Action::SetRegions(model.shared.regions.clone())));
             }
         }
-        Ok(Begun::Work(Act::Links(model.shared.links.clone())))
+        Ok(Started::Work(Action::Links(model.shared.links.clone())))
     }
 
-    fn tell(&self, _: Model, _: &Ended<'_>) -> (Tone, String) {
+    fn describe(&self, _: Model, _: &Completed<'_>) -> (Tone, String) {
         match self {
-            Self::Region(What::Heal, place) => (Tone::Good, format!("{place} reaches all other regions again")),
-            Self::Region(_, place) => {
-                (Tone::Warn, format!("{place} is cut off from all other regions. No server gets an error"))
+            Self::Region(RegionAction::Heal, region) => (Tone::Good, format!("{region} reaches all other regions again")),
+            Self::Region(_, region) => {
+                (Tone::Warn, format!("{region} is cut off from all other regions. No server gets an error"))
             }
             Self::Distance { between: [a, b], round_trip_us } => {
-                let (both, one) = (exact(*round_trip_us, TIMES), exact(round_trip_us / 2, TIMES));
+                let (both, one) = (format_exact(*round_trip_us, TIMES), format_exact(round_trip_us / 2, TIMES));
                 (Tone::Plain, format!("the round trip between {a} and {b} now takes {both}: {one} each way"))
             }
         }
     }
 }
 
-pub(super) fn there_is(model: Model, place: &PlaceName) -> Admission {
-    let all = model.shared.places.all();
-    if all.contains(&place) {
+pub(super) fn require_region(model: Model, region: &RegionName) -> Admission {
+    let all = model.shared.regions.all();
+    if all.contains(&region) {
         return Ok(());
     }
     Err(if all.is_empty() {
         "the servers of this lab have no regions; `replab up --topology abroad` opens a lab with regions".to_owned()
     } else {
         let names: Vec<&str> = all.iter().map(|name| name.as_str()).collect();
-        format!("there is no region {place}; the regions are {}", names.join(", "))
+        format!("there is no region {region}; the regions are {}", names.join(", "))
     })
 }

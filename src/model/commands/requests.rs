@@ -1,52 +1,52 @@
 //! Checks commands, registers them as operations and turns them into effects. If an outdated sample would refuse a command wrongly, the
 //! command waits for the next sample.
 
-use crate::model::commands::act::Act;
-use crate::model::commands::admit::{admit_now, look_is_due};
-use crate::model::commands::handler::{self, Admission, Begun};
-use crate::model::commands::{Command, NodeCommand, Origin, Power};
-use crate::model::lab::journal::{Tone, Who};
+use crate::model::commands::action::Action;
+use crate::model::commands::admit::{admit_now, awaits_sample};
+use crate::model::commands::handler::{self, Admission, Started};
+use crate::model::commands::{Command, NodeCommand, Origin, PowerAction};
+use crate::model::lab::journal::{Tone, Actor};
 use crate::model::lab::messages::Effect;
 use crate::model::lessons::script::Script;
 use crate::model::network::links::Links;
 use crate::model::{Fault, Group, Model, ModelMut, Node, NodeName, Op, OpId};
 
 /// What a command started: the operations to wait for (none if it is done already), and the effects.
-pub type Taken = (Vec<OpId>, Vec<Effect>);
+pub type Accepted = (Vec<OpId>, Vec<Effect>);
 
 /// Runs a command of the lab itself, and reports a refusal.
-pub fn order(model: &mut ModelMut, command: Command) -> Vec<Effect> {
+pub fn run_internal(model: &mut ModelMut, command: Command) -> Vec<Effect> {
     match request(model, command.clone(), Origin::Lab) {
         Ok((_, effects)) => effects,
         Err(why) => {
-            model.say(Who::Lab, Tone::Bad, format!("{command}: {why}"));
+            model.log(Actor::Lab, Tone::Bad, format!("{command}: {why}"));
             Vec::new()
         }
     }
 }
 
 /// Starts a command, or defers it until a new sample; the error says why it is refused.
-pub fn request(model: &mut ModelMut, command: Command, origin: Origin) -> Result<Taken, String> {
+pub fn request(model: &mut ModelMut, command: Command, origin: Origin) -> Result<Accepted, String> {
     let verdict = admit_now(model.view(), &command);
     if must_wait(model.view(), &command, &verdict) {
-        let id = model.shared.number();
-        let op = Op { put_off: true, ..model.view().op(Some(command), origin) };
+        let id = model.shared.next_op_id();
+        let op = Op { deferred: true, ..model.view().op(Some(command), origin) };
         model.shared.ops.insert(id, op);
         return Ok((vec![id], Vec::new()));
     }
     verdict?;
-    begin(model, None, command, origin)
+    start(model, None, command, origin)
 }
 
 /// A node that rejoins loses what only it has: `rejoin` never relies on an outdated sample, not even on one that allows it.
 fn must_wait(model: Model, command: &Command, verdict: &Admission) -> bool {
-    (verdict.is_err() || command.facts().is_return()) && look_is_due(model, command)
+    (verdict.is_err() || command.facts().is_rejoin()) && awaits_sample(model, command)
 }
 
 /// Starts or refuses the deferred commands whose sample has arrived.
-pub fn take_up(model: &mut ModelMut) -> Vec<Effect> {
+pub fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
     let waiting: Vec<OpId> =
-        model.shared.ops.iter().filter(|(_, op)| op.put_off && op.group == model.number).map(|(id, _)| *id).collect();
+        model.shared.ops.iter().filter(|(_, op)| op.deferred && op.group == model.number).map(|(id, _)| *id).collect();
     let mut effects = Vec::new();
     for id in waiting {
         let Some(op) = model.shared.ops.remove(&id) else { continue };
@@ -56,14 +56,14 @@ pub fn take_up(model: &mut ModelMut) -> Vec<Effect> {
             model.shared.ops.insert(id, op);
             continue;
         }
-        match verdict.and_then(|()| begin(model, Some(id), command.clone(), op.origin)) {
+        match verdict.and_then(|()| start(model, Some(id), command.clone(), op.origin)) {
             Ok((_, work)) => effects.extend(work),
             Err(why) => {
                 // A lesson reports itself what became of its step.
                 if op.origin != Origin::Script {
-                    model.say(op.origin.into(), Tone::Bad, format!("{command}: {why}"));
+                    model.log(op.origin.into(), Tone::Bad, format!("{command}: {why}"));
                 }
-                model.shared.remember(id, Some(why));
+                model.shared.record_result(id, Some(why));
             }
         }
     }
@@ -71,86 +71,86 @@ pub fn take_up(model: &mut ModelMut) -> Vec<Effect> {
 }
 
 /// Starts an admitted command. `waited`: the number under which the command waited, if it did.
-pub fn begin(model: &mut ModelMut, waited: Option<OpId>, command: Command, origin: Origin) -> Result<Taken, String> {
+pub fn start(model: &mut ModelMut, waited: Option<OpId>, command: Command, origin: Origin) -> Result<Accepted, String> {
     if command == Command::HEAL {
         return heal_all(model, origin);
     }
     let handler = handler::handler_of(&command);
-    let act = match handler.begin(model, origin)? {
-        Begun::AtOnce(sentence, effects) => {
-            model.say(origin.into(), Tone::Plain, sentence);
+    let action = match handler.start(model, origin)? {
+        Started::Immediate(sentence, effects) => {
+            model.log(origin.into(), Tone::Plain, sentence);
             return Ok((Vec::new(), effects));
         }
-        Begun::TakenIn(id) => return Ok((vec![id], Vec::new())),
-        Begun::Work(act) => act,
+        Started::Merged(id) => return Ok((vec![id], Vec::new())),
+        Started::Work(action) => action,
     };
-    let id = waited.unwrap_or_else(|| model.shared.number());
+    let id = waited.unwrap_or_else(|| model.shared.next_op_id());
     // Of a statement that a lesson repeats, the journal has the first try and the last answer.
-    let again = origin == Origin::Script && model.shared.script.as_ref().is_some_and(Script::asks_again);
+    let again = origin == Origin::Script && model.shared.script.as_ref().is_some_and(Script::is_retrying);
     let entry = if again {
         model.shared.journal.last_with(&command.to_string())
     } else {
-        model.note_of(&command, origin.into(), Tone::Plain, command.to_string(), Vec::new());
+        model.log_command(&command, origin.into(), Tone::Plain, command.to_string(), Vec::new());
         model.shared.journal.written().checked_sub(1)
     };
     // Of several faults that take a node out of service the first counts, until it is healthy again (see `downtime`).
     if let Some(node) = command.facts().victim() {
         model.group.fault_at.entry(node.clone()).or_insert(model.shared.now);
     }
-    let mut op = Op { entry, again, ..model.view().op(Some(command.clone()), origin) };
-    let mut effects = handler.book(model, id, &mut op);
+    let mut op = Op { entry, is_retry: again, ..model.view().op(Some(command.clone()), origin) };
+    let mut effects = handler.register(model, id, &mut op);
     model.shared.ops.insert(id, op);
-    effects.push(Effect::Run(id, act));
+    effects.push(Effect::Run(id, action));
     Ok((vec![id], effects))
 }
 
 /// `heal`: each fault by its own command. A former primary that is down stays down: started, it would be a second one.
-fn heal_all(model: &mut ModelMut, origin: Origin) -> Result<Taken, String> {
-    let cures: Vec<Command> = model
+fn heal_all(model: &mut ModelMut, origin: Origin) -> Result<Accepted, String> {
+    let fixes: Vec<Command> = model
         .view()
         .faults()
         .into_iter()
         .filter_map(|fault| match fault {
-            Fault::Frozen(n) => Some(Power::Thaw.of(n)),
+            Fault::Frozen(n) => Some(PowerAction::Thaw.of(n)),
             Fault::ReplayStopped(n, _) => Some(NodeCommand::Raise(n).into()),
             // A setting is too low: resumed, replay would stop again.
             Fault::ReplayPaused(n) if model.has_low_setting(&n) => Some(NodeCommand::Raise(n).into()),
             Fault::ReplayPaused(n) => Some(NodeCommand::ResumeReplay(n).into()),
             Fault::Link(_) | Fault::Isolated(_) | Fault::CutOff(_) | Fault::Rival(_) => None,
-            Fault::Down(n) if model.view().return_of(&n).is_some() => None,
-            Fault::Down(n) if model.rejoins_by_itself(&n) && model.has_low_setting(&n) => {
+            Fault::Down(n) if model.view().pending_start_of(&n).is_some() => None,
+            Fault::Down(n) if model.restarts_as_standby(&n) && model.has_low_setting(&n) => {
                 Some(NodeCommand::Raise(n).into())
             }
             Fault::Down(n) => {
-                (model.primary.as_ref() == Some(&n) || model.rejoins_by_itself(&n)).then(|| Power::Start.of(n))
+                (model.primary.as_ref() == Some(&n) || model.restarts_as_standby(&n)).then(|| PowerAction::Start.of(n))
             }
         })
         .collect();
-    model.say(origin.into(), Tone::Plain, "heal");
+    model.log(origin.into(), Tone::Plain, "heal");
     let entry = model.shared.journal.written().checked_sub(1);
-    call_out_orphans(model);
-    call_out_former_primaries(model);
+    report_orphans(model);
+    report_former_primaries(model);
     if model.view().faults().is_empty() {
-        model.say(Who::Lab, Tone::Plain, "there is no fault to heal");
+        model.log(Actor::Lab, Tone::Plain, "there is no fault to heal");
     }
     let (mut ids, mut effects, mut refused) = (Vec::new(), Vec::new(), None);
     if !model.shared.links.is_healthy() {
         model.shared.links = Links::default();
-        ids.push(model.book(Some(Command::HEAL), Origin::Lab));
+        ids.push(model.register_op(Some(Command::HEAL), Origin::Lab));
         if let Some(op) = model.shared.ops.get_mut(&ids[0]) {
             op.entry = entry;
         }
-        effects.push(Effect::Run(ids[0], Act::Links(Links::default())));
+        effects.push(Effect::Run(ids[0], Action::Links(Links::default())));
     }
-    for cure in cures {
+    for fix in fixes {
         // The other commands have started: one that is refused must not end them.
-        match request(model, cure.clone(), Origin::Lab) {
+        match request(model, fix.clone(), Origin::Lab) {
             Ok((more, work)) => {
                 ids.extend(more);
                 effects.extend(work);
             }
             Err(why) => {
-                model.say(Who::Lab, Tone::Bad, format!("{cure}: {why}"));
+                model.log(Actor::Lab, Tone::Bad, format!("{fix}: {why}"));
                 refused = Some(why);
             }
         }
@@ -159,43 +159,43 @@ fn heal_all(model: &mut ModelMut, origin: Origin) -> Result<Taken, String> {
 }
 
 /// Says why `heal` leaves each former primary as it is.
-fn call_out_former_primaries(model: &mut ModelMut) {
+fn report_former_primaries(model: &mut ModelMut) {
     for fault in model.view().faults() {
         let (Fault::Down(n) | Fault::Rival(n)) = &fault else { continue };
-        if model.view().return_of(n).is_some() {
+        if model.view().pending_start_of(n).is_some() {
             continue;
         }
         let text = if matches!(fault, Fault::Rival(_)) {
             format!("{n} remains a second primary: `fence {n}` ends it, `rejoin {n}` then makes it a standby")
-        } else if model.primary.as_ref() != Some(n) && !model.rejoins_by_itself(n) {
+        } else if model.primary.as_ref() != Some(n) && !model.restarts_as_standby(n) {
             format!(
                 "{n} stays down: it was a primary, and starting it would create a second one; `rejoin {n}` makes it a standby"
             )
         } else {
             continue;
         };
-        model.say(Who::Lab, Tone::Warn, text);
+        model.log(Actor::Lab, Tone::Warn, text);
     }
 }
 
 /// Says how a standby whose upstream is down for good can follow the current primary.
-fn call_out_orphans(model: &mut ModelMut) {
+fn report_orphans(model: &mut ModelMut) {
     let Some(primary) = model.primary.clone() else { return };
-    let fallen = |name: &NodeName| {
+    let is_lost = |name: &NodeName| {
         *name != primary
-            && model.view().return_of(name).is_none()
-            && model.node(name).is_some_and(|n| n.is_down() && !model.rejoins_by_itself(name))
+            && model.view().pending_start_of(name).is_none()
+            && model.node(name).is_some_and(|n| n.is_down() && !model.restarts_as_standby(name))
     };
-    let comes_back = |name: &NodeName| model.view().return_of(name).is_some();
+    let is_rejoining = |name: &NodeName| model.view().pending_start_of(name).is_some();
     let orphans =
-        model.nodes.iter().filter(|n| n.answers() && !comes_back(&n.name) && n.upstream.as_ref().is_some_and(fallen));
+        model.nodes.iter().filter(|n| n.answers() && !is_rejoining(&n.name) && n.upstream.as_ref().is_some_and(is_lost));
     let texts: Vec<String> = orphans
         .filter_map(|n| {
             Some(format!("{0} still follows {1}, which is down: `follow {0} {primary}`", n.name, n.upstream.as_ref()?))
         })
         .collect();
     for text in texts {
-        model.say(Who::Lab, Tone::Warn, text);
+        model.log(Actor::Lab, Tone::Warn, text);
     }
 }
 
@@ -205,7 +205,7 @@ impl Group {
     }
 
     /// Whether a node that is down rejoins as a standby when started: it was one at its last sample.
-    fn rejoins_by_itself(&self, name: &NodeName) -> bool {
+    fn restarts_as_standby(&self, name: &NodeName) -> bool {
         self.node(name).is_some_and(Node::is_standby)
     }
 }

@@ -3,20 +3,19 @@
 use crate::model::basics::terms::SyncState;
 use crate::model::basics::text::plural;
 use crate::model::commands::Origin;
-use crate::model::commands::act::Act;
-use crate::model::commands::checks::answers;
-use crate::model::commands::facts::Facts;
-use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::spelling::spellings;
-use crate::model::lab::journal::{Tone, Who};
-use crate::model::lab::messages::{Effect, Happened};
-use crate::model::network::links::End;
+use crate::model::commands::action::Action;
+use crate::model::commands::checks::require_primary;
+use crate::model::commands::facts::CommandFacts;
+use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::syntax::spellings;
+use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::messages::{Effect, OpOutput};
+use crate::model::network::links::LinkEnd;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Model, ModelMut, NodeName, Op, OpId};
 
 /// A command about the synchronous rule.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum RuleCommand {
     Sync(SyncRule),
     Cancel,
@@ -34,48 +33,48 @@ spellings! {
 }
 
 impl RuleCommand {
-    pub(super) fn facts(&self) -> Facts {
-        Facts { configures: matches!(self, Self::Sync(_)), ..Facts::default() }
+    pub(super) fn facts(&self) -> CommandFacts {
+        CommandFacts { configures: matches!(self, Self::Sync(_)), ..CommandFacts::default() }
     }
 }
 
-impl Handler for RuleCommand {
-    fn judge(&self, model: Model) -> Admission {
-        if model.is_trying_rules() {
+impl CommandHandler for RuleCommand {
+    fn validate(&self, model: Model) -> Admission {
+        if model.is_comparing_rules() {
             return Err("`compare rules` is in progress and sets its own rules".to_owned());
         }
-        answers(model.serving_node())
+        require_primary(model.serving_node())
     }
 
-    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
+    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
         let node = model.serving().cloned().ok_or("there is no primary")?;
-        Ok(Begun::Work(match self {
-            Self::Sync(rule) => Act::ApplyRule { node, rule: rule.clone(), nudge: model.heartbeat },
-            Self::Cancel => Act::CancelWaiting { node, terminate: false },
-            Self::Terminate => Act::CancelWaiting { node, terminate: true },
+        Ok(Started::Work(match self {
+            Self::Sync(rule) => Action::ApplyRule { node, rule: rule.clone(), nudge: model.heartbeat },
+            Self::Cancel => Action::CancelWaiting { node, terminate: false },
+            Self::Terminate => Action::CancelWaiting { node, terminate: true },
         }))
     }
 
-    fn book(&self, model: &mut ModelMut, _: OpId, _: &mut Op) -> Vec<Effect> {
+    fn register(&self, model: &mut ModelMut, _: OpId, _: &mut Op) -> Vec<Effect> {
         if let Self::Sync(rule) = self {
-            model.rule_seen = None;
+            model.sampled_rule = None;
             warn_of_unknown_names(model, rule);
         }
         Vec::new()
     }
 
-    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
-        if let Happened::Rule { names } = ended.happened {
+    fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
+        if let OpOutput::Rule { names } = ended.outcome {
             rule_applied(model, names);
         }
         Vec::new()
     }
 
-    fn tell(&self, model: Model, ended: &Ended<'_>) -> (Tone, String) {
-        let sessions = if let Happened::Sessions(n) = ended.happened { *n } else { 0 };
+    fn describe(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+        let sessions = if let OpOutput::Sessions(n) = ended.outcome { *n } else { 0 };
         match self {
             Self::Sync(rule) if rule.is_on() => {
-                (Tone::Good, format!("the rule is in force. {}", model.rule_in_words()))
+                (Tone::Good, format!("the rule is in force. {}", model.describe_rule()))
             }
             Self::Sync(_) => {
                 let server = model.serving().map_or("the primary", NodeName::as_str);
@@ -84,8 +83,8 @@ impl Handler for RuleCommand {
             Self::Cancel | Self::Terminate if sessions == 0 => {
                 (Tone::Plain, format!("{self}: no commit waited for a standby, so nothing was done"))
             }
-            Self::Cancel => (Tone::Warn, cancelled(model, sessions)),
-            Self::Terminate => (Tone::Warn, terminated(sessions)),
+            Self::Cancel => (Tone::Warn, describe_cancel(model, sessions)),
+            Self::Terminate => (Tone::Warn, describe_terminate(sessions)),
         }
     }
 }
@@ -93,7 +92,7 @@ impl Handler for RuleCommand {
 /// PostgreSQL accepts names that no standby has, and says nothing.
 fn warn_of_unknown_names(model: &mut ModelMut, rule: &SyncRule) {
     let (effective, candidates) = (model.effective_rule(rule), model.view().sync_candidates(rule));
-    let there = candidates.iter().filter(|c| c.standing.is_some()).count();
+    let there = candidates.iter().filter(|c| c.state.is_some()).count();
     let enough = effective.names().iter().any(|n| n == "*") || there >= rule.needed() as usize;
     let server = model.serving().filter(|_| effective.names().len() < rule.names().len());
     let (tone, then) = if enough {
@@ -103,22 +102,22 @@ fn warn_of_unknown_names(model: &mut ModelMut, rule: &SyncRule) {
     };
     let own = server.map(|name| (tone, format!("{name} is the server itself, not one of its standbys: {then}")));
     let whom = if enough { "the others alone" } else { "a standby that never connects" };
-    let strangers = candidates.iter().filter(|c| c.standing.is_none()).map(|c| {
+    let unknown = candidates.iter().filter(|c| c.state.is_none()).map(|c| {
         let name = &c.name;
         (
             Tone::Warn,
             format!("no standby is called {name}: PostgreSQL accepts such a rule, and commits wait for {whom}"),
         )
     });
-    let texts: Vec<(Tone, String)> = own.into_iter().chain(strangers).collect();
+    let texts: Vec<(Tone, String)> = own.into_iter().chain(unknown).collect();
     for (tone, text) in texts {
-        model.say(Who::Lab, tone, text);
+        model.log(Actor::Lab, tone, text);
     }
 }
 
 fn rule_applied(model: &mut ModelMut, names: &str) {
-    model.rule_seen = None;
-    model.ledger.ruled |= !names.is_empty();
+    model.sampled_rule = None;
+    model.ledger.had_sync_rule |= !names.is_empty();
     let server = model.serving().cloned();
     if let Some(sample) = server.and_then(|p| model.node_mut(&p)).and_then(|n| n.sample.as_mut()) {
         if sample.settings.synchronous_standby_names != names {
@@ -130,9 +129,9 @@ fn rule_applied(model: &mut ModelMut, names: &str) {
 }
 
 /// The server answers the clients whose waits were cancelled, but a cut link blocks the answer.
-fn cancelled(model: Model, waits: u64) -> String {
+fn describe_cancel(model: Model, waits: u64) -> String {
     let server = model.serving();
-    let cut = server.is_some_and(|s| model.shared.links.lane(&End::Node(s.clone()), &End::Client).cut);
+    let cut = server.is_some_and(|s| model.shared.links.direction_faults(&LinkEnd::Node(s.clone()), &LinkEnd::Client).cut);
     let but = match (cut, waits) {
         (false, _) => "",
         (true, 1) => ", which the cut keeps from the client",
@@ -146,7 +145,7 @@ fn cancelled(model: Model, waits: u64) -> String {
     )
 }
 
-fn terminated(sessions: u64) -> String {
+fn describe_terminate(sessions: u64) -> String {
     let whose = if sessions == 1 {
         "its client never learns that the commit is"
     } else {

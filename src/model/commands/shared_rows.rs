@@ -1,25 +1,24 @@
 //! Rows that several groups have: provoke a conflict, compare the copies, reconcile them.
 
 use crate::model::commands::Origin;
-use crate::model::commands::act::Act;
-use crate::model::commands::checks::subscriptions_are_free;
-use crate::model::commands::facts::{Facts, Reach};
-use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::spelling::spellings;
-use crate::model::commands::subscriptions::sharing;
+use crate::model::commands::action::Action;
+use crate::model::commands::checks::require_idle_subscriptions;
+use crate::model::commands::facts::{CommandFacts, CommandScope};
+use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::syntax::spellings;
+use crate::model::commands::subscriptions::subscribed_primaries;
 use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, Happened};
+use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::GroupName;
 use crate::model::primaries::shared_rows::{
-    ConflictKind, ConflictOutcome, DiffResult, OtherRowDifference, Pair, Settling,
+    ConflictKind, ConflictOutcome, DiffResult, OtherRowDifference, ReplicationPair, ConflictPolicy,
 };
 use crate::model::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
 use crate::model::{Model, ModelMut};
 
 /// A command about the copies of two groups.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum SharedRowsCommand {
     Conflict(ConflictKind, [GroupName; 2]),
     Diff { sides: [GroupName; 2], table: Option<String> },
@@ -59,16 +58,16 @@ impl C {
     }
 
     /// Whether another command does the same: a comparison and a repair have no direction.
-    pub(super) fn comes_to_the_same(&self, other: &Self) -> bool {
+    pub(super) fn is_equivalent(&self, other: &Self) -> bool {
         let [a, b] = other.sides().clone();
-        let turned = match other {
+        let reversed = match other {
             Self::Diff { table, .. } => Self::Diff { sides: [b, a], table: table.clone() },
             Self::Resolve { keep, table, .. } => {
                 Self::Resolve { sides: [b, a], keep: keep.clone(), table: table.clone() }
             }
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => other.clone(),
         };
-        self == other || *self == turned
+        self == other || *self == reversed
     }
 
     /// The table whose rows it is about.
@@ -80,16 +79,16 @@ impl C {
         named.unwrap_or("replab.items")
     }
 
-    pub(super) fn facts(&self) -> Facts {
-        let only_looks = matches!(self, Self::Diff { .. });
-        let asks_first = matches!(self, Self::Resolve { .. });
-        Facts { reach: Reach::Lab, only_looks, asks_first, shares: true, ..Facts::default() }
+    pub(super) fn facts(&self) -> CommandFacts {
+        let read_only = matches!(self, Self::Diff { .. });
+        let needs_confirmation = matches!(self, Self::Resolve { .. });
+        CommandFacts { scope: CommandScope::Lab, read_only, needs_confirmation, uses_subscriptions: true, ..CommandFacts::default() }
     }
 }
 
-impl Handler for C {
-    fn judge(&self, model: Model) -> Admission {
-        subscriptions_are_free(model)?;
+impl CommandHandler for C {
+    fn validate(&self, model: Model) -> Admission {
+        require_idle_subscriptions(model)?;
         let [a, b] = self.sides();
         let (there, back) = subscriptions_between(model, a, b)?;
         if let Some(subscription) =
@@ -109,7 +108,7 @@ impl Handler for C {
                 "the link between {a} and {b} is already cut: `heal` first, the conflict needs its own cut"
             )),
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => {
-                match (&model.shared.platform.direct_links, [there, back].into_iter().find(|f| !f.state.is_well())) {
+                match (&model.shared.platform.direct_links, [there, back].into_iter().find(|f| !f.state.is_healthy())) {
                     (Some(why), _) => {
                         Err(format!("a conflict needs a brief link cut, and links are direct here: {why}"))
                     }
@@ -123,24 +122,24 @@ impl Handler for C {
         }
     }
 
-    fn warn(&self, _: Model) -> String {
+    fn warning(&self, _: Model) -> String {
         let [a, b] = self.sides();
         let keep = if let Self::Resolve { keep, .. } = self { keep } else { a };
         let other = if keep == a { b } else { a };
         format!("Where rows of {} differ between {a} and {b}, what {other} has is discarded.", self.table())
     }
 
-    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
+    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
         let [a, b] = self.sides();
         let (there, back) = subscriptions_between(model.view(), a, b)?;
         let nodes = [there.publisher.clone(), there.subscriber.clone()];
-        let pair = Pair { nodes, gets: [back.name(), there.name()] };
-        Ok(Begun::Work(match self {
-            Self::Conflict(clash, _) => Act::Conflict(*clash, pair),
-            Self::Diff { table, .. } => Act::Diff(pair, table.clone()),
-            Self::Contend(_) => Act::Contend(pair),
-            Self::Rehearse(_) => Act::Rehearse { nodes: sharing(model.view()), pair, settling: model.shared.settling },
-            Self::Resolve { keep, table, .. } => Act::Resolve {
+        let pair = ReplicationPair { nodes, subscriptions: [back.name(), there.name()] };
+        Ok(Started::Work(match self {
+            Self::Conflict(clash, _) => Action::Conflict(*clash, pair),
+            Self::Diff { table, .. } => Action::Diff(pair, table.clone()),
+            Self::Contend(_) => Action::Contend(pair),
+            Self::Rehearse(_) => Action::Rehearse { nodes: subscribed_primaries(model.view()), pair, policy: model.shared.conflict_policy },
+            Self::Resolve { keep, table, .. } => Action::Resolve {
                 pair,
                 keep: usize::from(keep == b),
                 table: table.clone().filter(|table| table != "replab.items"),
@@ -148,47 +147,47 @@ impl Handler for C {
         }))
     }
 
-    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
-        if let Some(copies) = compared_copies(ended.happened) {
+    fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
+        if let Some(copies) = compared_copies(ended.outcome) {
             model.shared.copies = Some((self.sides().clone(), copies.clone()));
             model.shared.compared_at = model.shared.now;
         }
-        if let Happened::Diffed(DiffResult { strange, .. }) = ended.happened
+        if let OpOutput::Diffed(DiffResult { other_tables: strange, .. }) = ended.outcome
             && !strange.is_empty()
         {
-            model.shared.answers.insert(ended.id, differing_rows(strange, self.sides()));
+            model.shared.sql_results.insert(ended.id, differing_rows(strange, self.sides()));
         }
-        if let Happened::Rehearsed { clashes, contests } = ended.happened {
+        if let OpOutput::Rehearsed { conflicts: clashes, contests } = ended.outcome {
             let [a, b] = self.sides();
             let mut table = table(clashes, [a, b]);
-            let busy = contests.iter().map(|(_, contest)| Some(contest.in_short()));
+            let busy = contests.iter().map(|(_, contest)| Some(contest.summary()));
             table.rows.push(std::iter::once(Some("many updates".to_owned())).chain(busy).collect());
-            model.shared.answers.insert(ended.id, table);
+            model.shared.sql_results.insert(ended.id, table);
         }
         Vec::new()
     }
 
-    fn tell(&self, _: Model, ended: &Ended<'_>) -> (Tone, String) {
+    fn describe(&self, _: Model, ended: &Completed<'_>) -> (Tone, String) {
         let [a, b] = self.sides();
-        match (self, ended.happened) {
-            (Self::Conflict(clash, _), Happened::ConflictMade(clashed)) => {
-                let alike = clashed.stopped == [false; 2] && clashed.copies.word() == "converged";
-                (if alike { Tone::Warn } else { Tone::Bad }, clashed.in_words(*clash, [a, b]))
+        match (self, ended.outcome) {
+            (Self::Conflict(clash, _), OpOutput::ConflictMade(clashed)) => {
+                let identical = clashed.stopped == [false; 2] && clashed.copies.word() == "converged";
+                (if identical { Tone::Warn } else { Tone::Bad }, clashed.describe(*clash, [a, b]))
             }
-            (Self::Rehearse(_), Happened::Rehearsed { clashes, .. }) => {
+            (Self::Rehearse(_), OpOutput::Rehearsed { conflicts: clashes, .. }) => {
                 (Tone::Plain, describe_rehearsal(clashes, [a, b]))
             }
-            (Self::Contend(_), Happened::Contended(contest)) => {
-                let well = contest.lost == [0; 2] && contest.copies.word() == "converged";
-                (if well { Tone::Good } else { Tone::Bad }, contest.in_words([a, b]))
+            (Self::Contend(_), OpOutput::Contended(contest)) => {
+                let healthy = contest.lost == [0; 2] && contest.copies.word() == "converged";
+                (if healthy { Tone::Good } else { Tone::Bad }, contest.describe([a, b]))
             }
-            (_, Happened::Diffed(copies)) => {
+            (_, OpOutput::Diffed(copies)) => {
                 let tone = match copies.word() {
                     "converged" => Tone::Good,
                     "diverged" => Tone::Bad,
                     _ => Tone::Warn,
                 };
-                (tone, format!("in {}, {}", self.table(), copies.in_words([a, b])))
+                (tone, format!("in {}, {}", self.table(), copies.describe([a, b])))
             }
             _ => (Tone::Plain, format!("{self}: done")),
         }
@@ -196,51 +195,51 @@ impl Handler for C {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "no other result compares copies")]
-fn compared_copies(happened: &Happened) -> Option<&DiffResult> {
+fn compared_copies(happened: &OpOutput) -> Option<&DiffResult> {
     match happened {
-        Happened::ConflictMade(outcome) => Some(&outcome.copies),
-        Happened::Contended(contest) => Some(&contest.copies),
-        Happened::Diffed(copies) => Some(copies),
+        OpOutput::ConflictMade(outcome) => Some(&outcome.copies),
+        OpOutput::Contended(contest) => Some(&contest.copies),
+        OpOutput::Diffed(copies) => Some(copies),
         _ => None,
     }
 }
 
 /// Only counts, such as "conflict-policy off: 2 converged, 1 diverged, 2 stopped": the table has every result.
-fn describe_rehearsal(all: &[(Settling, ConflictKind, ConflictOutcome)], sides: [&GroupName; 2]) -> String {
-    let summary = |settling: Settling| {
-        let own: Vec<String> = outcomes(all, settling, sides).collect();
+fn describe_rehearsal(all: &[(ConflictPolicy, ConflictKind, ConflictOutcome)], sides: [&GroupName; 2]) -> String {
+    let summary = |policy: ConflictPolicy| {
+        let own: Vec<String> = outcomes(all, policy, sides).collect();
         let count = |what: &str| own.iter().filter(|done| done.starts_with(what)).count();
         let counts = ["converged", "diverged", "stopped"].map(|what| (count(what), what));
         let each: Vec<String> = counts.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{n} {what}")).collect();
-        format!("conflict-policy {settling}: {}", each.join(", "))
+        format!("conflict-policy {policy}: {}", each.join(", "))
     };
-    format!("of {} conflicts each, with {}", ConflictKind::ALL.len(), Settling::ALL.map(summary).join("; "))
+    format!("of {} conflicts each, with {}", ConflictKind::ALL.len(), ConflictPolicy::ALL.map(summary).join("; "))
 }
 
 fn outcomes<'a>(
-    all: &'a [(Settling, ConflictKind, ConflictOutcome)],
-    settling: Settling,
+    all: &'a [(ConflictPolicy, ConflictKind, ConflictOutcome)],
+    policy: ConflictPolicy,
     sides: [&'a GroupName; 2],
 ) -> impl Iterator<Item = String> + 'a {
-    all.iter().filter(move |(under, ..)| *under == settling).map(move |(_, clash, done)| done.in_short(*clash, sides))
+    all.iter().filter(move |(under, ..)| *under == policy).map(move |(_, clash, done)| done.summary(*clash, sides))
 }
 
-fn differing_rows(strange: &[OtherRowDifference], [a, b]: &[GroupName; 2]) -> SqlResult {
+fn differing_rows(differences: &[OtherRowDifference], [a, b]: &[GroupName; 2]) -> SqlResult {
     let row = |row: &OtherRowDifference| vec![Some(row.key.clone()), row.sides[0].clone(), row.sides[1].clone()];
     let columns = ["key".to_owned(), format!("on {a} (columns A to Z)"), format!("on {b}")].into();
-    SqlResult { columns, rows: strange.iter().map(row).collect(), ..SqlResult::default() }
+    SqlResult { columns, rows: differences.iter().map(row).collect(), ..SqlResult::default() }
 }
 
 /// A row for each conflict, a column for each conflict policy.
-fn table(all: &[(Settling, ConflictKind, ConflictOutcome)], sides: [&GroupName; 2]) -> SqlResult {
-    let columns: Vec<Vec<String>> = Settling::ALL.map(|settling| outcomes(all, settling, sides).collect()).into();
+fn table(all: &[(ConflictPolicy, ConflictKind, ConflictOutcome)], sides: [&GroupName; 2]) -> SqlResult {
+    let columns: Vec<Vec<String>> = ConflictPolicy::ALL.map(|policy| outcomes(all, policy, sides).collect()).into();
     let row = |(n, word): (usize, &&str)| {
         let cells = columns.iter().map(|column| column.get(n).cloned());
         std::iter::once(Some((*word).to_owned())).chain(cells).collect()
     };
-    let heads = std::iter::once("conflict").chain(Settling::ALL.map(Settling::word));
+    let headers = std::iter::once("conflict").chain(ConflictPolicy::ALL.map(ConflictPolicy::word));
     let rows: Vec<_> = ConflictKind::WORDS.iter().enumerate().map(row).collect();
-    SqlResult { columns: heads.map(str::to_owned).collect(), rows, ..SqlResult::default() }
+    SqlResult { columns: headers.map(str::to_owned).collect(), rows, ..SqlResult::default() }
 }
 
 /// The subscriptions from `a` to `b`, and from `b` to `a`.
@@ -249,12 +248,12 @@ fn subscriptions_between<'a>(
     a: &GroupName,
     b: &GroupName,
 ) -> Result<(&'a SubscriptionStatus, &'a SubscriptionStatus), String> {
-    if let Some(stranger) = [a, b].into_iter().find(|name| !model.shared.group_names.contains(name)) {
+    if let Some(unknown) = [a, b].into_iter().find(|name| !model.shared.group_names.contains(name)) {
         let names: Vec<&str> = model.shared.group_names.iter().map(GroupName::as_str).collect();
         return Err(match names.as_slice() {
             [] => "this lab has one group; `replab up --masters 2` opens one with two that get each other's writes"
                 .to_owned(),
-            names => format!("there is no group {stranger}; the groups are {}", names.join(", ")),
+            names => format!("there is no group {unknown}; the groups are {}", names.join(", ")),
         });
     }
     if a == b {

@@ -37,7 +37,8 @@ pub enum ExactStep {
     /// A change in the lab's own parts, or a remark about the steps.
     Note(String),
     /// The equivalent on real servers, where the lab uses a different method.
-    Elsewhere(String),
+    #[serde(rename = "Elsewhere")]
+RealWorld(String),
 }
 
 impl fmt::Display for ExactStep {
@@ -48,7 +49,7 @@ impl fmt::Display for ExactStep {
             Self::File { node, path, lines } => write!(f, "{node}: {path}: {}", lines.join("; ")),
             Self::Program { node, argv } => write!(f, "{node}: {}", argv.join(" ")),
             Self::Engine(text) | Self::Note(text) => f.write_str(text),
-            Self::Elsewhere(text) => write!(f, "(between real servers, {text})"),
+            Self::RealWorld(text) => write!(f, "(between real servers, {text})"),
         }
     }
 }
@@ -70,7 +71,7 @@ pub fn as_commands(steps: &[ExactStep], lab: &str) -> String {
         }
         ExactStep::Engine(text) => text.clone(),
         // A file step lacks the lines that were there before, and programs run while the server is down.
-        ExactStep::File { .. } | ExactStep::Program { .. } | ExactStep::Note(_) | ExactStep::Elsewhere(_) => {
+        ExactStep::File { .. } | ExactStep::Program { .. } | ExactStep::Note(_) | ExactStep::RealWorld(_) => {
             format!("# {step}").replace('\n', "\n# ")
         }
     };
@@ -82,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steps_are_commands_for_a_shell() {
+    fn steps_render_as_shell_commands() {
         let node: NodeName = "s1".parse().unwrap();
         let steps = [
             ExactStep::Sql { node: node.clone(), text: "ALTER SYSTEM SET x = 'y'".into() },
@@ -90,11 +91,11 @@ mod tests {
             ExactStep::Engine("docker pause replab-ab-s1".into()),
             ExactStep::Program { node, argv: vec!["pg_rewind".into(), "--no-sync".into()] },
         ];
-        let wanted = r"docker exec -u postgres replab-ab-s1 psql -h /replab/private -c 'ALTER SYSTEM SET x = '\''y'\'''
+        let expected = r"docker exec -u postgres replab-ab-s1 psql -h /replab/private -c 'ALTER SYSTEM SET x = '\''y'\'''
 # s1: standby.signal, an empty file
 docker pause replab-ab-s1
 # s1: pg_rewind --no-sync
 ";
-        assert_eq!(as_commands(&steps, "ab"), wanted);
+        assert_eq!(as_commands(&steps, "ab"), expected);
     }
 }

@@ -1,25 +1,24 @@
 //! Subscriptions between groups: create, drop and reconnect them, and skip a change.
 
 use crate::model::commands::Origin;
-use crate::model::commands::act::Act;
-use crate::model::commands::checks::{answers, nothing_else, subscriptions_are_free};
-use crate::model::commands::facts::{Facts, NodeScope, Reach};
-use crate::model::commands::handler::{Admission, Begun, Ended, Handler};
-use crate::model::commands::spelling::spellings;
+use crate::model::commands::action::Action;
+use crate::model::commands::checks::{require_primary, require_stable_topology, require_idle_subscriptions};
+use crate::model::commands::facts::{CommandFacts, NodeScope, CommandScope};
+use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::syntax::spellings;
 use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, Happened};
+use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::nodes::topology::{GroupName, Subscription};
-use crate::model::primaries::shared_rows::Settling;
-use crate::model::primaries::subscriptions::{PlacedSubscription, SubscriptionState, SubscriptionStatus};
+use crate::model::primaries::shared_rows::ConflictPolicy;
+use crate::model::primaries::subscriptions::{ResolvedSubscription, SubscriptionState, SubscriptionStatus};
 use crate::model::{Lsn, Model, ModelMut, NodeName};
 
 /// A command about subscriptions.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum SubscriptionCommand {
     Reconnect,
     Skip { from: GroupName, to: GroupName },
-    Settle(Settling),
+    ConflictPolicy(ConflictPolicy),
     Join { sides: [GroupName; 2], one_way: bool, forwards: bool },
     Leave(GroupName),
     Ddl(String),
@@ -46,43 +45,43 @@ spellings! {
     "disable-on-error" "on | off" "on: PostgreSQL disables a subscription that can't apply a change; off: the subscription retries":
         ["on"] => DisableOnError(true);
         ["off"] => DisableOnError(false);
-    "settle" "last-writer | first-writer | owners | off" "resolve conflicts on shared rows with triggers; owners: only the group that created a row may change it; off: PostgreSQL's default":
-        [(settling..)] => Settle(settling);
+    "conflict-policy" "last-writer | first-writer | owners | off" "resolve conflicts on shared rows with triggers; owners: only the group that created a row may change it; off: PostgreSQL's default":
+        [(settling..)] => ConflictPolicy(settling);
 }
 
 impl C {
-    pub(super) fn facts(&self) -> Facts {
+    pub(super) fn facts(&self) -> CommandFacts {
         match self {
-            Self::Reconnect => Facts { judged_by: NodeScope::Everybody, shares: true, ..Facts::default() },
-            Self::Settle(_) | Self::Join { .. } | Self::Ddl(_) | Self::DisableOnError(_) => {
-                Facts { reach: Reach::Lab, shares: true, ..Facts::default() }
+            Self::Reconnect => CommandFacts { validated_against: NodeScope::AllNodes, uses_subscriptions: true, ..CommandFacts::default() },
+            Self::ConflictPolicy(_) | Self::Join { .. } | Self::Ddl(_) | Self::DisableOnError(_) => {
+                CommandFacts { scope: CommandScope::Lab, uses_subscriptions: true, ..CommandFacts::default() }
             }
             Self::Leave(_) | Self::Skip { .. } => {
-                Facts { reach: Reach::Lab, asks_first: true, shares: true, ..Facts::default() }
+                CommandFacts { scope: CommandScope::Lab, needs_confirmation: true, uses_subscriptions: true, ..CommandFacts::default() }
             }
         }
     }
 }
 
-impl Handler for C {
-    fn judge(&self, model: Model) -> Admission {
-        subscriptions_are_free(model)?;
+impl CommandHandler for C {
+    fn validate(&self, model: Model) -> Admission {
+        require_idle_subscriptions(model)?;
         match self {
-            Self::Reconnect => reconnectable(model),
-            Self::Skip { from, to } => stuck(model, from, to).map(drop),
-            Self::Join { .. } => self.joinable(model),
+            Self::Reconnect => validate_reconnect(model),
+            Self::Skip { from, to } => blocked_subscription(model, from, to).map(drop),
+            Self::Join { .. } => self.validate_join(model),
             Self::Leave(_) => self.subscriptions_to_change(model).map(drop),
-            Self::Settle(_) | Self::Ddl(_) | Self::DisableOnError(_) if model.shared.subscription_status.is_empty() => {
+            Self::ConflictPolicy(_) | Self::Ddl(_) | Self::DisableOnError(_) if model.shared.subscription_status.is_empty() => {
                 Err("no groups share rows here; `replab up --masters 2` opens a lab with two that do".to_owned())
             }
-            Self::Ddl(_) => all_receive(model),
-            Self::Settle(_) | Self::DisableOnError(_) => Ok(()),
+            Self::Ddl(_) => require_all_receiving(model),
+            Self::ConflictPolicy(_) | Self::DisableOnError(_) => Ok(()),
         }
     }
 
-    fn warn(&self, _: Model) -> String {
+    fn warning(&self, _: Model) -> String {
         match self {
-            Self::Reconnect | Self::Settle(_) | Self::Join { .. } | Self::Ddl(_) | Self::DisableOnError(_) => {
+            Self::Reconnect | Self::ConflictPolicy(_) | Self::Join { .. } | Self::Ddl(_) | Self::DisableOnError(_) => {
                 String::new()
             }
             Self::Leave(group) => format!(
@@ -96,34 +95,34 @@ impl Handler for C {
         }
     }
 
-    fn begin(&self, model: &mut ModelMut, origin: Origin) -> Result<Begun, String> {
-        Ok(Begun::Work(match self {
+    fn start(&self, model: &mut ModelMut, origin: Origin) -> Result<Started, String> {
+        Ok(Started::Work(match self {
             Self::Reconnect => {
                 let node = model.primary.clone().ok_or("there is no primary")?;
-                Act::Reconnect { node, placed: model.view().placed() }
+                Action::Reconnect { node, placed: model.view().resolved_subscriptions() }
             }
-            Self::Join { .. } => Act::Join(self.subscriptions_to_change(model.view())?, model.shared.settling),
-            Self::Leave(_) => Act::Leave(self.subscriptions_to_change(model.view())?),
-            Self::DisableOnError(on) => Act::DisableOnError(all_subscriptions(model.view())?, *on),
-            Self::Ddl(text) => Act::Ddl {
+            Self::Join { .. } => Action::Join(self.subscriptions_to_change(model.view())?, model.shared.conflict_policy),
+            Self::Leave(_) => Action::Leave(self.subscriptions_to_change(model.view())?),
+            Self::DisableOnError(on) => Action::DisableOnError(all_subscriptions(model.view())?, *on),
+            Self::Ddl(text) => Action::Ddl {
                 text: text.clone(),
-                nodes: sharing(model.view()),
+                nodes: subscribed_primaries(model.view()),
                 placed: all_subscriptions(model.view())?,
                 lesson: origin == Origin::Script,
             },
-            Self::Settle(settling) => Act::Settle { nodes: sharing(model.view()), settling: *settling },
+            Self::ConflictPolicy(policy) => Action::SetConflictPolicy { nodes: subscribed_primaries(model.view()), policy: *policy },
             Self::Skip { from, to } => {
-                let (status, end) = stuck(model.view(), from, to)?;
-                Act::Skip { subscription: status.name(), node: status.subscriber.clone(), end }
+                let (status, end) = blocked_subscription(model.view(), from, to)?;
+                Action::Skip { subscription: status.name(), node: status.subscriber.clone(), end }
             }
         }))
     }
 
-    fn end(&self, model: &mut ModelMut, ended: &Ended<'_>) -> Vec<Effect> {
-        if let Self::Settle(settling) = self {
-            model.shared.settling = *settling;
+    fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
+        if let Self::ConflictPolicy(policy) = self {
+            model.shared.conflict_policy = *policy;
         }
-        let missed = if let Happened::Reconnected { missed, .. } = ended.happened { missed.as_slice() } else { &[] };
+        let missed = if let OpOutput::Reconnected { missed, .. } = ended.outcome { missed.as_slice() } else { &[] };
         if let Ok(mut placed) = self.subscriptions_to_change(model.view()) {
             placed.retain(|subscription| !missed.iter().any(|(name, _)| *name == subscription.plan.name()));
             let names: Vec<String> = placed.iter().map(|subscription| subscription.plan.name()).collect();
@@ -134,7 +133,7 @@ impl Handler for C {
                 model.shared.subscription_status.retain(|status| !names.contains(&status.name()));
             }
         }
-        let Happened::Reconnected { led, .. } = ended.happened else { return Vec::new() };
+        let OpOutput::Reconnected { moved: led, .. } = ended.outcome else { return Vec::new() };
         for subscription in led {
             if let Some(status) =
                 model.shared.subscription_status.iter_mut().find(|status| status.name() == subscription.plan.name())
@@ -146,9 +145,9 @@ impl Handler for C {
         Vec::new()
     }
 
-    fn tell(&self, model: Model, ended: &Ended<'_>) -> (Tone, String) {
-        match (self, ended.happened) {
-            (Self::Reconnect, Happened::Reconnected { anew, missed, .. }) => describe_reconnect(model, anew, missed),
+    fn describe(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+        match (self, ended.outcome) {
+            (Self::Reconnect, OpOutput::Reconnected { new_slots, missed, .. }) => describe_reconnect(model, new_slots, missed),
             (Self::Skip { from, to }, _) => {
                 let text = format!(
                     "{to} skips that transaction of {from}. `diff {from} {to}` compares the shared items, `verify` the writer's rows"
@@ -159,7 +158,7 @@ impl Handler for C {
                 let back = if *one_way { String::new() } else { format!(", and {a} what {b} writes") };
                 (Tone::Good, format!("{b} gets what {a} writes from now on{back}; existing rows are not copied"))
             }
-            (Self::Leave(group), Happened::Reconnected { missed, .. }) if !missed.is_empty() => {
+            (Self::Leave(group), OpOutput::Reconnected { missed, .. }) if !missed.is_empty() => {
                 let each: Vec<&str> = missed.iter().map(|(_, why)| why.as_str()).collect();
                 (
                     Tone::Bad,
@@ -169,7 +168,7 @@ impl Handler for C {
             (Self::Leave(group), _) => {
                 (Tone::Warn, format!("{group} sends nothing to others any more, and gets nothing from them"))
             }
-            (Self::Settle(settling), _) => (Tone::Good, describe_settling(*settling, sharing(model).len()).to_owned()),
+            (Self::ConflictPolicy(policy), _) => (Tone::Good, describe_policy(*policy, subscribed_primaries(model).len()).to_owned()),
             (Self::DisableOnError(true), _) => {
                 let text = "PostgreSQL now disables a subscription that can't apply a change. `resolve` or `skip` enables it again";
                 (Tone::Plain, text.to_owned())
@@ -188,12 +187,12 @@ impl Handler for C {
 }
 
 impl C {
-    fn joinable(&self, model: Model) -> Admission {
+    fn validate_join(&self, model: Model) -> Admission {
         // `origin = none` came with PostgreSQL 16: without it two servers would send each other's changes back for ever.
         if let Some(major @ ..16) = model.shared.postgres.split('.').next().and_then(|n| n.parse::<u32>().ok()) {
             return Err(format!("groups of PostgreSQL {major} can't get each other's writes: that needs 16 or newer"));
         }
-        for PlacedSubscription { publisher: from, subscriber: to, .. } in self.subscriptions_to_change(model)? {
+        for ResolvedSubscription { publisher: from, subscriber: to, .. } in self.subscriptions_to_change(model)? {
             if model.is_cut(&from, &to) {
                 return Err(format!("the link between {from} and {to} is cut: `heal {from} {to}` first"));
             }
@@ -202,7 +201,7 @@ impl C {
     }
 
     /// For `join` and `leave`; an error for every other command.
-    fn subscriptions_to_change(&self, model: Model) -> Result<Vec<PlacedSubscription>, String> {
+    fn subscriptions_to_change(&self, model: Model) -> Result<Vec<ResolvedSubscription>, String> {
         let has = |plan: &Subscription| model.shared.subscriptions.iter().any(|there| there.name() == plan.name());
         let plans: Vec<Subscription> = match self {
             Self::Join { sides: [a, b], .. } if a == b => return Err(format!("{a} can't join itself")),
@@ -228,24 +227,24 @@ impl C {
                 }
                 own
             }
-            Self::Reconnect | Self::Skip { .. } | Self::Settle(_) | Self::Ddl(_) | Self::DisableOnError(_) => {
+            Self::Reconnect | Self::Skip { .. } | Self::ConflictPolicy(_) | Self::Ddl(_) | Self::DisableOnError(_) => {
                 return Err(String::new());
             }
         };
-        plans.into_iter().map(|plan| place_subscription(model, plan)).collect()
+        plans.into_iter().map(|plan| resolve_subscription(model, plan)).collect()
     }
 }
 
-fn all_subscriptions(model: Model) -> Result<Vec<PlacedSubscription>, String> {
+fn all_subscriptions(model: Model) -> Result<Vec<ResolvedSubscription>, String> {
     let is_there =
         |plan: &&Subscription| model.shared.subscription_status.iter().any(|status| status.name() == plan.name());
-    model.shared.subscriptions.iter().filter(is_there).map(|plan| place_subscription(model, plan.clone())).collect()
+    model.shared.subscriptions.iter().filter(is_there).map(|plan| resolve_subscription(model, plan.clone())).collect()
 }
 
 /// Between the servers that are primaries now.
-fn place_subscription(model: Model, plan: Subscription) -> Result<PlacedSubscription, String> {
+fn resolve_subscription(model: Model, plan: Subscription) -> Result<ResolvedSubscription, String> {
     let (publisher, subscriber) = (primary_of(model, &plan.from)?, primary_of(model, &plan.to)?);
-    Ok(PlacedSubscription { plan, publisher, subscriber })
+    Ok(ResolvedSubscription { plan, publisher, subscriber })
 }
 
 fn group_exists(model: Model, group: &GroupName) -> Admission {
@@ -257,16 +256,16 @@ fn group_exists(model: Model, group: &GroupName) -> Admission {
     }
 }
 
-fn reconnectable(model: Model) -> Admission {
-    nothing_else(model)?;
-    if model.placed().is_empty() {
+fn validate_reconnect(model: Model) -> Admission {
+    require_stable_topology(model)?;
+    if model.resolved_subscriptions().is_empty() {
         return Err("this group sends nothing to others and gets nothing from them".to_owned());
     }
-    answers(model.primary_node())
+    require_primary(model.primary_node())
 }
 
-fn all_receive(model: Model) -> Admission {
-    let is_stopped = |s: &&SubscriptionStatus| !s.state.is_well() && s.state != SubscriptionState::Unseen;
+fn require_all_receiving(model: Model) -> Admission {
+    let is_stopped = |s: &&SubscriptionStatus| !s.state.is_healthy() && s.state != SubscriptionState::Unseen;
     let Some(SubscriptionStatus { from, to, .. }) = model.shared.subscription_status.iter().find(is_stopped) else {
         return Ok(());
     };
@@ -277,18 +276,18 @@ fn all_receive(model: Model) -> Admission {
 
 fn primary_of(model: Model, group: &GroupName) -> Result<NodeName, String> {
     group_exists(model, group)?;
-    model.shared.heads.get(group).cloned().ok_or_else(|| format!("{group} has no primary"))
+    model.shared.primaries.get(group).cloned().ok_or_else(|| format!("{group} has no primary"))
 }
 
 impl Model<'_> {
     /// The subscriptions from and to this group, between the servers that are primaries now.
-    pub(in crate::model) fn placed(self) -> Vec<PlacedSubscription> {
-        let Some(own) = self.called.as_ref() else { return Vec::new() };
+    pub(in crate::model) fn resolved_subscriptions(self) -> Vec<ResolvedSubscription> {
+        let Some(own) = self.group_name.as_ref() else { return Vec::new() };
         let subscription = |status: &SubscriptionStatus| {
             let plan = self.shared.subscriptions.iter().find(|plan| plan.name() == status.name())?.clone();
             let (publisher, subscriber) =
-                (self.shared.heads.get(&plan.from)?.clone(), self.shared.heads.get(&plan.to)?.clone());
-            Some(PlacedSubscription { plan, publisher, subscriber })
+                (self.shared.primaries.get(&plan.from)?.clone(), self.shared.primaries.get(&plan.to)?.clone());
+            Some(ResolvedSubscription { plan, publisher, subscriber })
         };
         self.shared
             .subscription_status
@@ -300,12 +299,12 @@ impl Model<'_> {
 }
 
 /// The subscription that can't apply a change, and where the transaction with that change ends.
-fn stuck<'a>(model: Model<'a>, from: &GroupName, to: &GroupName) -> Result<(&'a SubscriptionStatus, Lsn), String> {
+fn blocked_subscription<'a>(model: Model<'a>, from: &GroupName, to: &GroupName) -> Result<(&'a SubscriptionStatus, Lsn), String> {
     let status = model.shared.subscription_status.iter().find(|status| status.from == *from && status.to == *to);
     let status = status.ok_or_else(|| format!("{to} does not subscribe to {from}"))?;
     match (status.state, status.stuck_at) {
-        (SubscriptionState::Fails | SubscriptionState::Disabled, Some(end)) => Ok((status, end)),
-        (SubscriptionState::Fails | SubscriptionState::Disabled, None) => {
+        (SubscriptionState::Failing | SubscriptionState::Disabled, Some(end)) => Ok((status, end)),
+        (SubscriptionState::Failing | SubscriptionState::Disabled, None) => {
             Err(format!("the log of {} has not said yet which transaction it can't apply", status.subscriber))
         }
         _ => Err(format!("{to} applies what {from} writes: there is nothing to skip")),
@@ -313,45 +312,45 @@ fn stuck<'a>(model: Model<'a>, from: &GroupName, to: &GroupName) -> Result<(&'a 
 }
 
 /// The primaries of all groups that subscribe to others or are subscribed to.
-pub(super) fn sharing(model: Model) -> Vec<NodeName> {
+pub(super) fn subscribed_primaries(model: Model) -> Vec<NodeName> {
     let shares = |group: &GroupName| {
         model.shared.subscription_status.iter().any(|status| [&status.from, &status.to].contains(&group))
     };
-    model.shared.heads.iter().filter(|(group, _)| shares(group)).map(|(_, node)| node.clone()).collect()
+    model.shared.primaries.iter().filter(|(group, _)| shares(group)).map(|(_, node)| node.clone()).collect()
 }
 
-fn describe_settling(settling: Settling, servers: usize) -> &'static str {
-    match settling {
-        Settling::Off => {
+fn describe_policy(policy: ConflictPolicy, servers: usize) -> &'static str {
+    match policy {
+        ConflictPolicy::Off => {
             "the conflict policy is off: a duplicate key stops replication. Other changes are applied, or skipped where their row is gone"
         }
-        Settling::LastWriter if servers > 2 => {
+        ConflictPolicy::LastWriter if servers > 2 => {
             "of two writes to one row the later stays, and the client of the other one is not notified. But among more than two servers an update can \
              arrive before the row that it changes. It is skipped there, and the copies differ: `diff` shows that"
         }
-        Settling::LastWriter => {
+        ConflictPolicy::LastWriter => {
             "of two writes to one row the later stays, on every server. The other one is lost, and its client is not notified"
         }
-        Settling::Owners => "a row is changed only where it was created. Clients of other groups are refused",
-        Settling::FirstWriter => {
+        ConflictPolicy::Owners => "a row is changed only where it was created. Clients of other groups are refused",
+        ConflictPolicy::FirstWriter => {
             "where two servers each write a row once, the earlier write stays. If one writes before and after the other, the copies stay different"
         }
     }
 }
 
-fn describe_reconnect(model: Model, anew: &[GroupName], missed: &[(String, String)]) -> (Tone, String) {
+fn describe_reconnect(model: Model, new_slots: &[GroupName], missed: &[(String, String)]) -> (Tone, String) {
     let node = model.primary.as_ref().map_or("?", NodeName::as_str);
-    let own = model.called.as_ref().map_or("the group", GroupName::as_str);
+    let own = model.group_name.as_ref().map_or("the group", GroupName::as_str);
     if !missed.is_empty() {
         let each = missed.iter().map(|(name, why)| format!("{name} ({why})")).collect::<Vec<_>>().join(", ");
         let text = format!("not all subscriptions of {own} lead to {node}: {each}; `reconnect in {own}` tries again");
         return (Tone::Bad, text);
     }
     let moved = format!("{node} is the primary of {own} now, and the subscriptions use {node}");
-    if anew.is_empty() {
+    if new_slots.is_empty() {
         return (Tone::Good, format!("{moved}; `verify` counts what has not arrived"));
     }
-    let whom = anew.iter().map(GroupName::as_str).collect::<Vec<_>>().join(", ");
+    let whom = new_slots.iter().map(GroupName::as_str).collect::<Vec<_>>().join(", ");
     let text = format!(
         "{moved}. {node} had no slot for {whom}, so the lab created one. Older writes that had not arrived stay missing; `verify` counts them"
     );

@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::CommitLevel;
 use crate::model::basics::text::{plural, size};
-use crate::model::commands::checks::all_exist;
-use crate::model::commands::facts::Facts;
-use crate::model::commands::handler::{Admission, Begun, Handler};
-use crate::model::commands::spelling::spellings;
+use crate::model::commands::checks::require_nodes;
+use crate::model::commands::facts::CommandFacts;
+use crate::model::commands::handler::{Admission, Started, CommandHandler};
+use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Origin, region};
 use crate::model::lab::messages::Effect;
-use crate::model::primaries::row_changes::Mix;
-use crate::model::work::readers::{ReaderPlan, Route};
+use crate::model::primaries::row_changes::WriteMix;
+use crate::model::work::readers::{ReaderPlan, ReadRoute};
 use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// How fast the clients try to write.
@@ -25,7 +25,6 @@ pub enum Rate {
 
 /// A command for the clients.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's meaning is the help text of its row in the table")]
 pub enum WorkloadCommand {
     Commit(CommitLevel),
     Clients(u32),
@@ -34,7 +33,7 @@ pub enum WorkloadCommand {
     Resume,
     Write(u32),
     Target(Option<NodeName>),
-    Mix(Option<Mix>),
+    Mix(Option<WriteMix>),
     Readers(Option<ReaderPlan>),
 }
 
@@ -71,28 +70,28 @@ spellings! {
 }
 
 impl C {
-    pub(super) fn facts(&self) -> Facts {
-        let (Self::Target(Some(node)) | Self::Readers(Some(ReaderPlan { route: Route::Node(node), .. }))) = self else {
-            return Facts::default();
+    pub(super) fn facts(&self) -> CommandFacts {
+        let (Self::Target(Some(node)) | Self::Readers(Some(ReaderPlan { route: ReadRoute::Node(node), .. }))) = self else {
+            return CommandFacts::default();
         };
-        Facts::about(&[node])
+        CommandFacts::about(&[node])
     }
 }
 
-impl Handler for C {
-    fn judge(&self, model: Model) -> Admission {
-        if let Self::Readers(Some(ReaderPlan { place: Some(place), .. })) = self {
-            region::there_is(model, place)?;
+impl CommandHandler for C {
+    fn validate(&self, model: Model) -> Admission {
+        if let Self::Readers(Some(ReaderPlan { region: Some(region), .. })) = self {
+            region::require_region(model, region)?;
         }
-        if let Self::Write(_) = self { room_to_write(model) } else { all_exist(model, &self.facts().names) }
+        if let Self::Write(_) = self { require_disk_space(model) } else { require_nodes(model, &self.facts().names) }
     }
 
-    fn begin(&self, model: &mut ModelMut, _: Origin) -> Result<Begun, String> {
+    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
         let (served, plan) = (model.serving().cloned(), &mut model.group.writer.plan);
         match self {
             Self::Commit(level) => {
                 plan.level = *level;
-                model.rule_seen = None;
+                model.sampled_rule = None;
             }
             Self::Clients(n) => plan.clients = *n,
             Self::Rate(rate) => plan.rate = *rate,
@@ -100,21 +99,21 @@ impl Handler for C {
             Self::Pause => plan.paused = true,
             Self::Resume => plan.paused = false,
             Self::Readers(plan) => {
-                model.readers.ask(plan.clone());
-                return Ok(Begun::AtOnce(describe_order(model.view(), self), Vec::new()));
+                model.readers.set_plan(plan.clone());
+                return Ok(Started::Immediate(describe_command(model.view(), self), Vec::new()));
             }
-            Self::Write(n) => return Ok(Begun::AtOnce(describe_order(model.view(), self), vec![Effect::Burst(*n)])),
+            Self::Write(n) => return Ok(Started::Immediate(describe_command(model.view(), self), vec![Effect::Burst(*n)])),
             Self::Target(node) => {
                 model.group.writer.follows = node.is_none();
                 plan.target = node.clone().or_else(|| model.group.primary.clone());
                 model.leave_waiting_behind(served.as_ref());
             }
         }
-        Ok(Begun::AtOnce(describe_order(model.view(), self), vec![Effect::Writer(model.writer.plan.clone())]))
+        Ok(Started::Immediate(describe_command(model.view(), self), vec![Effect::Writer(model.writer.plan.clone())]))
     }
 }
 
-fn room_to_write(model: Model) -> Admission {
+fn require_disk_space(model: Model) -> Admission {
     let Some(free) = model.shared.disk_free.filter(|_| model.shared.disk_low) else { return Ok(()) };
     Err(format!(
         "the disk of the nodes' data has only {} free, and the floor is {}: free some disk space, or restart with a lower `--disk-floor`",
@@ -123,7 +122,7 @@ fn room_to_write(model: Model) -> Admission {
     ))
 }
 
-fn describe_order(model: Model, command: &C) -> String {
+fn describe_command(model: Model, command: &C) -> String {
     let plan = &model.writer.plan;
     let rate = match plan.rate {
         Rate::Max => "unthrottled".to_owned(),
@@ -155,15 +154,15 @@ fn describe_order(model: Model, command: &C) -> String {
 fn describe_readers(plan: &ReaderPlan) -> String {
     let clients = plural(plan.clients.into(), "client");
     let how = match &plan.route {
-        Route::Primary => "from the primary, wherever it is".to_owned(),
-        Route::Standbys => "from the standbys in turn".to_owned(),
-        Route::Nearest => "from the nearest server".to_owned(),
-        Route::Freshest => "from the standby that is least behind".to_owned(),
-        Route::Sticky => "from one standby each, and stay there".to_owned(),
-        Route::Token => "from the standbys, once these have the client's own last write".to_owned(),
-        Route::Node(name) => format!("from {name}"),
+        ReadRoute::Primary => "from the primary, wherever it is".to_owned(),
+        ReadRoute::Standbys => "from the standbys in turn".to_owned(),
+        ReadRoute::Nearest => "from the nearest server".to_owned(),
+        ReadRoute::Freshest => "from the standby that is least behind".to_owned(),
+        ReadRoute::Sticky => "from one standby each, and stay there".to_owned(),
+        ReadRoute::Token => "from the standbys, once these have the client's own last write".to_owned(),
+        ReadRoute::Node(name) => format!("from {name}"),
     };
     let verb = if plan.clients == 1 { "reads" } else { "read" };
-    let clients = plan.place.as_ref().map_or(clients.clone(), |place| format!("{clients} in {place}"));
+    let clients = plan.region.as_ref().map_or(clients.clone(), |region| format!("{clients} in {region}"));
     format!("{clients} {verb} {how}; the counts start at 0")
 }

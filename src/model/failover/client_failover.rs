@@ -3,38 +3,38 @@
 
 use crate::model::basics::text::plural;
 use crate::model::commands::Rate;
-use crate::model::lab::journal::{Tone, Who};
+use crate::model::lab::journal::{Tone, Actor};
 use crate::model::lab::messages::{Effect, WriterPlan};
 use crate::model::nodes::topology::GroupName;
 use crate::model::work::client_limit;
-use crate::model::{Guests, Lab, Model, ModelMut, Node, Stage};
+use crate::model::{GuestClients, Lab, Model, ModelMut, Node, LabStage};
 
 /// A server that is back sooner was only restarted.
-const GIVE_UP_MS: u64 = 1_000;
+const FAILOVER_DELAY_MS: u64 = 1_000;
 
 /// Updates where each group's clients write, and reports what has changed.
 pub fn move_clients(lab: &mut Lab) -> Vec<Effect> {
-    if lab.shared.subscriptions.is_empty() || lab.shared.stage != Stage::Live || lab.shared.is_resetting() {
+    if lab.shared.subscriptions.is_empty() || lab.shared.stage != LabStage::Live || lab.shared.is_resetting() {
         return Vec::new();
     }
     for number in 0..lab.count() {
         let host = find_host(lab, lab.nth(number));
-        send_clients(&mut lab.nth_mut(number), host);
+        redirect_clients(&mut lab.nth_mut(number), host);
     }
     let mut has_changed = false;
     for number in 0..lab.count() {
         let guests = guests(lab, lab.nth(number));
         has_changed |= std::mem::replace(&mut lab.groups[number].writer.guests, guests) != guests;
     }
-    lab.each(|group| if has_changed { vec![Effect::Writer(group.writer.plan.clone())] } else { Vec::new() })
+    lab.for_each_group(|group| if has_changed { vec![Effect::Writer(group.writer.plan.clone())] } else { Vec::new() })
 }
 
-fn guests(lab: &Lab, host: Model) -> Option<Guests> {
-    let guests = lab.iter().filter(|guest| guest.writer.away.is_some() && guest.writer.away == host.called);
+fn guests(lab: &Lab, host: Model) -> Option<GuestClients> {
+    let guests = lab.iter().filter(|guest| guest.writer.away.is_some() && guest.writer.away == host.group_name);
     let plans = guests.map(|guest| &guest.group.writer.plan).filter(|plan| !plan.paused && plan.clients > 0);
     plans
-        .map(|plan| Guests { clients: plan.clients, rate: plan.rate })
-        .reduce(|a, b| Guests { clients: a.clients + b.clients, rate: add_rates(a.rate, b.rate) })
+        .map(|plan| GuestClients { clients: plan.clients, rate: plan.rate })
+        .reduce(|a, b| GuestClients { clients: a.clients + b.clients, rate: add_rates(a.rate, b.rate) })
 }
 
 fn add_rates(a: Rate, b: Rate) -> Rate {
@@ -44,7 +44,7 @@ fn add_rates(a: Rate, b: Rate) -> Rate {
     }
 }
 
-fn send_clients(group: &mut ModelMut, to: Option<GroupName>) {
+fn redirect_clients(group: &mut ModelMut, to: Option<GroupName>) {
     if group.writer.away == to {
         return;
     }
@@ -54,33 +54,33 @@ fn send_clients(group: &mut ModelMut, to: Option<GroupName>) {
         None if takes_writes(group.view()) => (Tone::Good, format!("the primary accepts the writes of {clients} again")),
         None => (Tone::Warn, format!("no group accepts the writes of {clients} now")),
     };
-    group.say(Who::Lab, tone, text);
+    group.log(Actor::Lab, tone, text);
     group.writer.away = to;
 }
 
 /// The group to which the clients of this one go; None if they have a server of their own, or may soon have one.
 fn find_host(lab: &Lab, group: Model) -> Option<GroupName> {
     let node = group.primary_node().filter(|_| group.writer.follows)?;
-    let is_open = |to: &GroupName| lab.named(to).is_some_and(|host| takes_writes(lab.nth(host)));
+    let is_open = |to: &GroupName| lab.group_by_name(to).is_some_and(|host| takes_writes(lab.nth(host)));
     if takes_writes(group) {
         return None;
     }
     if let Some(host) = group.writer.away.as_ref().filter(|host| is_open(host)) {
         return Some(host.clone());
     }
-    let gone = node.is_down() && lab.shared.now.ms_since(node.state_since) >= GIVE_UP_MS;
+    let gone = node.is_down() && lab.shared.now.ms_since(node.state_since) >= FAILOVER_DELAY_MS;
     if !gone || group.nodes.iter().any(Node::answers) {
         return None;
     }
-    let (own, all) = (group.called.as_ref()?, &lab.shared.subscription_status);
+    let (own, all) = (group.group_name.as_ref()?, &lab.shared.subscription_status);
     let sends_back = |host: &GroupName| all.iter().any(|back| back.from == *host && back.to == *own);
     let hosts = all.iter().filter(|out| out.from == *own && sends_back(&out.to) && is_open(&out.to));
-    let nearest = hosts.min_by_key(|out| lab.shared.places.between_us(&node.name, &out.subscriber))?;
+    let nearest = hosts.min_by_key(|out| lab.shared.regions.between_us(&node.name, &out.subscriber))?;
     Some(nearest.to.clone())
 }
 
 fn takes_writes(group: Model) -> bool {
-    group.primary_node().is_some_and(Node::takes_writes)
+    group.primary_node().is_some_and(Node::accepts_writes)
 }
 
 /// Adjusts the writer plans of groups whose clients have failed over, or that host other groups' clients.
@@ -97,12 +97,12 @@ fn adapt_plan(host: Model, plan: &mut WriterPlan) {
     // `pause` holds back a group's own clients only, not its guests.
     match host.writer.guests {
         None => {}
-        Some(Guests { clients, rate }) if host.writer.plan.paused || plan.clients == 0 => {
+        Some(GuestClients { clients, rate }) if host.writer.plan.paused || plan.clients == 0 => {
             (plan.clients, plan.rate, plan.paused) = (clients, rate, plan.paused && !host.writer.plan.paused);
         }
-        Some(Guests { clients, rate }) => {
+        Some(GuestClients { clients, rate }) => {
             (plan.clients, plan.rate) = (plan.clients + clients, add_rates(plan.rate, rate));
         }
     }
-    plan.clients = client_limit::free_connections(host).map_or(plan.clients, |room| plan.clients.min(room));
+    plan.clients = client_limit::free_connections(host).map_or(plan.clients, |free| plan.clients.min(free));
 }

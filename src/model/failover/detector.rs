@@ -16,7 +16,7 @@ use crate::model::{Lsn, NodeName, Stamp};
 /// The default for `timeout`, in milliseconds.
 const TIMEOUT_MS: u64 = 3_000;
 /// If the detector wasn't evaluated for this long, replab itself was stalled, so missed probes prove nothing.
-const STOOD_STILL_MS: u64 = 500;
+const STALL_THRESHOLD_MS: u64 = 500;
 
 /// Settings of automatic failover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +71,7 @@ pub enum Probe {
 
 /// Why a primary counts as dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Cause {
+pub enum FailoverCause {
     /// Its connections broke and new ones are refused.
     Refused,
     /// It has been silent for the configured time.
@@ -82,9 +82,9 @@ pub enum Cause {
     Ordered,
 }
 
-impl Cause {
+impl FailoverCause {
     /// A phrase to follow the node's name.
-    pub fn words(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Self::Refused => "closed its connections and refuses new ones",
             Self::Silent => "has been silent for the whole timeout",
@@ -96,16 +96,18 @@ impl Cause {
 
 /// What the probes have shown of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct View {
+struct ProbeState {
     /// The last answer.
     good: Option<Stamp>,
     /// Refuses connections since then.
     refused: Option<Stamp>,
     wal: Lsn,
     /// When a standby last got new WAL, or was caught up.
-    fed: Option<Stamp>,
+    #[serde(rename = "fed")]
+caught_up_at: Option<Stamp>,
     /// Whether it lacked WAL at the last probe.
-    starves: bool,
+    #[serde(rename = "starves")]
+is_lagging: bool,
     /// Whether it had no free connection at the last probe.
     full: bool,
 }
@@ -114,47 +116,48 @@ struct View {
 pub struct Detector {
     /// None while it is off.
     pub auto: Option<AutoFailover>,
-    views: BTreeMap<NodeName, View>,
-    asked: Stamp,
+    views: BTreeMap<NodeName, ProbeState>,
+    #[serde(rename = "asked")]
+evaluated_at: Stamp,
 }
 
 impl Detector {
     /// Forgets all probes: there is another primary, or the detector was off.
-    pub fn begin_anew(&mut self, now: Stamp) {
+    pub fn reset(&mut self, now: Stamp) {
         self.views.clear();
-        self.asked = now;
+        self.evaluated_at = now;
     }
 
     /// Resets the lag timers: while a standby is being repointed, its lag says nothing about the primary.
-    pub fn forgive(&mut self, now: Stamp) {
+    pub fn reset_lag_timers(&mut self, now: Stamp) {
         for view in self.views.values_mut() {
-            view.fed = Some(now);
+            view.caught_up_at = Some(now);
         }
     }
 
     /// Resets all timers after replab itself was stalled.
-    pub fn forgive_silence(&mut self, now: Stamp) {
+    pub fn reset_timers(&mut self, now: Stamp) {
         for view in self.views.values_mut() {
             view.good = view.good.map(|_| now);
-            view.fed = view.fed.map(|_| now);
+            view.caught_up_at = view.caught_up_at.map(|_| now);
         }
     }
 
     /// Records the result of a probe. Returns whether the node has no free connection now, but had one at the last probe.
-    pub fn probed(&mut self, now: Stamp, node: &NodeName, probe: &Probe, primary: Option<&NodeName>) -> bool {
+    pub fn record_probe(&mut self, now: Stamp, node: &NodeName, probe: &Probe, primary: Option<&NodeName>) -> bool {
         let head = primary.and_then(|p| self.views.get(p)).map_or(Lsn(0), |v| v.wal);
         let view = self.views.entry(node.clone()).or_default();
         match probe {
             Probe::Refused(_) => view.refused = view.refused.or(Some(now)),
             // Whether it lacks WAL isn't known.
-            Probe::Full(_) => (view.good, view.refused, view.starves) = (Some(now), None, false),
+            Probe::Full(_) => (view.good, view.refused, view.is_lagging) = (Some(now), None, false),
             Probe::Answered { role, wal, streams } => {
                 (view.good, view.refused) = (Some(now), None);
                 let moved = *wal > view.wal;
                 view.wal = *wal;
                 let fed = *role == Role::Primary || moved || (*streams && *wal >= head);
-                view.fed = if fed { Some(now) } else { view.fed.or(Some(now)) };
-                view.starves = !fed;
+                view.caught_up_at = if fed { Some(now) } else { view.caught_up_at.or(Some(now)) };
+                view.is_lagging = !fed;
             }
         }
         let was_full = std::mem::replace(&mut view.full, matches!(probe, Probe::Full(_)));
@@ -162,34 +165,34 @@ impl Detector {
     }
 
     /// Whether the primary is dead, and why. Call it often: a gap between two calls shows that replab itself was stalled.
-    pub fn judge(&mut self, now: Stamp, primary: &NodeName, followers: &[NodeName]) -> Option<Cause> {
+    pub fn evaluate(&mut self, now: Stamp, primary: &NodeName, standbys: &[NodeName]) -> Option<FailoverCause> {
         let timeout = self.auto.as_ref()?.timeout_ms;
-        let gap = now.ms_since(std::mem::replace(&mut self.asked, now));
-        if gap > STOOD_STILL_MS {
-            self.forgive_silence(now);
+        let gap = now.ms_since(std::mem::replace(&mut self.evaluated_at, now));
+        if gap > STALL_THRESHOLD_MS {
+            self.reset_timers(now);
         }
         let view = self.views.get(primary)?;
         // A server that has never answered can't have died.
         let good = view.good?;
         if view.refused.is_some() {
-            return Some(Cause::Refused);
+            return Some(FailoverCause::Refused);
         }
         if now.ms_since(good) >= timeout {
-            return Some(Cause::Silent);
+            return Some(FailoverCause::Silent);
         }
-        let starved = self.all_starved_since(now, followers);
-        starved.is_some_and(|fed| now.ms_since(fed) >= timeout).then_some(Cause::CutOff)
+        let starved = self.all_stalled_since(now, standbys);
+        starved.is_some_and(|fed| now.ms_since(fed) >= timeout).then_some(FailoverCause::CutOff)
     }
 
     /// When the last of the standbys got WAL, if all of them answer and none gets any now.
-    fn all_starved_since(&self, now: Stamp, followers: &[NodeName]) -> Option<Stamp> {
+    fn all_stalled_since(&self, now: Stamp, standbys: &[NodeName]) -> Option<Stamp> {
         let timeout = self.auto.as_ref()?.timeout_ms;
         let lost = |n: &NodeName| {
             let view = self.views.get(n)?;
             let answers = view.good.is_some_and(|good| now.ms_since(good) < timeout) && view.refused.is_none();
-            view.fed.filter(|_| answers && view.starves)
+            view.caught_up_at.filter(|_| answers && view.is_lagging)
         };
-        followers.iter().map(lost).collect::<Option<Vec<Stamp>>>()?.into_iter().max()
+        standbys.iter().map(lost).collect::<Option<Vec<Stamp>>>()?.into_iter().max()
     }
 
     /// When a node last answered a probe.
@@ -198,18 +201,18 @@ impl Detector {
     }
 
     /// Whether a standby answered its last probe and lacked no WAL.
-    pub fn is_fed(&self, standby: &NodeName) -> bool {
-        self.views.get(standby).is_some_and(|v| v.good.is_some() && v.refused.is_none() && !v.starves)
+    pub fn is_caught_up(&self, standby: &NodeName) -> bool {
+        self.views.get(standby).is_some_and(|v| v.good.is_some() && v.refused.is_none() && !v.is_lagging)
     }
 
     /// Milliseconds until the primary counts as dead, and why it will, once it (or each of its standbys) has missed some probes.
-    pub fn gives_up_in(&self, now: Stamp, primary: &NodeName, followers: &[NodeName]) -> Option<(Cause, u64)> {
+    pub fn time_to_detection(&self, now: Stamp, primary: &NodeName, standbys: &[NodeName]) -> Option<(FailoverCause, u64)> {
         let auto = self.auto.as_ref()?;
-        let patience = 3 * auto.probe_ms().max(50);
+        let grace_ms = 3 * auto.probe_ms().max(50);
         let good = self.last_good(primary)?;
-        let silent_ms = |since: Option<Stamp>| since.map(|at| now.ms_since(at)).filter(|ms| *ms > patience);
+        let silent_ms = |since: Option<Stamp>| since.map(|at| now.ms_since(at)).filter(|ms| *ms > grace_ms);
         let left = |(cause, since)| Some((cause, auto.timeout_ms.saturating_sub(silent_ms(since)?)));
-        let causes = [(Cause::Silent, Some(good)), (Cause::CutOff, self.all_starved_since(now, followers))];
+        let causes = [(FailoverCause::Silent, Some(good)), (FailoverCause::CutOff, self.all_stalled_since(now, standbys))];
         causes.into_iter().filter_map(left).min_by_key(|(_, ms)| *ms)
     }
 }
@@ -224,10 +227,10 @@ mod tests {
 
     /// Runs a probe sequence for p, s1 and s2, one character per 50 ms ('.': LSN advances; '=': same LSN; ' ': no answer;
     /// 'x': refused; 'f': too many clients). Returns when and why the detector fires, with a timeout of 500 ms.
-    fn story(p: &str, s1: &str, s2: &str) -> Option<(u64, Cause)> {
+    fn run_probes(p: &str, s1: &str, s2: &str) -> Option<(u64, FailoverCause)> {
         let auto = Some(AutoFailover { timeout_ms: 500, ..AutoFailover::default() });
         let mut detector = Detector { auto, ..Detector::default() };
-        let (primary, followers) = (name("p"), [name("s1"), name("s2")]);
+        let (primary, standbys) = (name("p"), [name("s1"), name("s2")]);
         let mut wal = [0; 3];
         for step in 0..p.len() {
             let now = Stamp::default().plus_ms(step as u64 * 50);
@@ -244,9 +247,9 @@ mod tests {
                     b'f' => Probe::Full(String::new()),
                     _ => continue,
                 };
-                detector.probed(now, &name(node), &probe, Some(&primary));
+                detector.record_probe(now, &name(node), &probe, Some(&primary));
             }
-            if let Some(cause) = detector.judge(now, &primary, &followers) {
+            if let Some(cause) = detector.evaluate(now, &primary, &standbys) {
                 return Some((step as u64 * 50, cause));
             }
         }
@@ -254,20 +257,20 @@ mod tests {
     }
 
     #[test]
-    fn what_each_story_means() {
+    fn probe_sequences_give_the_expected_cause() {
         let fine = "......................";
         let idle = ".=====================";
         let dead = "....x.................";
         let gone = "....                  ";
-        for (p, s1, s2, wanted) in [
+        for (p, s1, s2, expected) in [
             (fine, fine, fine, None),
             (idle, idle, idle, None),
-            (dead, fine, fine, Some((200, Cause::Refused))),
-            (gone, fine, fine, Some((650, Cause::Silent))),
+            (dead, fine, fine, Some((200, FailoverCause::Refused))),
+            (gone, fine, fine, Some((650, FailoverCause::Silent))),
             // Full all the time, also from the first probe on; then it dies.
             ("....ffffffffffffffffff", fine, fine, None),
             ("ffffffffffffffffffffff", fine, fine, None),
-            ("ffffffffffffffffxxxxxx", fine, fine, Some((800, Cause::Refused))),
+            ("ffffffffffffffffxxxxxx", fine, fine, Some((800, FailoverCause::Refused))),
             // Full standbys say nothing of the primary.
             (fine, "....ffffffffffffffffff", "....==================", None),
             // Silence that ends in time.
@@ -275,58 +278,58 @@ mod tests {
             // One that was never there can't have died.
             ("xxxxxxxxxxxxxxxxxxxxxx", fine, fine, None),
             // Cut off: it keeps writing, and both standbys get nothing more.
-            (fine, "....==================", "....==================", Some((650, Cause::CutOff))),
+            (fine, "....==================", "....==================", Some((650, FailoverCause::CutOff))),
             // One of them still follows, or can't say: then it isn't cut off.
             (fine, "....==================", fine, None),
             (fine, "....==================", gone, None),
             // Nothing is written, so nothing is missing.
             (idle, "====xx================", idle, None),
         ] {
-            assert_eq!(story(p, s1, s2), wanted, "{p}|{s1}|{s2}");
+            assert_eq!(run_probes(p, s1, s2), expected, "{p}|{s1}|{s2}");
         }
     }
 
     #[test]
-    fn when_replab_stood_still_nobody_died() {
+    fn own_stall_does_not_trigger_failover() {
         let auto = Some(AutoFailover::default());
         let mut detector = Detector { auto, ..Detector::default() };
         let p = name("p");
         let good = Probe::Answered { role: Role::Primary, wal: Lsn(1), streams: false };
-        detector.probed(Stamp(0), &p, &good, Some(&p));
-        assert_eq!(detector.judge(Stamp(0), &p, &[]), None);
+        detector.record_probe(Stamp(0), &p, &good, Some(&p));
+        assert_eq!(detector.evaluate(Stamp(0), &p, &[]), None);
         let late = Stamp::default().plus_ms(20_000);
-        assert_eq!(detector.judge(late, &p, &[]), None, "20 s without an evaluation");
+        assert_eq!(detector.evaluate(late, &p, &[]), None, "20 s without an evaluation");
         for step in 1..=60 {
-            let cause = detector.judge(late.plus_ms(step * 50), &p, &[]);
-            assert_eq!(cause, (step == 60).then_some(Cause::Silent), "{step}");
+            let cause = detector.evaluate(late.plus_ms(step * 50), &p, &[]);
+            assert_eq!(cause, (step == 60).then_some(FailoverCause::Silent), "{step}");
         }
-        assert_eq!(detector.gives_up_in(late.plus_ms(1_000), &p, &[]), Some((Cause::Silent, 2_000)));
+        assert_eq!(detector.time_to_detection(late.plus_ms(1_000), &p, &[]), Some((FailoverCause::Silent, 2_000)));
     }
 
     /// p keeps writing while s1, then s2, stop receiving WAL: the countdown must match the actual detection.
     #[test]
-    fn what_will_be_taken_for_a_cut_off_primary_counts_down() {
+    fn cut_off_countdown_matches_detection() {
         let mut detector = Detector { auto: Some(AutoFailover::default()), ..Detector::default() };
-        let (p, followers) = (name("p"), [name("s1"), name("s2")]);
+        let (p, standbys) = (name("p"), [name("s1"), name("s2")]);
         let heard = |detector: &mut Detector, now, s2| {
             for (node, wal, role) in
                 [("p", u64::MAX, Role::Primary), ("s1", 1, Role::Standby), ("s2", s2, Role::Standby)]
             {
-                detector.probed(now, &name(node), &Probe::Answered { role, wal: Lsn(wal), streams: true }, Some(&p));
+                detector.record_probe(now, &name(node), &Probe::Answered { role, wal: Lsn(wal), streams: true }, Some(&p));
             }
-            detector.judge(now, &p, &followers)
+            detector.evaluate(now, &p, &standbys)
         };
         let at = |ms| Stamp::default().plus_ms(ms);
         for step in 0..=10 {
             assert_eq!(heard(&mut detector, at(step * 100), step), None);
         }
-        let left = |detector: &Detector, ms| detector.gives_up_in(at(ms), &p, &followers);
+        let left = |detector: &Detector, ms| detector.time_to_detection(at(ms), &p, &standbys);
         assert_eq!(left(&detector, 1_000), None, "s2 still follows");
         for step in 11..=39 {
             assert_eq!(heard(&mut detector, at(step * 100), 10), None);
-            let counts = (step > 13).then_some((Cause::CutOff, 4_000 - step * 100));
+            let counts = (step > 13).then_some((FailoverCause::CutOff, 4_000 - step * 100));
             assert_eq!(left(&detector, step * 100), counts, "{step}");
         }
-        assert_eq!(heard(&mut detector, at(4_000), 10), Some(Cause::CutOff));
+        assert_eq!(heard(&mut detector, at(4_000), 10), Some(FailoverCause::CutOff));
     }
 }

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::commands::Command;
-use crate::model::failover::detector::Cause;
+use crate::model::failover::detector::FailoverCause;
 use crate::model::failover::handover::Handover;
-use crate::model::network::links::End;
+use crate::model::network::links::LinkEnd;
 use crate::model::{Group, Model, ModelMut, Node, NodeName, Stamp};
 
 /// Since when links of the primary are cut or refused.
@@ -20,7 +20,7 @@ pub struct BrokenLinks {
 /// Updates since when faults last, and whether the writer is idle during a handover.
 pub(in crate::model) fn update_downtime(model: &mut ModelMut) {
     let now = model.shared.now;
-    let since = |before: Option<Stamp>, is_so: bool| is_so.then(|| before.unwrap_or(now));
+    let since = |before: Option<Stamp>, holds: bool| holds.then(|| before.unwrap_or(now));
     let (clients, standbys) = primary_cut_off(model.view());
     let broken = &mut model.broken_links;
     (broken.clients, broken.standbys) = (since(broken.clients, clients), since(broken.standbys, standbys));
@@ -37,11 +37,11 @@ fn primary_cut_off(model: Model) -> (bool, bool) {
     let Some(primary) = model.primary.as_ref().filter(|_| !model.shared.links.is_healthy()) else {
         return (false, false);
     };
-    let here = End::from(primary.clone());
-    let broken = |end: &End| model.shared.links.both_ways(&here, end).iter().any(|lane| lane.cut || lane.refuse);
+    let here = LinkEnd::from(primary.clone());
+    let broken = |end: &LinkEnd| model.shared.links.both_directions(&here, end).iter().any(|lane| lane.cut || lane.refuse);
     let standbys = model.witnesses(primary);
-    let all = !standbys.is_empty() && standbys.into_iter().all(|n| broken(&End::from(n)));
-    (broken(&End::Client), all)
+    let all = !standbys.is_empty() && standbys.into_iter().all(|n| broken(&LinkEnd::from(n)));
+    (broken(&LinkEnd::Client), all)
 }
 
 /// A running node is healthy unless a command in progress stops it: its next fault starts a new downtime.
@@ -49,7 +49,7 @@ fn forget_past_faults(model: &mut ModelMut) {
     let mut at = std::mem::take(&mut model.fault_at);
     at.retain(|name, _| {
         let runs = model.node(name).is_none_or(Node::runs);
-        !runs || model.view().begun().any(|command| command.facts().victim() == Some(name))
+        !runs || model.view().active_commands().any(|command| command.facts().victim() == Some(name))
     });
     model.fault_at = at;
 }
@@ -60,20 +60,20 @@ pub(in crate::model) fn ends(model: Model, command: &Command, node: &NodeName) -
         let its = model.shared.ops.get(&h.op).and_then(|op| op.command.as_ref());
         its == Some(command) && h.old.as_ref() == Some(node)
     };
-    *command == Command::RESET || command.facts().ends(node) || model.handover().is_some_and(replaced)
+    *command == Command::RESET || command.facts().terminates(node) || model.handover().is_some_and(replaced)
 }
 
 impl Group {
     /// When the fault began for which the primary is replaced, if it is one of the lab's own. A primary without standbys
     /// still serves its clients: that counts only if it is the reason, not if the primary died of something else later.
-    pub(in crate::model) fn fault_behind(&self, cause: Cause) -> Option<Stamp> {
+    pub(in crate::model) fn fault_start(&self, cause: FailoverCause) -> Option<Stamp> {
         let primary = self.primary_node()?;
         let BrokenLinks { clients, standbys } = self.broken_links;
         let out_of_service = self.fault_at.get(&primary.name).copied().into_iter().chain(clients).min();
         match cause {
-            Cause::Refused | Cause::Silent => out_of_service,
-            Cause::CutOff => standbys,
-            Cause::Ordered => out_of_service.or(standbys.filter(|_| primary.runs())),
+            FailoverCause::Refused | FailoverCause::Silent => out_of_service,
+            FailoverCause::CutOff => standbys,
+            FailoverCause::Ordered => out_of_service.or(standbys.filter(|_| primary.runs())),
         }
     }
 }

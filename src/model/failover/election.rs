@@ -6,14 +6,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::things;
-use crate::model::replication::sync_candidates::each_once;
+use crate::model::basics::text::pluralize;
+use crate::model::replication::sync_candidates::unique_names;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Lsn, NodeName};
 
 /// One standby's answer to a poll.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct PollAnswer {
     pub node: NodeName,
     /// The timeline it received last.
     pub timeline: u32,
@@ -28,18 +28,18 @@ pub struct Election<'a> {
     pub rule: Option<&'a SyncRule>,
     /// All standbys of the lab, in the order they are shown.
     pub standbys: &'a [NodeName],
-    pub answers: &'a [Answer],
+    pub answers: &'a [PollAnswer],
 }
 
 /// The result of an election.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Choice {
+pub enum ElectionResult {
     /// This standby takes over.
     Elected {
         /// The most advanced.
         node: NodeName,
         /// Why it may lack writes under a durability guarantee, if so.
-        doubt: Option<String>,
+        loss_risk: Option<String>,
     },
     /// Too few answers.
     Wait {
@@ -48,32 +48,32 @@ pub enum Choice {
         /// How many must answer.
         need: usize,
         /// The listed standbys that didn't.
-        whom: Vec<String>,
+        missing_standbys: Vec<String>,
     },
     /// There is no standby.
-    Nobody,
+    NoStandby,
 }
 
 impl Election<'_> {
     /// Elects a standby. With `allow_loss` a single answer is enough.
-    pub fn elect(&self, allow_loss: bool) -> Choice {
+    pub fn elect(&self, allow_loss: bool) -> ElectionResult {
         if self.standbys.is_empty() {
-            return Choice::Nobody;
+            return ElectionResult::NoStandby;
         }
         let Some(best) = self.best() else {
-            let whom = self.standbys.iter().map(ToString::to_string).collect();
-            return Choice::Wait { have: 0, need: self.needed().max(1), whom };
+            let missing_standbys = self.standbys.iter().map(ToString::to_string).collect();
+            return ElectionResult::Wait { have: 0, need: self.needed().max(1), missing_standbys };
         };
         let (have, need) = (self.listed_answers(), self.needed());
         if have < need && !allow_loss {
             let missing = self.listed().into_iter().filter(|name| !self.has_answered(name));
-            return Choice::Wait { have, need, whom: missing.map(str::to_owned).collect() };
+            return ElectionResult::Wait { have, need, missing_standbys: missing.map(str::to_owned).collect() };
         }
-        Choice::Elected { doubt: self.doubt(best), node: best.clone() }
+        ElectionResult::Elected { loss_risk: self.loss_risk(best), node: best.clone() }
     }
 
     /// Why `chosen` may lack writes under a durability guarantee; None if it surely has them all.
-    pub fn doubt(&self, chosen: &NodeName) -> Option<String> {
+    pub fn loss_risk(&self, chosen: &NodeName) -> Option<String> {
         let Some(rule) = self.rule else {
             return Some("the lab doesn't understand the current rule".to_owned());
         };
@@ -90,8 +90,8 @@ impl Election<'_> {
 
     /// The most advanced; of equals one that the rule lists, then the first shown.
     fn best(&self) -> Option<&NodeName> {
-        let order = |a: &Answer| std::cmp::Reverse(self.standbys.iter().position(|n| *n == a.node));
-        let is_listed = |a: &Answer| self.rule.is_some_and(|rule| rule.lists(a.node.as_str()));
+        let order = |a: &PollAnswer| std::cmp::Reverse(self.standbys.iter().position(|n| *n == a.node));
+        let is_listed = |a: &PollAnswer| self.rule.is_some_and(|rule| rule.lists(a.node.as_str()));
         self.answers.iter().max_by_key(|a| (a.timeline, a.wal, is_listed(a), order(a))).map(|a| &a.node)
     }
 
@@ -101,7 +101,7 @@ impl Election<'_> {
         if names.iter().any(|n| n == "*") {
             self.standbys.iter().map(NodeName::as_str).collect()
         } else {
-            each_once(names.iter().map(String::as_str))
+            unique_names(names.iter().map(String::as_str))
         }
     }
 
@@ -124,7 +124,7 @@ impl Election<'_> {
 
 /// "only 1 of the 2 required standbys answered"
 pub fn too_few_answered(have: usize, need: usize) -> String {
-    format!("only {have} of the {need} required {} answered", things(need as u64, "standby"))
+    format!("only {have} of the {need} required {} answered", pluralize(need as u64, "standby"))
 }
 
 #[cfg(test)]
@@ -136,29 +136,29 @@ mod tests {
         format!("s{n}").parse().unwrap()
     }
 
-    fn answer(n: usize, wal: u64) -> Answer {
-        Answer { node: name(n), timeline: 1, wal: Lsn(wal) }
+    fn answer(n: usize, wal: u64) -> PollAnswer {
+        PollAnswer { node: name(n), timeline: 1, wal: Lsn(wal) }
     }
 
-    fn elect(rule: &str, standbys: usize, answers: &[(usize, u64)], allow_loss: bool) -> Choice {
+    fn elect(rule: &str, standbys: usize, answers: &[(usize, u64)], allow_loss: bool) -> ElectionResult {
         let rule: SyncRule = rule.parse().unwrap();
         let standbys: Vec<NodeName> = (1..=standbys).map(name).collect();
-        let answers: Vec<Answer> = answers.iter().map(|(n, wal)| answer(*n, *wal)).collect();
+        let answers: Vec<PollAnswer> = answers.iter().map(|(n, wal)| answer(*n, *wal)).collect();
         Election { rule: Some(&rule), standbys: &standbys, answers: &answers }.elect(allow_loss)
     }
 
-    fn shown(choice: &Choice) -> String {
+    fn shown(choice: &ElectionResult) -> String {
         match choice {
-            Choice::Elected { node, doubt: None } => node.to_string(),
-            Choice::Elected { node, doubt: Some(why) } => format!("{node}, but {why}"),
-            Choice::Wait { have, need, whom } => format!("{have} of {need}, waits for {}", whom.join(" ")),
-            Choice::Nobody => "nobody".to_owned(),
+            ElectionResult::Elected { node, loss_risk: None } => node.to_string(),
+            ElectionResult::Elected { node, loss_risk: Some(why) } => format!("{node}, but {why}"),
+            ElectionResult::Wait { have, need, missing_standbys } => format!("{have} of {need}, waits for {}", missing_standbys.join(" ")),
+            ElectionResult::NoStandby => "nobody".to_owned(),
         }
     }
 
     #[test]
-    fn the_most_advanced_of_enough() {
-        for (rule, answers, loss, wanted) in [
+    fn elects_most_advanced_once_enough_answer() {
+        for (rule, answers, loss, expected) in [
             ("off", &[(1, 5), (2, 9)][..], false, "s2"),
             ("off", &[(1, 5)], false, "s1"),
             ("off", &[], false, "0 of 1, waits for s1 s2 s3"),
@@ -175,26 +175,26 @@ mod tests {
             ("any 2 (s1)", &[(2, 9)], false, "s2"),
             ("first 1 (nobody)", &[(1, 3)], false, "0 of 1, waits for nobody"),
         ] {
-            assert_eq!(shown(&elect(rule, 3, answers, loss)), wanted, "{rule} {answers:?}");
+            assert_eq!(shown(&elect(rule, 3, answers, loss)), expected, "{rule} {answers:?}");
         }
-        assert_eq!(elect("off", 0, &[], true), Choice::Nobody);
+        assert_eq!(elect("off", 0, &[], true), ElectionResult::NoStandby);
     }
 
     /// No standby can have acknowledged under the primary's own name.
     #[test]
-    fn a_rule_that_names_the_primary_needs_no_answer_of_it() {
+    fn primary_in_rule_need_not_answer() {
         let rule: SyncRule = "any 1 (p, s1, s2)".parse().unwrap();
         let (rule, standbys) = (rule.on("p"), [name(1), name(2)]);
         let election =
-            |answers: &[Answer]| shown(&Election { rule: Some(&rule), standbys: &standbys, answers }.elect(false));
+            |answers: &[PollAnswer]| shown(&Election { rule: Some(&rule), standbys: &standbys, answers }.elect(false));
         assert_eq!(election(&[answer(1, 3), answer(2, 9)]), "s2");
         assert_eq!(election(&[answer(2, 9)]), "1 of 2, waits for s1");
     }
 
     #[test]
-    fn a_later_timeline_is_ahead_whatever_its_position() {
+    fn later_timeline_wins_regardless_of_lsn() {
         let rule = SyncRule::Off;
-        let answers = [answer(1, 99), Answer { timeline: 2, ..answer(2, 5) }];
+        let answers = [answer(1, 99), PollAnswer { timeline: 2, ..answer(2, 5) }];
         let election = Election { rule: Some(&rule), standbys: &[name(1), name(2)], answers: &answers };
         assert_eq!(shown(&election.elect(false)), "s2");
         let election = Election { rule: None, ..election };
@@ -205,7 +205,7 @@ mod tests {
         /// Each write reaches some k of the n listed standbys; a standby elected without a risk has them all. WAL is linear,
         /// so a standby that has a write has all earlier ones.
         #[test]
-        fn no_acknowledged_write_is_lost_without_a_doubt(
+        fn safe_election_loses_no_acknowledged_write(
             n in 1usize..6, k in 1usize..6, acks in prop::collection::vec(any::<u8>(), 0..20), answering: u8, any: bool, loss: bool
         ) {
             let k = k.min(n);
@@ -218,19 +218,19 @@ mod tests {
                 }
             }
             let standbys: Vec<NodeName> = (1..=n).map(name).collect();
-            let answers: Vec<Answer> = (0..n).filter(|i| answering >> i & 1 == 1).map(|i| answer(i + 1, wal[i])).collect();
+            let answers: Vec<PollAnswer> = (0..n).filter(|i| answering >> i & 1 == 1).map(|i| answer(i + 1, wal[i])).collect();
             let election = Election { rule: Some(&rule), standbys: &standbys, answers: &answers };
             match election.elect(loss) {
-                Choice::Elected { node, doubt: None } => {
+                ElectionResult::Elected { node, loss_risk: None } => {
                     let i = standbys.iter().position(|s| *s == node).unwrap();
                     prop_assert_eq!(wal[i], acks.len() as u64);
                 }
-                Choice::Elected { .. } => prop_assert!(loss && answers.len() < n - k + 1),
-                Choice::Wait { have, need, whom } => {
+                ElectionResult::Elected { .. } => prop_assert!(loss && answers.len() < n - k + 1),
+                ElectionResult::Wait { have, need, missing_standbys } => {
                     prop_assert!(have < need && (!loss || have == 0));
-                    prop_assert_eq!(whom.len(), n - have);
+                    prop_assert_eq!(missing_standbys.len(), n - have);
                 }
-                Choice::Nobody => prop_assert!(false),
+                ElectionResult::NoStandby => prop_assert!(false),
             }
         }
     }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::text::joined;
-use crate::model::failover::detector::Cause;
+use crate::model::failover::detector::FailoverCause;
 use crate::model::{Lsn, NodeName, OpId, Stamp};
 
 /// One timeline of the cluster's history.
@@ -19,14 +19,15 @@ pub struct Timeline {
     /// When the lab learned of it.
     pub at: Stamp,
     /// Index in `Group::timelines` of the one it forked off, as two may have one number; None if unknown.
-    pub off: Option<usize>,
+    #[serde(rename = "off")]
+pub parent_index: Option<usize>,
 }
 
 /// Why another node became the primary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Kind {
+pub enum HandoverKind {
     /// The primary was gone.
-    Failover(Cause),
+    Failover(FailoverCause),
     /// The primary was asked to step down.
     #[default]
     Switchover,
@@ -36,12 +37,15 @@ pub enum Kind {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PollPurpose {
     /// To see whether enough standbys answer: the old primary may still run and write, and is fenced before one is elected.
-    Counts,
+    #[serde(rename = "Counts")]
+Quorum,
     /// To elect: the old primary has ended, or isn't to be fenced.
     #[default]
-    Decides,
+    #[serde(rename = "Decides")]
+Elect,
     /// To elect, once the old primary is fenced, which may still run.
-    Fences,
+    #[serde(rename = "Fences")]
+FenceAndElect,
 }
 
 /// One failover or switchover, in progress or finished.
@@ -49,11 +53,12 @@ pub enum PollPurpose {
 pub struct Handover {
     /// The operation that does it.
     pub op: OpId,
-    pub kind: Kind,
+    pub kind: HandoverKind,
     pub old: Option<NodeName>,
     pub new: Option<NodeName>,
     /// When it began: the fault, or the moment the primary was asked to stop.
-    pub began: Stamp,
+    #[serde(rename = "began")]
+pub started_at: Stamp,
     /// Whether `began` is the moment of the fault; else the primary was last seen healthy then.
     pub exact: bool,
     /// When the fault was detected; for a switchover, when the old primary was down.
@@ -79,14 +84,16 @@ pub struct Handover {
     /// Why it ended without a new primary, if so.
     pub failed: Option<String>,
     /// Whether that was because the old primary recovered, or another was promoted manually.
-    pub called_off: bool,
+    #[serde(rename = "called_off")]
+pub cancelled: bool,
     /// Why the new primary may lack writes under a durability guarantee, if so.
-    pub doubt: Option<String>,
+    #[serde(rename = "doubt")]
+pub loss_risk: Option<String>,
 }
 
 /// The phases in milliseconds, each from the end of the one before; None if not reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Split {
+pub struct PhaseTimes {
     /// Until the fault was detected; for a switchover, until the old primary was down.
     pub detection_ms: Option<f64>,
     /// Until the new primary was chosen, fencing included.
@@ -103,40 +110,40 @@ pub struct Split {
 
 impl Handover {
     /// When the fault was detected; until then, when the handover began.
-    pub fn noticed(&self) -> Stamp {
-        self.detected.unwrap_or(self.began)
+    pub fn detected_or_started_at(&self) -> Stamp {
+        self.detected.unwrap_or(self.started_at)
     }
 
     /// How long each phase took.
-    pub fn split(&self) -> Split {
+    pub fn phase_times(&self) -> PhaseTimes {
         let ms = |from: Option<Stamp>, to: Option<Stamp>| Some(to?.us_since(from?) as f64 / 1e3);
         let acked = self.acked.filter(|_| !self.idle);
-        Split {
-            detection_ms: ms(Some(self.began), self.detected),
+        PhaseTimes {
+            detection_ms: ms(Some(self.started_at), self.detected),
             election_ms: ms(self.detected, self.elected),
             promotion_ms: ms(self.elected, self.promoted),
             first_ack_ms: ms(self.promoted, acked),
             repoint_ms: ms(self.promoted, self.repointed),
-            rto_ms: ms(Some(self.began), acked),
+            rto_ms: ms(Some(self.started_at), acked),
         }
     }
 
     /// The names of the first three phases.
-    pub fn names(&self) -> [&'static str; 3] {
+    pub fn phase_names(&self) -> [&'static str; 3] {
         match self.kind {
-            Kind::Failover(_) => ["detection", "election", "promotion"],
-            Kind::Switchover => ["stop", "catch-up", "promotion"],
+            HandoverKind::Failover(_) => ["detection", "election", "promotion"],
+            HandoverKind::Switchover => ["stop", "catch-up", "promotion"],
         }
     }
 
     /// The timings as a sentence, once there is a first write and all standbys follow.
-    pub fn sentence(&self) -> Option<String> {
-        let split = self.split();
+    pub fn summary(&self) -> Option<String> {
+        let split = self.phase_times();
         let (old, new) = (self.old.as_ref().map_or("no node", NodeName::as_str), self.new.as_ref()?);
         let parts = [split.detection_ms, split.election_ms, split.promotion_ms];
-        let parts = self.names().into_iter().zip(parts).filter_map(|(name, ms)| Some(format!("{name} {:.0}", ms?)));
+        let parts = self.phase_names().into_iter().zip(parts).filter_map(|(name, ms)| Some(format!("{name} {:.0}", ms?)));
         let from = match (self.kind, self.exact) {
-            (Kind::Switchover, _) => "from the request",
+            (HandoverKind::Switchover, _) => "from the request",
             (_, true) => "from the fault",
             (_, false) => "from the last good probe",
         };

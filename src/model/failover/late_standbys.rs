@@ -1,12 +1,12 @@
 //! Late standbys: those that were unreachable during a handover are repointed to the new primary as soon as they answer.
 
-use crate::model::commands::{Command, Fate, MemberCommand, Part};
-use crate::model::lab::journal::{Tone, Who};
+use crate::model::commands::{Command, ProcessEffect, MemberCommand, PrimaryEffect};
+use crate::model::lab::journal::{Tone, Actor};
 use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// Remembers and reports standbys that still follow the old primary. `missed`: those that couldn't be repointed or didn't follow in time, and why.
 pub fn note_missed(model: &mut ModelMut, old: &NodeName, new: &NodeName, missed: &[(NodeName, String)]) {
-    let behind: Vec<NodeName> = model.followers_of(old).map(|n| n.name.clone()).filter(|n| n != new).collect();
+    let behind: Vec<NodeName> = model.standbys_of(old).map(|n| n.name.clone()).filter(|n| n != new).collect();
     for name in behind {
         let why = match (missed.iter().find(|(n, _)| *n == name), model.node(&name)) {
             (Some((_, why)), _) => why.as_str(),
@@ -15,7 +15,7 @@ pub fn note_missed(model: &mut ModelMut, old: &NodeName, new: &NodeName, missed:
             (None, _) => "it didn't answer",
         };
         let text = format!("{name} still follows {old} ({why}); it will be repointed to {new} as soon as it answers");
-        model.say(Who::Lab, Tone::Warn, text);
+        model.log(Actor::Lab, Tone::Warn, text);
         model.late_standbys.insert(name, old.clone());
     }
 }
@@ -25,11 +25,11 @@ pub fn repoint_returned(model: &mut ModelMut) -> Vec<Command> {
     if model.late_standbys.is_empty() {
         return Vec::new();
     }
-    let moving = model.view().begun().any(moves_primary);
+    let moving = model.view().active_commands().any(moves_primary);
     let Some(primary) = model.primary_node().filter(|n| n.answers() && !moving).map(|n| n.name.clone()) else {
         return Vec::new();
     };
-    let mut orders = Vec::new();
+    let mut commands = Vec::new();
     for (name, old) in std::mem::take(&mut model.late_standbys) {
         let Some(node) = model.node(&name).filter(|n| n.follows(&old) && old != primary) else {
             continue;
@@ -40,22 +40,22 @@ pub fn repoint_returned(model: &mut ModelMut) -> Vec<Command> {
             let text = format!(
                 "{name} is back and still follows {old}, which is no longer the primary: repointing it to {primary}"
             );
-            model.say(Who::Lab, Tone::Plain, text);
-            orders.push(MemberCommand::Follow { standby: name, upstream: primary.clone() }.into());
+            model.log(Actor::Lab, Tone::Plain, text);
+            commands.push(MemberCommand::Follow { standby: name, upstream: primary.clone() }.into());
         }
     }
-    orders
+    commands
 }
 
 /// Whether it has answered since it restarted: right after its start the last good sample is older. One being started or thawed is left alone.
 fn is_back(model: Model, node: &Node) -> bool {
-    let coming = |c: &Command| [Some(Fate::Starts), Some(Fate::Thaws)].contains(&c.facts().fate_of(&node.name));
-    let busy = model.begun().any(coming);
-    node.answers() && !busy && node.look_began().is_some_and(|began| began >= node.state_since)
+    let coming = |c: &Command| [Some(ProcessEffect::Starts), Some(ProcessEffect::Thaws)].contains(&c.facts().effect_on(&node.name));
+    let busy = model.active_commands().any(coming);
+    node.answers() && !busy && node.sample_started_at().is_some_and(|began| began >= node.state_since)
 }
 
 /// A command that only starts a node leaves the primary where it is.
 fn moves_primary(command: &Command) -> bool {
     let facts = command.facts();
-    facts.part != Part::Stays && !facts.fate.is_some_and(|(fate, _)| fate == Fate::Starts)
+    facts.primary_effect != PrimaryEffect::Unchanged && !facts.process_effect.is_some_and(|(fate, _)| fate == ProcessEffect::Starts)
 }

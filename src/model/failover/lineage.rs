@@ -8,14 +8,14 @@ use std::iter::successors;
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::worded;
-use crate::model::work::ledger::Ids;
+use crate::model::work::ledger::WriteIds;
 use crate::model::{Group, Lsn, Node, NodeName};
 
 /// One timeline of a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Era {
+pub struct HistoryEntry {
     /// Its index in `Group::timelines`, which identifies it.
-    pub no: usize,
+    pub index: usize,
     pub id: u32,
     /// The node whose promotion created it.
     pub by: NodeName,
@@ -23,7 +23,7 @@ pub struct Era {
     pub fork: Option<Lsn>,
 }
 
-impl fmt::Display for Era {
+impl fmt::Display for HistoryEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "timeline {} of {}", self.id, self.by)
     }
@@ -31,108 +31,108 @@ impl fmt::Display for Era {
 
 /// Where two histories diverge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Parting {
+pub enum Divergence {
     /// They are the same.
-    Nowhere,
+    Identical,
     /// The source switched to another timeline there: a node with no more WAL than that has nothing of its own.
-    Left(Option<Lsn>),
+    SourceSwitched(Option<Lsn>),
     /// Both wrote their own WAL from there.
     Diverged(Option<Lsn>),
 }
 
 /// The histories of a node and of the source that it is to follow, from the first timeline on; empty if the lab doesn't know them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Pair {
-    pub node: Vec<Era>,
-    pub source: Vec<Era>,
+pub struct HistoryPair {
+    pub node: Vec<HistoryEntry>,
+    pub source: Vec<HistoryEntry>,
     /// The node's history and what its upstream's adds to it: the node may have followed there since its last sample.
-    pub led: Vec<Era>,
+    pub via_upstream: Vec<HistoryEntry>,
 }
 
-impl Pair {
+impl HistoryPair {
     /// Where they diverge, if the servers report these timelines; an error if that
     /// isn't known, or if equal numbers hide it from streaming and `pg_rewind`.
-    pub fn parting(&self, node: u32, source: u32) -> Result<Parting, String> {
+    pub fn divergence(&self, node: u32, source: u32) -> Result<Divergence, String> {
         let pair = Self { node: self.followed_to(node).to_vec(), ..self.clone() };
         check_end(&pair.node, node)?;
         check_end(&pair.source, source)?;
-        if let Some(why) = pair.one_number() {
+        if let Some(why) = pair.id_collision() {
             return Err(why);
         }
         let common = pair.common();
         Ok(match (pair.node.get(common), pair.source.get(common)) {
-            (None, None) => Parting::Nowhere,
-            (None, Some(next)) => Parting::Left(next.fork),
-            (Some(own), None) => Parting::Diverged(own.fork),
-            (Some(own), Some(theirs)) => Parting::Diverged(own.fork.zip(theirs.fork).map(|(a, b)| a.min(b))),
+            (None, None) => Divergence::Identical,
+            (None, Some(next)) => Divergence::SourceSwitched(next.fork),
+            (Some(own), None) => Divergence::Diverged(own.fork),
+            (Some(own), Some(theirs)) => Divergence::Diverged(own.fork.zip(theirs.fork).map(|(a, b)| a.min(b))),
         })
     }
 
     /// The node's history, up to the timeline that it reports if its upstream led there.
-    fn followed_to(&self, timeline: u32) -> &[Era] {
-        let there = (self.node.len()..self.led.len()).find(|at| self.led[*at].id == timeline);
-        there.map_or(&self.node, |at| &self.led[..=at])
+    fn followed_to(&self, timeline: u32) -> &[HistoryEntry] {
+        let there = (self.node.len()..self.via_upstream.len()).find(|at| self.via_upstream[*at].id == timeline);
+        there.map_or(&self.node, |at| &self.via_upstream[..=at])
     }
 
     /// Why PostgreSQL would take one for the other, if so: it compares numbers alone, and a timeline of the node's own has one of the source's.
-    pub fn one_number(&self) -> Option<String> {
+    pub fn id_collision(&self) -> Option<String> {
         let own = self.node.iter().skip(self.common());
-        let twin = |era: &Era| self.source.iter().find(|s| s.id == era.id);
-        let (own, other) = own.rev().find_map(|era| Some((era, twin(era)?)))?;
+        let twin = |history_entry: &HistoryEntry| self.source.iter().find(|s| s.id == history_entry.id);
+        let (own, other) = own.rev().find_map(|history_entry| Some((history_entry, twin(history_entry)?)))?;
         // One node may have begun both.
-        let later = |era: &Era, than: &Era| if era.by == than.by && era.no > than.no { " begun later" } else { "" };
+        let later = |history_entry: &HistoryEntry, than: &HistoryEntry| if history_entry.by == than.by && history_entry.index > than.index { " begun later" } else { "" };
         Some(format!("{own}{} and {other}{} are two histories with one number", later(own, other), later(other, own)))
     }
 
     fn common(&self) -> usize {
-        self.node.iter().zip(&self.source).take_while(|(a, b)| a.no == b.no).count()
+        self.node.iter().zip(&self.source).take_while(|(a, b)| a.index == b.index).count()
     }
 
     /// "timeline 2 of s1", or "timeline 2" if neither history has it.
-    pub fn called(&self, timeline: u32) -> String {
+    pub fn describe_timeline(&self, timeline: u32) -> String {
         let eras = self.node.iter().chain(&self.source);
-        eras.rev().find(|era| era.id == timeline).map_or_else(|| format!("timeline {timeline}"), ToString::to_string)
+        eras.rev().find(|history_entry| history_entry.id == timeline).map_or_else(|| format!("timeline {timeline}"), ToString::to_string)
     }
 }
 
-fn check_end(line: &[Era], timeline: u32) -> Result<(), String> {
+fn check_end(line: &[HistoryEntry], timeline: u32) -> Result<(), String> {
     match line.last() {
-        Some(era) if era.id == timeline => Ok(()),
+        Some(history_entry) if history_entry.id == timeline => Ok(()),
         _ => Err(format!("the lab did not see which node created timeline {timeline}, so histories can't be compared")),
     }
 }
 
 impl Group {
     /// The history of a node's data, from the first timeline on; empty if the lab doesn't know it.
-    pub fn line_of(&self, node: &Node) -> Vec<Era> {
+    pub fn history_of(&self, node: &Node) -> Vec<HistoryEntry> {
         let line = node.history.map(|at| self.ancestry(at)).unwrap_or_default();
-        let era = |no: usize| {
+        let history_entry = |no: usize| {
             let timeline = self.timelines.get(no)?;
-            Some(Era { no, id: timeline.id, by: timeline.node.clone(), fork: timeline.fork })
+            Some(HistoryEntry { index: no, id: timeline.id, by: timeline.node.clone(), fork: timeline.fork })
         };
-        line.into_iter().filter_map(era).collect()
+        line.into_iter().filter_map(history_entry).collect()
     }
 
     /// The timelines that led to this one, and itself.
     fn ancestry(&self, at: usize) -> Vec<usize> {
-        let before = |at: &usize| self.timelines.get(*at).and_then(|t| t.off).filter(|off| off < at);
+        let before = |at: &usize| self.timelines.get(*at).and_then(|t| t.parent_index).filter(|off| off < at);
         let mut line: Vec<usize> = successors(Some(at), before).collect();
         line.reverse();
         line
     }
 
     /// The histories of a node and of the source that it is to follow.
-    pub fn pair(&self, node: &NodeName, source: &NodeName) -> Pair {
-        let line = |name: &NodeName| self.node(name).map(|n| self.line_of(n)).unwrap_or_default();
-        let led = self.node(node).and_then(|n| self.followed_line(n)).unwrap_or_default();
-        Pair { node: line(node), source: line(source), led }
+    pub fn pair(&self, node: &NodeName, source: &NodeName) -> HistoryPair {
+        let line = |name: &NodeName| self.node(name).map(|n| self.history_of(n)).unwrap_or_default();
+        let led = self.node(node).and_then(|n| self.followed_history(n)).unwrap_or_default();
+        HistoryPair { node: line(node), source: line(source), via_upstream: led }
     }
 
     /// How far a node may have followed its upstream, its own history first: up to a number that several timelines have, as it may be any of them.
-    fn followed_line(&self, node: &Node) -> Option<Vec<Era>> {
-        let (own, theirs) = (self.line_of(node), self.line_of(self.upstream_of(node)?));
+    fn followed_history(&self, node: &Node) -> Option<Vec<HistoryEntry>> {
+        let (own, theirs) = (self.history_of(node), self.history_of(self.upstream_of(node)?));
         let more = theirs.strip_prefix(&own[..]).filter(|_| !own.is_empty())?;
-        Some(own.iter().chain(more.iter().take_while(|era| !self.is_number_shared(era.id))).cloned().collect())
+        Some(own.iter().chain(more.iter().take_while(|history_entry| !self.is_number_shared(history_entry.id))).cloned().collect())
     }
 
     fn is_number_shared(&self, timeline: u32) -> bool {
@@ -141,7 +141,7 @@ impl Group {
 
     /// Whether a node's history has diverged from that of `from`, so that it can't follow, whatever the numbers say; false if
     /// unknown. A node that only has more of a timeline than `from` had when leaving it doesn't count: no number hides that.
-    pub fn has_parted(&self, node: &Node, from: &Node) -> bool {
+    pub fn has_diverged_from(&self, node: &Node, from: &Node) -> bool {
         let (Some(own), Some(theirs)) = (node.history, from.history) else { return false };
         let (own, theirs) = (self.ancestry(own), self.ancestry(theirs));
         // A standby's history may be newer than what is known of its upstream; a primary's own is known.
@@ -158,11 +158,11 @@ impl Group {
 
     /// Whether a node's history has diverged from that of the lab's primary.
     pub fn has_diverged(&self, node: &Node) -> bool {
-        self.primary_node().is_some_and(|primary| primary.name != node.name && self.has_parted(node, primary))
+        self.primary_node().is_some_and(|primary| primary.name != node.name && self.has_diverged_from(node, primary))
     }
 
     /// The node that created this node's timeline, if another timeline has the same number.
-    pub fn began_by(&self, node: &Node) -> Option<&NodeName> {
+    pub fn timeline_creator(&self, node: &Node) -> Option<&NodeName> {
         let own = self.timelines.get(node.history?)?;
         self.is_number_shared(own.id).then_some(&own.node)
     }
@@ -213,7 +213,7 @@ impl Group {
 worded! {
     /// How a node rejoined.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-    pub enum Road {
+    pub enum RejoinedBy {
         /// It had nothing of its own and simply followed.
         Straight = "straight",
         /// By pg_rewind.
@@ -226,9 +226,11 @@ worded! {
 /// The result of a rejoin, and what happened to the node's own WAL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rejoined {
-    pub road: Road,
+    #[serde(rename = "road")]
+pub method: RejoinedBy,
     /// Why a quicker method wasn't used, if one was tried.
-    pub detour: Option<String>,
+    #[serde(rename = "detour")]
+pub fallback_reason: Option<String>,
     /// The node it follows.
     pub source: NodeName,
     /// Where the histories diverged, if they did.
@@ -236,69 +238,69 @@ pub struct Rejoined {
     /// How far its own history went.
     pub end: Option<Lsn>,
     /// Rows that only it had, or why they could not be counted.
-    pub only: Result<Ids, String>,
+    pub only: Result<WriteIds, String>,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn era(no: usize, id: u32, by: &str, fork: u64) -> Era {
-        Era { no, id, by: by.parse().unwrap(), fork: (no > 0).then_some(Lsn(fork)) }
+    fn history_entry(no: usize, id: u32, by: &str, fork: u64) -> HistoryEntry {
+        HistoryEntry { index: no, id, by: by.parse().unwrap(), fork: (no > 0).then_some(Lsn(fork)) }
     }
 
     /// p began timeline 1; s1 and s2 each a timeline 2, off the same one; s2 a timeline 3; s3 a 4 off that of s1.
-    fn eras() -> [Era; 5] {
-        [era(0, 1, "p", 0), era(1, 2, "s1", 90), era(2, 2, "s2", 90), era(3, 3, "s2", 200), era(4, 4, "s3", 300)]
+    fn history_entries() -> [HistoryEntry; 5] {
+        [history_entry(0, 1, "p", 0), history_entry(1, 2, "s1", 90), history_entry(2, 2, "s2", 90), history_entry(3, 3, "s2", 200), history_entry(4, 4, "s3", 300)]
     }
 
-    fn pair(node: &[usize], source: &[usize]) -> Pair {
-        let line = |all: &[usize]| all.iter().map(|at| eras()[*at].clone()).collect();
-        Pair { node: line(node), source: line(source), led: Vec::new() }
+    fn pair(node: &[usize], source: &[usize]) -> HistoryPair {
+        let line = |all: &[usize]| all.iter().map(|at| history_entries()[*at].clone()).collect();
+        HistoryPair { node: line(node), source: line(source), via_upstream: Vec::new() }
     }
 
-    fn parting(node: &[usize], source: &[usize]) -> Result<Parting, String> {
-        let number = |all: &[usize]| all.last().map_or(1, |at| eras()[*at].id);
-        pair(node, source).parting(number(node), number(source))
+    fn divergence(node: &[usize], source: &[usize]) -> Result<Divergence, String> {
+        let number = |all: &[usize]| all.last().map_or(1, |at| history_entries()[*at].id);
+        pair(node, source).divergence(number(node), number(source))
     }
 
     #[test]
-    fn histories_part_where_they_do() {
-        assert_eq!(parting(&[0], &[0]), Ok(Parting::Nowhere));
-        assert_eq!(parting(&[0, 2], &[0, 2]), Ok(Parting::Nowhere));
-        assert_eq!(parting(&[0], &[0, 1]), Ok(Parting::Left(Some(Lsn(90)))));
-        assert_eq!(parting(&[0, 2], &[0, 2, 3]), Ok(Parting::Left(Some(Lsn(200)))));
-        assert_eq!(parting(&[0, 1], &[0]), Ok(Parting::Diverged(Some(Lsn(90)))));
+    fn finds_the_divergence_point() {
+        assert_eq!(divergence(&[0], &[0]), Ok(Divergence::Identical));
+        assert_eq!(divergence(&[0, 2], &[0, 2]), Ok(Divergence::Identical));
+        assert_eq!(divergence(&[0], &[0, 1]), Ok(Divergence::SourceSwitched(Some(Lsn(90)))));
+        assert_eq!(divergence(&[0, 2], &[0, 2, 3]), Ok(Divergence::SourceSwitched(Some(Lsn(200)))));
+        assert_eq!(divergence(&[0, 1], &[0]), Ok(Divergence::Diverged(Some(Lsn(90)))));
     }
 
     /// The same numbers in both, at the end or before it: `pg_rewind` takes the numbers for the histories.
     #[test]
-    fn one_number_for_two_histories_is_noticed_wherever_it_stands() {
+    fn detects_timeline_id_collision_anywhere_in_history() {
         let two = "timeline 2 of s1 and timeline 2 of s2 are two histories with one number";
         for (node, source) in [(&[0, 1][..], &[0, 2][..]), (&[0, 1], &[0, 2, 3]), (&[0, 1, 4], &[0, 2, 3])] {
-            let why = parting(node, source).unwrap_err();
+            let why = divergence(node, source).unwrap_err();
             assert!(why.starts_with(two), "{why}");
         }
     }
 
     #[test]
-    fn what_the_lab_did_not_see_is_not_compared() {
-        let why = pair(&[0], &[0, 1]).parting(2, 2).unwrap_err();
+    fn unknown_histories_are_not_compared() {
+        let why = pair(&[0], &[0, 1]).divergence(2, 2).unwrap_err();
         assert_eq!(why, "the lab did not see which node created timeline 2, so histories can't be compared");
-        assert!(pair(&[], &[0]).parting(1, 1).is_err() && pair(&[0], &[0]).parting(1, 2).is_err());
-        assert_eq!(pair(&[0, 1], &[0]).called(2), "timeline 2 of s1");
-        assert_eq!(pair(&[0], &[0]).called(7), "timeline 7");
+        assert!(pair(&[], &[0]).divergence(1, 1).is_err() && pair(&[0], &[0]).divergence(1, 2).is_err());
+        assert_eq!(pair(&[0, 1], &[0]).describe_timeline(2), "timeline 2 of s1");
+        assert_eq!(pair(&[0], &[0]).describe_timeline(7), "timeline 7");
     }
 
     /// Killed right after it had followed its upstream to another timeline, before the next sample.
     #[test]
-    fn where_its_upstream_led_is_known_without_a_look() {
+    fn history_is_inferred_from_upstream_without_a_sample() {
         let led =
-            |node: &[usize], source: &[usize], by: &[usize]| Pair { led: pair(by, &[]).node, ..pair(node, source) };
-        assert_eq!(led(&[0], &[0, 2], &[0, 2]).parting(2, 2), Ok(Parting::Nowhere));
-        assert_eq!(led(&[0], &[0, 2, 3], &[0, 2, 3]).parting(2, 3), Ok(Parting::Left(Some(Lsn(200)))));
-        assert_eq!(led(&[0], &[0, 2], &[0, 2]).parting(1, 2), Ok(Parting::Left(Some(Lsn(90)))), "it had not moved");
-        assert!(led(&[0], &[0, 2], &[0, 1]).parting(2, 2).is_err(), "it followed the other timeline 2");
-        assert!(led(&[0], &[0, 2], &[0]).parting(2, 2).is_err(), "no upstream was on that timeline");
+            |node: &[usize], source: &[usize], by: &[usize]| HistoryPair { via_upstream: pair(by, &[]).node, ..pair(node, source) };
+        assert_eq!(led(&[0], &[0, 2], &[0, 2]).divergence(2, 2), Ok(Divergence::Identical));
+        assert_eq!(led(&[0], &[0, 2, 3], &[0, 2, 3]).divergence(2, 3), Ok(Divergence::SourceSwitched(Some(Lsn(200)))));
+        assert_eq!(led(&[0], &[0, 2], &[0, 2]).divergence(1, 2), Ok(Divergence::SourceSwitched(Some(Lsn(90)))), "it had not moved");
+        assert!(led(&[0], &[0, 2], &[0, 1]).divergence(2, 2).is_err(), "it followed the other timeline 2");
+        assert!(led(&[0], &[0, 2], &[0]).divergence(2, 2).is_err(), "no upstream was on that timeline");
     }
 }

@@ -1,43 +1,43 @@
 //! How a failover runs: the primary is watched, the standbys are polled, one is elected.
 //! `detector` and `election` decide; this module turns their decisions into effects, timestamps and journal entries.
 
-use crate::model::basics::text::{joined, one_or};
-use crate::model::commands::act::Act;
-use crate::model::commands::{Command, HandoverCommand, Origin, Power};
-use crate::model::failover::detector::{AutoFailover, Cause, Probe};
-use crate::model::failover::election::{Answer, Choice, Election, too_few_answered};
-use crate::model::failover::handover::{Handover, Kind, PollPurpose};
+use crate::model::basics::text::{joined, singular_or_plural};
+use crate::model::commands::action::Action;
+use crate::model::commands::{Command, HandoverCommand, Origin, PowerAction};
+use crate::model::failover::detector::{AutoFailover, FailoverCause, Probe};
+use crate::model::failover::election::{PollAnswer, ElectionResult, Election, too_few_answered};
+use crate::model::failover::handover::{Handover, HandoverKind, PollPurpose};
 use crate::model::failover::promotion::prepare_writer;
-use crate::model::lab::journal::{Tone, Who};
+use crate::model::lab::journal::{Tone, Actor};
 use crate::model::lab::messages::Effect;
 use crate::model::nodes::sample::NodeState;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{ExactStep, Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
 
 /// An election that waits polls again after this long.
-const ASK_AGAIN_MS: u64 = 250;
+const POLL_INTERVAL_MS: u64 = 250;
 /// An election waits this long for a primary that was started meanwhile: crash recovery takes a second or two.
-const COMES_UP_MS: u64 = 10_000;
+const STARTUP_GRACE_MS: u64 = 10_000;
 /// An automatic failover that failed isn't tried again before this.
-const TRY_AGAIN_MS: u64 = 5_000;
+const RETRY_DELAY_MS: u64 = 5_000;
 
 /// Applies `auto-failover`: starts or stops the probes.
 pub fn set_detector(model: &mut ModelMut, auto: Option<AutoFailover>) -> Effect {
     // What was seen before stays valid if only the settings change.
     if model.detector.auto.is_none() {
-        model.group.detector.begin_anew(model.shared.now);
+        model.group.detector.reset(model.shared.now);
     }
     model.detector.auto.clone_from(&auto);
     Effect::Probe(auto.map(|a| a.probe_ms()))
 }
 
 /// Records a probe, and starts a failover if the primary is gone.
-pub fn probed(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Effect> {
-    if model.group.detector.probed(model.shared.now, node, probe, model.group.primary.as_ref()) {
+pub fn on_probe(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Effect> {
+    if model.group.detector.record_probe(model.shared.now, node, probe, model.group.primary.as_ref()) {
         let text = format!(
             "{node} is full (too many clients). It counts as alive; the failure detector keeps trying to connect"
         );
-        model.say(Who::Lab, Tone::Warn, text);
+        model.log(Actor::Lab, Tone::Warn, text);
     }
     watch_primary(model)
 }
@@ -46,42 +46,42 @@ pub fn probed(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Effec
 pub fn watch_primary(model: &mut ModelMut) -> Vec<Effect> {
     let Some(primary) = model.primary.clone().filter(|_| model.detector.auto.is_some()) else { return Vec::new() };
     let now = model.shared.now;
-    let busy = model.view().is_unsettled();
-    if busy || model.view().begun().any(|c| c.facts().repoints || c.facts().severs) {
-        model.detector.forgive(now);
+    let busy = model.view().primary_may_change();
+    if busy || model.view().active_commands().any(|c| c.facts().repoints || c.facts().cuts_links) {
+        model.detector.reset_lag_timers(now);
     }
     let witnesses = model.witnesses(&primary);
-    let Some(cause) = model.detector.judge(now, &primary, &witnesses) else { return Vec::new() };
-    let failed = |h: &Handover| h.failed.is_some() && !h.called_off && h.kind != Kind::Failover(Cause::Ordered);
-    let too_soon = |h: &Handover| failed(h) && now.ms_since(h.noticed()) < TRY_AGAIN_MS;
+    let Some(cause) = model.detector.evaluate(now, &primary, &witnesses) else { return Vec::new() };
+    let failed = |h: &Handover| h.failed.is_some() && !h.cancelled && h.kind != HandoverKind::Failover(FailoverCause::Ordered);
+    let too_soon = |h: &Handover| failed(h) && now.ms_since(h.detected_or_started_at()) < RETRY_DELAY_MS;
     if busy || model.handovers.last().is_some_and(too_soon) || !model.nodes.iter().any(Node::is_standby) {
         return Vec::new();
     }
     let allow_loss = model.detector.auto.as_ref().is_some_and(|a| a.allow_loss);
-    let then = if cause == Cause::CutOff { "a failover begins" } else { "it is taken for dead" };
-    model.say(Who::Lab, Tone::Bad, format!("{primary} {}: {then}", cause.words()));
-    let id = model.book(Some(HandoverCommand::Failover { allow_loss }.into()), Origin::Lab);
-    begin_failover(model, id, cause, model.detector.last_good(&primary));
-    vec![Effect::Run(id, poll_act(model.view(), 0))]
+    let then = if cause == FailoverCause::CutOff { "a failover begins" } else { "it is taken for dead" };
+    model.log(Actor::Lab, Tone::Bad, format!("{primary} {}: {then}", cause.description()));
+    let id = model.register_op(Some(HandoverCommand::Failover { allow_loss }.into()), Origin::Lab);
+    start_failover(model, id, cause, model.detector.last_good(&primary));
+    vec![Effect::Run(id, poll_action(model.view(), 0))]
 }
 
 /// A user's `failover` or `switchover` begins.
-pub fn by_order(model: &mut ModelMut, id: OpId, kind: Kind) {
-    if let Kind::Failover(cause) = kind {
-        return begin_failover(model, id, cause, model.primary_node().and_then(|n| n.seen));
+pub fn start_requested(model: &mut ModelMut, id: OpId, kind: HandoverKind) {
+    if let HandoverKind::Failover(cause) = kind {
+        return start_failover(model, id, cause, model.primary_node().and_then(|n| n.seen));
     }
     let (old, began) = (model.primary.clone(), model.shared.now);
-    model.handovers.push(Handover { op: id, kind, old, began, exact: true, ..Handover::default() });
+    model.handovers.push(Handover { op: id, kind, old, started_at: began, exact: true, ..Handover::default() });
 }
 
 /// Records a failover. It starts at its fault if the lab injected one, else when the primary last answered.
-fn begin_failover(model: &mut ModelMut, id: OpId, cause: Cause, last_well: Option<Stamp>) {
-    let (now, fault) = (model.shared.now, model.fault_behind(cause));
+fn start_failover(model: &mut ModelMut, id: OpId, cause: FailoverCause, last_healthy: Option<Stamp>) {
+    let (now, fault) = (model.shared.now, model.fault_start(cause));
     let failover = Handover {
         op: id,
-        kind: Kind::Failover(cause),
+        kind: HandoverKind::Failover(cause),
         old: model.primary.clone(),
-        began: fault.or(last_well).unwrap_or(now),
+        started_at: fault.or(last_healthy).unwrap_or(now),
         exact: fault.is_some(),
         detected: Some(now),
         purpose: purpose(model.view(), 0),
@@ -92,15 +92,15 @@ fn begin_failover(model: &mut ModelMut, id: OpId, cause: Cause, last_well: Optio
 
 /// The action that polls the standbys. A primary that has ended is fenced before the first poll, if wanted, so that it
 /// stays down. One that may still run isn't fenced for an election that may come to nothing (see `fence_and_poll`).
-pub fn poll_act(model: Model, after_ms: u64) -> Act {
+pub fn poll_action(model: Model, after_ms: u64) -> Action {
     let fence = after_ms == 0 && wants_fencing(model) && has_ended(model, after_ms);
-    let counts = purpose(model, after_ms) == PollPurpose::Counts;
-    Act::PollStandbys { standbys: candidates(model), fence: model.primary.clone().filter(|_| fence), after_ms, counts }
+    let counts = purpose(model, after_ms) == PollPurpose::Quorum;
+    Action::PollStandbys { standbys: candidates(model), fence: model.primary.clone().filter(|_| fence), after_ms, counts }
 }
 
 /// What a poll that begins now is for.
 fn purpose(model: Model, after_ms: u64) -> PollPurpose {
-    if wants_fencing(model) && !has_ended(model, after_ms) { PollPurpose::Counts } else { PollPurpose::Decides }
+    if wants_fencing(model) && !has_ended(model, after_ms) { PollPurpose::Quorum } else { PollPurpose::Elect }
 }
 
 fn wants_fencing(model: Model) -> bool {
@@ -110,66 +110,66 @@ fn wants_fencing(model: Model) -> bool {
 /// Whether the primary can write nothing more once a poll that begins now is answered. One that
 /// is just being killed by a command may be fenced with the first poll, which takes nothing away.
 fn has_ended(model: Model, after_ms: u64) -> bool {
-    let killed = |p: &Node| model.begun().any(|c| *c == Power::Kill.of(p.name.clone()));
+    let killed = |p: &Node| model.active_commands().any(|c| *c == PowerAction::Kill.of(p.name.clone()));
     let ended = |p: &Node| p.is_down() || (after_ms == 0 && killed(p));
     model.primary_node().is_some_and(ended)
 }
 
 fn poll_again(model: &mut ModelMut, id: OpId) -> Vec<Effect> {
-    let purpose = purpose(model.view(), ASK_AGAIN_MS);
+    let purpose = purpose(model.view(), POLL_INTERVAL_MS);
     if let Some(h) = model.handover_mut(id) {
         h.purpose = purpose;
     }
-    vec![Effect::Run(id, poll_act(model.view(), ASK_AGAIN_MS))]
+    vec![Effect::Run(id, poll_action(model.view(), POLL_INTERVAL_MS))]
 }
 
 /// Enough standbys have answered: fences the old primary, and polls once more, since it
 /// may have written on. What it has sent by then still arrives, and nothing more can come.
 fn fence_and_poll(model: &mut ModelMut, id: OpId) -> Vec<Effect> {
     if let Some(h) = model.handover_mut(id) {
-        h.purpose = PollPurpose::Fences;
+        h.purpose = PollPurpose::FenceAndElect;
         h.waits_for.clear();
     }
     let (standbys, fence) = (candidates(model.view()), model.primary.clone());
-    vec![Effect::Run(id, Act::PollStandbys { standbys, fence, after_ms: 0, counts: false })]
+    vec![Effect::Run(id, Action::PollStandbys { standbys, fence, after_ms: 0, counts: false })]
 }
 
 /// Whether the primary was started or thawed while the election waited.
 fn is_revived(model: Model, waiting: &Handover) -> bool {
-    model.primary_node().is_some_and(|p| p.runs() && p.state_since > waiting.noticed())
+    model.primary_node().is_some_and(|p| p.runs() && p.state_since > waiting.detected_or_started_at())
 }
 
 /// Whether the primary was revived while the election waited, and may still be coming up: then it isn't fenced, and no other node promoted.
 fn may_be_starting(model: Model) -> bool {
     // `Model::waiting_election` misses the election while the result of its operation is being processed.
     let waiting = model.handovers.last().filter(|h| !h.waits_for.is_empty());
-    let in_time = |p: &Node| model.shared.now.ms_since(p.state_since) < COMES_UP_MS;
+    let in_time = |p: &Node| model.shared.now.ms_since(p.state_since) < STARTUP_GRACE_MS;
     waiting.is_some_and(|h| is_revived(model, h)) && model.primary_node().is_some_and(in_time)
 }
 
 /// Whether the old primary answers as a primary again, and the reason for the failover is over.
 fn is_back(model: Model, waiting: &Handover) -> bool {
-    let Some(primary) = model.primary_node().filter(|p| p.takes_writes()) else { return false };
-    let over = if waiting.kind == Kind::Failover(Cause::CutOff) {
-        model.followers_of(&primary.name).any(|n| model.detector.is_fed(&n.name))
+    let Some(primary) = model.primary_node().filter(|p| p.accepts_writes()) else { return false };
+    let over = if waiting.kind == HandoverKind::Failover(FailoverCause::CutOff) {
+        model.standbys_of(&primary.name).any(|n| model.detector.is_caught_up(&n.name))
     } else {
-        model.detector.last_good(&primary.name) > Some(waiting.noticed())
+        model.detector.last_good(&primary.name) > Some(waiting.detected_or_started_at())
     };
     over || is_revived(model, waiting)
 }
 
 /// Cancels an election that is no longer needed, and returns why.
-pub fn called_off(model: &mut ModelMut, id: OpId) -> Option<String> {
-    let why = format!("{}: no failover", why_needless(model.view(), id)?);
+pub fn cancel_if_obsolete(model: &mut ModelMut, id: OpId) -> Option<String> {
+    let why = format!("{}: no failover", obsolete_reason(model.view(), id)?);
     // What the detector has seen led to this failover, and must not lead to the next.
-    model.group.detector.begin_anew(model.shared.now);
-    model.handover_mut(id)?.called_off = true;
-    model.say(Who::Lab, Tone::Good, why.clone());
+    model.group.detector.reset(model.shared.now);
+    model.handover_mut(id)?.cancelled = true;
+    model.log(Actor::Lab, Tone::Good, why.clone());
     Some(why)
 }
 
 /// Why an election is no longer needed: another node has become the primary, or the old one is back.
-fn why_needless(model: Model, id: OpId) -> Option<String> {
+fn obsolete_reason(model: Model, id: OpId) -> Option<String> {
     let election = model.handovers.last().filter(|h| h.op == id)?;
     let primary = model.primary.as_ref()?;
     if election.old.as_ref() != Some(primary) {
@@ -185,28 +185,28 @@ fn candidates(model: Model) -> Vec<NodeName> {
 }
 
 /// The standbys have answered: one is elected, the old primary is fenced first, or more answers are needed. An error ends the operation.
-pub fn polled(
+pub fn on_poll_result(
     model: &mut ModelMut,
     id: OpId,
     op: &Op,
-    answers: &[Answer],
+    answers: &[PollAnswer],
     steps: Vec<ExactStep>,
 ) -> Result<Vec<Effect>, String> {
-    let by_itself = op.origin == Origin::Lab;
+    let is_automatic = op.origin == Origin::Lab;
     let asked = model.handover_mut(id).map(|h| h.purpose).unwrap_or_default();
     // Precedes the reason why the election fails or waits.
     let mut cost = String::new();
-    if let Some(old) = model.primary.clone().filter(|_| asked == PollPurpose::Fences) {
+    if let Some(old) = model.primary.clone().filter(|_| asked == PollPurpose::FenceAndElect) {
         // The old primary was killed before this poll. The engine may be slow to say so, or never do.
         model.set_state(&old, NodeState::Exited(Some(137)));
         cost = format!("{old} is fenced, and ");
     }
-    if by_itself && model.detector.auto.is_none() {
+    if is_automatic && model.detector.auto.is_none() {
         return Err(format!("{cost}automatic failover was switched off"));
     }
     // `failover allow-loss` may have come while the election waited: for this election, or as a setting of the detector.
     let allow_loss = op.command == Some(failover_allow_loss())
-        || (by_itself && model.detector.auto.as_ref().is_some_and(|a| a.allow_loss));
+        || (is_automatic && model.detector.auto.as_ref().is_some_and(|a| a.allow_loss));
     // Manual promotion is allowed while an election waits: then no second node is promoted.
     if model.view().is_promoting() || may_be_starting(model.view()) {
         return Ok(poll_again(model, id));
@@ -217,42 +217,42 @@ pub fn polled(
     let (rule, standbys) = (model.election_rule(), candidates(model.view()));
     let election = Election { rule: rule.as_ref(), standbys: &standbys, answers };
     match election.elect(allow_loss) {
-        Choice::Nobody => Err(format!("{cost}there is no standby left")),
-        Choice::Wait { have, need, whom } if by_itself => {
-            let way_out = if answers.is_empty() { "" } else { " (`failover allow-loss` continues without them)" };
-            report_wait(model, id, &format!("{cost}{}", too_few_answered(have, need)), whom, way_out);
+        ElectionResult::NoStandby => Err(format!("{cost}there is no standby left")),
+        ElectionResult::Wait { have, need, missing_standbys: whom } if is_automatic => {
+            let hint = if answers.is_empty() { "" } else { " (`failover allow-loss` continues without them)" };
+            report_wait(model, id, &format!("{cost}{}", too_few_answered(have, need)), whom, hint);
             Ok(poll_again(model, id))
         }
-        Choice::Wait { have, need, whom } => {
-            let (so_far, are) = (too_few_answered(have, need), one_or(whom.len() as u64, "is", "are"));
+        ElectionResult::Wait { have, need, missing_standbys: whom } => {
+            let (so_far, are) = (too_few_answered(have, need), singular_or_plural(whom.len() as u64, "is", "are"));
             Err(format!("{cost}{so_far}. {} {are} missing. `failover allow-loss` continues without them", whom.join(" and ")))
         }
-        Choice::Elected { node, .. } if let Some(why) = model.stopped_by(&node) => Err(format!(
+        ElectionResult::Elected { node, .. } if let Some(why) = model.stopped_by(&node) => Err(format!(
             "{cost}{node} has the most WAL, but PostgreSQL can't promote it: it has stopped replaying ({why}). `raise {node}`, \
              then `failover`"
         )),
-        Choice::Elected { .. } if asked == PollPurpose::Counts && wants_fencing(model.view()) => {
+        ElectionResult::Elected { .. } if asked == PollPurpose::Quorum && wants_fencing(model.view()) => {
             Ok(fence_and_poll(model, id))
         }
-        Choice::Elected { node, doubt } => {
-            let tone = if doubt.is_some() { Tone::Warn } else { Tone::Plain };
-            model.note(Who::Lab, tone, elected_in_words(model.view(), answers, &node, doubt.as_deref()), steps);
-            Ok(take_over(model, id, node, doubt))
+        ElectionResult::Elected { node, loss_risk } => {
+            let tone = if loss_risk.is_some() { Tone::Warn } else { Tone::Plain };
+            model.log_with_steps(Actor::Lab, tone, describe_election(model.view(), answers, &node, loss_risk.as_deref()), steps);
+            Ok(take_over(model, id, node, loss_risk))
         }
     }
 }
 
 /// Records the result of the election, and has the elected standby promoted.
-fn take_over(model: &mut ModelMut, id: OpId, node: NodeName, doubt: Option<String>) -> Vec<Effect> {
+fn take_over(model: &mut ModelMut, id: OpId, node: NodeName, loss_risk: Option<String>) -> Vec<Effect> {
     if let Some(h) = model.group.handover_mut(id) {
-        (h.elected, h.new, h.doubt) = (Some(model.shared.now), Some(node.clone()), doubt);
+        (h.elected, h.new, h.loss_risk) = (Some(model.shared.now), Some(node.clone()), loss_risk);
         h.waits_for.clear();
     }
     let mut effects = prepare_writer(model.view(), &node);
     let others = |n: &&Node| n.name != node && n.runs() && !model.has_diverged(n);
-    let followers = model.primary.iter().flat_map(|p| model.followers_of(p)).filter(others).map(|n| n.name.clone());
-    let act = Act::TakeOver { followers: followers.collect(), rule: rule_for_next(model.view(), &node), node };
-    effects.push(Effect::Run(id, act));
+    let standbys = model.primary.iter().flat_map(|p| model.standbys_of(p)).filter(others).map(|n| n.name.clone());
+    let action = Action::Failover { standbys: standbys.collect(), rule: rule_for_next(model.view(), &node), node };
+    effects.push(Effect::Run(id, action));
     effects
 }
 
@@ -263,10 +263,10 @@ fn rule_for_next(model: Model, node: &NodeName) -> Option<SyncRule> {
 }
 
 /// The action that carries out a switchover.
-pub fn switchover(model: Model, old: NodeName, node: NodeName) -> Act {
-    let followers = model.followers_of(&old).map(|n| n.name.clone()).filter(|n| *n != node).collect();
+pub fn switchover(model: Model, old: NodeName, node: NodeName) -> Action {
+    let standbys = model.standbys_of(&old).map(|n| n.name.clone()).filter(|n| *n != node).collect();
     let rule = rule_for_next(model, &node);
-    Act::Switchover { old, node, rule, followers }
+    Action::Switchover { old, node, rule, standbys }
 }
 
 /// `failover allow-loss` while an election waits: from the next poll on, any answer is enough.
@@ -274,27 +274,27 @@ pub fn allow_loss_in_election(model: &mut ModelMut, origin: Origin) -> Option<Op
     let id = model.view().waiting_election()?.op;
     let (op, command) = (model.shared.ops.get_mut(&id)?, failover_allow_loss());
     op.command = Some(command.clone());
-    model.say(origin.into(), Tone::Plain, format!("{command}: the election continues with the standbys that answer"));
+    model.log(origin.into(), Tone::Plain, format!("{command}: the election continues with the standbys that answer"));
     Some(id)
 }
 
-fn report_wait(model: &mut ModelMut, id: OpId, so_far: &str, whom: Vec<String>, way_out: &str) {
+fn report_wait(model: &mut ModelMut, id: OpId, so_far: &str, whom: Vec<String>, hint: &str) {
     let waited_for = model.handover_mut(id).map(|h| std::mem::replace(&mut h.waits_for, whom.clone()));
     if waited_for.as_ref() != Some(&whom) {
         let whom = whom.join(", ");
         let text =
-            format!("the election waits for {whom}: {so_far}; without them acknowledged writes could be lost{way_out}");
-        model.say(Who::Lab, Tone::Warn, text);
+            format!("the election waits for {whom}: {so_far}; without them acknowledged writes could be lost{hint}");
+        model.log(Actor::Lab, Tone::Warn, text);
     }
 }
 
-fn elected_in_words(model: Model, answers: &[Answer], node: &NodeName, doubt: Option<&str>) -> String {
+fn describe_election(model: Model, answers: &[PollAnswer], node: &NodeName, loss_risk: Option<&str>) -> String {
     let positions = joined(answers.iter().map(|a| format!("{} at {}", a.node, a.wal)), ", ");
     let mut text = format!("{node} is elected ({positions})");
-    if let Some(why) = doubt {
+    if let Some(why) = loss_risk {
         text += &format!("; acknowledged writes may be lost: {why}");
     }
-    if let Some(other) = model.primary_node().and_then(|old| Some(&model.impostors(old).first()?.name)) {
+    if let Some(other) = model.primary_node().and_then(|old| Some(&model.foreign_senders(old).first()?.name)) {
         text += &format!("; a connection called {other} counted too, and {node} may lack what it alone confirmed");
     }
     text

@@ -2,8 +2,8 @@
 
 use crate::model::failover::handover::{Handover, Timeline};
 use crate::model::failover::late_standbys;
-use crate::model::lab::journal::{Tone, Who};
-use crate::model::lab::messages::{Effect, Reached, Taken, WriterPlan};
+use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::messages::{Effect, Milestone, HandoverResult, WriterPlan};
 use crate::model::nodes::sample::Role;
 use crate::model::{Group, Lsn, Model, ModelMut, NodeName, OpId};
 
@@ -24,23 +24,23 @@ pub(in crate::model) fn prepare_writer(model: Model, next: &NodeName) -> Vec<Eff
 }
 
 /// Records how far a handover has come, and starts what follows.
-pub fn reached(model: &mut ModelMut, id: OpId, reached: Reached) -> Vec<Effect> {
+pub fn reached(model: &mut ModelMut, id: OpId, reached: Milestone) -> Vec<Effect> {
     let Some(h) = model.group.handover_mut(id) else { return Vec::new() };
     match reached {
-        Reached::Stopped => h.detected = Some(model.shared.now),
-        Reached::Chosen(node) => {
+        Milestone::Stopped => h.detected = Some(model.shared.now),
+        Milestone::Chosen(node) => {
             h.elected = Some(model.shared.now);
             if let Some(old) = h.old.clone() {
                 model.copy_history(&node, &old);
             }
             return prepare_writer(model.view(), &node);
         }
-        Reached::Followed => h.repointed = Some(model.shared.now),
-        Reached::Counted(_) | Reached::Compared(_) => {}
-        Reached::Open(node) => {
+        Milestone::Followed => h.repointed = Some(model.shared.now),
+        Milestone::Counted(_) | Milestone::Compared(_) => {}
+        Milestone::Open(node) => {
             (h.promoted, h.new) = (Some(model.shared.now), Some(node.clone()));
-            let doubt = h.doubt.clone();
-            return become_primary(model, &node, doubt);
+            let loss_risk = h.loss_risk.clone();
+            return become_primary(model, &node, loss_risk);
         }
     }
     Vec::new()
@@ -48,21 +48,21 @@ pub fn reached(model: &mut ModelMut, id: OpId, reached: Reached) -> Vec<Effect> 
 
 /// Updates the durability guarantees when another node becomes the primary. A loss risk (why it may lack guaranteed writes)
 /// voids all guarantees, including those no sample had confirmed yet. A recent rule change voids the earlier ones.
-fn carry_promises(model: &mut ModelMut, doubt: Option<String>) {
-    if !model.rule_coverage.moved() && doubt.is_none() {
-        model.ledger.end_promises(RULE_CHANGED);
+fn carry_over_guarantees(model: &mut ModelMut, loss_risk: Option<String>) {
+    if !model.rule_coverage.primary_changed() && loss_risk.is_none() {
+        model.ledger.void_guarantees(RULE_CHANGED);
     }
     model.ledger.primary_moved();
-    if let Some(why) = doubt {
-        model.ledger.end_promises(&why);
+    if let Some(why) = loss_risk {
+        model.ledger.void_guarantees(&why);
         model.unsafe_election.get_or_insert(why);
     }
 }
 
 /// Makes a node the primary: the writer and the heartbeat move there. `loss_risk`: why it may lack guaranteed writes, if so.
-pub fn become_primary(model: &mut ModelMut, name: &NodeName, doubt: Option<String>) -> Vec<Effect> {
-    model.rule_seen = None;
-    carry_promises(model, doubt);
+pub fn become_primary(model: &mut ModelMut, name: &NodeName, loss_risk: Option<String>) -> Vec<Effect> {
+    model.sampled_rule = None;
+    carry_over_guarantees(model, loss_risk);
     let served = model.serving().cloned();
     model.primary = Some(name.clone());
     if let Some(node) = model.node_mut(name) {
@@ -74,7 +74,7 @@ pub fn become_primary(model: &mut ModelMut, name: &NodeName, doubt: Option<Strin
             sample.waiting.clear();
         }
     }
-    model.group.detector.begin_anew(model.shared.now);
+    model.group.detector.reset(model.shared.now);
     let mut effects = Vec::new();
     if model.writer.follows {
         model.writer.plan.target = Some(name.clone());
@@ -82,7 +82,7 @@ pub fn become_primary(model: &mut ModelMut, name: &NodeName, doubt: Option<Strin
     }
     model.leave_waiting_behind(served.as_ref());
     if model.heartbeat {
-        model.heart_since = model.shared.now;
+        model.heartbeat_since = model.shared.now;
         effects.push(Effect::Heartbeat(Some(name.clone())));
     }
     effects
@@ -90,7 +90,7 @@ pub fn become_primary(model: &mut ModelMut, name: &NodeName, doubt: Option<Strin
 
 /// A node began a timeline while it was on the one before, whether a sample had shown it there or not. Two standbys promoted
 /// off one timeline use the same number, and one node may begin several of one number, if it was brought back in between.
-pub fn begin_timeline(model: &mut ModelMut, name: &NodeName, timeline: u32, before: Option<u32>, fork: Option<Lsn>) {
+pub fn start_timeline(model: &mut ModelMut, name: &NodeName, timeline: u32, before: Option<u32>, fork: Option<Lsn>) {
     let history = |model: Model| model.node(name).and_then(|n| n.history);
     let known = history(model.view()).and_then(|at| model.timelines.get_mut(at));
     if let Some(known) = known.filter(|t| t.id == timeline && t.node == *name) {
@@ -105,14 +105,14 @@ pub fn begin_timeline(model: &mut ModelMut, name: &NodeName, timeline: u32, befo
     let forked_off = off.and_then(|at| model.timelines.get(at)).map(|t| t.id);
     let older = || model.timelines.iter().map(|t| t.id).filter(|id| *id < timeline).max();
     let parent = forked_off.or(before).filter(|id| *id < timeline).or_else(older);
-    model.timelines.push(Timeline { id: timeline, parent, fork, node: name.clone(), at, off });
+    model.timelines.push(Timeline { id: timeline, parent, fork, node: name.clone(), at, parent_index: off });
     model.group.set_history(name, Some(model.group.timelines.len() - 1));
 }
 
 /// Records the timeline and the rule of a new primary.
 pub fn record_promotion(model: &mut ModelMut, name: &NodeName, timeline: u32, fork: Option<Lsn>, names: &str) {
     let before = model.node(name).and_then(|n| n.sample.as_ref()).map(|s| s.timeline);
-    begin_timeline(model, name, timeline, before, fork);
+    start_timeline(model, name, timeline, before, fork);
     if let Some(sample) = model.node_mut(name).and_then(|n| n.sample.as_mut()) {
         sample.timeline = timeline;
         names.clone_into(&mut sample.settings.synchronous_standby_names);
@@ -120,7 +120,7 @@ pub fn record_promotion(model: &mut ModelMut, name: &NodeName, timeline: u32, fo
 }
 
 /// A failover or switchover has succeeded.
-pub fn handed_over(model: &mut ModelMut, id: OpId, taken: &Taken) {
+pub fn handed_over(model: &mut ModelMut, id: OpId, taken: &HandoverResult) {
     let Some(h) = model.group.handover_mut(id) else { return };
     h.alone = taken.followed.is_empty() && taken.missed.is_empty();
     h.repointed = h.repointed.or(Some(model.shared.now)).filter(|_| !h.alone);
@@ -138,7 +138,7 @@ pub fn handed_over(model: &mut ModelMut, id: OpId, taken: &Taken) {
     if let Some(old) = old {
         late_standbys::note_missed(model, &old, &new, &taken.missed);
     }
-    report_figures(model);
+    report_timings(model);
 }
 
 /// The writer's first write was acknowledged on this node.
@@ -148,16 +148,16 @@ pub fn first_ack(model: &mut ModelMut, node: &NodeName) {
         h.acked = Some(model.shared.now);
         // Whether other standbys follow is known only at the end of the handover.
         if model.view().handover().is_none() {
-            report_figures(model);
+            report_timings(model);
         }
     }
 }
 
-fn report_figures(model: &mut ModelMut) {
+fn report_timings(model: &mut ModelMut) {
     let Some(h) = model.handovers.last_mut().filter(|h| !h.reported && h.failed.is_none()) else { return };
-    if let Some(sentence) = h.sentence() {
+    if let Some(sentence) = h.summary() {
         h.reported = true;
-        model.say(Who::Lab, Tone::Good, sentence);
+        model.log(Actor::Lab, Tone::Good, sentence);
     }
 }
 

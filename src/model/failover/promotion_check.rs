@@ -9,7 +9,7 @@ impl Group {
     /// sample began proves that: if the other server's last sample is later, the one before it counts.
     pub fn ahead_of(&self, name: &NodeName) -> Vec<(NodeName, u64)> {
         let Some(own) = self.node(name) else { return Vec::new() };
-        let Some((at, seen)) = position(own).zip(own.look_began()) else { return Vec::new() };
+        let Some((at, seen)) = position(own).zip(own.sample_started_at()) else { return Vec::new() };
         let others = self.nodes.iter().filter(|n| n.name != *name && wal_counts(n) && self.comparable(n, own));
         let ahead = others.filter_map(|n| Some((n, position_at(n, seen)?))).filter(|(_, there)| *there > at);
         let ahead = ahead.map(|(n, there)| (n.name.clone(), there.1.bytes_ahead_of(at.1)));
@@ -18,7 +18,7 @@ impl Group {
     }
 
     /// The same in sentences, with what it means for a promotion.
-    pub fn ahead_in_words(&self, chosen: &NodeName, amount: impl Fn(u64) -> String) -> Option<String> {
+    pub fn promotion_warning(&self, chosen: &NodeName, amount: impl Fn(u64) -> String) -> Option<String> {
         let primary = |n: &NodeName| self.node(n).is_some_and(Node::is_primary);
         let (primaries, standbys): (Vec<_>, Vec<_>) = self.ahead_of(chosen).into_iter().partition(|(n, _)| primary(n));
         let more = |(n, bytes): &(NodeName, u64)| format!("{n} has {} more WAL than {chosen}.", amount(*bytes));

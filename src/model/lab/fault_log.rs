@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::WalStatus;
-use crate::model::{Fault, Model, ModelMut, NodeName, Stage, Stamp};
+use crate::model::{Fault, Model, ModelMut, NodeName, LabStage, Stamp};
 
 /// Spans kept; a chaos run has hundreds.
-const SPANS: usize = 10_000;
+const MAX_SPANS: usize = 10_000;
 
 /// A fault, and how long it lasted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,11 +23,11 @@ pub struct FaultSpan {
 
 /// Records which faults have started or ended since the last call.
 pub(in crate::model) fn record_faults(model: &mut ModelMut) {
-    if model.shared.stage != Stage::Live {
+    if model.shared.stage != LabStage::Live {
         return;
     }
     // What `reset` does to nodes is not a fault.
-    let now = if model.shared.is_resetting() { Vec::new() } else { in_force(model.view()) };
+    let now = if model.shared.is_resetting() { Vec::new() } else { active_faults(model.view()) };
     let at = model.shared.now;
     for span in model.fault_log.iter_mut().filter(|s| s.to.is_none()) {
         if !now.iter().any(|(_, what)| *what == span.what) {
@@ -39,29 +39,29 @@ pub(in crate::model) fn record_faults(model: &mut ModelMut) {
             model.fault_log.push(FaultSpan { kind: kind.to_owned(), what, from: at, to: None });
         }
     }
-    let over = model.fault_log.len().saturating_sub(SPANS);
+    let over = model.fault_log.len().saturating_sub(MAX_SPANS);
     model.fault_log.drain(..over);
 }
 
 /// Logs a server process that died and ended all sessions: that fault is over at once.
-pub(in crate::model) fn crashed(model: &mut ModelMut, node: &NodeName) {
+pub(in crate::model) fn record_crash(model: &mut ModelMut, node: &NodeName) {
     let (at, what) = (model.shared.now, format!("a process of {node} died"));
     model.fault_log.push(FaultSpan { kind: "crash".to_owned(), what, from: at, to: Some(at) });
 }
 
 /// The faults that `heal` knows, and those that it can't repair.
-fn in_force(model: Model) -> Vec<(&'static str, String)> {
+fn active_faults(model: Model) -> Vec<(&'static str, String)> {
     let engine = model.shared.engine_down.iter().map(|_| ("engine-lost", "the engine doesn't answer".to_owned()));
     let slots =
         model.nodes.iter().flat_map(|n| n.sample.iter().flat_map(|s| &s.slots).map(move |slot| (&n.name, slot)));
     let lost = slots.filter(|(_, slot)| slot.wal_status == Some(WalStatus::Lost));
     let lost = lost.map(|(on, slot)| ("slot-lost", format!("slot {} on {on} is lost", slot.name)));
-    model.faults().iter().map(|f| (kind(f), words(f))).chain(engine).chain(lost).collect()
+    model.faults().iter().map(|f| (kind(f), describe(f))).chain(engine).chain(lost).collect()
 }
 
 fn kind(fault: &Fault) -> &'static str {
     match fault {
-        Fault::Link(fault) => fault.harm.kind(),
+        Fault::Link(fault) => fault.kind.kind(),
         Fault::Isolated(_) => "isolated",
         Fault::CutOff(_) => "region-cut",
         Fault::Frozen(_) => "frozen",
@@ -72,13 +72,13 @@ fn kind(fault: &Fault) -> &'static str {
     }
 }
 
-fn words(fault: &Fault) -> String {
+fn describe(fault: &Fault) -> String {
     match fault {
         Fault::Link(fault) => fault.to_string(),
         Fault::Isolated(end) => format!("{end} is isolated"),
-        Fault::CutOff(places) => match &places[..] {
+        Fault::CutOff(regions) => match &regions[..] {
             [a, b] => format!("{a} and {b} are cut off from each other"),
-            _ => format!("{} is cut off from all other regions", places[0]),
+            _ => format!("{} is cut off from all other regions", regions[0]),
         },
         Fault::Frozen(n) => format!("{n} is frozen"),
         Fault::Down(n) => format!("{n} is down"),

@@ -1,9 +1,9 @@
 //! The faults of a group now: of its nodes, of its links, and a second primary.
 
-use crate::model::network::links::{End, Harm, LinkFault};
+use crate::model::network::links::{LinkEnd, LinkFaultKind, LinkFault};
 use crate::model::nodes::sample::NodeState;
-use crate::model::nodes::standby_settings::Pause;
-use crate::model::nodes::topology::PlaceName;
+use crate::model::nodes::standby_settings::PauseReason;
+use crate::model::nodes::topology::RegionName;
 use crate::model::{Group, Model, Node, NodeName};
 
 /// A fault in force.
@@ -12,9 +12,9 @@ pub enum Fault {
     /// A fault of a link.
     Link(LinkFault),
     /// Every link of a node (or of the clients) is cut, both ways.
-    Isolated(End),
+    Isolated(LinkEnd),
     /// Every link between a region and all others is cut; with two regions in the lab, both are named.
-    CutOff(Vec<PlaceName>),
+    CutOff(Vec<RegionName>),
     /// A node is frozen.
     Frozen(NodeName),
     /// A node is down.
@@ -49,26 +49,26 @@ impl Group {
 
 impl Model<'_> {
     /// Faults of links; a node or a region that is cut off from all others is one fault.
-    fn link_faults(self) -> Vec<Fault> {
+    fn active_link_faults(self) -> Vec<Fault> {
         // This runs at every message, and mostly no link has a fault.
         if self.shared.links.is_healthy() {
             return Vec::new();
         }
-        let regions = self.shared.places.cut_off(&self.shared.links);
-        let by_region = |a: &End, b: &End| regions.iter().any(|(_, all)| all.iter().any(|(c, d)| (a, b) == (c, d)));
-        let mut alone = self.shared.links.isolated(self.linked().into_iter());
+        let regions = self.shared.regions.cut_off(&self.shared.links);
+        let by_region = |a: &LinkEnd, b: &LinkEnd| regions.iter().any(|(_, all)| all.iter().any(|(c, d)| (a, b) == (c, d)));
+        let mut isolated = self.shared.links.isolated(self.linked().into_iter());
         if !regions.is_empty() {
-            alone.clear();
+            isolated.clear();
         }
         let is_covered = |f: &LinkFault| {
-            let whole = by_region(&f.from, &f.to) || alone.contains(&f.from) || alone.contains(&f.to);
-            f.both && f.harm == Harm::Cut && whole
+            let whole = by_region(&f.from, &f.to) || isolated.contains(&f.from) || isolated.contains(&f.to);
+            f.both && f.kind == LinkFaultKind::Cut && whole
         };
         let rest =
             self.shared.links.faults().into_iter().filter(|f| !is_covered(f)).map(Fault::Link).collect::<Vec<_>>();
         let regions =
             regions.iter().map(|(places, _)| Fault::CutOff(places.iter().map(|place| (*place).clone()).collect()));
-        regions.chain(alone.iter().cloned().map(Fault::Isolated)).chain(rest).collect()
+        regions.chain(isolated.iter().cloned().map(Fault::Isolated)).chain(rest).collect()
     }
 
     /// All faults in force.
@@ -80,11 +80,11 @@ impl Model<'_> {
                 Some(Fault::Rival(n.name.clone()))
             }
             NodeState::Created | NodeState::Running | NodeState::Unknown => match self.pause_of(n)? {
-                Pause::Person => Some(Fault::ReplayPaused(n.name.clone())),
-                Pause::Postgres(low) => Some(Fault::ReplayStopped(n.name.clone(), low.to_string())),
-                Pause::Unknown => None,
+                PauseReason::User => Some(Fault::ReplayPaused(n.name.clone())),
+                PauseReason::Postgres(low) => Some(Fault::ReplayStopped(n.name.clone(), low.to_string())),
+                PauseReason::Unknown => None,
             },
         });
-        self.link_faults().into_iter().chain(states).collect()
+        self.active_link_faults().into_iter().chain(states).collect()
     }
 }

@@ -6,27 +6,27 @@ use std::ops::{Deref, DerefMut, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::lab::journal::{Tone, Who};
+use crate::model::lab::journal::{Tone, Actor};
 use crate::model::lab::messages::Effect;
-use crate::model::lessons::condition::{Condition, Figure, Value};
-use crate::model::lessons::script::{Progress, Script, Step};
+use crate::model::lessons::condition::{Condition, Metric, QuantityValue};
+use crate::model::lessons::script::{StepProgress, Script, Step};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::GroupName;
 use crate::model::{Group, NodeName, Shared, Stamp};
 
 /// How many client numbers each group has.
-pub const CLIENTS_EACH: u32 = 1_000_000;
+pub const CLIENTS_PER_GROUP: u32 = 1_000_000;
 
 /// The numbers of a group's clients; no two groups share one.
 pub fn clients_of(group: usize) -> RangeInclusive<u32> {
-    let before = u32::try_from(group).unwrap_or(0) * CLIENTS_EACH;
-    before + 1..=before + CLIENTS_EACH
+    let before = u32::try_from(group).unwrap_or(0) * CLIENTS_PER_GROUP;
+    before + 1..=before + CLIENTS_PER_GROUP
 }
 
 impl Group {
     /// The numbers of this group's clients; in a lab of one group, all numbers.
     pub fn clients(&self) -> RangeInclusive<u32> {
-        if self.called.is_some() { clients_of(self.number) } else { 0..=u32::MAX }
+        if self.group_name.is_some() { clients_of(self.number) } else { 0..=u32::MAX }
     }
 }
 
@@ -103,53 +103,53 @@ impl Lab {
     }
 
     /// The number of the group that has this node.
-    pub fn home(&self, node: &NodeName) -> Option<usize> {
+    pub fn group_of_node(&self, node: &NodeName) -> Option<usize> {
         self.groups.iter().position(|group| group.node(node).is_some())
     }
 
     /// The number of the group with this name.
-    pub fn named(&self, name: &GroupName) -> Option<usize> {
-        self.groups.iter().position(|group| group.called.as_ref() == Some(name))
+    pub fn group_by_name(&self, name: &GroupName) -> Option<usize> {
+        self.groups.iter().position(|group| group.group_name.as_ref() == Some(name))
     }
 
     /// The number of the group that a condition names, or of the group of its node; else the first.
     pub(in crate::model) fn group_of(&self, condition: &Condition) -> Option<usize> {
         match condition.group() {
-            Some(name) => self.named(name),
-            None => Some(condition.node().and_then(|node| self.home(node)).unwrap_or(0)),
+            Some(name) => self.group_by_name(name),
+            None => Some(condition.node().and_then(|node| self.group_of_node(node)).unwrap_or(0)),
         }
     }
 
     /// Whether a condition holds in its group, and its value.
-    pub(in crate::model) fn check(&self, condition: &Condition) -> (bool, Value) {
+    pub(in crate::model) fn check(&self, condition: &Condition) -> (bool, QuantityValue) {
         let group = self.group_of(condition);
-        group.map_or((false, Value::Unknown), |number| condition.check(self.nth(number)))
+        group.map_or((false, QuantityValue::Unknown), |number| condition.check(self.nth(number)))
     }
 
     /// The value of each metric that the lesson's step shows or waits for, keyed by the metric's text.
-    pub fn figures(&self) -> BTreeMap<String, String> {
+    pub fn metrics(&self) -> BTreeMap<String, String> {
         let script = self.shared.script.as_ref();
         let shown = script.and_then(Script::text_step).map_or(&[][..], |step| &step.show);
-        let watched = script.and_then(Script::step).map_or(&[][..], Step::conditions).iter().map(Condition::figure);
-        let value_of = |figure: &Figure| {
-            let home = self.iter().find(|group| figure.is_of(*group)).unwrap_or(self.first());
-            (figure.to_string(), figure.value_in_words(home))
+        let watched = script.and_then(Script::step).map_or(&[][..], Step::conditions).iter().map(Condition::metric);
+        let value_of = |metric: &Metric| {
+            let group_model = self.iter().find(|group| metric.belongs_to(*group)).unwrap_or(self.first());
+            (metric.to_string(), metric.describe_current(group_model))
         };
         shown.iter().chain(watched).map(value_of).collect()
     }
 
     /// Sets up groups with these names; a lab of one group needs no name.
-    pub(in crate::model) fn found(&mut self, names: Vec<Option<GroupName>>) {
+    pub(in crate::model) fn init_groups(&mut self, names: Vec<Option<GroupName>>) {
         let alone = names.len() < 2;
         self.shared.group_names = names.iter().flatten().filter(|_| !alone).cloned().collect();
         self.groups.resize_with(names.len().max(1), Group::default);
         for (number, (group, name)) in self.groups.iter_mut().zip(names).enumerate() {
-            (group.number, group.called) = (number, name.filter(|_| !alone));
+            (group.number, group.group_name) = (number, name.filter(|_| !alone));
         }
     }
 
     /// Advances the clock and changes nothing else.
-    pub fn pass_time(&mut self, to: Stamp) {
+    pub fn advance_clock(&mut self, to: Stamp) {
         self.shared.now = self.shared.now.max(to);
     }
 
@@ -161,23 +161,23 @@ impl Lab {
         let asks = script.question(step).is_some();
         // If the text was skipped, the next actions have already started. They could reveal the answer.
         let was_passed = script.at > step;
-        (script.at, script.reread, script.by_hand, script.hints) = (step, None, true, 0);
+        (script.at, script.reread, script.interactive, script.hints) = (step, None, true, 0);
         script.results.truncate(step);
-        script.progress = if asks { Progress::Asking(*now) } else { Progress::Reading(*now) };
+        script.progress = if asks { StepProgress::Asking(*now) } else { StepProgress::Reading(*now) };
         ops.retain(|_, op| !was_passed || op.since < *now);
         lab
     }
 
     /// A redacted copy, without the journal entries, running commands and results of SQL whose text `is_secret`.
     #[must_use]
-    pub fn without(&self, is_secret: impl Fn(&str) -> bool) -> Self {
+    pub fn redacted(&self, is_secret: impl Fn(&str) -> bool) -> Self {
         let mut lab = self.clone();
-        let Shared { journal, ops, answers, sql, .. } = &mut lab.shared;
+        let Shared { journal, ops, sql_results: answers, sql, .. } = &mut lab.shared;
         let shows = |result: &SqlResult| {
             let error = result.error.iter().map(|(_, text)| text);
             result.rows.iter().flatten().flatten().chain(error).any(|text| is_secret(text))
         };
-        journal.leave_out(&is_secret);
+        journal.redact(&is_secret);
         ops.retain(|_, op| op.command.as_ref().is_none_or(|command| !is_secret(&command.to_string())));
         answers.retain(|_, result| !shows(result));
         sql.take_if(|(_, result)| shows(result));
@@ -185,27 +185,27 @@ impl Lab {
     }
 
     /// Writes a message about no particular group into the journal.
-    pub(in crate::model) fn say(&mut self, who: Who, tone: Tone, text: impl Into<String>) {
+    pub(in crate::model) fn log(&mut self, who: Actor, tone: Tone, text: impl Into<String>) {
         self.shared.announce(who, tone, text, Vec::new());
     }
 
     /// Changes one group, and addresses the effects to it.
-    pub(in crate::model) fn follow(
+    pub(in crate::model) fn with_group(
         &mut self,
         group: usize,
-        act: impl FnOnce(&mut ModelMut) -> Vec<Effect>,
+        apply: impl FnOnce(&mut ModelMut) -> Vec<Effect>,
     ) -> Vec<Effect> {
-        addressed(group, act(&mut self.nth_mut(group)))
+        route_effects(group, apply(&mut self.nth_mut(group)))
     }
 
     /// The same on each group in turn.
-    pub(in crate::model) fn each(&mut self, mut act: impl FnMut(&mut ModelMut) -> Vec<Effect>) -> Vec<Effect> {
-        (0..self.count()).flat_map(|group| self.follow(group, &mut act)).collect()
+    pub(in crate::model) fn for_each_group(&mut self, mut apply: impl FnMut(&mut ModelMut) -> Vec<Effect>) -> Vec<Effect> {
+        (0..self.count()).flat_map(|group| self.with_group(group, &mut apply)).collect()
     }
 }
 
 /// Wraps effects for a group's clients or nodes in [`Effect::Of`]; the first group's stay bare, as in a lab that has no other.
-pub(in crate::model) fn addressed(group: usize, effects: Vec<Effect>) -> Vec<Effect> {
+pub(in crate::model) fn route_effects(group: usize, effects: Vec<Effect>) -> Vec<Effect> {
     let is_for_group = |e: &Effect| {
         matches!(e, Effect::Writer(_) | Effect::Readers(_) | Effect::Burst(_) | Effect::Heartbeat(_) | Effect::Probe(_))
     };

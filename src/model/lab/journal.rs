@@ -4,32 +4,34 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::{Command, Reach};
+use crate::model::commands::{Command, CommandScope};
 use crate::model::{ExactStep, Model, ModelMut, Stamp};
 
-const ENTRIES: usize = 2_000;
+const MAX_ENTRIES: usize = 2_000;
 
 /// Where an entry comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Who {
+pub enum Actor {
     /// The user.
-    You,
+    #[serde(rename = "You")]
+User,
     /// The lesson.
     Script,
     /// The lab.
     Lab,
     /// `replab do`, from another program.
-    Outside,
+    #[serde(rename = "Outside")]
+External,
 }
 
-impl Who {
+impl Actor {
     /// "you", "script", "lab", "do".
     pub fn word(self) -> &'static str {
         match self {
-            Self::You => "you",
+            Self::User => "you",
             Self::Script => "script",
             Self::Lab => "lab",
-            Self::Outside => "do",
+            Self::External => "do",
         }
     }
 }
@@ -49,11 +51,12 @@ pub enum Tone {
 
 /// An entry of the journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct JournalEntry {
     /// When it was written.
     pub at: Stamp,
     /// Where it comes from.
-    pub who: Who,
+    #[serde(rename = "who")]
+pub actor: Actor,
     /// Whether it is good or bad news.
     pub tone: Tone,
     /// One sentence.
@@ -64,62 +67,63 @@ pub struct Entry {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Journal {
-    entries: VecDeque<Entry>,
+    entries: VecDeque<JournalEntry>,
     /// How many old entries were dropped: readers refer to entries by number.
-    gone: usize,
+    #[serde(rename = "gone")]
+dropped: usize,
     /// For the entry of a command, the number of the entry with its result.
     results: BTreeMap<usize, usize>,
 }
 
 impl Journal {
     /// Adds an entry; a full journal drops its oldest.
-    pub fn add(&mut self, entry: Entry) {
-        if self.entries.len() == ENTRIES {
+    pub fn add(&mut self, entry: JournalEntry) {
+        if self.entries.len() == MAX_ENTRIES {
             self.entries.pop_front();
-            self.gone += 1;
+            self.dropped += 1;
         }
         self.entries.push_back(entry);
     }
 
     /// Redacts the text of each entry that `is_secret`. The entries keep their numbers.
-    pub fn leave_out(&mut self, is_secret: impl Fn(&str) -> bool) {
+    pub fn redact(&mut self, is_secret: impl Fn(&str) -> bool) {
         for entry in self.entries.iter_mut().filter(|entry| is_secret(&entry.text)) {
             "(left out: this line may have a password)".clone_into(&mut entry.text);
         }
     }
 
     /// All entries kept, oldest first.
-    pub fn entries(&self) -> impl DoubleEndedIterator<Item = &Entry> + ExactSizeIterator {
+    pub fn entries(&self) -> impl DoubleEndedIterator<Item = &JournalEntry> + ExactSizeIterator {
         self.entries.iter()
     }
 
     /// How many entries were ever written.
     pub fn written(&self) -> usize {
-        self.gone + self.entries.len()
+        self.dropped + self.entries.len()
     }
 
     /// Entry `n`, or the nearest one that is still kept; None while the journal is empty.
-    pub fn numbered(&self, n: usize) -> Option<(usize, &Entry)> {
+    pub fn numbered(&self, n: usize) -> Option<(usize, &JournalEntry)> {
         let last = self.written().checked_sub(1)?;
-        let n = n.clamp(self.gone, last);
-        self.entries.get(n - self.gone).map(|entry| (n, entry))
+        let n = n.clamp(self.dropped, last);
+        self.entries.get(n - self.dropped).map(|entry| (n, entry))
     }
 
     /// The number of the newest entry that ends with this text.
     pub(in crate::model) fn last_with(&self, text: &str) -> Option<usize> {
-        self.entries.iter().rposition(|entry| entry.text.ends_with(text)).map(|i| self.gone + i)
+        self.entries.iter().rposition(|entry| entry.text.ends_with(text)).map(|i| self.dropped + i)
     }
 
     /// The newest entry is the result of the command whose entry is `asked`.
-    pub(in crate::model) fn came_of(&mut self, asked: Option<usize>) {
+    pub(in crate::model) fn link_result(&mut self, asked: Option<usize>) {
         if let Some(asked) = asked {
             self.results.insert(asked, self.written().saturating_sub(1));
         }
-        self.results = self.results.split_off(&self.gone);
+        self.results = self.results.split_off(&self.dropped);
     }
 
     /// The exact steps of an entry; for a command's entry, the steps taken for it.
-    pub fn steps_behind(&self, n: usize) -> &[ExactStep] {
+    pub fn steps_for(&self, n: usize) -> &[ExactStep] {
         let steps = |n: usize| self.numbered(n).map_or(&[][..], |(_, entry)| &entry.steps[..]);
         match (steps(n), self.results.get(&n)) {
             ([], Some(result)) => steps(*result),
@@ -128,54 +132,54 @@ impl Journal {
     }
 
     /// The number of the newest entry with exact steps; if none has any, of the newest entry.
-    pub fn last_act(&self) -> usize {
-        let act = self.entries.iter().rposition(|entry| !entry.steps.is_empty());
-        act.map_or(self.written().saturating_sub(1), |i| self.gone + i)
+    pub fn last_action(&self) -> usize {
+        let index = self.entries.iter().rposition(|entry| !entry.steps.is_empty());
+        index.map_or(self.written().saturating_sub(1), |i| self.dropped + i)
     }
 
     /// The entries from number `n` on, as far as they are still kept.
-    pub fn since(&self, n: usize) -> impl Iterator<Item = &Entry> {
-        self.entries.iter().skip(n.saturating_sub(self.gone))
+    pub fn since(&self, n: usize) -> impl Iterator<Item = &JournalEntry> {
+        self.entries.iter().skip(n.saturating_sub(self.dropped))
     }
 }
 
 impl<'a> Model<'a> {
     /// Entry `n`, or the nearest one that may be seen: a lesson's task or question may hide what was done for it.
-    pub fn entry(self, n: usize) -> Option<(usize, &'a Entry)> {
+    pub fn entry(self, n: usize) -> Option<(usize, &'a JournalEntry)> {
         let Some(script) = &self.shared.script else { return self.shared.journal.numbered(n) };
         let hidden = script.hidden_entries();
         let (n, _) = self.shared.journal.numbered(n)?;
-        self.shared.journal.numbered(hidden.nearest(n)).filter(|(n, _)| !hidden.has(*n))
+        self.shared.journal.numbered(hidden.nearest(n)).filter(|(n, _)| !hidden.contains(*n))
     }
 }
 
 impl ModelMut<'_> {
     /// Writes a message about this group into the journal.
-    pub(in crate::model) fn say(&mut self, who: Who, tone: Tone, text: impl Into<String>) {
-        self.note(who, tone, text, Vec::new());
+    pub(in crate::model) fn log(&mut self, actor: Actor, tone: Tone, text: impl Into<String>) {
+        self.log_with_steps(actor, tone, text, Vec::new());
     }
 
     /// The same, with the exact steps.
-    pub(in crate::model) fn note(&mut self, who: Who, tone: Tone, text: impl Into<String>, steps: Vec<ExactStep>) {
+    pub(in crate::model) fn log_with_steps(&mut self, actor: Actor, tone: Tone, text: impl Into<String>, steps: Vec<ExactStep>) {
         let text = text.into();
-        let text = self.called.as_ref().map_or_else(|| text.clone(), |name| format!("{name}: {text}"));
-        self.shared.announce(who, tone, text, steps);
+        let text = self.group_name.as_ref().map_or_else(|| text.clone(), |name| format!("{name}: {text}"));
+        self.shared.announce(actor, tone, text, steps);
     }
 
     /// The same about a command. It leaves out the group's name where the command concerns several groups.
-    pub(in crate::model) fn note_of(
+    pub(in crate::model) fn log_command(
         &mut self,
         command: &Command,
-        who: Who,
+        actor: Actor,
         tone: Tone,
         text: String,
         steps: Vec<ExactStep>,
     ) {
         let facts = command.facts();
-        if facts.reach == Reach::Lab || facts.names.iter().any(|name| self.node(name).is_none()) {
-            self.shared.announce(who, tone, text, steps);
+        if facts.scope == CommandScope::Lab || facts.names.iter().any(|name| self.node(name).is_none()) {
+            self.shared.announce(actor, tone, text, steps);
         } else {
-            self.note(who, tone, text, steps);
+            self.log_with_steps(actor, tone, text, steps);
         }
     }
 }

@@ -5,28 +5,28 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::CommitLevel;
-use crate::model::commands::act::Act;
+use crate::model::commands::action::Action;
 use crate::model::commands::{Command, Origin, Rate};
 use crate::model::failover::detector::Probe;
-use crate::model::failover::election::Answer;
+use crate::model::failover::election::PollAnswer;
 use crate::model::failover::lineage::Rejoined;
 use crate::model::lessons::script::Script;
-use crate::model::nodes::sample::{Look, Observation, OtherSlots};
+use crate::model::nodes::sample::{NodeObservation, Observation, OtherSlots};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::{GroupName, Topology};
-use crate::model::primaries::row_changes::{Contest, Mix};
-use crate::model::primaries::shared_rows::{ConflictKind, ConflictOutcome, DiffResult, Settling};
-use crate::model::primaries::subscriptions::PlacedSubscription;
-use crate::model::work::comparison::Comparison;
+use crate::model::primaries::row_changes::{ContentionResult, WriteMix};
+use crate::model::primaries::shared_rows::{ConflictKind, ConflictOutcome, DiffResult, ConflictPolicy};
+use crate::model::primaries::subscriptions::ResolvedSubscription;
+use crate::model::work::comparison::ComparisonTable;
 use crate::model::work::exam::{Grade, Trial};
-use crate::model::work::ledger::{Ack, IdRange, Ids};
-use crate::model::work::node_rows::Reading;
-use crate::model::work::readers::{ReadOrders, ReadPulse};
+use crate::model::work::ledger::{Ack, IdRange, WriteIds};
+use crate::model::work::node_rows::ClusterReading;
+use crate::model::work::readers::{ReadTargets, ReadPulse};
 use crate::model::{ExactStep, Lsn, NodeName, OpId};
 
 /// What the first message says about the lab.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Opening {
+pub struct LabConfig {
     /// The lab's id.
     pub lab: String,
     /// "docker" or "process".
@@ -58,7 +58,7 @@ pub struct WriterPlan {
     pub level: CommitLevel,
     /// Updates and deletes of shared rows; None for inserts only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mix: Option<Mix>,
+    pub mix: Option<WriteMix>,
     /// Whether it pauses; single writes still run on request.
     pub paused: bool,
     /// Whether it writes nothing at all, because the disk is nearly full.
@@ -102,7 +102,8 @@ pub struct WriterPulse {
     /// Clients connected now.
     pub connected: u32,
     /// The last reason why a client could not connect or write.
-    pub trouble: Option<String>,
+    #[serde(rename = "trouble")]
+pub last_error: Option<String>,
 }
 
 /// What can be done to nodes and links where the lab runs.
@@ -112,7 +113,7 @@ pub struct Platform {
     pub direct_links: Option<String>,
     /// Why the relays run in a container on the nodes' network; None where they run in this program.
     #[serde(rename = "beside", default, skip_serializing_if = "Option::is_none")]
-    pub relays_beside: Option<String>,
+    pub sidecar_reason: Option<String>,
     /// Why nodes can't be frozen; None where they can.
     #[serde(default)]
     pub no_freezer: Option<String>,
@@ -120,7 +121,7 @@ pub struct Platform {
 
 /// The result of an operation that succeeded.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Happened {
+pub enum OpOutput {
     /// Success, and nothing more to report.
     Plain,
     /// The lab is up.
@@ -154,9 +155,9 @@ pub enum Happened {
     },
     /// The standbys reported their positions; the old primary is fenced now if the poll asked for that.
     #[serde(rename = "Canvassed")]
-    StandbysPolled(Vec<Answer>),
+    StandbysPolled(Vec<PollAnswer>),
     /// Another node is the primary now, and the upstream of the others.
-    HandedOver(Taken),
+    HandedOver(HandoverResult),
     /// Standbys got a new upstream.
     Followed {
         /// Standbys that did not get it, and why.
@@ -167,7 +168,7 @@ pub enum Happened {
     /// This many sessions were cancelled or terminated.
     Sessions(u64),
     /// The rows of the nodes were read.
-    Verified(Reading),
+    Verified(ClusterReading),
     /// SQL was run.
     Sql(SqlResult),
     /// The lines of a server's files that differ from the defaults.
@@ -176,9 +177,11 @@ pub enum Happened {
     #[serde(rename = "Rewired")]
     Reconnected {
         /// These subscriptions, with the servers that they connect.
-        led: Vec<PlacedSubscription>,
+        #[serde(rename = "led")]
+moved: Vec<ResolvedSubscription>,
         /// Subscribing groups that had no slot on that server, so that a new one was created.
-        anew: Vec<GroupName>,
+        #[serde(rename = "anew")]
+new_slots: Vec<GroupName>,
         /// Subscriptions that could not be moved, and why.
         missed: Vec<(String, String)>,
     },
@@ -188,23 +191,24 @@ pub enum Happened {
     /// Every kind of conflict was provoked under every conflict policy.
     Rehearsed {
         /// The outcome of each conflict.
-        clashes: Vec<(Settling, ConflictKind, ConflictOutcome)>,
+        #[serde(rename = "clashes")]
+conflicts: Vec<(ConflictPolicy, ConflictKind, ConflictOutcome)>,
         /// For each conflict policy: both groups also changed the same rows for a while.
-        contests: Vec<(Settling, Contest)>,
+        contests: Vec<(ConflictPolicy, ContentionResult)>,
     },
     /// Two groups changed the same rows for a while.
-    Contended(Contest),
+    Contended(ContentionResult),
     /// The copies of two groups were compared.
     #[serde(rename = "Compared")]
     Diffed(DiffResult),
     /// Several alternatives were measured side by side.
     #[serde(rename = "Measured")]
-    Compared(Comparison),
+    Compared(ComparisonTable),
 }
 
 /// What is known of a node that was just promoted, and of its standbys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Taken {
+pub struct HandoverResult {
     /// Its new timeline.
     pub timeline: u32,
     /// Where that timeline forked off.
@@ -219,9 +223,9 @@ pub struct Taken {
 
 /// How an operation ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Outcome {
+pub struct OpOutcome {
     /// The result, or why it failed.
-    pub result: Result<Happened, String>,
+    pub result: Result<OpOutput, String>,
     /// The exact steps (SQL, file lines, engine calls), in order.
     pub steps: Vec<ExactStep>,
 }
@@ -279,7 +283,7 @@ impl FromStr for Playback {
 
 /// Progress of a long operation. It is sent at once: the writer and the screen must not wait for the operation's end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Reached {
+pub enum Milestone {
     /// The old primary has stopped, as requested.
     Stopped,
     /// This standby has all WAL of the old primary.
@@ -289,17 +293,17 @@ pub enum Reached {
     /// All other nodes that answer follow it.
     Followed,
     /// The rows that only the rejoining node has were counted; nothing is deleted yet.
-    Counted(Ids),
+    Counted(WriteIds),
     /// Some of the cases to compare are measured.
     #[serde(rename = "Measured")]
-    Compared(Comparison),
+    Compared(ComparisonTable),
 }
 
 /// Something that happened.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Msg {
     /// The lab starts.
-    Open(Box<Opening>),
+    Open(Box<LabConfig>),
     /// A command, and where it came from.
     Command(Command, Origin),
     /// A key or command for the lesson.
@@ -317,7 +321,7 @@ pub enum Msg {
     /// A slow operation reached this phase, on one node or as a whole. An empty text ends the phase.
     Phase(Option<NodeName>, String),
     /// Progress of a long operation.
-    Reached(OpId, Reached),
+    Reached(OpId, Milestone),
     /// The result of a probe by the failure detector.
     Probed(NodeName, Probe),
     /// The first write that this node acknowledged since it became the writer's target.
@@ -329,13 +333,14 @@ pub enum Msg {
     /// The grade of an exam trial, and why.
     Graded(Trial, Grade, String),
     /// An operation ended.
-    Done(OpId, Outcome),
+    Done(OpId, OpOutcome),
     /// A message from the clients of the group with this number; without this wrapper it is from the first group's.
     Of(usize, Box<Msg>),
     /// Time passes.
     Tick,
     /// replab itself was stalled for this many milliseconds: stopped by a signal, or without CPU time.
-    StoodStill(u64),
+    #[serde(rename = "StoodStill")]
+Stalled(u64),
 }
 
 impl Msg {
@@ -350,7 +355,7 @@ impl Msg {
         ) || matches!(
             self,
             Self::Observed(
-                Observation::Node(_, Look::Sample(_) | Look::Log(_) | Look::Subscriptions(_) | Look::Locked(_))
+                Observation::Node(_, NodeObservation::Sample(_) | NodeObservation::Log(_) | NodeObservation::Subscriptions(_) | NodeObservation::Locked(_))
                     | Observation::Traffic(_)
                     | Observation::Disk(_)
             )
@@ -362,11 +367,11 @@ impl Msg {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     /// Execute this action.
-    Run(OpId, Act),
+    Run(OpId, Action),
     /// The writer's new plan.
     Writer(WriterPlan),
     /// The readers' new plan.
-    Readers(ReadOrders),
+    Readers(ReadTargets),
     /// Send this many single writes now.
     Burst(u32),
     /// Send the heartbeat to this node; None stops it.

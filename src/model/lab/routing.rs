@@ -1,16 +1,16 @@
 //! Which groups a message or a command concerns.
 
-use crate::model::commands::requests::{self, Taken};
-use crate::model::commands::{Command, Facts, Origin, Reach};
-use crate::model::lab::groups::addressed;
+use crate::model::commands::requests::{self, Accepted};
+use crate::model::commands::{Command, CommandFacts, Origin, CommandScope};
+use crate::model::lab::groups::route_effects;
 use crate::model::lab::messages::{Effect, Msg};
 use crate::model::nodes::sample::Observation;
 use crate::model::nodes::topology::GroupName;
 use crate::model::{Group, Lab, ModelMut, NodeName, OpId};
 
 /// The groups that a message concerns.
-pub fn concerned(lab: &Lab, msg: &Msg) -> Vec<usize> {
-    let of_node = |name: &NodeName| vec![lab.home(name).unwrap_or(0)];
+pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
+    let of_node = |name: &NodeName| vec![lab.group_of_node(name).unwrap_or(0)];
     let of_op = |id: &OpId| vec![lab.shared.ops.get(id).map_or(0, |op| op.group)];
     match msg {
         Msg::Observed(Observation::Node(name, _))
@@ -22,7 +22,7 @@ pub fn concerned(lab: &Lab, msg: &Msg) -> Vec<usize> {
         Msg::Reached(id, _) | Msg::Done(id, _) => of_op(id),
         Msg::Observed(Observation::Engine(_) | Observation::Traffic(_) | Observation::Disk(_))
         | Msg::Tick
-        | Msg::StoodStill(_) => (0..lab.count()).collect(),
+        | Msg::Stalled(_) => (0..lab.count()).collect(),
         Msg::Open(_)
         | Msg::Command(..)
         | Msg::Play(_)
@@ -39,41 +39,41 @@ pub fn concerned(lab: &Lab, msg: &Msg) -> Vec<usize> {
 
 /// The groups that a command is for, and the command without the group's name. The error says what is missing.
 fn target_groups<'a>(lab: &Lab, command: &'a Command) -> Result<(Vec<usize>, &'a Command), String> {
-    let (group, command) = command.aim();
+    let (group, command) = command.split_group();
     if let Some(name) = group {
-        return lab.named(name).map(|number| (vec![number], command)).ok_or_else(|| no_group(lab, name));
+        return lab.group_by_name(name).map(|number| (vec![number], command)).ok_or_else(|| no_group(lab, name));
     }
     let facts = command.facts();
-    let groups = match facts.reach {
-        Reach::Lab => vec![0],
-        Reach::EachGroup => (0..lab.count()).collect(),
-        Reach::Group if lab.count() == 1 => vec![0],
-        Reach::Group => vec![group_of_nodes(lab, &facts)?.ok_or_else(|| ask_for_group(lab, command))?],
+    let groups = match facts.scope {
+        CommandScope::Lab => vec![0],
+        CommandScope::EachGroup => (0..lab.count()).collect(),
+        CommandScope::Group if lab.count() == 1 => vec![0],
+        CommandScope::Group => vec![group_of_nodes(lab, &facts)?.ok_or_else(|| ask_for_group(lab, command))?],
     };
     Ok((groups, command))
 }
 
 /// The group that has all these nodes; None if there are no nodes.
-fn group_of_nodes(lab: &Lab, facts: &Facts) -> Result<Option<usize>, String> {
+fn group_of_nodes(lab: &Lab, facts: &CommandFacts) -> Result<Option<usize>, String> {
     let mut found: Option<(usize, &NodeName)> = None;
     for name in &facts.names {
-        let home = lab.home(name).ok_or_else(|| {
+        let group = lab.group_of_node(name).ok_or_else(|| {
             let names: Vec<&str> = lab.groups.iter().flat_map(Group::names).map(NodeName::as_str).collect();
             format!("there is no node {name}; the nodes are {}", names.join(", "))
         })?;
         match found {
-            Some((other, first)) if other != home => {
-                if facts.crosses
+            Some((other, first)) if other != group => {
+                if facts.crosses_groups
                     && lab.shared.subscription_status.iter().any(|subscription| subscription.links(first, name))
                 {
                     continue;
                 }
                 return Err(format!("{first} and {name} are in different groups, and nothing links them"));
             }
-            _ => found = Some((home, name)),
+            _ => found = Some((group, name)),
         }
     }
-    Ok(found.map(|(home, _)| home))
+    Ok(found.map(|(group, _)| group))
 }
 
 fn no_group(lab: &Lab, name: &GroupName) -> String {
@@ -85,44 +85,44 @@ fn no_group(lab: &Lab, name: &GroupName) -> String {
 }
 
 fn ask_for_group(lab: &Lab, command: &Command) -> String {
-    let word = command.aims_by().unwrap_or("in");
+    let word = command.group_preposition().unwrap_or("in");
     let choices: Vec<String> = lab.shared.group_names.iter().map(|name| format!("`{command} {word} {name}`")).collect();
     format!("in which group? {}", choices.join(" or "))
 }
 
 /// Starts a command; the error says why it is refused. It counts as started if at least one group accepts it.
-pub fn request(lab: &mut Lab, command: Command, origin: Origin) -> Result<Taken, String> {
-    if let Some(parts) = command.in_parts(&lab.shared.places).filter(|parts| !parts.is_empty()) {
+pub fn request(lab: &mut Lab, command: Command, origin: Origin) -> Result<Accepted, String> {
+    if let Some(parts) = command.expand(&lab.shared.regions).filter(|parts| !parts.is_empty()) {
         return combine_results(parts.into_iter().map(|part| request(lab, part, origin)));
     }
-    in_its_groups(lab, &command, |model, command| requests::request(model, command, origin))
+    start_in_groups(lab, &command, |model, command| requests::request(model, command, origin))
 }
 
 /// Starts a lesson's command without validating it, for a dry run that knows too little about the cluster.
-pub fn assume(lab: &mut Lab, command: &Command) -> Vec<Effect> {
-    let taken = in_its_groups(lab, command, |model, command| requests::begin(model, None, command, Origin::Script));
-    taken.map(|(_, effects)| effects).unwrap_or_default()
+pub fn start_unchecked(lab: &mut Lab, command: &Command) -> Vec<Effect> {
+    let accepted = start_in_groups(lab, command, |model, command| requests::start(model, None, command, Origin::Script));
+    accepted.map(|(_, effects)| effects).unwrap_or_default()
 }
 
-fn in_its_groups(
+fn start_in_groups(
     lab: &mut Lab,
     command: &Command,
-    begin: impl Fn(&mut ModelMut, Command) -> Result<Taken, String>,
-) -> Result<Taken, String> {
+    start: impl Fn(&mut ModelMut, Command) -> Result<Accepted, String>,
+) -> Result<Accepted, String> {
     let (groups, command) = target_groups(lab, command)?;
     combine_results(groups.into_iter().map(|group| {
-        let (ids, effects) = begin(&mut lab.nth_mut(group), command.clone())?;
-        Ok((ids, addressed(group, effects)))
+        let (ids, effects) = start(&mut lab.nth_mut(group), command.clone())?;
+        Ok((ids, route_effects(group, effects)))
     }))
 }
 
 /// Combines the results of several groups: an error only if all refused.
-fn combine_results(all: impl Iterator<Item = Result<Taken, String>>) -> Result<Taken, String> {
-    let (begun, refused): (Vec<_>, Vec<_>) = all.partition(Result::is_ok);
+fn combine_results(all: impl Iterator<Item = Result<Accepted, String>>) -> Result<Accepted, String> {
+    let (started, refused): (Vec<_>, Vec<_>) = all.partition(Result::is_ok);
     match refused.into_iter().next_back() {
-        Some(why) if begun.is_empty() => why,
+        Some(why) if started.is_empty() => why,
         _ => {
-            let (ids, effects): (Vec<_>, Vec<_>) = begun.into_iter().flatten().unzip();
+            let (ids, effects): (Vec<_>, Vec<_>) = started.into_iter().flatten().unzip();
             Ok((ids.into_iter().flatten().collect(), effects.into_iter().flatten().collect()))
         }
     }

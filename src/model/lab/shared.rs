@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::model::commands::Origin;
-use crate::model::lab::journal::{Entry, Journal, Tone, Who};
+use crate::model::lab::journal::{JournalEntry, Journal, Tone, Actor};
 use crate::model::lab::messages::Platform;
 use crate::model::lessons::script::Script;
 use crate::model::network::links::{Links, Traffic};
-use crate::model::network::places::Places;
+use crate::model::network::regions::Regions;
 use crate::model::nodes::sql_result::SqlResult;
-use crate::model::nodes::sql_sessions::Session;
+use crate::model::nodes::sql_sessions::SqlSessionStatus;
 use crate::model::nodes::topology::{GroupName, Subscription, Topology};
-use crate::model::primaries::shared_rows::{DiffResult, Settling};
+use crate::model::primaries::shared_rows::{DiffResult, ConflictPolicy};
 use crate::model::primaries::subscriptions::SubscriptionStatus;
-use crate::model::work::comparison::Comparison;
+use crate::model::work::comparison::ComparisonTable;
 use crate::model::work::exam::{Grade, Trial};
-use crate::model::{ExactStep, NodeName, Op, OpId, Stage, Stamp};
+use crate::model::{ExactStep, NodeName, Op, OpId, LabStage, Stamp};
 
 /// The state that all groups share.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub struct Shared {
     /// The time of the latest message.
     pub now: Stamp,
     /// Whether the lab is starting, live or failed.
-    pub stage: Stage,
+    pub stage: LabStage,
     /// The lab's id.
     pub lab: String,
     /// The names of the groups; empty in a lab of one group.
@@ -57,9 +57,11 @@ pub struct Shared {
     /// The faults of all links, also of links that don't exist yet.
     pub links: Links,
     /// Where nodes and clients are. Faults come on top of the distances.
-    pub places: Places,
+    #[serde(rename = "places")]
+pub regions: Regions,
     /// The primary of each named group.
-    pub heads: BTreeMap<GroupName, NodeName>,
+    #[serde(rename = "heads")]
+pub primaries: BTreeMap<GroupName, NodeName>,
     /// Which group subscribes to which now; `topology` has the initial set.
     pub subscriptions: Vec<Subscription>,
     /// The status of each subscription.
@@ -69,27 +71,34 @@ pub struct Shared {
     /// When that was.
     pub compared_at: Stamp,
     /// The conflict policy.
-    pub settling: Settling,
+    #[serde(rename = "settling")]
+pub conflict_policy: ConflictPolicy,
     /// The last measurements of `compare`, one table for each subject.
-    pub measured: Vec<Comparison>,
+    #[serde(rename = "measured")]
+pub comparisons: Vec<ComparisonTable>,
     /// The last trial of an exam, its grade, and why.
     pub exam: Option<(Trial, Grade, String)>,
     /// The traffic of the links.
     pub traffic: Vec<Traffic>,
     /// Whether programs other than the lab's own have connected to its servers.
-    pub has_programs: bool,
+    #[serde(rename = "has_programs")]
+pub has_external_clients: bool,
     /// When replab last resumed after a stall: no server is to blame for silence before that.
-    pub stood_still: Option<Stamp>,
+    #[serde(rename = "stood_still")]
+pub stall_ended_at: Option<Stamp>,
     /// The result of the last `sql`, and its node.
     pub sql: Option<(NodeName, SqlResult)>,
     /// The same for the last one that the user ran: a lesson may run its own right after it.
-    pub own_sql: Option<(NodeName, SqlResult)>,
+    #[serde(rename = "own_sql")]
+pub user_sql: Option<(NodeName, SqlResult)>,
     /// The results of the last operations that ran SQL.
-    pub answers: BTreeMap<OpId, SqlResult>,
+    #[serde(rename = "answers")]
+pub sql_results: BTreeMap<OpId, SqlResult>,
     /// The persistent sessions, by name.
-    pub sessions: BTreeMap<NodeName, Session>,
+    pub sessions: BTreeMap<NodeName, SqlSessionStatus>,
     /// How the last operations ended, for a lesson that waits for them: None means success.
-    pub ended: BTreeMap<OpId, Option<String>>,
+    #[serde(rename = "ended")]
+pub finished_ops: BTreeMap<OpId, Option<String>>,
     /// Operations in progress.
     pub ops: BTreeMap<OpId, Op>,
     /// The number of the next operation.
@@ -98,7 +107,8 @@ pub struct Shared {
     /// The lesson, if one plays.
     pub script: Option<Script>,
     /// A lesson that was left and can be resumed.
-    pub set_aside: Option<Script>,
+    #[serde(rename = "set_aside")]
+pub suspended_script: Option<Script>,
 }
 
 impl Shared {
@@ -113,18 +123,18 @@ impl Shared {
     }
 
     /// Whether a command is a part of the running trial, not an action of the learner.
-    pub fn is_examiners(&self, origin: Origin) -> bool {
-        matches!((origin, &self.exam), (Origin::Outside(_), Some((_, Grade::Running, _))))
+    pub fn is_from_exam(&self, origin: Origin) -> bool {
+        matches!((origin, &self.exam), (Origin::External(_), Some((_, Grade::Running, _))))
     }
 
     /// The lesson that plays, or the one that was left.
     pub fn lesson(&self) -> Option<&Script> {
-        self.script.as_ref().or(self.set_aside.as_ref())
+        self.script.as_ref().or(self.suspended_script.as_ref())
     }
 
     /// Writes a message about the whole lab into the journal.
-    pub(in crate::model) fn announce(&mut self, who: Who, tone: Tone, text: impl Into<String>, steps: Vec<ExactStep>) {
+    pub(in crate::model) fn announce(&mut self, actor: Actor, tone: Tone, text: impl Into<String>, steps: Vec<ExactStep>) {
         let at = self.now;
-        self.journal.add(Entry { at, who, tone, text: text.into(), steps });
+        self.journal.add(JournalEntry { at, actor, tone, text: text.into(), steps });
     }
 }

@@ -2,9 +2,9 @@
 
 use crate::model::commands::{Command, Origin, member, outcomes, requests};
 use crate::model::failover::{client_failover, downtime, poll_standbys, promotion};
-use crate::model::lab::journal::{Tone, Who};
-use crate::model::lab::messages::{Effect, Happened, Msg, Outcome, Reached};
-use crate::model::lab::{fault_log, first_state, observations, routing, wording};
+use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::messages::{Effect, OpOutput, Msg, OpOutcome, Milestone};
+use crate::model::lab::{fault_log, initial_state, observations, routing, wording};
 use crate::model::lessons::playing;
 use crate::model::nodes::disk;
 use crate::model::nodes::sample::Observation;
@@ -17,15 +17,15 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
     lab.shared.now = lab.shared.now.max(at);
     let writes = matches!(msg, Msg::Tried(_) | Msg::Wrote(_) | Msg::Of(..));
     let mut effects = match msg {
-        Msg::Open(opening) => first_state::open(lab, *opening),
-        Msg::Command(command, origin) => requested(lab, command, origin),
+        Msg::Open(opening) => initial_state::open(lab, *opening),
+        Msg::Command(command, origin) => on_command(lab, command, origin),
         Msg::Play(key) => playing::key(lab, key),
-        Msg::Observed(Observation::Disk(free)) => disk::note_free_space(lab, free),
-        Msg::Of(group, msg) if group < lab.count() => lab.follow(group, |model| apply_to_group(model, *msg)),
-        Msg::Done(id, Outcome { result: Ok(up @ Happened::BroughtUp { .. }), steps }) => {
-            let outcome = Outcome { result: Ok(up.clone()), steps };
-            let first = lab.follow(0, |model| outcomes::done(model, id, outcome));
-            let others = (1..lab.count()).flat_map(|group| lab.follow(group, |model| model.begin_anew(&up)));
+        Msg::Observed(Observation::Disk(free)) => disk::record_free_space(lab, free),
+        Msg::Of(group, msg) if group < lab.count() => lab.with_group(group, |model| apply_to_group(model, *msg)),
+        Msg::Done(id, OpOutcome { result: Ok(up @ OpOutput::BroughtUp { .. }), steps }) => {
+            let outcome = OpOutcome { result: Ok(up.clone()), steps };
+            let first = lab.with_group(0, |model| outcomes::complete(model, id, outcome));
+            let others = (1..lab.count()).flat_map(|group| lab.with_group(group, |model| model.reset_state(&up)));
             first.into_iter().chain(others.collect::<Vec<_>>()).collect()
         }
         msg @ (Msg::Observed(_)
@@ -43,24 +43,24 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         | Msg::Done(..)
         | Msg::Of(..)
         | Msg::Tick
-        | Msg::StoodStill(_)) => {
-            let groups = routing::concerned(lab, &msg);
+        | Msg::Stalled(_)) => {
+            let groups = routing::affected_groups(lab, &msg);
             // The last group takes the message itself, so a lab of one group copies nothing.
             let copies = std::iter::repeat_n(msg, groups.len());
             let by_group = groups.into_iter().zip(copies);
-            by_group.flat_map(|(group, msg)| lab.follow(group, |model| apply_to_group(model, msg))).collect()
+            by_group.flat_map(|(group, msg)| lab.with_group(group, |model| apply_to_group(model, msg))).collect()
         }
     };
     if !writes {
         effects.extend(subscription_status::refresh_subscriptions(lab));
         effects.extend(client_failover::move_clients(lab));
         effects.extend(client_limit::limit_clients(lab));
-        effects.extend(lab.each(read_routing::route_reads));
+        effects.extend(lab.for_each_group(read_routing::route_reads));
     }
     lab.close_dead_sessions();
-    effects.extend(lab.each(requests::take_up));
+    effects.extend(lab.for_each_group(requests::resume_deferred));
     effects.extend(playing::advance(lab));
-    lab.each(|model| {
+    lab.for_each_group(|model| {
         fault_log::record_faults(model);
         downtime::update_downtime(model);
         Vec::new()
@@ -71,22 +71,22 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
 }
 
 /// Starts a command, or logs why it is refused.
-fn requested(lab: &mut Lab, command: Command, origin: Origin) -> Vec<Effect> {
-    let is_examiners = lab.shared.is_examiners(origin);
-    let undo = command.undone_by(lab.first());
+fn on_command(lab: &mut Lab, command: Command, origin: Origin) -> Vec<Effect> {
+    let is_from_exam = lab.shared.is_from_exam(origin);
+    let undo = command.inverse(lab.first());
     let (answer, mut effects) = match routing::request(lab, command.clone(), origin) {
         Ok((ops, effects)) => {
-            if !is_examiners {
-                playing::heard(lab, &command, &ops, undo);
+            if !is_from_exam {
+                playing::on_user_command(lab, &command, &ops, undo);
             }
             (Ok(ops), effects)
         }
         Err(why) => {
-            lab.say(origin.into(), Tone::Bad, format!("{command}: {why}"));
+            lab.log(origin.into(), Tone::Bad, format!("{command}: {why}"));
             (Err(why), Vec::new())
         }
     };
-    if let Origin::Outside(number) = origin {
+    if let Origin::External(number) = origin {
         effects.push(Effect::Answer(number, answer));
     }
     effects
@@ -94,9 +94,9 @@ fn requested(lab: &mut Lab, command: Command, origin: Origin) -> Vec<Effect> {
 
 fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
     match msg {
-        Msg::Observed(observation) => observations::observed(model, observation),
-        Msg::Tried(ranges) => write_results::tried(model, &ranges),
-        Msg::Wrote(answers) => write_results::wrote(model, &answers),
+        Msg::Observed(observation) => observations::on_observation(model, observation),
+        Msg::Tried(ranges) => write_results::on_attempts(model, &ranges),
+        Msg::Wrote(answers) => write_results::on_acks(model, &answers),
         Msg::Pulse(pulse) => write_results::pulse(model, pulse),
         Msg::Reads(pulse) => {
             let now = model.shared.now;
@@ -104,16 +104,16 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
             Vec::new()
         }
         Msg::Phase(node, text) => observations::phase(model, node.as_ref(), text),
-        Msg::Reached(id, Reached::Counted(only)) => {
-            member::counted(model, id, &only);
+        Msg::Reached(id, Milestone::Counted(only)) => {
+            member::report_stranded_rows(model, id, &only);
             Vec::new()
         }
-        Msg::Reached(_, Reached::Compared(table)) => {
-            comparison::replace_table(&mut model.shared.measured, table);
+        Msg::Reached(_, Milestone::Compared(table)) => {
+            comparison::replace_table(&mut model.shared.comparisons, table);
             Vec::new()
         }
         Msg::Reached(id, reached) => promotion::reached(model, id, reached),
-        Msg::Probed(node, probe) => poll_standbys::probed(model, &node, &probe),
+        Msg::Probed(node, probe) => poll_standbys::on_probe(model, &node, &probe),
         Msg::FirstAck(node) => {
             promotion::first_ack(model, &node);
             model.writer.arrived = Some(node);
@@ -122,28 +122,28 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         Msg::SessionEnded(name, why) => outcomes::session_lost(model, &name, &why),
         Msg::OtherSlots(node, slots) => {
             let (tone, text) = wording::other_slots(&node, &slots);
-            model.say(Who::Lab, tone, text);
+            model.log(Actor::Lab, tone, text);
             Vec::new()
         }
-        Msg::Done(id, outcome) => outcomes::done(model, id, outcome),
+        Msg::Done(id, outcome) => outcomes::complete(model, id, outcome),
         Msg::Graded(trial, grade, why) => {
             model.shared.exam = Some((trial, grade, why.clone()));
-            model.shared.announce(Who::Lab, grade.tone(), format!("exam {trial} {}: {why}", grade.word()), Vec::new());
+            model.shared.announce(Actor::Lab, grade.tone(), format!("exam {trial} {}: {why}", grade.word()), Vec::new());
             Vec::new()
         }
         Msg::Tick => observations::tick(model),
-        Msg::StoodStill(ms) => observations::stood_still(model, ms),
+        Msg::Stalled(ms) => observations::on_stall(model, ms),
         Msg::Open(_) | Msg::Command(..) | Msg::Play(_) | Msg::Of(..) => Vec::new(),
     }
 }
 
-impl From<Origin> for Who {
+impl From<Origin> for Actor {
     fn from(origin: Origin) -> Self {
         match origin {
-            Origin::You => Self::You,
+            Origin::User => Self::User,
             Origin::Script => Self::Script,
             Origin::Lab => Self::Lab,
-            Origin::Outside(_) => Self::Outside,
+            Origin::External(_) => Self::External,
         }
     }
 }

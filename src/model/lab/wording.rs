@@ -1,11 +1,11 @@
 //! Journal messages about events that no command caused.
 
 use crate::model::basics::terms::WalStatus;
-use crate::model::basics::text::{one_or, plural};
+use crate::model::basics::text::{singular_or_plural, plural};
 use crate::model::failover::downtime;
-use crate::model::failover::lineage::Era;
+use crate::model::failover::lineage::HistoryEntry;
 use crate::model::lab::journal::Tone;
-use crate::model::nodes::sample::{Locked, OtherSlots, SlotRow};
+use crate::model::nodes::sample::{LockWait, OtherSlots, SlotRow};
 use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::{Model, Node, NodeName};
 
@@ -26,9 +26,9 @@ pub fn unreachable(name: &NodeName, why: &str) -> String {
 }
 
 /// For sessions that wait for a lock.
-pub fn locked(name: &NodeName, locked: &Locked) -> String {
-    let Locked { waiting, table, pid, holder, query, open_s } = locked;
-    let (sessions, wait) = (plural(*waiting, "session"), one_or(*waiting, "waits", "wait"));
+pub fn locked(name: &NodeName, locked: &LockWait) -> String {
+    let LockWait { waiting, table, pid, holder, query, open_s } = locked;
+    let (sessions, wait) = (plural(*waiting, "session"), singular_or_plural(*waiting, "waits", "wait"));
     let holder = if holder.is_empty() { String::new() } else { format!(" ({holder})") };
     format!(
         "{sessions} on {name} {wait} for a lock on {table}. Process {pid}{holder} holds it, in a transaction that has been open for {open_s} s; its last \
@@ -44,7 +44,7 @@ pub fn too_far_ahead(model: Model, name: &NodeName) -> String {
     };
     let pair = model.pair(name, &upstream);
     let why = match (pair.node.last(), pair.source.get(pair.node.len())) {
-        (Some(own), Some(next)) if pair.node.iter().zip(&pair.source).all(|(a, b)| a.no == b.no) => {
+        (Some(own), Some(next)) if pair.node.iter().zip(&pair.source).all(|(a, b)| a.index == b.index) => {
             format!("{name} has replayed more of {own} than {} had when it started timeline {}", next.by, next.id)
         }
         _ => format!("{name} has replayed WAL that is not part of {upstream}'s history"),
@@ -53,10 +53,10 @@ pub fn too_far_ahead(model: Model, name: &NodeName) -> String {
 }
 
 /// For a standby whose history differs from its upstream's.
-pub fn parted(model: Model, name: &NodeName, upstream: &NodeName) -> String {
+pub fn diverged(model: Model, name: &NodeName, upstream: &NodeName) -> String {
     let pair = model.pair(name, upstream);
-    let on = |line: &[Era]| line.last().map_or_else(|| "a history of its own".to_owned(), ToString::to_string);
-    let why = pair.one_number().map_or_else(
+    let on = |line: &[HistoryEntry]| line.last().map_or_else(|| "a history of its own".to_owned(), ToString::to_string);
+    let why = pair.id_collision().map_or_else(
         || format!("{name} is on {}, and {upstream} on {}", on(&pair.node), on(&pair.source)),
         |why| format!("{why}. PostgreSQL compares only numbers and may stream all the same"),
     );
@@ -64,16 +64,16 @@ pub fn parted(model: Model, name: &NodeName, upstream: &NodeName) -> String {
 }
 
 /// For a session that ended unexpectedly. A server says why it ends a session; a killed server process says nothing.
-pub fn session_lost(model: Model, session: &NodeName, node: &NodeName, said: &str) -> String {
-    let during = model.begun().find(|command| downtime::ends(model, command, node));
-    match (said, during) {
+pub fn session_lost(model: Model, session: &NodeName, node: &NodeName, message: &str) -> String {
+    let during = model.active_commands().find(|command| downtime::ends(model, command, node));
+    match (message, during) {
         ("", Some(command)) => {
             format!("the session {session} is gone: its connection to {node} ended without a message during `{command}`")
         }
         ("", None) => format!(
             "the session {session} is gone: its connection to {node} ended without a message. A killed server process sends none"
         ),
-        (said, _) => format!("{node} has ended the session {session}: {said}"),
+        (message, _) => format!("{node} has ended the session {session}: {message}"),
     }
 }
 
@@ -128,9 +128,9 @@ pub fn slot(model: Model, on: &NodeName, row: &SlotRow) -> (Tone, String) {
 
 /// For the slots of other programs on a node that is a standby again.
 pub fn other_slots(node: &NodeName, slots: &OtherSlots) -> (Tone, String) {
-    let (source, mut said) = (&slots.source, Vec::new());
+    let (source, mut sentences) = (&slots.source, Vec::new());
     if let Some(first) = slots.kept.first() {
-        said.push(format!(
+        sentences.push(format!(
             "{node} still has slots of other programs: {}. They did not move to {source}. Each keeps its WAL on {node} until it is dropped: \
              `sql {node} SELECT pg_drop_replication_slot('{first}')`",
             slots.kept.join(", ")
@@ -138,14 +138,14 @@ pub fn other_slots(node: &NodeName, slots: &OtherSlots) -> (Tone, String) {
     }
     if !slots.gone.is_empty() {
         let gone = slots.gone.join(", ");
-        said.push(format!("Slots of other programs were discarded with the old data of {node}: {gone}"));
+        sentences.push(format!("Slots of other programs were discarded with the old data of {node}: {gone}"));
     }
     if !slots.moved.is_empty() {
         let moved = slots.moved.join(", ");
-        said.push(format!("Failover slots are on {source} now, and {node} has dropped its old ones: {moved}"));
+        sentences.push(format!("Failover slots are on {source} now, and {node} has dropped its old ones: {moved}"));
     }
     let is_left_alone = slots.kept.is_empty() && slots.gone.is_empty();
-    (if is_left_alone { Tone::Plain } else { Tone::Warn }, said.join(". "))
+    (if is_left_alone { Tone::Plain } else { Tone::Warn }, sentences.join(". "))
 }
 
 #[cfg(test)]
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_of_others_are_told_with_what_they_cost_and_how_they_go() {
+    fn foreign_slots_are_reported_with_cost_and_drop_command() {
         let all = |names: &[&str]| names.iter().map(ToString::to_string).collect();
         let name = |text: &str| text.parse::<NodeName>().expect("a name");
         let slots = |kept: &[&str], moved: &[&str]| OtherSlots {

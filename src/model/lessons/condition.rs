@@ -5,15 +5,15 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-mod figure;
+mod metric;
 mod goal;
 mod quantities;
 mod words;
 
 pub use crate::model::basics::units::Dimension;
-pub use figure::Figure;
-pub use quantities::{Of, QUANTITIES, Quantity, Value};
-pub use words::BAD_SESSION;
+pub use metric::Metric;
+pub use quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
+pub use words::SESSION_NAME_RULE;
 pub(super) use words::log_line;
 
 use crate::model::basics::aliases::recorded_spelling;
@@ -22,7 +22,7 @@ use crate::model::nodes::topology::GroupName;
 use crate::model::{Model, NodeName};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cmp {
+enum Comparison {
     Eq,
     Ne,
     Lt,
@@ -30,28 +30,28 @@ enum Cmp {
     Gt,
     Ge,
     /// Contains this text.
-    Has,
+    Contains,
     /// Doesn't contain it.
-    Lacks,
+    NotContains,
 }
 
-impl Cmp {
+impl Comparison {
     /// Whether it looks for a part of a text.
     fn searches(self) -> bool {
-        matches!(self, Self::Has | Self::Lacks)
+        matches!(self, Self::Contains | Self::NotContains)
     }
 }
 
-const COMPARISONS: [(&str, Cmp); 9] = [
-    ("!~", Cmp::Lacks),
-    ("~", Cmp::Has),
-    ("!=", Cmp::Ne),
-    ("<=", Cmp::Le),
-    (">=", Cmp::Ge),
-    ("==", Cmp::Eq),
-    ("=", Cmp::Eq),
-    ("<", Cmp::Lt),
-    (">", Cmp::Gt),
+const COMPARISONS: [(&str, Comparison); 9] = [
+    ("!~", Comparison::NotContains),
+    ("~", Comparison::Contains),
+    ("!=", Comparison::Ne),
+    ("<=", Comparison::Le),
+    (">=", Comparison::Ge),
+    ("==", Comparison::Eq),
+    ("=", Comparison::Eq),
+    ("<", Comparison::Lt),
+    (">", Comparison::Gt),
 ];
 
 /// A comparison of a quantity with a value.
@@ -60,82 +60,83 @@ const COMPARISONS: [(&str, Cmp); 9] = [
 pub struct Condition {
     /// The text, as it was written.
     pub text: String,
-    figure: Figure,
-    cmp: Cmp,
-    value: Value,
+    #[serde(rename = "figure")]
+metric: Metric,
+    cmp: Comparison,
+    value: QuantityValue,
 }
 
 /// Why a text is not a valid condition.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct BadCondition(String);
+pub struct ConditionError(String);
 
 impl Condition {
     /// Whether it holds now, and the quantity's value. With an unknown value it never holds.
-    pub fn check(&self, model: Model) -> (bool, Value) {
-        let now = self.figure.now(model);
-        if let (Cmp::Has | Cmp::Lacks, Value::Text(part)) = (self.cmp, &self.value) {
-            return words::search(now, self.cmp == Cmp::Has, part);
+    pub fn check(&self, model: Model) -> (bool, QuantityValue) {
+        let now = self.metric.now(model);
+        if let (Comparison::Contains | Comparison::NotContains, QuantityValue::Text(part)) = (self.cmp, &self.value) {
+            return words::search(now, self.cmp == Comparison::Contains, part);
         }
         (holds(&now, self.cmp, &self.value), now)
     }
 
     /// A value of its quantity, with the unit.
-    pub fn shown(&self, value: &Value) -> String {
-        self.figure.quantity.shown(value)
+    pub fn format_value(&self, value: &QuantityValue) -> String {
+        self.metric.quantity.format_value(value)
     }
 
     /// The quantity, and its argument.
-    pub fn figure(&self) -> &Figure {
-        &self.figure
+    pub fn metric(&self) -> &Metric {
+        &self.metric
     }
 
     /// The quantity's name.
     pub fn quantity(&self) -> &'static str {
-        self.figure.quantity()
+        self.metric.quantity()
     }
 
     /// The quantity's node argument.
     pub fn node(&self) -> Option<&NodeName> {
-        self.figure.node()
+        self.metric.node()
     }
 
     /// The group that it names.
     pub fn group(&self) -> Option<&GroupName> {
-        self.figure.group.as_ref()
+        self.metric.group.as_ref()
     }
 
     /// Whether it must name a group where a lab has several: it names no node or session, and its value isn't the same for all groups.
-    pub fn is_of_a_group(&self) -> bool {
+    pub fn is_per_group(&self) -> bool {
         const SHARED: [&str; 6] = ["copies", "disk_free", "sql_rows", "sql_value", "sqlstate", "writer_held"];
-        self.figure.of.is_none() && !SHARED.contains(&self.quantity())
+        self.metric.of.is_none() && !SHARED.contains(&self.quantity())
     }
 
     /// The node's name that it compares with, if its quantity is `primary`.
     pub fn named(&self) -> Option<&str> {
-        let Value::Text(name) = &self.value else { return None };
+        let QuantityValue::Text(name) = &self.value else { return None };
         (self.quantity() == "primary" && !self.cmp.searches()).then_some(name)
     }
 
     /// The word that its quantity must equal, if it is a word.
-    pub fn is(&self) -> Option<&str> {
-        if let (Value::Text(word), Cmp::Eq) = (&self.value, self.cmp) { Some(word) } else { None }
+    pub fn expected_word(&self) -> Option<&str> {
+        if let (QuantityValue::Text(word), Comparison::Eq) = (&self.value, self.cmp) { Some(word) } else { None }
     }
 
     /// A lint: why this well-formed condition can never hold, or never fail.
-    pub fn doubt(&self) -> Option<String> {
-        let (quantity, name) = (self.figure.quantity, self.quantity());
+    pub fn lint(&self) -> Option<String> {
+        let (quantity, name) = (self.metric.quantity, self.quantity());
         let is_of_sign = |c: &char| "!=<>~".contains(*c);
         let sign: String = self.text.chars().skip_while(|c| !is_of_sign(c)).take_while(is_of_sign).collect();
         if COMPARISONS.iter().all(|(known, _)| *known != sign) {
             return Some(format!("`{sign}` is no comparison; there are = != < <= > >= ~ !~"));
         }
-        let ordered = matches!(self.cmp, Cmp::Lt | Cmp::Le | Cmp::Gt | Cmp::Ge);
+        let ordered = matches!(self.cmp, Comparison::Lt | Comparison::Le | Comparison::Gt | Comparison::Ge);
         match (&self.value, quantity.dimension) {
-            (Value::Number(n), Dimension::Count) if n.fract() != 0.0 && name != "commits_per_s" && !ordered => {
+            (QuantityValue::Number(n), Dimension::Count) if n.fract() != 0.0 && name != "commits_per_s" && !ordered => {
                 Some(format!("`{name}` is a whole number; it is never {n}"))
             }
-            (Value::Text(_), _) if ordered && words::vocabulary(name).is_some() => {
+            (QuantityValue::Text(_), _) if ordered && words::vocabulary(name).is_some() => {
                 Some(format!("`{name}` is a word, and words are compared with = or !="))
             }
             _ => None,
@@ -144,28 +145,28 @@ impl Condition {
 
     /// The quantity's session argument.
     pub fn of_session(&self) -> Option<&NodeName> {
-        self.figure.of.as_ref().filter(|_| self.figure.quantity.of == Of::Session)
+        self.metric.of.as_ref().filter(|_| self.metric.quantity.of == ArgumentKind::Session)
     }
 }
 
-fn holds(now: &Value, cmp: Cmp, value: &Value) -> bool {
+fn holds(now: &QuantityValue, cmp: Comparison, value: &QuantityValue) -> bool {
     let order = match (now, value) {
-        (Value::Number(a), Value::Number(b)) => a.partial_cmp(b),
-        (Value::Text(a), Value::Text(b)) if a.eq_ignore_ascii_case(b) => Some(std::cmp::Ordering::Equal),
-        (Value::Text(a), Value::Text(b)) => match (a.parse::<f64>(), b.parse::<f64>()) {
+        (QuantityValue::Number(a), QuantityValue::Number(b)) => a.partial_cmp(b),
+        (QuantityValue::Text(a), QuantityValue::Text(b)) if a.eq_ignore_ascii_case(b) => Some(std::cmp::Ordering::Equal),
+        (QuantityValue::Text(a), QuantityValue::Text(b)) => match (a.parse::<f64>(), b.parse::<f64>()) {
             (Ok(a), Ok(b)) => a.partial_cmp(&b),
             _ => Some(a.cmp(b)),
         },
         _ => None,
     };
     order.is_some_and(|o| match cmp {
-        Cmp::Eq => o.is_eq(),
-        Cmp::Ne => o.is_ne(),
-        Cmp::Lt => o.is_lt(),
-        Cmp::Le => o.is_le(),
-        Cmp::Gt => o.is_gt(),
-        Cmp::Ge => o.is_ge(),
-        Cmp::Has | Cmp::Lacks => false,
+        Comparison::Eq => o.is_eq(),
+        Comparison::Ne => o.is_ne(),
+        Comparison::Lt => o.is_lt(),
+        Comparison::Le => o.is_le(),
+        Comparison::Gt => o.is_gt(),
+        Comparison::Ge => o.is_ge(),
+        Comparison::Contains | Comparison::NotContains => false,
     })
 }
 
@@ -182,64 +183,64 @@ impl From<Condition> for String {
 }
 
 impl TryFrom<String> for Condition {
-    type Error = BadCondition;
+    type Error = ConditionError;
 
-    fn try_from(text: String) -> Result<Self, BadCondition> {
+    fn try_from(text: String) -> Result<Self, ConditionError> {
         text.parse()
     }
 }
 
 impl FromStr for Condition {
-    type Err = BadCondition;
+    type Err = ConditionError;
 
-    fn from_str(text: &str) -> Result<Self, BadCondition> {
+    fn from_str(text: &str) -> Result<Self, ConditionError> {
         // Of operators at the same position the longest counts, so that `<=` isn't read as `<`.
         let (at, sign, cmp) = COMPARISONS
             .iter()
             .filter_map(|(sign, cmp)| text.find(sign).map(|at| (at, *sign, *cmp)))
             .min_by_key(|(at, sign, _)| (*at, std::cmp::Reverse(sign.len())))
-            .ok_or_else(figure::bad_form)?;
+            .ok_or_else(metric::syntax_error)?;
         let (left, right) = (text[..at].trim(), text[at + sign.len()..].trim());
-        let figure: Figure = left.parse()?;
-        let quantity = figure.quantity;
-        words::check_comparison(quantity, cmp).map_err(BadCondition)?;
+        let metric: Metric = left.parse()?;
+        let quantity = metric.quantity;
+        words::check_comparison(quantity, cmp).map_err(ConditionError)?;
         let value = parse_value(quantity, right)?;
-        if let (Value::Text(word), false) = (&value, cmp.searches()) {
-            words::check_word(quantity.name, word).map_err(BadCondition)?;
+        if let (QuantityValue::Text(word), false) = (&value, cmp.searches()) {
+            words::check_word(quantity.name, word).map_err(ConditionError)?;
         }
-        Ok(Self { text: text.trim().to_owned(), figure, cmp, value })
+        Ok(Self { text: text.trim().to_owned(), metric, cmp, value })
     }
 }
 
-fn parse_value(quantity: &Quantity, right: &str) -> Result<Value, BadCondition> {
+fn parse_value(quantity: &Quantity, right: &str) -> Result<QuantityValue, ConditionError> {
     if right.is_empty() {
-        return Err(BadCondition(format!("`{}` is compared with nothing", quantity.name)));
+        return Err(ConditionError(format!("`{}` is compared with nothing", quantity.name)));
     }
     if matches!(quantity.dimension, Dimension::Text | Dimension::Lines) {
-        return Ok(Value::Text(right.trim_matches(['\'', '"']).to_owned()));
+        return Ok(QuantityValue::Text(right.trim_matches(['\'', '"']).to_owned()));
     }
-    Ok(Value::Number(parse_number(quantity.name, quantity.dimension, right)?))
+    Ok(QuantityValue::Number(parse_number(quantity.name, quantity.dimension, right)?))
 }
 
 /// Parses a size with its unit, such as `1MB`, into bytes.
-pub fn size(text: &str) -> Result<u64, BadCondition> {
+pub fn size(text: &str) -> Result<u64, ConditionError> {
     let bytes = parse_number("disk_free", Dimension::Bytes, text.trim())?;
-    if bytes < 0.0 { Err(BadCondition(format!("`{text}` is negative"))) } else { Ok(bytes as u64) }
+    if bytes < 0.0 { Err(ConditionError(format!("`{text}` is negative"))) } else { Ok(bytes as u64) }
 }
 
 /// A number with its unit, in the base unit of the quantity `name`.
-fn parse_number(name: &str, dimension: Dimension, text: &str) -> Result<f64, BadCondition> {
+fn parse_number(name: &str, dimension: Dimension, text: &str) -> Result<f64, ConditionError> {
     let (digits, unit) = units::split(text);
-    let number: f64 = digits.parse().map_err(|_| BadCondition(format!("`{text}` is not a number")))?;
+    let number: f64 = digits.parse().map_err(|_| ConditionError(format!("`{text}` is not a number")))?;
     let (known, base) = dimension.units();
-    if let Some(factor) = units::factor(known, units::spelled(unit)) {
+    if let Some(factor) = units::factor(known, units::normalize_unit(unit)) {
         return Ok(number * factor as f64 / base as f64);
     }
     match (dimension == Dimension::Count, unit) {
         (is_count, "") if is_count || number == 0.0 => Ok(number),
-        (true, _) => Err(BadCondition(format!("`{name}` is a plain count; `{unit:.12}` doesn't belong there"))),
-        (false, "") => Err(BadCondition(format!("`{name}` needs a unit: {}", units::names(known)))),
-        (false, _) => Err(BadCondition(format!("`{unit:.12}` is no unit of `{name}`: use {}", units::names(known)))),
+        (true, _) => Err(ConditionError(format!("`{name}` is a plain count; `{unit:.12}` doesn't belong there"))),
+        (false, "") => Err(ConditionError(format!("`{name}` needs a unit: {}", units::names(known)))),
+        (false, _) => Err(ConditionError(format!("`{unit:.12}` is no unit of `{name}`: use {}", units::names(known)))),
     }
 }
 
@@ -251,12 +252,12 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn conditions_are_read_and_held_against_the_model() {
+    fn conditions_are_parsed_and_evaluated() {
         let mut model = Lab::from(Group { nodes: vec![Node::new("s1".parse().unwrap(), None)], ..Group::default() });
         model.groups[0].nodes[0].state = NodeState::Frozen;
         let line = crate::model::nodes::sample::LogLine { severity: "LOG".into(), text: "it forked off".into() };
-        model.groups[0].nodes[0].logs.push_back(crate::model::Logged { at: crate::model::Stamp(1), line });
-        model.groups[0].ledger.tried(&[crate::model::work::ledger::IdRange { client: 1, first: 1, last: 5 }]);
+        model.groups[0].nodes[0].logs.push_back(crate::model::LogEntry { at: crate::model::Stamp(1), line });
+        model.groups[0].ledger.record_attempts(&[crate::model::work::ledger::IdRange { client: 1, first: 1, last: 5 }]);
         for (text, holds) in [
             ("state(s1) = frozen", true),
             ("state(s1) != frozen", false),
@@ -279,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_doubted_and_read_all_the_same() {
+    fn suspicious_conditions_parse_with_a_lint() {
         for (text, part) in [
             ("waiting = 1.5", Some("a whole number")),
             ("state(p) > running", Some("compared with = or !=")),
@@ -289,14 +290,14 @@ mod tests {
             ("sql_value >> 3", Some("`>>` is no comparison")),
             ("log(p) ~ => x", None),
         ] {
-            let doubt = text.parse::<Condition>().unwrap().doubt();
-            assert_eq!(doubt.is_some(), part.is_some(), "{text}: {doubt:?}");
-            assert!(doubt.unwrap_or_default().contains(part.unwrap_or_default()));
+            let lint = text.parse::<Condition>().unwrap().lint();
+            assert_eq!(lint.is_some(), part.is_some(), "{text}: {lint:?}");
+            assert!(lint.unwrap_or_default().contains(part.unwrap_or_default()));
         }
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn parse_errors_name_the_problem() {
         for (text, part) in [
             ("waiting", "a condition is"),
             ("wating > 0", "did you mean `waiting`"),
@@ -321,7 +322,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn anything_may_be_written(text in ".{0,80}") {
+        fn arbitrary_input_does_not_panic(text in ".{0,80}") {
             if let Ok(condition) = text.parse::<Condition>() {
                 condition.check(Lab::default().first());
                 prop_assert_eq!(condition.to_string().parse::<Condition>().map(|c| c.text), Ok(text.trim().to_owned()));

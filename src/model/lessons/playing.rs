@@ -2,7 +2,7 @@
 //!
 //! Each function that plays a step returns whether the lesson has moved: false means that it waits for the next message.
 
-mod acts;
+mod actions;
 mod checks;
 mod query;
 mod reader;
@@ -11,29 +11,29 @@ mod texts;
 mod your_turn;
 
 pub use reader::key;
-pub use your_turn::heard;
+pub use your_turn::on_user_command;
 
-use crate::model::lab::journal::{Tone, Who};
+use crate::model::lab::journal::{Tone, Actor};
 use crate::model::lab::messages::Effect;
-use crate::model::lessons::script::{Progress, Script, Step, StepKind, StepResult};
-use crate::model::{Lab, Stage, Stamp};
+use crate::model::lessons::script::{StepProgress, Script, Step, StepKind, StepResult};
+use crate::model::{Lab, LabStage, Stamp};
 
 /// Advances the lesson until it has to wait.
 pub fn advance(lab: &mut Lab) -> Vec<Effect> {
-    let Some(mut playing) = Playing::of(lab) else { return Vec::new() };
-    if playing.lab.shared.stage == Stage::Live && playing.reset_for_jump() {
+    let Some(mut playing) = LessonRunner::of(lab) else { return Vec::new() };
+    if playing.lab.shared.stage == LabStage::Live && playing.reset_for_jump() {
         playing.play();
     }
     playing.effects
 }
 
 /// A lab with a lesson in progress, and the effects that its steps have requested.
-struct Playing<'a> {
+struct LessonRunner<'a> {
     lab: &'a mut Lab,
     effects: Vec<Effect>,
 }
 
-impl<'a> Playing<'a> {
+impl<'a> LessonRunner<'a> {
     /// None if no lesson plays.
     fn of(lab: &'a mut Lab) -> Option<Self> {
         lab.shared.script.is_some().then_some(Self { lab, effects: Vec::new() })
@@ -56,21 +56,21 @@ impl<'a> Playing<'a> {
         self.lab.shared.now
     }
 
-    fn step_began(&self) -> Stamp {
+    fn step_started_at(&self) -> Stamp {
         self.script().progress.since().unwrap_or(self.now())
     }
 
     fn say(&mut self, tone: Tone, text: impl Into<String>) {
-        self.lab.say(Who::Script, tone, text);
+        self.lab.log(Actor::Script, tone, text);
     }
 
     fn play(&mut self) {
         let now = self.now();
-        self.script_mut().began.get_or_insert(now);
-        while !self.script().over() {
-            self.script_mut().note_chapter(now);
-            if self.script().scenes.len() < self.script().chapters_begun.len() {
-                let scene = self.lab.in_a_line();
+        self.script_mut().started_at.get_or_insert(now);
+        while !self.script().is_over() {
+            self.script_mut().record_chapter(now);
+            if self.script().scenes.len() < self.script().chapter_starts.len() {
+                let scene = self.lab.cluster_summary();
                 self.script_mut().scenes.push(scene);
             }
             if !self.play_step() {
@@ -89,13 +89,13 @@ impl<'a> Playing<'a> {
             StepKind::Task(_) => self.finish(true, String::new()),
             StepKind::Goal { conditions, within_ms, during_ms } => self.check_goal(&conditions, within_ms, during_ms),
             StepKind::Say(_) if self.is_learner_next() => self.finish(true, String::new()),
-            StepKind::Say(_) | StepKind::Look(_) => self.show_text(String::new()),
+            StepKind::Say(_) | StepKind::Highlight(_) => self.show_text(String::new()),
             StepKind::Ask(question) => self.ask(&question),
             StepKind::Reveal(of) => self.show_text(self.script().revealed(of)),
             StepKind::Do(_) | StepKind::Together(_) if self.waits_for_learner() => false,
             StepKind::Do(commands) if done < commands.len() => self.run_commands(&commands[done..=done]),
             StepKind::Together(commands) if done == 0 => self.run_commands(&commands),
-            StepKind::Do(_) | StepKind::Together(_) => self.act_succeeded(String::new()),
+            StepKind::Do(_) | StepKind::Together(_) => self.action_succeeded(String::new()),
             StepKind::Sql(query) => self.run_query(&query),
             StepKind::Wait { condition, within_ms } => self.check(condition, within_ms, 0),
             StepKind::Expect { condition, within_ms, during_ms } => self.check(condition, within_ms, during_ms),
@@ -104,27 +104,27 @@ impl<'a> Playing<'a> {
     }
 
     /// The current step waits in this state.
-    fn wait(&mut self, progress: Progress) -> bool {
+    fn wait(&mut self, progress: StepProgress) -> bool {
         self.script_mut().progress = progress;
         false
     }
 
     fn pause(&mut self, ms: u64) -> bool {
-        let since = self.step_began();
+        let since = self.step_started_at();
         if self.now().ms_since(since) < ms {
-            return self.wait(Progress::Watching { since, held: None });
+            return self.wait(StepProgress::Watching { since, held: None });
         }
         self.finish(true, String::new())
     }
 
     /// Ends the current step, and goes to the next.
     fn finish(&mut self, ok: bool, detail: String) -> bool {
-        self.finish_in_words(ok, detail, String::new())
+        self.finish_with_summary(ok, detail, String::new())
     }
 
     /// Like `finish`; `wording` is the result as shown to the user.
-    fn finish_in_words(&mut self, ok: bool, detail: String, wording: String) -> bool {
-        let (ms, after) = (self.now().ms_since(self.step_began()), self.lab.shared.journal.written());
+    fn finish_with_summary(&mut self, ok: bool, detail: String, wording: String) -> bool {
+        let (ms, after) = (self.now().ms_since(self.step_started_at()), self.lab.shared.journal.written());
         if !ok {
             let name = &self.step().name;
             let text = if detail.starts_with(name) { detail.clone() } else { format!("{name}: {detail}") };
@@ -134,7 +134,7 @@ impl<'a> Playing<'a> {
         script.results.push(StepResult { ok, ms, detail, wording, after });
         script.go_to(script.at + 1);
         script.furthest = script.furthest.max(script.at);
-        if !script.skims() {
+        if !script.is_fast_forwarding() {
             script.jump = None;
         }
         true

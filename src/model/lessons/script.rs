@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::{Command, CompareCommand, Fate};
+use crate::model::commands::{Command, CompareCommand, ProcessEffect};
 use crate::model::lessons::condition::Condition;
 use crate::model::nodes::topology::Topology;
-use crate::model::work::comparison::Subject;
+use crate::model::work::comparison::ComparisonSubject;
 use crate::model::{OpId, Stamp};
 
 mod highlight;
@@ -18,26 +18,29 @@ mod statements;
 mod step;
 mod task;
 
-pub use highlight::{PARTS, Part, Spot};
-pub use query::{Query, Wanted, in_a_line};
-pub use question::{Hidden, Question, without_outlook};
-pub use statements::Statement;
+pub use highlight::{SCREEN_PARTS, ScreenPart, HighlightTarget};
+pub use query::{LessonQuery, ExpectedResult, summarize_result};
+pub use question::{HiddenEntries, QuizQuestion, without_predictions};
+pub use statements::LessonStatement;
 pub use step::{Step, StepKind, StepResult};
 
 /// The state of the current step.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub enum Progress {
+pub enum StepProgress {
     /// Not started.
     #[default]
-    Fresh,
+    #[serde(rename = "Fresh")]
+NotStarted,
     /// Its text has been on the screen since then.
     Reading(Stamp),
     /// Its question has waited for an answer since then.
     Asking(Stamp),
     /// It has waited for the learner's command since then.
-    Yours(Stamp),
+    #[serde(rename = "Yours")]
+AwaitingLearner(Stamp),
     /// Commands, or attempts of SQL, are in progress.
-    Doing {
+    #[serde(rename = "Doing")]
+Running {
         /// The index of the current command or attempt.
         index: usize,
         /// Its operations; None before it was submitted.
@@ -54,27 +57,27 @@ pub enum Progress {
     },
 }
 
-impl Progress {
+impl StepProgress {
     /// When the step began; None if it hasn't.
     pub fn since(&self) -> Option<Stamp> {
         match *self {
-            Self::Fresh => None,
+            Self::NotStarted => None,
             Self::Reading(since)
             | Self::Asking(since)
-            | Self::Yours(since)
-            | Self::Doing { since, .. }
+            | Self::AwaitingLearner(since)
+            | Self::Running { since, .. }
             | Self::Watching { since, .. } => Some(since),
         }
     }
 
     /// The index of the current command or attempt.
     pub fn index(&self) -> usize {
-        if let Self::Doing { index, .. } = self { *index } else { 0 }
+        if let Self::Running { index, .. } = self { *index } else { 0 }
     }
 
     /// The operations of the current command or attempt, once submitted.
     pub fn ops(&self) -> Option<&[OpId]> {
-        if let Self::Doing { ops, .. } = self { ops.as_deref() } else { None }
+        if let Self::Running { ops, .. } = self { ops.as_deref() } else { None }
     }
 }
 
@@ -97,15 +100,16 @@ pub struct Script {
     pub summary: String,
     pub steps: Vec<Step>,
     /// Whether texts wait for the user.
-    pub by_hand: bool,
+    #[serde(rename = "by_hand")]
+pub interactive: bool,
     /// The index of the current step; `steps.len()` when the lesson is over.
     pub at: usize,
-    pub progress: Progress,
+    pub progress: StepProgress,
     /// The results so far, one for each step.
     pub results: Vec<StepResult>,
     /// The SQL that the steps have run, in their order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub statements: Vec<Statement>,
+    pub statements: Vec<LessonStatement>,
     /// The answers given: step and choice.
     #[serde(default)]
     pub answers: BTreeMap<usize, usize>,
@@ -120,7 +124,8 @@ pub struct Script {
     /// The jump in progress.
     pub jump: Option<Jump>,
     /// What was wrong with the last result of repeated SQL.
-    pub amiss: Option<String>,
+    #[serde(rename = "amiss")]
+pub last_mismatch: Option<String>,
     /// The furthest step that was reached.
     #[serde(default)]
     pub furthest: usize,
@@ -129,30 +134,38 @@ pub struct Script {
     pub met: Vec<bool>,
     /// Whether the lab shows its own solution for the current goal.
     #[serde(default)]
-    pub shows_way: bool,
+    #[serde(rename = "shows_way")]
+pub showing_solution: bool,
     /// Whether a jump has passed over steps since the beginning.
     #[serde(default)]
     pub skipped: bool,
     /// When the last lesson action started: `log` conditions see only later lines.
     #[serde(default)]
-    pub acted: Stamp,
+    #[serde(rename = "acted")]
+pub action_started_at: Stamp,
     /// The last command since then that was not the lesson's own, given while the condition of the text still held.
-    pub meddled: Option<String>,
+    #[serde(rename = "meddled")]
+pub interfering_command: Option<String>,
     /// The last such command since the cluster was last rebuilt: why a later check may fail.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub strayed: Option<String>,
+    #[serde(rename = "strayed")]
+pub deviating_command: Option<String>,
     /// Since when the condition of the current text or check no longer holds.
-    pub gone: Option<Stamp>,
+    #[serde(rename = "gone")]
+pub condition_broken_at: Option<Stamp>,
     /// Since when autoplay is on; None if each text waits for the user.
-    pub auto: Option<Stamp>,
+    #[serde(rename = "auto")]
+pub autoplay_since: Option<Stamp>,
     /// Steps faster (or slower, below 0) than the usual pace: see [`Script::pace`].
     #[serde(default)]
     pub speed: i8,
     /// When its first step began.
-    pub began: Option<Stamp>,
+    #[serde(rename = "began")]
+pub started_at: Option<Stamp>,
     /// The chapters in the order they were reached: the first step of each, and when it began.
     #[serde(default)]
-    pub chapters_begun: Vec<(usize, Stamp)>,
+    #[serde(rename = "chapters_begun")]
+pub chapter_starts: Vec<(usize, Stamp)>,
     /// The cluster when each of them began, in one line.
     #[serde(default)]
     pub scenes: Vec<String>,
@@ -174,35 +187,35 @@ impl Script {
     pub fn faults_links(&self, topology: &Topology) -> bool {
         let nodes = || topology.nodes.iter().map(|plan| &plan.name);
         let between = |command: &Command| {
-            command.facts().severs || command.harm().is_some_and(|(_, which)| which.is_between_nodes(nodes()))
+            command.facts().cuts_links || command.link_fault().is_some_and(|(_, which)| which.is_between_nodes(nodes()))
         };
-        topology.needs_relays() || self.counted_on().any(between)
+        topology.needs_relays() || self.required_commands().any(between)
     }
 
     /// Whether it freezes nodes.
     pub fn freezes(&self) -> bool {
-        self.counted_on().any(|command| command.facts().fate.is_some_and(|(fate, _)| fate == Fate::Freezes))
+        self.required_commands().any(|command| command.facts().process_effect.is_some_and(|(fate, _)| fate == ProcessEffect::Freezes))
     }
 
     /// Whether each server gets its share of the processors, as `compare reads` needs it.
     pub fn shares_processors(&self) -> bool {
-        self.counted_on().any(|command| *command.aim().1 == CompareCommand(Subject::Reads).into())
+        self.required_commands().any(|command| *command.split_group().1 == CompareCommand(ComparisonSubject::Reads).into())
     }
 
     /// The commands that must succeed for the lesson to work.
-    fn counted_on(&self) -> impl Iterator<Item = &Command> {
-        let acts = self.steps.iter().filter(|step| step.refused.is_none() && !step.may_fail);
-        acts.flat_map(Step::commands)
+    fn required_commands(&self) -> impl Iterator<Item = &Command> {
+        let actions = self.steps.iter().filter(|step| step.refused.is_none() && !step.may_fail);
+        actions.flat_map(Step::commands)
     }
 
     /// Whether all steps are over, or one failed and the lesson ended there.
-    pub fn over(&self) -> bool {
+    pub fn is_over(&self) -> bool {
         self.at >= self.steps.len()
     }
 
     /// The failed step that ended the lesson early.
     pub fn stopped_at(&self) -> Option<usize> {
-        (self.over() && self.results.len() < self.steps.len()).then(|| self.results.len().saturating_sub(1))
+        (self.is_over() && self.results.len() < self.steps.len()).then(|| self.results.len().saturating_sub(1))
     }
 
     /// Whether a step after the current one checks the last SQL result, before other SQL runs.
@@ -210,14 +223,14 @@ impl Script {
         const RESULT: [&str; 3] = ["sqlstate", "sql_value", "sql_rows"];
         let runs_sql = |step: &Step| step.query().is_some() || step.commands().iter().any(|c| c.sql().is_some());
         let asks = |step: &Step| {
-            let mut figures = step.conditions().iter().chain(&step.holds).map(Condition::figure).chain(&step.show);
-            figures.any(|figure| RESULT.contains(&figure.quantity()))
+            let mut metrics = step.conditions().iter().chain(&step.holds).map(Condition::metric).chain(&step.show);
+            metrics.any(|metric| RESULT.contains(&metric.quantity()))
         };
         self.steps.iter().skip(self.at + 1).take_while(|step| !runs_sql(step)).any(asks)
     }
 
     /// The current step; the failed one if the lesson ended early.
-    pub fn stands_at(&self) -> usize {
+    pub fn current_index(&self) -> usize {
         self.stopped_at().unwrap_or(self.at)
     }
 
@@ -227,28 +240,28 @@ impl Script {
 
     /// Makes a step the current one, not yet started.
     pub(in crate::model) fn go_to(&mut self, step: usize) {
-        (self.at, self.progress, self.hints) = (step, Progress::Fresh, 0);
-        (self.reread, self.amiss, self.gone) = (None, None, None);
+        (self.at, self.progress, self.hints) = (step, StepProgress::NotStarted, 0);
+        (self.reread, self.last_mismatch, self.condition_broken_at) = (None, None, None);
     }
 
     /// Whether a user is reading: false in a headless run and during a jump.
-    pub fn is_read(&self) -> bool {
-        self.by_hand && !self.skims()
+    pub fn is_interactive(&self) -> bool {
+        self.interactive && !self.is_fast_forwarding()
     }
 
     /// Whether a jump is replaying the steps before its target.
-    pub fn skims(&self) -> bool {
+    pub fn is_fast_forwarding(&self) -> bool {
         self.jump.as_ref().is_some_and(|jump| self.at < jump.to)
     }
 
     /// The step whose text is on the screen: the current one, the last one before it, or the one read again.
     pub fn text_at(&self) -> Option<usize> {
-        self.reread.or_else(|| self.present_text())
+        self.reread.or_else(|| self.current_text())
     }
 
     /// The current step if it is a text, else the last text before it.
-    pub fn present_text(&self) -> Option<usize> {
-        self.steps.iter().take(self.stands_at() + 1).rposition(Step::is_text)
+    pub fn current_text(&self) -> Option<usize> {
+        self.steps.iter().take(self.current_index() + 1).rposition(Step::is_text)
     }
 
     /// Checks that held, and those that failed. Any other step that failed counts as a failed check.
@@ -265,10 +278,10 @@ impl Script {
     }
 
     /// Records the time if the current step starts a chapter.
-    pub(in crate::model) fn note_chapter(&mut self, now: Stamp) {
+    pub(in crate::model) fn record_chapter(&mut self, now: Stamp) {
         let begins = self.step().is_some_and(|step| step.chapter.is_some());
-        if begins && !self.skims() && self.chapters_begun.last().is_none_or(|(at, _)| *at != self.at) {
-            self.chapters_begun.push((self.at, now));
+        if begins && !self.is_fast_forwarding() && self.chapter_starts.last().is_none_or(|(at, _)| *at != self.at) {
+            self.chapter_starts.push((self.at, now));
         }
     }
 
@@ -279,11 +292,11 @@ impl Script {
 
     /// The step that `[` and `]` start from: the current one, the target of a jump, or the one where the lesson ended early.
     pub fn here(&self) -> usize {
-        self.jump.as_ref().map_or(self.stands_at().min(self.results.len()), |jump| jump.to)
+        self.jump.as_ref().map_or(self.current_index().min(self.results.len()), |jump| jump.to)
     }
 
     /// Where `[` goes: to the beginning of this chapter; from there, to the chapter before. 0 is the lesson's beginning.
-    pub fn chapter_back(&self) -> usize {
+    pub fn previous_chapter(&self) -> usize {
         let here = self.here().min(self.steps.len());
         let begins =
             |at: usize| self.chapters().map(|(step, _)| step).take_while(|step| *step < at).last().unwrap_or(0);
@@ -293,7 +306,7 @@ impl Script {
     }
 
     /// Where `]` goes: to the next chapter.
-    pub fn chapter_on(&self) -> Option<usize> {
+    pub fn next_chapter(&self) -> Option<usize> {
         self.chapters().map(|(step, _)| step).find(|step| *step > self.here())
     }
 }

@@ -8,7 +8,7 @@ use crate::model::NodeName;
 
 mod words;
 
-pub use words::BadWhich;
+pub use words::LinkSyntaxError;
 pub(in crate::model) use words::rate;
 
 const LONGEST_DELAY_US: u64 = 60_000_000;
@@ -16,12 +16,12 @@ const LONGEST_DELAY_US: u64 = 60_000_000;
 /// An end of a link: a node, or the clients (the lab's writers).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub enum End {
+pub enum LinkEnd {
     Client,
     Node(NodeName),
 }
 
-impl End {
+impl LinkEnd {
     /// The node, unless it is the clients.
     pub fn node(&self) -> Option<&NodeName> {
         match self {
@@ -33,14 +33,14 @@ impl End {
 
 /// A delay of every byte, with jitter; the order stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Slow {
+pub struct LinkDelay {
     /// The delay one way, in microseconds.
     pub delay_us: u64,
     /// The greatest deviation from the delay; at most the delay itself.
     pub jitter_us: u64,
 }
 
-impl Slow {
+impl LinkDelay {
     /// None if the delay is 0 or above one minute, or if the jitter exceeds it.
     pub fn new(delay_us: u64, jitter_us: u64) -> Option<Self> {
         ((1..=LONGEST_DELAY_US).contains(&delay_us) && jitter_us <= delay_us).then_some(Self { delay_us, jitter_us })
@@ -49,13 +49,13 @@ impl Slow {
 
 /// The faults of one direction of a link; by default there are none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lane {
+pub struct DirectionFaults {
     /// Nothing arrives, and neither end gets an error.
     pub cut: bool,
     /// New connections from this direction's start are refused, and open ones are reset.
     pub refuse: bool,
     /// Everything arrives later.
-    pub slow: Option<Slow>,
+    pub slow: Option<LinkDelay>,
     /// The greatest number of bytes a second.
     pub rate: Option<u64>,
     /// Connections from this direction's start are reset after so many microseconds.
@@ -65,65 +65,64 @@ pub struct Lane {
 
 /// A fault of one direction of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "each is the field of Lane of that name")]
-pub enum Harm {
+pub enum LinkFaultKind {
     Cut,
     Refuse,
-    Slow(Slow),
+    Slow(LinkDelay),
     Throttle(u64),
     Expire(u64),
 }
 
-impl Lane {
-    fn harm(&mut self, harm: Harm) {
-        match harm {
-            Harm::Cut => self.cut = true,
-            Harm::Refuse => self.refuse = true,
-            Harm::Slow(slow) => self.slow = Some(slow),
-            Harm::Throttle(rate) => self.rate = Some(rate),
-            Harm::Expire(us) => self.expires_us = Some(us),
+impl DirectionFaults {
+    fn inject(&mut self, inject: LinkFaultKind) {
+        match inject {
+            LinkFaultKind::Cut => self.cut = true,
+            LinkFaultKind::Refuse => self.refuse = true,
+            LinkFaultKind::Slow(slow) => self.slow = Some(slow),
+            LinkFaultKind::Throttle(rate) => self.rate = Some(rate),
+            LinkFaultKind::Expire(us) => self.expires_us = Some(us),
         }
     }
 
     /// Whether exactly this fault is active.
-    pub fn has(&self, harm: Harm) -> bool {
+    pub fn has(&self, kind: LinkFaultKind) -> bool {
         let mut more = *self;
-        more.harm(harm);
+        more.inject(kind);
         more == *self
     }
 
     /// All faults, the worst first.
-    pub fn harms(&self) -> impl Iterator<Item = Harm> + use<> {
-        let cut = self.cut.then_some(Harm::Cut);
-        let refuse = self.refuse.then_some(Harm::Refuse);
-        let expire = self.expires_us.map(Harm::Expire);
-        [cut, refuse, expire, self.slow.map(Harm::Slow), self.rate.map(Harm::Throttle)].into_iter().flatten()
+    pub fn kinds(&self) -> impl Iterator<Item = LinkFaultKind> + use<> {
+        let cut = self.cut.then_some(LinkFaultKind::Cut);
+        let refuse = self.refuse.then_some(LinkFaultKind::Refuse);
+        let expire = self.expires_us.map(LinkFaultKind::Expire);
+        [cut, refuse, expire, self.slow.map(LinkFaultKind::Slow), self.rate.map(LinkFaultKind::Throttle)].into_iter().flatten()
     }
 }
 
 /// The links that a command is about.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Which {
+pub enum LinkSelector {
     /// Both directions between two ends.
-    Between(End, End),
+    Between(LinkEnd, LinkEnd),
     /// Only the direction from the first end to the second.
-    Toward(End, End),
+    Toward(LinkEnd, LinkEnd),
     /// Both directions between each end of one list and each of the other.
-    Across(Vec<End>, Vec<End>),
+    Across(Vec<LinkEnd>, Vec<LinkEnd>),
     /// Both directions between one end and every other.
-    Of(End),
+    Of(LinkEnd),
 }
 
-impl Which {
+impl LinkSelector {
     /// The directions (from, to), in a lab with these nodes.
-    pub fn pairs<'a>(&self, nodes: impl Iterator<Item = &'a NodeName>) -> Vec<(End, End)> {
-        let both = |a: &End, b: &End| [(a.clone(), b.clone()), (b.clone(), a.clone())];
+    pub fn pairs<'a>(&self, nodes: impl Iterator<Item = &'a NodeName>) -> Vec<(LinkEnd, LinkEnd)> {
+        let both = |a: &LinkEnd, b: &LinkEnd| [(a.clone(), b.clone()), (b.clone(), a.clone())];
         match self {
             Self::Between(a, b) => both(a, b).to_vec(),
             Self::Toward(a, b) => vec![(a.clone(), b.clone())],
             Self::Across(left, right) => left.iter().flat_map(|a| right.iter().flat_map(move |b| both(a, b))).collect(),
             Self::Of(a) => {
-                let others = nodes.map(|n| End::Node(n.clone())).chain([End::Client]).filter(|b| b != a);
+                let others = nodes.map(|n| LinkEnd::Node(n.clone())).chain([LinkEnd::Client]).filter(|b| b != a);
                 others.flat_map(|b| both(a, &b)).collect()
             }
         }
@@ -145,7 +144,7 @@ impl Which {
     }
 
     /// The ends that are named.
-    pub fn ends(&self) -> Vec<&End> {
+    pub fn ends(&self) -> Vec<&LinkEnd> {
         match self {
             Self::Between(a, b) | Self::Toward(a, b) => vec![a, b],
             Self::Across(left, right) => left.iter().chain(right).collect(),
@@ -158,17 +157,18 @@ impl Which {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkFault {
     /// The start; the first by name if both directions have the fault.
-    pub from: End,
+    pub from: LinkEnd,
     /// The other end.
-    pub to: End,
+    pub to: LinkEnd,
     /// Whether both directions have it.
     pub both: bool,
-    pub harm: Harm,
+    #[serde(rename = "harm")]
+pub kind: LinkFaultKind,
 }
 
 /// The traffic of one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Passed {
+pub struct DirectionTraffic {
     pub bytes: u64,
     /// Messages of PostgreSQL's protocol; None if something else passed, such as encrypted data.
     pub messages: Option<u64>,
@@ -178,13 +178,13 @@ pub struct Passed {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Traffic {
     /// The end that connects.
-    pub from: End,
+    pub from: LinkEnd,
     /// The end that it connects to.
-    pub to: End,
+    pub to: LinkEnd,
     /// What the connecting end sent.
-    pub up: Passed,
+    pub up: DirectionTraffic,
     /// What the connecting end received.
-    pub down: Passed,
+    pub down: DirectionTraffic,
     /// How often an answer followed a request.
     pub round_trips: u64,
     /// Connections open now.
@@ -194,21 +194,22 @@ pub struct Traffic {
     pub waiting: u64,
     /// Whether it is the traffic of programs other than the lab's own.
     #[serde(default)]
-    pub programs: bool,
+    #[serde(rename = "programs")]
+pub external: bool,
 }
 
 /// The faults of all links.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "Vec<((End, End), Lane)>", into = "Vec<((End, End), Lane)>")]
-pub struct Links(BTreeMap<(End, End), Lane>);
+#[serde(from = "Vec<((LinkEnd, LinkEnd), DirectionFaults)>", into = "Vec<((LinkEnd, LinkEnd), DirectionFaults)>")]
+pub struct Links(BTreeMap<(LinkEnd, LinkEnd), DirectionFaults>);
 
-impl From<Vec<((End, End), Lane)>> for Links {
-    fn from(lanes: Vec<((End, End), Lane)>) -> Self {
+impl From<Vec<((LinkEnd, LinkEnd), DirectionFaults)>> for Links {
+    fn from(lanes: Vec<((LinkEnd, LinkEnd), DirectionFaults)>) -> Self {
         Self(lanes.into_iter().collect())
     }
 }
 
-impl From<Links> for Vec<((End, End), Lane)> {
+impl From<Links> for Vec<((LinkEnd, LinkEnd), DirectionFaults)> {
     fn from(links: Links) -> Self {
         links.0.into_iter().collect()
     }
@@ -216,28 +217,28 @@ impl From<Links> for Vec<((End, End), Lane)> {
 
 impl Links {
     /// The faults of the direction from one end to the other.
-    pub fn lane(&self, from: &End, to: &End) -> Lane {
+    pub fn direction_faults(&self, from: &LinkEnd, to: &LinkEnd) -> DirectionFaults {
         self.0.get(&(from.clone(), to.clone())).copied().unwrap_or_default()
     }
 
     /// The same between nodes.
-    pub fn between(&self, from: &NodeName, to: &NodeName) -> Lane {
-        self.lane(&End::Node(from.clone()), &End::Node(to.clone()))
+    pub fn between(&self, from: &NodeName, to: &NodeName) -> DirectionFaults {
+        self.direction_faults(&LinkEnd::Node(from.clone()), &LinkEnd::Node(to.clone()))
     }
 
     /// The faults of both directions: from `a` to `b`, and back.
-    pub fn both_ways(&self, a: &End, b: &End) -> [Lane; 2] {
-        [self.lane(a, b), self.lane(b, a)]
+    pub fn both_directions(&self, a: &LinkEnd, b: &LinkEnd) -> [DirectionFaults; 2] {
+        [self.direction_faults(a, b), self.direction_faults(b, a)]
     }
 
     /// Whether the link between two ends is cut in either direction.
-    pub fn is_cut(&self, a: &End, b: &End) -> bool {
-        self.lane(a, b).cut || self.lane(b, a).cut
+    pub fn is_cut(&self, a: &LinkEnd, b: &LinkEnd) -> bool {
+        self.direction_faults(a, b).cut || self.direction_faults(b, a).cut
     }
 
     /// Whether the link between two ends has any fault in either direction.
-    pub fn touches(&self, a: &End, b: &End) -> bool {
-        self.both_ways(a, b) != [Lane::default(); 2]
+    pub fn has_fault(&self, a: &LinkEnd, b: &LinkEnd) -> bool {
+        self.both_directions(a, b) != [DirectionFaults::default(); 2]
     }
 
     /// Whether no link has a fault.
@@ -246,14 +247,14 @@ impl Links {
     }
 
     /// Adds a fault to each of these directions.
-    pub fn harm(&mut self, pairs: Vec<(End, End)>, harm: Harm) {
+    pub fn inject(&mut self, pairs: Vec<(LinkEnd, LinkEnd)>, inject: LinkFaultKind) {
         for pair in pairs {
-            self.0.entry(pair).or_default().harm(harm);
+            self.0.entry(pair).or_default().inject(inject);
         }
     }
 
     /// Removes all faults of these directions.
-    pub fn heal(&mut self, pairs: &[(End, End)]) {
+    pub fn heal(&mut self, pairs: &[(LinkEnd, LinkEnd)]) {
         for pair in pairs {
             self.0.remove(pair);
         }
@@ -265,16 +266,16 @@ impl Links {
     }
 
     /// Removes all faults of the clients' links.
-    pub fn spare_clients(&mut self) {
-        self.0.retain(|(a, b), _| *a != End::Client && *b != End::Client);
+    pub fn heal_clients(&mut self) {
+        self.0.retain(|(a, b), _| *a != LinkEnd::Client && *b != LinkEnd::Client);
     }
 
     /// The ends (of these nodes and the clients) that are cut off from every other, both ways.
-    pub fn isolated<'a>(&self, nodes: impl Iterator<Item = &'a NodeName>) -> Vec<End> {
-        let ends: Vec<End> = nodes.map(|n| End::Node(n.clone())).chain([End::Client]).collect();
-        let silent = |a: &End, b: &End| self.lane(a, b).cut && self.lane(b, a).cut;
+    pub fn isolated<'a>(&self, nodes: impl Iterator<Item = &'a NodeName>) -> Vec<LinkEnd> {
+        let ends: Vec<LinkEnd> = nodes.map(|n| LinkEnd::Node(n.clone())).chain([LinkEnd::Client]).collect();
+        let silent = |a: &LinkEnd, b: &LinkEnd| self.direction_faults(a, b).cut && self.direction_faults(b, a).cut;
         // With two ends each is cut off from the other: that is a cut link, not an isolated node.
-        let alone = |end: &&End| ends.len() > 2 && ends.iter().filter(|b| b != end).all(|b| silent(end, b));
+        let alone = |end: &&LinkEnd| ends.len() > 2 && ends.iter().filter(|b| b != end).all(|b| silent(end, b));
         ends.iter().filter(alone).cloned().collect()
     }
 
@@ -282,10 +283,10 @@ impl Links {
     pub fn faults(&self) -> Vec<LinkFault> {
         let mut found = Vec::new();
         for ((from, to), lane) in &self.0 {
-            for harm in lane.harms() {
-                let both = self.lane(to, from).has(harm);
+            for kind in lane.kinds() {
+                let both = self.direction_faults(to, from).has(kind);
                 if !both || from < to {
-                    found.push(LinkFault { from: from.clone(), to: to.clone(), both, harm });
+                    found.push(LinkFault { from: from.clone(), to: to.clone(), both, kind });
                 }
             }
         }
@@ -297,49 +298,49 @@ impl Links {
 mod tests {
     use super::*;
 
-    fn end(text: &str) -> End {
+    fn end(text: &str) -> LinkEnd {
         text.parse().unwrap()
     }
 
-    fn after(acts: &[(&str, Harm)]) -> Links {
+    fn links_with(faults: &[(&str, LinkFaultKind)]) -> Links {
         let nodes: Vec<NodeName> = ["p", "s1", "s2"].map(|n| n.parse().unwrap()).into();
         let mut links = Links::default();
-        for (which, harm) in acts {
-            links.harm(which.parse::<Which>().unwrap().pairs(nodes.iter()), *harm);
+        for (which, fault_kind) in faults {
+            links.inject(which.parse::<LinkSelector>().unwrap().pairs(nodes.iter()), *fault_kind);
         }
         links
     }
 
     #[test]
     fn faults_combine_and_heal() {
-        let slow = Harm::Slow(Slow::new(80_000, 10_000).unwrap());
-        let mut links = after(&[("p s1", slow), ("s1 p", Harm::Cut), ("p -> s2", Harm::Refuse)]);
-        assert_eq!(links.lane(&end("s1"), &end("p")).harms().collect::<Vec<_>>(), [Harm::Cut, slow]);
+        let slow = LinkFaultKind::Slow(LinkDelay::new(80_000, 10_000).unwrap());
+        let mut links = links_with(&[("p s1", slow), ("s1 p", LinkFaultKind::Cut), ("p -> s2", LinkFaultKind::Refuse)]);
+        assert_eq!(links.direction_faults(&end("s1"), &end("p")).kinds().collect::<Vec<_>>(), [LinkFaultKind::Cut, slow]);
         let said: Vec<_> = links.faults().into_iter().map(|f| (f.from.to_string(), f.to.to_string(), f.both)).collect();
         let names = |a: &str, b: &str, both| (a.to_owned(), b.to_owned(), both);
         assert_eq!(said, [names("p", "s1", true), names("p", "s1", true), names("p", "s2", false)]);
         links.heal(&[(end("p"), end("s1"))]);
-        assert!(links.touches(&end("p"), &end("s1")) && links.lane(&end("p"), &end("s1")) == Lane::default());
+        assert!(links.has_fault(&end("p"), &end("s1")) && links.direction_faults(&end("p"), &end("s1")) == DirectionFaults::default());
         links.forget(&"p".parse().unwrap());
         assert!(links.is_healthy());
     }
 
     #[test]
-    fn an_isolated_node_is_cut_off_from_nodes_and_clients() {
+    fn isolated_node_is_cut_off_from_nodes_and_clients() {
         let nodes: Vec<NodeName> = ["p", "s1", "s2"].map(|n| n.parse().unwrap()).into();
-        let all = Which::Of(end("s1")).pairs(nodes.iter());
+        let all = LinkSelector::Of(end("s1")).pairs(nodes.iter());
         assert_eq!(all.len(), 6);
         let mut links = Links::default();
-        links.harm(all, Harm::Cut);
+        links.inject(all, LinkFaultKind::Cut);
         assert_eq!(links.isolated(nodes.iter()), [end("s1")]);
-        links.heal(&[(End::Client, end("s1"))]);
+        links.heal(&[(LinkEnd::Client, end("s1"))]);
         assert!(links.isolated(nodes.iter()).is_empty());
-        assert_eq!(after(&[("p | s1 s2", Harm::Cut)]).faults().len(), 2);
+        assert_eq!(links_with(&[("p | s1 s2", LinkFaultKind::Cut)]).faults().len(), 2);
     }
 
     #[test]
-    fn it_is_kept_as_it_is() {
-        let links = after(&[("p | s1 client", Harm::Throttle(1_024)), ("s2 -> p", Harm::Cut)]);
+    fn links_survive_a_serde_round_trip() {
+        let links = links_with(&[("p | s1 client", LinkFaultKind::Throttle(1_024)), ("s2 -> p", LinkFaultKind::Cut)]);
         let text = serde_json::to_string(&links).unwrap();
         assert_eq!(serde_json::from_str::<Links>(&text).unwrap(), links);
     }

@@ -3,14 +3,14 @@
 //! network"). A closed connection is noticed at once and never counted here.
 
 use crate::model::basics::terms::Stream;
-use crate::model::failover::detector::Cause;
-use crate::model::network::links::{Harm, LinkFault};
-use crate::model::replication::status::{Link, SILENT_US, reply_due_us};
+use crate::model::failover::detector::FailoverCause;
+use crate::model::network::links::{LinkFaultKind, LinkFault};
+use crate::model::replication::status::{LinkStatus, SILENT_US, reply_due_us};
 use crate::model::{Fault, Group, Model, Node, NodeName};
 
 /// A server that will give up on another one unless a message comes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Countdown {
+pub struct TimeoutCountdown {
     /// The server that gives up.
     pub by: NodeName,
     /// The server that is silent.
@@ -23,7 +23,7 @@ pub struct Countdown {
     pub silent_ms: u64,
 }
 
-impl Countdown {
+impl TimeoutCountdown {
     /// Milliseconds until the server gives up; None if it never does.
     pub fn left_ms(&self) -> Option<u64> {
         (self.timeout_ms > 0).then(|| self.timeout_ms.saturating_sub(self.silent_ms))
@@ -34,31 +34,31 @@ impl Group {
     /// The standbys that can show whether this primary is cut off. With a forked history or a lost slot one gets nothing anyway.
     pub fn witnesses(&self, primary: &NodeName) -> Vec<NodeName> {
         let can_show = |n: &&Node| !n.reported.forked && !self.slot_of(n).is_some_and(|s| s.is_lost());
-        self.followers_of(primary).filter(can_show).map(|n| n.name.clone()).collect()
+        self.standbys_of(primary).filter(can_show).map(|n| n.name.clone()).collect()
     }
 }
 
 impl Model<'_> {
     /// All running timeouts of links, the soonest first. The failure detector has its own probes and timeout ([`Model::fails_over_in`]).
-    pub fn countdowns(self) -> Vec<Countdown> {
+    pub fn countdowns(self) -> Vec<TimeoutCountdown> {
         let both = |standby| [self.sender_countdown(standby), self.receiver_countdown(standby)];
-        let mut all: Vec<Countdown> = self.nodes.iter().flat_map(both).flatten().collect();
+        let mut all: Vec<TimeoutCountdown> = self.nodes.iter().flat_map(both).flatten().collect();
         all.sort_by_key(|c| c.left_ms().unwrap_or(u64::MAX));
         all
     }
 
     /// The countdown of an upstream that hears nothing from this standby. At its end the WAL sender ends, and only then
     /// does its row leave `pg_stat_replication`.
-    pub fn sender_countdown(self, standby: &Node) -> Option<Countdown> {
+    pub fn sender_countdown(self, standby: &Node) -> Option<TimeoutCountdown> {
         let upstream = self.upstream_of(standby).filter(|u| u.answers())?;
         let sample = upstream.sample.as_ref()?;
-        let age_us = self.feed(upstream, standby).row()?.reply_age_us?;
-        let [down, back] = self.lanes(upstream, standby);
+        let age_us = self.sender_of(upstream, standby).row()?.reply_age_us?;
+        let [down, back] = self.link_faults(upstream, standby);
         // Behind a cut toward it a standby confirms nothing, but its regular replies arrive, and each restarts the upstream's timeout.
         let still_replies = down.cut && !back.cut && age_us <= reply_due_us(upstream);
-        let silent = matches!(self.rung(standby).link, Link::LastKnown { .. }) && !still_replies;
-        let known = back.cut && age_us > self.silent_us(upstream, standby);
-        (silent || known).then(|| Countdown {
+        let silent = matches!(self.standby_status(standby).link, LinkStatus::LastKnown { .. }) && !still_replies;
+        let known = back.cut && age_us > self.silence_threshold_us(upstream, standby);
+        (silent || known).then(|| TimeoutCountdown {
             by: upstream.name.clone(),
             on: standby.name.clone(),
             setting: "wal_sender_timeout",
@@ -68,13 +68,13 @@ impl Model<'_> {
     }
 
     /// The countdown of this standby while it hears nothing from its upstream. At its end the WAL receiver ends, and a new one connects.
-    pub fn receiver_countdown(self, standby: &Node) -> Option<Countdown> {
+    pub fn receiver_countdown(self, standby: &Node) -> Option<TimeoutCountdown> {
         let sample = standby.sample.as_ref().filter(|_| standby.answers())?;
         let age_us = sample.receiver.as_ref().filter(|r| r.status == Stream::Streaming)?.last_msg_age_us?;
         let upstream = self.upstream_of(standby)?;
         let timeout_ms = sample.settings.wal_receiver_timeout_ms;
-        let silent = self.silence_us(age_us, standby) > self.receiver_patience_us(standby, upstream, timeout_ms);
-        silent.then(|| Countdown {
+        let silent = self.silence_us(age_us, standby) > self.receiver_grace_us(standby, upstream, timeout_ms);
+        silent.then(|| TimeoutCountdown {
             by: standby.name.clone(),
             on: upstream.name.clone(),
             setting: "wal_receiver_timeout",
@@ -85,9 +85,9 @@ impl Model<'_> {
 
     /// How long a WAL receiver's silence means nothing: a moment where the heartbeat arrives or the lab knows of a fault; else half of its
     /// timeout, when the receiver itself asks for a reply (manual, "Standby Servers").
-    fn receiver_patience_us(self, standby: &Node, upstream: &Node, timeout_ms: u64) -> i64 {
+    fn receiver_grace_us(self, standby: &Node, upstream: &Node, timeout_ms: u64) -> i64 {
         let cut = self.shared.links.between(&upstream.name, &standby.name).cut;
-        if cut || upstream.is_frozen() || upstream.is_down() || self.beats_at(upstream) {
+        if cut || upstream.is_frozen() || upstream.is_down() || self.has_heartbeat(upstream) {
             SILENT_US
         } else {
             i64::try_from(timeout_ms * 500).unwrap_or(i64::MAX).saturating_add(1_000_000)
@@ -95,19 +95,19 @@ impl Model<'_> {
     }
 
     fn age_ms(self, age_us: i64, reported_by: &Node) -> u64 {
-        let looked = reported_by.seen.unwrap_or(self.shared.now);
-        age_us.max(0).unsigned_abs() / 1_000 + self.shared.now.ms_since(looked)
+        let sampled_at = reported_by.seen.unwrap_or(self.shared.now);
+        age_us.max(0).unsigned_abs() / 1_000 + self.shared.now.ms_since(sampled_at)
     }
 
     /// Milliseconds until a server notices this fault; None if it was noticed already or never will be.
     pub fn noticed_in(self, fault: &Fault) -> Option<u64> {
-        let about = |c: &Countdown| match fault {
-            Fault::Link(LinkFault { from, to, harm: Harm::Cut, .. }) => {
+        let about = |c: &TimeoutCountdown| match fault {
+            Fault::Link(LinkFault { from, to, kind: LinkFaultKind::Cut, .. }) => {
                 [[from.node(), to.node()], [to.node(), from.node()]].contains(&[Some(&c.by), Some(&c.on)])
             }
             Fault::Isolated(end) => end.node().is_some_and(|n| [&c.by, &c.on].contains(&n)),
-            Fault::CutOff(places) => {
-                let is_in = |name| self.shared.places.place(name) == places.first();
+            Fault::CutOff(regions) => {
+                let is_in = |name| self.shared.regions.region(name) == regions.first();
                 is_in(&c.by) != is_in(&c.on)
             }
             Fault::Frozen(n) => &c.on == n,
@@ -116,20 +116,20 @@ impl Model<'_> {
                 false
             }
         };
-        self.countdowns().iter().filter(|c| about(c)).find_map(Countdown::left_ms)
+        self.countdowns().iter().filter(|c| about(c)).find_map(TimeoutCountdown::left_ms)
     }
 
     /// Milliseconds until the failure detector declares the primary dead, and why it will.
-    pub fn fails_over_in(self) -> Option<(Cause, u64)> {
+    pub fn fails_over_in(self) -> Option<(FailoverCause, u64)> {
         let primary = self.primary.as_ref().filter(|_| self.handover().is_none())?;
-        self.detector.gives_up_in(self.shared.now, primary, &self.witnesses(primary))
+        self.detector.time_to_detection(self.shared.now, primary, &self.witnesses(primary))
     }
 
     /// When the clients' server gives up on the silent standby that commits wait for.
-    pub fn gives_up_in(self) -> Option<Countdown> {
-        let needs = self.needs();
-        let followers = self.nodes.iter().filter(|n| n.upstream.as_ref() == self.serving());
-        let waited = followers.filter(|n| needs.names(n.name.as_str()));
+    pub fn gives_up_in(self) -> Option<TimeoutCountdown> {
+        let needs = self.required_standbys();
+        let standbys = self.nodes.iter().filter(|n| n.upstream.as_ref() == self.serving());
+        let waited = standbys.filter(|n| needs.names(n.name.as_str()));
         waited.filter_map(|n| self.sender_countdown(n)).find(|c| c.timeout_ms > 0)
     }
 }
@@ -137,9 +137,9 @@ impl Model<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::network::links::{End, Which};
+    use crate::model::network::links::{LinkEnd, LinkSelector};
     use crate::model::nodes::sample::{NodeSettings, NodeState, ReceiverRow, Role, Sample, SenderRow};
-    use crate::model::{Lab, Lsn, Stage, Stamp};
+    use crate::model::{Lab, Lsn, LabStage, Stamp};
 
     fn sample(role: Role) -> Sample {
         Sample {
@@ -203,7 +203,7 @@ mod tests {
         }
         let primary = Some("p".parse().unwrap());
         let mut model = Lab::from(Group { nodes, primary, heartbeat: true, ..Group::default() });
-        (model.shared.now, model.shared.stage) = (Stamp(10_000_000), Stage::Live);
+        (model.shared.now, model.shared.stage) = (Stamp(10_000_000), LabStage::Live);
         model
     }
 
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn each_side_counts_from_the_last_message_it_saw() {
+    fn each_side_counts_from_its_last_received_message() {
         assert_eq!(left(model(40, 40).first()), [""; 0]);
         assert_eq!(left(model(1_900, 1_500).first()), ["s1>p Some(2400)", "p>s1 Some(3000)"]);
         assert_eq!(left(model(9_000, 40).first()), ["p>s1 Some(0)"], "it is over, but not yet seen to be");
@@ -220,11 +220,11 @@ mod tests {
 
     /// With one direction cut, the side that still receives messages has no countdown.
     #[test]
-    fn behind_a_cut_of_one_way_one_side_counts() {
+    fn one_way_cut_starts_one_countdown() {
         let cut = |from: usize, to: usize, (reply_age_ms, message_age_ms)| {
             let mut model = model(reply_age_ms, message_age_ms);
-            let ends = [from, to].map(|i| End::Node(model.groups[0].nodes[i].name.clone()));
-            model.shared.links.harm(vec![ends.into()], Harm::Cut);
+            let ends = [from, to].map(|i| LinkEnd::Node(model.groups[0].nodes[i].name.clone()));
+            model.shared.links.inject(vec![ends.into()], LinkFaultKind::Cut);
             left(model.first())
         };
         assert_eq!(cut(0, 1, (1_900, 1_900)), ["s1>p Some(2000)"]);
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timeout_of_zero_never_ends() {
+    fn zero_timeout_never_expires() {
         let mut model = model(1_900, 40);
         model.groups[0].nodes[0].sample.as_mut().unwrap().settings.wal_sender_timeout_ms = 0;
         assert_eq!(left(model.first()), ["p>s1 None"]);
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_frozen_or_away_counts_nothing() {
+    fn frozen_nodes_have_no_countdown() {
         let mut model = model(1_900, 1_900);
         model.groups[0].nodes[1].state = NodeState::Frozen;
         assert_eq!(left(model.first()), ["p>s1 Some(3000)"]);
@@ -250,15 +250,15 @@ mod tests {
     }
 
     #[test]
-    fn without_a_heartbeat_only_a_known_fault_makes_silence_mean_something() {
+    fn without_heartbeat_only_a_known_fault_starts_a_countdown() {
         let mut model = model(1_900, 1_900);
         model.groups[0].heartbeat = false;
         assert_eq!(left(model.first()), [""; 0]);
         let (p, s1) = (model.groups[0].nodes[0].name.clone(), model.groups[0].nodes[1].name.clone());
-        let (p, s1) = (End::Node(p), End::Node(s1));
-        model.shared.links.harm(Which::Between(p.clone(), s1.clone()).pairs([].iter()), Harm::Cut);
+        let (p, s1) = (LinkEnd::Node(p), LinkEnd::Node(s1));
+        model.shared.links.inject(LinkSelector::Between(p.clone(), s1.clone()).pairs([].iter()), LinkFaultKind::Cut);
         assert_eq!(left(model.first()), ["s1>p Some(2000)", "p>s1 Some(3000)"]);
-        let cut = LinkFault { from: p, to: s1, both: true, harm: Harm::Cut };
+        let cut = LinkFault { from: p, to: s1, both: true, kind: LinkFaultKind::Cut };
         assert_eq!(model.first().noticed_in(&Fault::Link(cut)), Some(2_000));
     }
 }

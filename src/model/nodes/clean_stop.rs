@@ -1,14 +1,14 @@
 //! Explains a slow clean stop once. In a fast shutdown (manual, "Shutting Down the Server") PostgreSQL first sends all WAL to standbys and subscribers,
 //! and waits until they confirm it.
 
-use crate::model::basics::text::{first_up, joined};
-use crate::model::commands::{Part, Power};
-use crate::model::lab::journal::{Tone, Who};
-use crate::model::network::links::End;
+use crate::model::basics::text::{capitalize, joined};
+use crate::model::commands::{PrimaryEffect, PowerAction};
+use crate::model::lab::journal::{Tone, Actor};
+use crate::model::network::links::LinkEnd;
 use crate::model::{Model, ModelMut, Node, NodeName, Op};
 
 /// A stop usually takes some tenths of a second.
-const LONG_MS: u64 = 1_500;
+const SLOW_STOP_MS: u64 = 1_500;
 
 /// Reports which standbys and subscribers a slow shutdown waits for.
 pub fn explain_slow_stops(model: &mut ModelMut) {
@@ -21,37 +21,37 @@ pub fn explain_slow_stops(model: &mut ModelMut) {
     }
     // A distance is no fault: `heal` leaves it.
     let healed = if reasons.iter().any(|(_, is_fault)| *is_fault) { "`heal` removes the fault; " } else { "" };
-    let reasons = first_up(&joined(reasons.iter().map(|(why, _)| why), "; "));
+    let reasons = capitalize(&joined(reasons.iter().map(|(why, _)| why), "; "));
     let text = format!(
         "{node} is still shutting down. PostgreSQL waits until each connected standby and subscriber has confirmed all WAL. {reasons}. {healed}`kill {node}` doesn't wait"
     );
-    model.say(Who::Lab, Tone::Warn, text);
+    model.log(Actor::Lab, Tone::Warn, text);
 }
 
 fn slow_shutdown(model: Model, op: &Op) -> Option<NodeName> {
-    let command = op.command.as_ref().filter(|_| !op.put_off && !op.explained && op.group == model.number)?;
-    let is_clean = |n: &Node| [Power::Stop, Power::Restart].map(|power| power.of(n.name.clone())).contains(command);
-    let moves = command.facts().part == Part::Moves;
+    let command = op.command.as_ref().filter(|_| !op.deferred && !op.explained && op.group == model.number)?;
+    let is_clean = |n: &Node| [PowerAction::Stop, PowerAction::Restart].map(|power| power.of(n.name.clone())).contains(command);
+    let moves = command.facts().primary_effect == PrimaryEffect::Changes;
     let node = model.nodes.iter().find(|n| is_clean(n) || (moves && model.primary.as_ref() == Some(&n.name)))?;
-    let lasts = model.shared.now.ms_since(op.since) >= LONG_MS;
+    let lasts = model.shared.now.ms_since(op.since) >= SLOW_STOP_MS;
     (lasts && node.runs() && !node.answers()).then(|| node.name.clone())
 }
 
 /// Why standbys and subscribers are slow to confirm WAL, and whether that is a fault.
 fn slow_receivers(model: Model, node: &NodeName) -> Vec<(String, bool)> {
-    let here = End::Node(node.clone());
-    let followers = model.nodes.iter().filter(|n| n.follows(node) && !n.is_primary()).map(|n| &n.name);
+    let here = LinkEnd::Node(node.clone());
+    let standbys = model.nodes.iter().filter(|n| n.follows(node) && !n.is_primary()).map(|n| &n.name);
     let subscriptions = model.shared.subscription_status.iter().filter(|status| status.publisher == *node);
     let why = |name: &NodeName| {
-        let there = End::Node(name.clone());
+        let there = LinkEnd::Node(name.clone());
         if model.node(name).is_some_and(Node::is_frozen) {
             Some((format!("node {name} is frozen"), true))
-        } else if model.shared.links.touches(&here, &there) {
+        } else if model.shared.links.has_fault(&here, &there) {
             let fault = if model.is_cut(node, name) { "cut" } else { "slow" };
             Some((format!("the link to {name} is {fault}"), true))
         } else {
-            model.shared.places.away(&here, &there).map(|away| (format!("node {name} is {away}"), false))
+            model.shared.regions.away(&here, &there).map(|away| (format!("node {name} is {away}"), false))
         }
     };
-    followers.chain(subscriptions.map(|status| &status.subscriber)).filter_map(why).collect()
+    standbys.chain(subscriptions.map(|status| &status.subscriber)).filter_map(why).collect()
 }

@@ -1,22 +1,22 @@
 //! Stops the writer while the disk of the nodes' data is nearly full.
 
 use crate::model::basics::text::size;
-use crate::model::lab::journal::{Tone, Who};
+use crate::model::lab::journal::{Tone, Actor};
 use crate::model::lab::messages::Effect;
 use crate::model::nodes::sample::LogLine;
 use crate::model::work::client_limit;
-use crate::model::{Lab, ModelMut, NodeName, Stage};
+use crate::model::{Lab, ModelMut, NodeName, LabStage};
 
 /// Hysteresis, in percent of the floor: the writer resumes only with this much free space.
-const ROOM_AGAIN: u64 = 110;
+const RESUME_PERCENT: u64 = 110;
 
 /// With this many free bytes a disk doesn't count as full.
-const ROOM_TO_WRITE: u64 = 64 * 1024 * 1024;
+const MIN_FREE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Records the free bytes, and stops or resumes the writer.
-pub fn note_free_space(lab: &mut Lab, free: Option<u64>) -> Vec<Effect> {
+pub fn record_free_space(lab: &mut Lab, free: Option<u64>) -> Vec<Effect> {
     lab.shared.disk_free = free;
-    if free.is_some_and(|free| free >= ROOM_TO_WRITE) {
+    if free.is_some_and(|free| free >= MIN_FREE_BYTES) {
         lab.groups.iter_mut().flat_map(|group| &mut group.nodes).for_each(|node| node.reported.disk_full = false);
     }
     // Free space that can't be seen changes nothing.
@@ -28,15 +28,15 @@ pub fn note_free_space(lab: &mut Lab, free: Option<u64>) -> Vec<Effect> {
             "only {left} are free on the disk of the nodes' data, less than the floor of {floor}: the writer is held. \
              Free disk space, or remove slots and nodes that keep WAL; it resumes automatically"
         );
-        lab.shared.announce(Who::Lab, Tone::Bad, text, Vec::new());
-    } else if lab.shared.disk_low && free >= lab.shared.disk_floor / 100 * ROOM_AGAIN {
+        lab.shared.announce(Actor::Lab, Tone::Bad, text, Vec::new());
+    } else if lab.shared.disk_low && free >= lab.shared.disk_floor / 100 * RESUME_PERCENT {
         lab.shared.disk_low = false;
-        lab.shared.announce(Who::Lab, Tone::Good, format!("{left} are free again: the writer resumes"), Vec::new());
+        lab.shared.announce(Actor::Lab, Tone::Good, format!("{left} are free again: the writer resumes"), Vec::new());
     } else {
         return Vec::new();
     }
-    let live = lab.shared.stage == Stage::Live;
-    lab.each(|model| if live { vec![Effect::Writer(model.writer.plan.clone())] } else { Vec::new() })
+    let live = lab.shared.stage == LabStage::Live;
+    lab.for_each_group(|model| if live { vec![Effect::Writer(model.writer.plan.clone())] } else { Vec::new() })
 }
 
 /// A server reports a full disk only in its log; clients see failed writes or a lost connection.
@@ -50,7 +50,7 @@ pub fn report_full_disk(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]
              A lower `work_mem` or `max_parallel_workers_per_gather` helps",
             line.text
         );
-        model.say(Who::Lab, Tone::Warn, text);
+        model.log(Actor::Lab, Tone::Warn, text);
     }
     let full = |line: &LogLine| full(line) && !is_memory(line);
     let Some(node) = model.node_mut(name).filter(|node| !node.reported.disk_full && lines.iter().any(full)) else {
@@ -61,7 +61,7 @@ pub fn report_full_disk(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]
         "the disk of {name}'s data is full (No space left on device): {name} can write nothing more, and that is why writes fail \
          there. Free disk space, or remove slots and nodes that keep WAL"
     );
-    model.say(Who::Lab, Tone::Bad, text);
+    model.log(Actor::Lab, Tone::Bad, text);
 }
 
 /// While the disk is low the writer writes nothing, not even bursts. Its plan stays as it is, and applies again later.

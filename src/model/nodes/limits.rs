@@ -5,7 +5,7 @@ use std::fmt;
 use crate::model::nodes::topology::Topology;
 
 /// What all servers start with (`pg/conf.rs`). PostgreSQL starts no standby with less than its primary ran with (manual, "Hot Standby").
-pub const AT_START: [(&str, u64); 4] = [
+pub const INITIAL_LIMITS: [(&str, u64); 4] = [
     ("max_connections", 150),
     ("max_worker_processes", 40),
     ("max_wal_senders", 40),
@@ -18,36 +18,36 @@ const SESSIONS: u64 = 20;
 
 /// A setting that is too low for the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TooLow {
+pub struct SettingTooLow {
     pub setting: String,
     /// The requested value.
     pub value: u64,
     /// The least value that works.
-    pub least: u64,
+    pub minimum: u64,
     why: String,
 }
 
-impl fmt::Display for TooLow {
+impl fmt::Display for SettingTooLow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { setting, value, least, why } = self;
+        let Self { setting, value, minimum: least, why } = self;
         write!(f, "`{setting}` must be at least {least} here, not {value}: {why}")
     }
 }
 
 impl Topology {
     /// The topology's settings that are too low for it.
-    pub fn too_low(&self) -> Vec<TooLow> {
-        let judge = |(name, value): (&String, &String)| {
+    pub fn too_low(&self) -> Vec<SettingTooLow> {
+        let validate = |(name, value): (&String, &String)| {
             let (setting, value) = (name.to_ascii_lowercase(), value.trim().parse().ok()?);
-            let (least, why) = self.least_for(&setting)?;
-            (value < least).then_some(TooLow { setting, value, least, why })
+            let (least, why) = self.minimum_for(&setting)?;
+            (value < least).then_some(SettingTooLow { setting, value, minimum: least, why })
         };
-        self.settings.iter().filter_map(judge).collect()
+        self.settings.iter().filter_map(validate).collect()
     }
 
-    fn least_for(&self, setting: &str) -> Option<(u64, String)> {
+    fn minimum_for(&self, setting: &str) -> Option<(u64, String)> {
         let has_standbys = self.nodes.iter().any(|node| node.upstream.is_some());
-        let at_start = AT_START.iter().find(|(name, _)| *name == setting).filter(|_| has_standbys);
+        let at_start = INITIAL_LIMITS.iter().find(|(name, _)| *name == setting).filter(|_| has_standbys);
         if let Some((_, least)) = at_start {
             let why =
                 "replab's servers start with that, and PostgreSQL starts no standby with less than its primary had";
@@ -85,23 +85,23 @@ impl Topology {
 mod tests {
     use super::*;
 
-    fn told(topology: Topology, settings: &[(&str, &str)]) -> Vec<String> {
+    fn diagnostics(topology: Topology, settings: &[(&str, &str)]) -> Vec<String> {
         let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         Topology { settings, ..topology }.too_low().iter().map(ToString::to_string).collect()
     }
 
     #[test]
-    fn what_a_cluster_needs_is_had_or_told() {
+    fn too_low_settings_are_reported() {
         let low = [("max_connections", "100"), ("Max_Wal_Senders", "10"), ("work_mem", "1")];
-        let of_standbys = told(Topology::primary_with(2), &low);
+        let of_standbys = diagnostics(Topology::primary_with(2), &low);
         assert_eq!(of_standbys.len(), 2, "{of_standbys:?}");
         assert!(
             of_standbys[1].starts_with("`max_connections` must be at least 150 here, not 100: "),
             "{of_standbys:?}"
         );
-        assert_eq!(told(Topology::primary_with(0), &low), [""; 0], "no standbys");
-        assert_eq!(told(Topology::primary_with(0), &[("max_connections", "5")]).len(), 1);
-        let mesh = |settings: &[(&str, &str)]| told(Topology::with_primaries(12, 0), settings);
+        assert_eq!(diagnostics(Topology::primary_with(0), &low), [""; 0], "no standbys");
+        assert_eq!(diagnostics(Topology::primary_with(0), &[("max_connections", "5")]).len(), 1);
+        let mesh = |settings: &[(&str, &str)]| diagnostics(Topology::with_primaries(12, 0), settings);
         let enough = [(ORIGINS, "11"), ("max_worker_processes", "12"), ("max_replication_slots", "11")];
         assert_eq!(mesh(&enough), [""; 0]);
         for low in [(ORIGINS, "10"), ("max_worker_processes", "11"), ("max_logical_replication_workers", "4")] {

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, VecDeque};
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::WalStatus;
-use crate::model::nodes::sample::{LogLine, NodeState, ReceiverRow, Role, Sample, SenderRow, Subscribed};
+use crate::model::nodes::sample::{LogLine, NodeState, ReceiverRow, Role, Sample, SenderRow, SubscriberSample};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::standby_settings::Shortfall;
 use crate::model::{Group, Lsn, NodeName, Stamp};
 
 /// A line of a server's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Logged {
+pub struct LogEntry {
     /// When the lab read it.
     pub at: Stamp,
     pub line: LogLine,
@@ -35,9 +35,11 @@ pub struct Node {
     /// The sample before `sample`, if the node had the same role then: time, timeline, WAL position.
     pub before: Option<(Stamp, u32, Lsn)>,
     /// Bytes of WAL per second between the last three samples, the latest first.
-    pub grew: [u64; 2],
+    #[serde(rename = "grew")]
+pub wal_rates: [u64; 2],
     /// When an operation last ended whose effect on this node, or on its links, only a new sample shows.
-    pub acted: Option<Stamp>,
+    #[serde(rename = "acted")]
+pub last_action_at: Option<Stamp>,
     /// Since when it can't be sampled, and why.
     pub unreachable: Option<(Stamp, String)>,
     /// What is being done to it now, such as "pg_basebackup" or "starting".
@@ -47,22 +49,23 @@ pub struct Node {
     /// The lines of its files that differ from the defaults, and when `files` last read them.
     pub files: Option<(Stamp, SqlResult)>,
     /// The last lines of its log.
-    pub logs: VecDeque<Logged>,
+    pub logs: VecDeque<LogEntry>,
     /// The history of its data, as an index into `Group::timelines`; None if unknown.
     pub history: Option<usize>,
     /// The setting that its log last reported as too low for replay, until that is fixed.
     pub shortfall: Option<Shortfall>,
     /// Whether the user paused replay, as far as the lab knows.
-    pub paused_by_hand: bool,
+    #[serde(rename = "paused_by_hand")]
+pub paused_by_user: bool,
     /// What it receives from other groups, by the last successful sample, and when that was.
-    pub subscribed: Option<(Stamp, Subscribed)>,
+    pub subscribed: Option<(Stamp, SubscriberSample)>,
     /// What the journal has said of it.
-    pub reported: Reported,
+    pub reported: ReportedState,
 }
 
 /// What the journal last said of a node, so that it reports each change once.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reported {
+pub struct ReportedState {
     /// Whether it can't be sampled.
     pub unreachable: bool,
     /// The state of its link to its upstream.
@@ -90,8 +93,8 @@ impl Node {
             sample: None,
             seen: None,
             before: None,
-            grew: [0; 2],
-            acted: None,
+            wal_rates: [0; 2],
+            last_action_at: None,
             unreachable: None,
             phase: None,
             changed: BTreeMap::new(),
@@ -99,9 +102,9 @@ impl Node {
             logs: VecDeque::new(),
             history: None,
             shortfall: None,
-            paused_by_hand: false,
+            paused_by_user: false,
             subscribed: None,
-            reported: Reported::default(),
+            reported: ReportedState::default(),
         }
     }
 
@@ -111,7 +114,7 @@ impl Node {
     }
 
     /// When the last successful sample began: what was done later isn't in it.
-    pub fn look_began(&self) -> Option<Stamp> {
+    pub fn sample_started_at(&self) -> Option<Stamp> {
         let took = self.sample.as_ref()?.took_us;
         self.seen.map(|seen| Stamp(seen.0.saturating_sub(took)))
     }
@@ -151,7 +154,7 @@ impl Node {
     }
 
     /// Whether it answers as a primary now.
-    pub fn takes_writes(&self) -> bool {
+    pub fn accepts_writes(&self) -> bool {
         self.answers() && self.is_primary_now()
     }
 
@@ -183,7 +186,7 @@ impl Group {
     }
 
     /// The node with this `application_name`: PostgreSQL compares those without case.
-    pub fn node_called(&self, name: &str) -> Option<&Node> {
+    pub fn node_by_application_name(&self, name: &str) -> Option<&Node> {
         self.nodes.iter().find(|node| node.name.as_str().eq_ignore_ascii_case(name))
     }
 }

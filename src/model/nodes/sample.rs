@@ -222,7 +222,7 @@ impl SubscriptionRow {
 
 /// What a server receives from other groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Subscribed {
+pub struct SubscriberSample {
     /// Its subscriptions.
     pub rows: Vec<SubscriptionRow>,
     /// Whether PostgreSQL counts conflicts (from 18 on).
@@ -243,7 +243,7 @@ pub struct LogLine {
 
 /// One observation of a node, including a failed attempt to sample it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Look {
+pub enum NodeObservation {
     /// The server answered.
     Sample(Box<Sample>),
     /// The server could not be queried, and why.
@@ -251,27 +251,29 @@ pub enum Look {
     /// The container or process changed state.
     State(NodeState),
     /// What it receives from other groups.
-    Subscriptions(Subscribed),
+    Subscriptions(SubscriberSample),
     /// Sessions that have waited long for a lock; None if there are none.
-    Locked(Option<Locked>),
+    Locked(Option<LockWait>),
     /// New lines in the server's log.
     Log(Vec<LogLine>),
     /// It reached its memory limit, in megabytes, and the kernel killed one of its processes.
     OutOfMemory(u32),
     /// It listens on another port than before, because another program uses the old one.
-    Moved {
+    #[serde(rename = "Moved")]
+PortChanged {
         /// The old port.
         from: u16,
         /// The new port.
         to: u16,
     },
     /// Why this standby's connections don't reach this host, and what helps; None once they do.
-    KeptAway(Option<String>),
+    #[serde(rename = "KeptAway")]
+HostUnreachable(Option<String>),
 }
 
 /// Sessions that wait for a lock, and the transaction that holds it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Locked {
+pub struct LockWait {
     /// How many sessions wait, directly or behind others.
     pub waiting: u64,
     /// The table that they wait for.
@@ -290,7 +292,7 @@ pub struct Locked {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Observation {
     /// About one node.
-    Node(NodeName, Look),
+    Node(NodeName, NodeObservation),
     /// None when the engine answers, else why it doesn't.
     Engine(Option<String>),
     /// None when a new container carries the links, else why the last one ended.

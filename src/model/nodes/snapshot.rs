@@ -8,23 +8,23 @@ use crate::model::{Lab, Model, Node, NodeName};
 
 /// The current cluster, with the changes made since it began.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Snapshot {
+pub struct ClusterSnapshot {
     /// Nodes with their upstreams; upstreams come before their standbys.
     pub topology: Topology,
     /// synchronous_standby_names of each primary that has a rule.
     pub rules: BTreeMap<NodeName, String>,
     /// Settings that were changed on single nodes.
-    pub own: BTreeMap<NodeName, BTreeMap<String, String>>,
+    pub node_settings: BTreeMap<NodeName, BTreeMap<String, String>>,
 }
 
 impl Lab {
     /// The current cluster, without servers that were initialised separately.
     /// A former primary counts as a standby of the new one, as it will be after its return.
-    pub fn snapshot(&self) -> Snapshot {
+    pub fn snapshot(&self) -> ClusterSnapshot {
         let topology = Topology {
             nodes: upstreams_first(self.iter().flat_map(plans).collect()),
             subscriptions: self.shared.subscriptions.clone(),
-            distances: self.shared.places.distances().cloned().collect(),
+            distances: self.shared.regions.distances().cloned().collect(),
             ..self.shared.topology.clone()
         };
         let rule = |group: Model| {
@@ -32,23 +32,23 @@ impl Lab {
             Some((group.primary.clone()?, names.to_owned()))
         };
         let changed = self.groups.iter().flat_map(|group| &group.nodes).filter(|node| !node.changed.is_empty());
-        Snapshot {
+        ClusterSnapshot {
             topology,
             rules: self.iter().filter_map(rule).collect(),
-            own: changed.map(|node| (node.name.clone(), node.changed.clone())).collect(),
+            node_settings: changed.map(|node| (node.name.clone(), node.changed.clone())).collect(),
         }
     }
 
     /// Each upstream with its standbys, and which of them are down or frozen: "p (primary) → s1, s2 (frozen)".
-    pub fn in_a_line(&self) -> String {
+    pub fn cluster_summary(&self) -> String {
         let mut parts = Vec::new();
         for group in self.iter() {
             for node in &group.nodes {
-                let followers = group.nodes.iter().filter(|n| n.follows(&node.name)).map(|n| node_text(group, n));
-                match joined(followers, ", ").as_str() {
+                let standbys = group.nodes.iter().filter(|n| n.follows(&node.name)).map(|n| node_text(group, n));
+                match joined(standbys, ", ").as_str() {
                     "" if node.upstream.is_some() => {}
                     "" => parts.push(node_text(group, node)),
-                    followers => parts.push(format!("{} → {followers}", node_text(group, node))),
+                    standbys => parts.push(format!("{} → {standbys}", node_text(group, node))),
                 }
             }
         }
@@ -79,8 +79,8 @@ fn plans(group: Model) -> Vec<NodePlan> {
     let plan = |node: &Node| NodePlan {
         name: node.name.clone(),
         upstream: node.upstream.as_ref().or(primary).filter(|_| primary != Some(&node.name)).cloned(),
-        group: group.called.clone(),
-        place: group.shared.places.place(&node.name).cloned(),
+        group: group.group_name.clone(),
+        region: group.shared.regions.region(&node.name).cloned(),
     };
     // A server that was initialised separately can't follow another one.
     let is_copy = |node: &&Node| {

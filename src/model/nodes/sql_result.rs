@@ -21,10 +21,12 @@ pub struct SqlResult {
     pub error: Option<(String, String)>,
     /// Whether the time limit passed without an answer: the statement may still run.
     #[serde(default)]
-    pub is_late: bool,
+    #[serde(rename = "is_late")]
+pub timed_out: bool,
     /// The state of the session afterwards.
     #[serde(default)]
-    pub standing: SessionState,
+    #[serde(rename = "standing")]
+pub session_state: SessionState,
 }
 
 worded! {

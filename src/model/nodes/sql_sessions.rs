@@ -8,7 +8,7 @@ use crate::model::{Lab, NodeName, OpId, Shared};
 
 /// A session that stays open between statements.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Session {
+pub struct SqlSessionStatus {
     /// The node that it is on.
     pub node: NodeName,
     /// Where the command came from that opened it.
@@ -18,23 +18,24 @@ pub struct Session {
     /// The result of its last statement.
     pub result: Option<SqlResult>,
     /// Its state between statements.
-    pub standing: SessionState,
+    #[serde(rename = "standing")]
+pub state: SessionState,
 }
 
-impl Session {
+impl SqlSessionStatus {
     /// "running" during a statement, else its state between statements.
     pub fn word(&self) -> &'static str {
-        if self.op.is_some() { "running" } else { self.standing.word() }
+        if self.op.is_some() { "running" } else { self.state.word() }
     }
 
     fn is_open(&self) -> bool {
-        self.standing != SessionState::Closed
+        self.state != SessionState::Closed
     }
 }
 
 impl Shared {
     /// Whether this session may run a statement on this node now; the error says why not.
-    pub(in crate::model) fn may_ask(&self, name: &NodeName, node: &NodeName) -> Result<(), String> {
+    pub(in crate::model) fn check_session(&self, name: &NodeName, node: &NodeName) -> Result<(), String> {
         match self.sessions.get(name) {
             Some(s) if s.op.is_some() => Err(format!("session {name} still runs its last statement")),
             Some(s) if s.is_open() && s.node != *node => Err(format!("session {name} is on {}, not on {node}", s.node)),
@@ -43,10 +44,10 @@ impl Shared {
     }
 
     /// Records the start of a statement, opening the session if necessary.
-    pub(in crate::model) fn session_begins(&mut self, name: &NodeName, node: &NodeName, op: OpId, origin: Origin) {
-        let fresh = Session { node: node.clone(), origin, op: None, result: None, standing: SessionState::Idle };
+    pub(in crate::model) fn statement_started(&mut self, name: &NodeName, node: &NodeName, op: OpId, origin: Origin) {
+        let fresh = SqlSessionStatus { node: node.clone(), origin, op: None, result: None, state: SessionState::Idle };
         let session = self.sessions.entry(name.clone()).or_insert_with(|| fresh.clone());
-        if session.standing == SessionState::Closed {
+        if session.state == SessionState::Closed {
             *session = fresh;
         }
         session.op = Some(op);
@@ -54,32 +55,32 @@ impl Shared {
     }
 
     /// Records that a statement ended; without a result the connection is gone.
-    pub(in crate::model) fn session_ended(&mut self, op: OpId, result: Option<&SqlResult>) {
+    pub(in crate::model) fn statement_ended(&mut self, op: OpId, result: Option<&SqlResult>) {
         if let Some(session) = self.sessions.values_mut().find(|s| s.op == Some(op)) {
             session.op = None;
-            session.standing = result.map_or(SessionState::Closed, |r| r.standing);
+            session.state = result.map_or(SessionState::Closed, |r| r.session_state);
             session.result = result.cloned();
         }
     }
 
     /// Whether a session with this name is open.
     pub(in crate::model) fn has_session(&self, name: &NodeName) -> bool {
-        self.sessions.get(name).is_some_and(Session::is_open)
+        self.sessions.get(name).is_some_and(SqlSessionStatus::is_open)
     }
 
     /// Records that an idle session was disconnected, and returns its node. None if it was closed already, or if a new statement will report it.
     pub(in crate::model) fn session_lost(&mut self, name: &NodeName) -> Option<NodeName> {
         let session = self.sessions.get_mut(name).filter(|s| s.op.is_none() && s.is_open())?;
-        session.standing = SessionState::Closed;
+        session.state = SessionState::Closed;
         Some(session.node.clone())
     }
 
     /// Marks the lesson's sessions as closed, and returns whether any was open.
     pub(in crate::model) fn close_lesson_sessions(&mut self) -> bool {
-        let open = |s: &&mut Session| s.origin == Origin::Script && s.is_open();
+        let open = |s: &&mut SqlSessionStatus| s.origin == Origin::Script && s.is_open();
         let mut any = false;
         for session in self.sessions.values_mut().filter(open) {
-            session.standing = SessionState::Closed;
+            session.state = SessionState::Closed;
             any = true;
         }
         any
@@ -91,7 +92,7 @@ impl Lab {
     pub(in crate::model) fn close_dead_sessions(&mut self) {
         let is_up = |name: &NodeName| self.groups.iter().filter_map(|group| group.node(name)).any(|n| !n.is_down());
         for session in self.shared.sessions.values_mut().filter(|s| s.op.is_none() && s.is_open() && !is_up(&s.node)) {
-            session.standing = SessionState::Closed;
+            session.state = SessionState::Closed;
         }
     }
 }

@@ -53,7 +53,7 @@ impl Shortfall {
     }
 
     /// Whether a sample shows that the problem is over: the setting was raised, or the node is a primary now.
-    pub(in crate::model) fn is_over(&self, sample: &Sample) -> bool {
+    pub(in crate::model) fn is_resolved(&self, sample: &Sample) -> bool {
         sample.role == Role::Primary || self.of(sample).is_some_and(|has| has >= self.needed)
     }
 
@@ -65,20 +65,20 @@ impl Shortfall {
 
 /// Why replay is paused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Pause {
+pub enum PauseReason {
     /// The user ran `replay pause` or the function behind it.
-    Person,
+    User,
     /// PostgreSQL paused it because of this setting.
     Postgres(Shortfall),
     /// Not known yet: only one sample has seen the pause.
     Unknown,
 }
 
-impl Pause {
+impl PauseReason {
     /// "person", "postgresql" or "unknown".
     pub fn word(&self) -> &'static str {
         match self {
-            Self::Person => "person",
+            Self::User => "person",
             Self::Postgres(_) => "postgresql",
             Self::Unknown => "unknown",
         }
@@ -88,13 +88,13 @@ impl Pause {
 impl Group {
     /// Why replay is paused on a node; None if it isn't. The log decides. Without a line there, a pause that came while a setting was too
     /// low is PostgreSQL's, and one that was there before is the user's.
-    pub fn pause_of(&self, node: &Node) -> Option<Pause> {
+    pub fn pause_of(&self, node: &Node) -> Option<PauseReason> {
         node.sample.as_ref().filter(|s| s.replay_paused)?;
-        let seen = || self.too_low(node).into_iter().next().filter(|_| !node.paused_by_hand);
+        let seen = || self.too_low(node).into_iter().next().filter(|_| !node.paused_by_user);
         Some(match node.shortfall.clone().or_else(seen) {
-            Some(shortfall) => Pause::Postgres(shortfall),
-            None if node.paused_by_hand => Pause::Person,
-            None => Pause::Unknown,
+            Some(shortfall) => PauseReason::Postgres(shortfall),
+            None if node.paused_by_user => PauseReason::User,
+            None => PauseReason::Unknown,
         })
     }
 
@@ -148,8 +148,8 @@ impl Group {
     /// Why PostgreSQL paused replay on a standby, if it did: "max_connections 150 < 300 on p".
     pub fn stopped_by(&self, name: &NodeName) -> Option<String> {
         match self.pause_of(self.node(name)?)? {
-            Pause::Postgres(shortfall) => Some(shortfall.to_string()),
-            Pause::Person | Pause::Unknown => None,
+            PauseReason::Postgres(shortfall) => Some(shortfall.to_string()),
+            PauseReason::User | PauseReason::Unknown => None,
         }
     }
 }
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_names_the_setting_and_both_values() {
+    fn parses_setting_and_both_values_from_log() {
         let line = "max_connections = 150 is a lower setting than on the primary server, where its value was 300.";
         let low = Shortfall::from_log(line).unwrap();
         assert_eq!(low.to_string(), "max_connections 150 < 300 on the primary");

@@ -15,7 +15,7 @@ pub struct Topology {
     pub settings: BTreeMap<String, String>,
     /// Where the clients are; if None, where the first primary of their group is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub clients: Option<PlaceName>,
+    pub clients: Option<RegionName>,
     /// The distances between regions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub distances: Vec<Distance>,
@@ -31,11 +31,11 @@ impl Topology {
     }
 
     /// Groups a, b, c and so on, each with so many standbys. Every group subscribes to all others.
-    pub fn with_primaries(count: usize, followers: usize) -> Self {
+    pub fn with_primaries(count: usize, standbys: usize) -> Self {
         let groups: Vec<GroupName> = ('a'..='z').take(count).map(|letter| name(&letter.to_string())).collect();
         let mut topology = Self::default();
         for to in &groups {
-            topology.nodes.extend(primary_and_standbys(to.as_str(), to.as_str(), followers, Some(to)));
+            topology.nodes.extend(primary_and_standbys(to.as_str(), to.as_str(), standbys, Some(to)));
             for from in groups.iter().filter(|from| *from != to) {
                 topology.subscriptions.push(Subscription { from: from.clone(), to: to.clone(), forwards: false });
             }
@@ -44,7 +44,7 @@ impl Topology {
     }
 
     /// The oldest major version that works, if not any: 16 brought `origin = none`, and applies changes with the rights of the table's owner.
-    pub fn least(&self) -> Option<u32> {
+    pub fn min_version(&self) -> Option<u32> {
         (!self.subscriptions.is_empty()).then_some(16)
     }
 
@@ -82,7 +82,7 @@ impl Topology {
 
 /// A primary, and standbys whose names are `prefix` and a number.
 fn primary_and_standbys(primary: &str, prefix: &str, standbys: usize, group: Option<&GroupName>) -> Vec<NodePlan> {
-    let plan = |text: &str, upstream| NodePlan { name: name(text), upstream, group: group.cloned(), place: None };
+    let plan = |text: &str, upstream| NodePlan { name: name(text), upstream, group: group.cloned(), region: None };
     let standbys = (1..=standbys).map(|n| plan(&format!("{prefix}{n}"), Some(name(primary))));
     std::iter::once(plan(primary, None)).chain(standbys).collect()
 }
@@ -103,13 +103,14 @@ pub struct NodePlan {
     pub group: Option<GroupName>,
     /// Its region; None in a single-region lab.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub place: Option<PlaceName>,
+    #[serde(rename = "place")]
+pub region: Option<RegionName>,
 }
 
 impl NodePlan {
     /// A primary in a lab of one group.
     pub fn of(name: NodeName) -> Self {
-        Self { name, upstream: None, group: None, place: None }
+        Self { name, upstream: None, group: None, region: None }
     }
 }
 
@@ -146,20 +147,20 @@ impl Subscription {
 pub type GroupName = NodeName;
 
 /// The name of a region, with the same rules.
-pub type PlaceName = NodeName;
+pub type RegionName = NodeName;
 
 /// The distance between two regions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Distance {
     /// The two regions, in any order.
-    pub between: [PlaceName; 2],
+    pub between: [RegionName; 2],
     /// The round trip in microseconds; half of it each way.
     pub round_trip_us: u64,
 }
 
 impl Distance {
     /// Whether it is the distance between these two.
-    pub fn is_between(&self, a: &PlaceName, b: &PlaceName) -> bool {
+    pub fn is_between(&self, a: &RegionName, b: &RegionName) -> bool {
         let [one, other] = &self.between;
         (one, other) == (a, b) || (other, one) == (a, b)
     }

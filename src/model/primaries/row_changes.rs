@@ -13,7 +13,7 @@ use crate::model::primaries::shared_rows::DiffResult;
 
 /// What the writers do besides inserting: some writes also change or delete a row that all groups share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mix {
+pub struct WriteMix {
     /// Percentage of writes that also change a shared row.
     pub updates: u32,
     /// Percentage that also delete one.
@@ -25,14 +25,14 @@ pub struct Mix {
 /// Default and greatest number of shared rows.
 const ROWS: (u32, u32) = (100, 10_000);
 
-impl fmt::Display for Mix {
+impl fmt::Display for WriteMix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { updates, deletes, rows } = self;
         write!(f, "{}/{updates}/{deletes} over {rows} rows", 100 - updates - deletes)
     }
 }
 
-impl FromStr for Mix {
+impl FromStr for WriteMix {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -55,7 +55,7 @@ impl FromStr for Mix {
 
 /// What a server has of the changes made on one server, another or itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Written {
+pub struct WriterChanges {
     /// The server that made them.
     pub writer: String,
     /// How many have arrived.
@@ -65,7 +65,7 @@ pub struct Written {
 }
 
 /// "12 of 264 changes to shared rows lost a conflict: 9 by a, 3 by b"; None if no row was changed.
-pub fn in_words(all: &[Written]) -> Option<String> {
+pub fn describe_lost_changes(all: &[WriterChanges]) -> Option<String> {
     let (changes, lost) = all.iter().fold((0, 0), |(c, l), of| (c + of.changes, l + of.lost));
     let whose = joined(all.iter().filter(|of| of.lost > 0).map(|of| format!("{} by {}", of.lost, of.writer)), ", ");
     let all = plural(changes, "change");
@@ -78,7 +78,7 @@ pub fn in_words(all: &[Written]) -> Option<String> {
 
 /// The result of two groups updating the same rows for a while.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Contest {
+pub struct ContentionResult {
     /// How many rows were changed.
     pub rows: u64,
     /// How many changes each side made.
@@ -95,9 +95,9 @@ pub struct Contest {
     pub refused: [u64; 2],
 }
 
-impl Contest {
+impl ContentionResult {
     /// `lost`: the versions that each side has lost. Their names begin with the writer's.
-    pub fn judge(
+    pub fn evaluate(
         rows: u64,
         changes: [u64; 2],
         writers: [&str; 2],
@@ -110,7 +110,7 @@ impl Contest {
     }
 
     /// "diverged; 12 of 180 lost"
-    pub fn in_short(&self) -> String {
+    pub fn summary(&self) -> String {
         let [changes, lost] = [self.changes, self.lost].map(|sides| sides.iter().sum::<u64>());
         let refused = match self.refused.iter().sum::<u64>() {
             0 => String::new(),
@@ -120,7 +120,7 @@ impl Contest {
     }
 
     /// What both sides did, and what is left of it.
-    pub fn in_words(&self, [a, b]: [&GroupName; 2]) -> String {
+    pub fn describe(&self, [a, b]: [&GroupName; 2]) -> String {
         let ([one, other], lost) = (self.changes, self.lost.iter().sum::<u64>());
         let (all, rows) = (one + other, plural(self.rows, "row"));
         let refused = match self.refused {
@@ -138,7 +138,7 @@ impl Contest {
                 "The counters in the rows add up to {in_rows}, but replab.changes lists {in_journal}: a change that loses a conflict takes its count with it"
             )
         });
-        joined([done, lost].into_iter().chain(counted).chain([self.copies.in_words([a, b])]), ". ")
+        joined([done, lost].into_iter().chain(counted).chain([self.copies.describe([a, b])]), ". ")
     }
 }
 
@@ -147,11 +147,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mix_reads_back() {
-        let mix: Mix = "60/30/10 over 50 rows".parse().unwrap();
-        assert_eq!(mix, Mix { updates: 30, deletes: 10, rows: 50 });
+    fn mix_round_trips() {
+        let mix: WriteMix = "60/30/10 over 50 rows".parse().unwrap();
+        assert_eq!(mix, WriteMix { updates: 30, deletes: 10, rows: 50 });
         assert_eq!(mix.to_string().parse(), Ok(mix));
-        assert_eq!("0/100/0".parse(), Ok(Mix { updates: 100, deletes: 0, rows: 100 }));
+        assert_eq!("0/100/0".parse(), Ok(WriteMix { updates: 100, deletes: 0, rows: 100 }));
         for wrong in [
             "",
             "60/30",
@@ -163,24 +163,24 @@ mod tests {
             "300/1/1",
             "1/1/98/0",
         ] {
-            assert!(wrong.parse::<Mix>().is_err(), "{wrong}");
+            assert!(wrong.parse::<WriteMix>().is_err(), "{wrong}");
         }
     }
 
     #[test]
-    fn lost_is_what_neither_side_has() {
+    fn change_is_lost_only_if_neither_side_has_it() {
         let versions = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>();
         let lost = [versions(&["a 1", "a 2", "b 7"]), versions(&["a 2", "b 7", "b 8"])];
-        let contest = Contest::judge(3, [5, 9], ["a", "b"], &lost, DiffResult::default());
+        let contest = ContentionResult::evaluate(3, [5, 9], ["a", "b"], &lost, DiffResult::default());
         assert_eq!((contest.changes, contest.lost), ([5, 9], [1, 1]), "a 1 is on the second, b 8 on the first");
     }
 
     #[test]
-    fn losses_are_told_by_writer() {
-        let of = |writer: &str, changes, lost| Written { writer: writer.to_owned(), changes, lost };
-        assert_eq!(in_words(&[]), None);
-        assert_eq!(in_words(&[of("a", 7, 0)]).unwrap(), "no change to a shared row lost a conflict (7 changes)");
-        let told = "4 of 16 changes to shared rows lost a conflict: 3 by a, 1 by b";
-        assert_eq!(in_words(&[of("a", 7, 3), of("b", 9, 1)]).unwrap(), told);
+    fn losses_are_reported_per_writer() {
+        let of = |writer: &str, changes, lost| WriterChanges { writer: writer.to_owned(), changes, lost };
+        assert_eq!(describe_lost_changes(&[]), None);
+        assert_eq!(describe_lost_changes(&[of("a", 7, 0)]).unwrap(), "no change to a shared row lost a conflict (7 changes)");
+        let expected = "4 of 16 changes to shared rows lost a conflict: 3 by a, 1 by b";
+        assert_eq!(describe_lost_changes(&[of("a", 7, 3), of("b", 9, 1)]).unwrap(), expected);
     }
 }

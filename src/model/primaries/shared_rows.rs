@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::NodeName;
 use crate::model::basics::terms::worded;
-use crate::model::basics::text::{joined, one_or, plural};
+use crate::model::basics::text::{joined, singular_or_plural, plural};
 use crate::model::nodes::topology::GroupName;
 
 worded! {
@@ -39,7 +39,7 @@ impl ConflictKind {
 worded! {
     /// The conflict policy: how groups resolve conflicts automatically.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-    pub enum Settling {
+    pub enum ConflictPolicy {
         /// Not at all: PostgreSQL stops at a duplicate key, and else applies what arrives.
         #[default]
         Off = "off",
@@ -54,15 +54,15 @@ worded! {
 
 /// Two servers that get each other's writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pair {
+pub struct ReplicationPair {
     pub nodes: [NodeName; 2],
     /// The subscription by which each gets the other's writes.
-    pub gets: [String; 2],
+    pub subscriptions: [String; 2],
 }
 
 /// One row as one side has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Item {
+pub struct SharedRow {
     pub id: i32,
     pub value: String,
     /// A value that must be unique besides the key, if it has one.
@@ -76,7 +76,8 @@ pub struct Item {
     pub made_from: Option<String>,
     /// Whether this stands for a row that was deleted.
     #[serde(default)]
-    pub gone: bool,
+    #[serde(rename = "gone")]
+pub deleted: bool,
     /// When it was written, as the server reports it.
     #[serde(default)]
     pub at: String,
@@ -96,7 +97,7 @@ pub struct Item {
 pub struct RowDifference {
     pub id: i32,
     /// The row on each side; None if it isn't there.
-    pub sides: [Option<Item>; 2],
+    pub sides: [Option<SharedRow>; 2],
 }
 
 /// The result of comparing two copies.
@@ -105,17 +106,21 @@ pub struct DiffResult {
     /// For each side, whether all that it had written before has reached the other.
     pub drained: [bool; 2],
     /// Rows that are identical on both sides.
-    pub alike: u64,
+    #[serde(rename = "alike")]
+pub identical: u64,
     /// The first rows that differ.
-    pub apart: Vec<RowDifference>,
+    #[serde(rename = "apart")]
+pub differences: Vec<RowDifference>,
     /// How many rows differ.
     pub differing: u64,
     /// Rows that change too often to be compared.
     #[serde(default)]
-    pub moving: u64,
+    #[serde(rename = "moving")]
+pub changing: u64,
     /// The first rows that differ in a table that isn't the lab's own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub strange: Vec<OtherRowDifference>,
+    #[serde(rename = "strange")]
+pub other_tables: Vec<OtherRowDifference>,
     /// Whether more rows may differ: the comparison stopped early.
     #[serde(default)]
     pub more: bool,
@@ -135,25 +140,25 @@ impl DiffResult {
     pub fn word(&self) -> &'static str {
         match self.drained {
             [true, true] if self.differing > 0 => "diverged",
-            [true, true] if self.moving == 0 => "converged",
+            [true, true] if self.changing == 0 => "converged",
             _ => "unknown",
         }
     }
 
     /// The result for two groups, in sentences.
-    pub fn in_words(&self, [a, b]: [&GroupName; 2]) -> String {
+    pub fn describe(&self, [a, b]: [&GroupName; 2]) -> String {
         let unknown = |why: &str| format!("it is not known yet whether {a} and {b} are identical: {why}");
         match self.drained {
             [true, true] if self.differing > 0 => {
-                let own = self.apart.first().map(|row| row.in_words([a, b]));
-                let first = own.or_else(|| self.strange.first().map(|row| row.in_words([a, b])));
+                let own = self.differences.first().map(|row| row.describe([a, b]));
+                let first = own.or_else(|| self.other_tables.first().map(|row| row.describe([a, b])));
                 let first = first.map_or(String::new(), |text| format!(". {text}"));
-                let (rows, differ) = (plural(self.differing, "row"), one_or(self.differing, "differs", "differ"));
+                let (rows, differ) = (plural(self.differing, "row"), singular_or_plural(self.differing, "differs", "differ"));
                 let least = if self.more { "at least " } else { "" };
                 format!("{a} and {b} have diverged: {least}{rows} {differ}{first}")
             }
-            [true, true] => match self.moving {
-                0 => format!("{a} and {b} have converged: {} identical", plural(self.alike, "row")),
+            [true, true] => match self.changing {
+                0 => format!("{a} and {b} have converged: {} identical", plural(self.identical, "row")),
                 n => unknown(&format!("rows still change ({n}). `pause by {a}` and `pause by {b}`, then `diff` again")),
             },
             [false, false] => unknown("neither has what the other wrote"),
@@ -164,27 +169,27 @@ impl DiffResult {
 }
 
 /// "Row 7: a has this, b has no such row"
-fn row_in_words(key: impl Display, [a, b]: [&GroupName; 2], sides: [Option<&str>; 2]) -> String {
+fn describe_row(key: impl Display, [a, b]: [&GroupName; 2], sides: [Option<&str>; 2]) -> String {
     let [one, other] = sides.map(|row| row.unwrap_or("no such row"));
     format!("Row {key}: {a} has {one}, {b} has {other}")
 }
 
 impl OtherRowDifference {
-    fn in_words(&self, groups: [&GroupName; 2]) -> String {
-        row_in_words(&self.key, groups, self.sides.each_ref().map(Option::as_deref))
+    fn describe(&self, groups: [&GroupName; 2]) -> String {
+        describe_row(&self.key, groups, self.sides.each_ref().map(Option::as_deref))
     }
 }
 
 impl RowDifference {
     /// Both values, their writers, and whether one had seen the other.
-    pub fn in_words(&self, groups: [&GroupName; 2]) -> String {
-        let value = |Item { value, writer, added, .. }: &Item| match added {
+    pub fn describe(&self, groups: [&GroupName; 2]) -> String {
+        let value = |SharedRow { value, writer, added, .. }: &SharedRow| match added {
             Some(added) => format!("\"{value}\" and {added} from {writer}"),
             None => format!("\"{value}\" from {writer}"),
         };
         let values = self.sides.each_ref().map(|item| item.as_ref().map(value));
-        let text = row_in_words(self.id, groups, values.each_ref().map(Option::as_deref));
-        let knew = |a: &Item, b: &Item| a.version == b.version || a.made_from.as_ref() == Some(&b.version);
+        let text = describe_row(self.id, groups, values.each_ref().map(Option::as_deref));
+        let knew = |a: &SharedRow, b: &SharedRow| a.version == b.version || a.made_from.as_ref() == Some(&b.version);
         match &self.sides {
             [Some(a), Some(b)] if !knew(a, b) && !knew(b, a) => {
                 format!("{text}; neither writer knew the other's value")
@@ -207,7 +212,8 @@ pub struct ConflictOutcome {
     pub counts: bool,
     /// The row as both have it now, and the side that wrote it (0 or 1); None if it is gone or differs.
     #[serde(default)]
-    pub left: Option<(Item, usize)>,
+    #[serde(rename = "left")]
+pub survivor: Option<(SharedRow, usize)>,
     /// The error that the second side returned, if it refused the write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
@@ -216,16 +222,16 @@ pub struct ConflictOutcome {
 impl ConflictOutcome {
     /// The side whose write is lost: the other one than the writer of the row that is left, or the first if no row is left.
     fn loser<'a>(&self, sides: [&'a GroupName; 2]) -> &'a GroupName {
-        sides[usize::from(matches!(self.left, Some((_, 0))))]
+        sides[usize::from(matches!(self.survivor, Some((_, 0))))]
     }
 
     /// The outcome in a few words, for a table.
-    pub fn in_short(&self, clash: ConflictKind, sides: [&GroupName; 2]) -> String {
+    pub fn summary(&self, kind: ConflictKind, sides: [&GroupName; 2]) -> String {
         if self.refused.is_some() {
             return format!("refused on {}", sides[1]);
         }
         match (self.stopped, self.copies.word()) {
-            ([false, false], "converged") if clash != ConflictKind::DeleteDelete => {
+            ([false, false], "converged") if kind != ConflictKind::DeleteDelete => {
                 format!("converged; {}'s write is lost", self.loser(sides))
             }
             ([false, false], word) => word.to_owned(),
@@ -234,9 +240,9 @@ impl ConflictOutcome {
     }
 
     /// What PostgreSQL did, and what became of both writes.
-    pub fn in_words(&self, clash: ConflictKind, [a, b]: [&GroupName; 2]) -> String {
+    pub fn describe(&self, kind: ConflictKind, [a, b]: [&GroupName; 2]) -> String {
         if let Some(why) = &self.refused {
-            return format!("{b} refused its client: {why}. There is no conflict. {}", self.copies.in_words([a, b]));
+            return format!("{b} refused its client: {why}. There is no conflict. {}", self.copies.describe([a, b]));
         }
         let counted = [a, b].into_iter().zip(&self.counted).filter(|(_, kinds)| !kinds.is_empty());
         let counted = joined(counted.map(|(group, kinds)| format!("{} on {group}", kinds.join(" and "))), ", ");
@@ -252,17 +258,17 @@ impl ConflictOutcome {
             [true, false] => format!("{a} can't apply what {b} wrote, and receives no further changes from it"),
             [false, true] => format!("{b} can't apply what {a} wrote, and receives no further changes from it"),
             [false, false] => {
-                format!("replication continues, and no client got an error. {}", self.what_is_left(clash, [a, b]))
+                format!("replication continues, and no client got an error. {}", self.describe_survivor(kind, [a, b]))
             }
         };
         format!("{done}. {counters}")
     }
 
-    fn what_is_left(&self, clash: ConflictKind, sides: [&GroupName; 2]) -> String {
+    fn describe_survivor(&self, kind: ConflictKind, sides: [&GroupName; 2]) -> String {
         let loser = self.loser(sides);
-        match (self.copies.word(), clash, &self.left) {
+        match (self.copies.word(), kind, &self.survivor) {
             ("converged", ConflictKind::DeleteDelete, _) => "Both deleted the row, and it is gone on both".to_owned(),
-            ("converged", _, Some((Item { value, .. }, _))) => {
+            ("converged", _, Some((SharedRow { value, .. }, _))) => {
                 format!(
                     "Both have \"{value}\". What {loser} wrote is lost, and its client saw a successful commit"
                 )
@@ -270,7 +276,7 @@ impl ConflictOutcome {
             ("converged", ConflictKind::UpdateDelete, None) => {
                 format!("The row is gone on both, and the change of {loser} is lost: no comparison shows that")
             }
-            _ => self.copies.in_words(sides),
+            _ => self.copies.describe(sides),
         }
     }
 }

@@ -2,14 +2,14 @@
 
 use crate::model::basics::text::plural;
 use crate::model::commands::{SubscriptionCommand, requests};
-use crate::model::lab::journal::{Tone, Who};
+use crate::model::lab::journal::{Tone, Actor};
 use crate::model::lab::messages::Effect;
 use crate::model::nodes::sample::LogLine;
 use crate::model::nodes::topology::{GroupName, Subscription};
 use crate::model::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
-use crate::model::replication::status::HEART_WARM_MS;
+use crate::model::replication::status::HEARTBEAT_WARMUP_MS;
 use crate::model::work::ledger::{count, minus};
-use crate::model::{Lab, Logged, Lsn, Model, ModelMut, Node, Op, Stage, Stamp};
+use crate::model::{Lab, LogEntry, Lsn, Model, ModelMut, Node, Op, LabStage, Stamp};
 
 /// A heartbeat older than this plus the round trip is late: there are ten beats and four samples per second.
 const LATE_US: u64 = 1_000_000;
@@ -18,7 +18,7 @@ const EXPLAINED_MS: u64 = 300;
 /// A failure is seen at the next sample, which may come this much later than the line in the log.
 const SEEN_AFTER_MS: u64 = 2_000;
 /// A change that can't be applied is tried again sooner than this.
-const AGAIN_US: u64 = 3_000_000;
+const RETRY_US: u64 = 3_000_000;
 /// PostgreSQL's names for a change whose row isn't there; it skips the change (manual, Logical Replication, Conflicts).
 const NO_ROW: [&str; 3] = ["update_missing", "delete_missing", "update_deleted"];
 /// Its names for a change of a row that another server had written last. It can't know whether the writer had seen that.
@@ -39,18 +39,18 @@ const CONNECTION_ERRORS: [&str; 5] = [
 
 /// Updates all subscriptions, reports what has changed, and repoints them to the current primaries.
 pub fn refresh_subscriptions(lab: &mut Lab) -> Vec<Effect> {
-    lab.shared.heads = lab.iter().filter_map(|group| group.called.clone().zip(group.primary.clone())).collect();
+    lab.shared.primaries = lab.iter().filter_map(|group| group.group_name.clone().zip(group.primary.clone())).collect();
     if lab.shared.subscriptions.is_empty() || lab.shared.is_resetting() {
         return Vec::new();
     }
     let mut all: Vec<_> = lab.shared.subscriptions.iter().filter_map(|plan| status_of(lab, plan)).collect();
-    if lab.shared.stage == Stage::Live {
+    if lab.shared.stage == LabStage::Live {
         for status in &mut all {
             report_changes(lab, status);
         }
     }
     lab.shared.subscription_status = all;
-    lab.each(|group| if has_moved(group.view()) { reconnect(group) } else { Vec::new() })
+    lab.for_each_group(|group| if has_moved(group.view()) { reconnect(group) } else { Vec::new() })
 }
 
 fn last_status<'a>(lab: &'a Lab, from: &GroupName, to: &GroupName) -> Option<&'a SubscriptionStatus> {
@@ -59,56 +59,56 @@ fn last_status<'a>(lab: &'a Lab, from: &GroupName, to: &GroupName) -> Option<&'a
 
 fn report_changes(lab: &mut Lab, status: &mut SubscriptionStatus) {
     // During a handover a group's clients get no answers, and the other groups get no changes.
-    let source = lab.named(&status.from).map(|number| lab.nth(number));
-    let moves = source.is_some_and(|group| group.is_unsettled() || group.is_trying_rules());
-    let is_primary = |group: &GroupName, node| lab.shared.heads.get(group) == Some(node);
+    let source = lab.group_by_name(&status.from).map(|number| lab.nth(number));
+    let moves = source.is_some_and(|group| group.primary_may_change() || group.is_comparing_rules());
+    let is_primary = |group: &GroupName, node| lab.shared.primaries.get(group) == Some(node);
     let settled = !moves && is_primary(&status.from, &status.publisher) && is_primary(&status.to, &status.subscriber);
-    let news = if settled || status.state == State::Fails { state_sentence(lab, status) } else { None };
-    let missing = last_status(lab, &status.from, &status.to).and_then(|old| missing_writes_sentence(old, status));
+    let news = if settled || status.state == State::Failing { state_message(lab, status) } else { None };
+    let missing = last_status(lab, &status.from, &status.to).and_then(|old| missing_writes_message(old, status));
     for (tone, text) in news.into_iter().chain(missing) {
-        lab.say(Who::Lab, tone, text);
+        lab.log(Actor::Lab, tone, text);
     }
 }
 
 /// Whether the group's primary is another server than its subscriptions lead to, and they haven't been repointed to it yet.
 fn has_moved(group: Model) -> bool {
-    let Some(node) = group.primary_node().filter(|node| node.takes_writes()) else { return false };
-    let own = group.called.as_ref();
+    let Some(node) = group.primary_node().filter(|node| node.accepts_writes()) else { return false };
+    let own = group.group_name.as_ref();
     let elsewhere = |status: &SubscriptionStatus| {
         let ends =
-            [(&status.from, &status.publisher, &status.led_to[0]), (&status.to, &status.subscriber, &status.led_to[1])];
+            [(&status.from, &status.publisher, &status.repointed_to[0]), (&status.to, &status.subscriber, &status.repointed_to[1])];
         ends.into_iter().any(|(of, now, led)| Some(of) == own && *now != node.name && led.as_ref() != Some(&node.name))
     };
-    let busy = |op: &Op| op.command.as_ref().is_some_and(|command| command.facts().shares);
-    group.shared.stage == Stage::Live
-        && !group.is_unsettled()
+    let busy = |op: &Op| op.command.as_ref().is_some_and(|command| command.facts().uses_subscriptions);
+    group.shared.stage == LabStage::Live
+        && !group.primary_may_change()
         && !group.shared.ops.values().any(busy)
         && group.shared.subscription_status.iter().any(elsewhere)
 }
 
 /// Only once for each new primary: a user can request a retry.
 fn reconnect(group: &mut ModelMut) -> Vec<Effect> {
-    let (own, node) = (group.called.clone(), group.primary.clone());
+    let (own, node) = (group.group_name.clone(), group.primary.clone());
     for status in &mut group.shared.subscription_status {
-        for (of, led) in [&status.from, &status.to].into_iter().zip(&mut status.led_to) {
+        for (of, led) in [&status.from, &status.to].into_iter().zip(&mut status.repointed_to) {
             if Some(of) == own.as_ref() {
                 led.clone_from(&node);
             }
         }
     }
-    requests::order(group, SubscriptionCommand::Reconnect.into())
+    requests::run_internal(group, SubscriptionCommand::Reconnect.into())
 }
 
 fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let (now, old) = (lab.shared.now, last_status(lab, &plan.from, &plan.to));
-    let first = (lab.shared.heads.get(&plan.from)?, lab.shared.heads.get(&plan.to)?);
+    let first = (lab.shared.primaries.get(&plan.from)?, lab.shared.primaries.get(&plan.to)?);
     let (publisher, subscriber) = old.map_or(first, |old| (&old.publisher, &old.subscriber));
-    let source = lab.nth(lab.named(&plan.from)?);
-    let target = lab.nth(lab.home(subscriber)?);
+    let source = lab.nth(lab.group_by_name(&plan.from)?);
+    let target = lab.nth(lab.group_of_node(subscriber)?);
     let node = target.node(subscriber)?;
     // A sample from before the node went away, or before replab was stalled, says nothing about now.
     let seen = node.subscribed.as_ref().filter(|(at, _)| node.answers() && now.us_since(*at) < LATE_US);
-    let warm = now.ms_since(source.heart_since) > HEART_WARM_MS;
+    let warm = now.ms_since(source.heartbeat_since) > HEARTBEAT_WARMUP_MS;
     let row = seen.and_then(|(_, found)| found.rows.iter().find(|row| row.name == plan.name()));
     let age_us = seen.and_then(|(at, found)| Some(found.beats_us.get(&source.number)? + now.us_since(*at)));
     let age_us = age_us.filter(|age| source.heartbeat && (warm || *age < LATE_US));
@@ -116,19 +116,19 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let errors = row.map_or(old.map_or(0, |old| old.errors), |row| row.errors);
     let failed_at = old.and_then(|old| if errors > old.errors { Some(now) } else { old.failed_at });
     // What arrived last was sent then: nothing has come through since.
-    let sent = Stamp(now.0.saturating_sub(age_us.unwrap_or(AGAIN_US)));
+    let sent = Stamp(now.0.saturating_sub(age_us.unwrap_or(RETRY_US)));
     let failure = failed_at.and_then(|at| logged_failure(node, row.map_or("", |row| &row.origin), at));
     // PostgreSQL counts an unreachable publisher as an error, too.
     let is_connection_error = |why: &str| CONNECTION_ERRORS.iter().any(|words| why.contains(words));
     let is_unreachable = failure.as_ref().is_some_and(|(why, at)| at.is_none() && is_connection_error(why));
     let fails = failed_at > Some(sent) && !is_unreachable;
-    let late_us = LATE_US + lab.shared.places.between_us(publisher, subscriber);
+    let late_us = LATE_US + lab.shared.regions.between_us(publisher, subscriber);
     let state = match (row, age_us) {
         _ if seen.is_none() => State::Unseen,
         (None, _) => State::Missing,
         (Some(row), _) if !row.enabled => State::Disabled,
-        _ if fails => State::Fails,
-        (_, Some(age)) if age < late_us => State::Flows,
+        _ if fails => State::Failing,
+        (_, Some(age)) if age < late_us => State::Streaming,
         (Some(row), _) if !row.running => State::Idle,
         (_, None) => State::Connected,
         (_, Some(_)) => State::Silent,
@@ -146,10 +146,10 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         no_row: counted.map(|row| row.counted(&NO_ROW)),
         origin_differs: counted.map(|row| row.counted(&ORIGIN_DIFFERS)),
         missing: missing_writes(source, target, old.and_then(|old| old.missing)),
-        trouble: failure.as_ref().filter(|_| state == State::Fails).map(|(why, _)| why.clone()),
+        last_error: failure.as_ref().filter(|_| state == State::Failing).map(|(why, _)| why.clone()),
         since: old.filter(|old| old.state == state).map_or(now, |old| old.since),
         stuck_at: failure.and_then(|(_, at)| at),
-        led_to: old.map(|old| old.led_to.clone()).unwrap_or_default(),
+        repointed_to: old.map(|old| old.repointed_to.clone()).unwrap_or_default(),
         reported: old.map_or(State::Unseen, |old| old.reported),
     })
 }
@@ -157,7 +157,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
 /// How many acknowledged writes had not arrived at the last reading. They are counted again only after another reading.
 fn missing_writes(from: Model, to: Model, known: Option<(Stamp, u64)>) -> Option<(Stamp, u64)> {
     let sent = from.verification.as_ref()?;
-    let came = to.verification.as_ref().filter(|v| v.judged && v.asked == sent.asked)?;
+    let came = to.verification.as_ref().filter(|v| v.evaluated && v.asked == sent.asked)?;
     let counted = || (sent.asked, count(&minus(&sent.acked, &came.foreign)));
     Some(known.filter(|(asked, _)| *asked == sent.asked).unwrap_or_else(counted))
 }
@@ -165,7 +165,7 @@ fn missing_writes(from: Model, to: Model, known: Option<(Stamp, u64)>) -> Option
 /// What the node's log says of that failure: the error, and where the transaction ends ("processing remote data for replication origin
 /// "pg_16412" ... in transaction 742, finished at 0/14F3EE8", manual, Logical Replication, Conflicts). If no error has the subscription's origin: the last one.
 fn logged_failure(node: &Node, origin: &str, failed_at: Stamp) -> Option<(String, Option<Lsn>)> {
-    let recent = |logged: &&Logged| failed_at.ms_since(logged.at) <= SEEN_AFTER_MS;
+    let recent = |logged: &&LogEntry| failed_at.ms_since(logged.at) <= SEEN_AFTER_MS;
     let lines: Vec<&LogLine> = node.logs.iter().rev().filter(recent).map(|logged| &logged.line).collect();
     let is_detail = |line: &LogLine| DETAILS.contains(&line.severity.as_str());
     let own = format!("replication origin \"{origin}\"");
@@ -185,7 +185,7 @@ fn logged_failure(node: &Node, origin: &str, failed_at: Stamp) -> Option<(String
 }
 
 /// Why a subscription is late if the servers send each other's changes on for ever, and what ends that; None if they don't.
-fn forwarding_circle(subscriptions: &[Subscription], status: &SubscriptionStatus) -> Option<String> {
+fn forwarding_loop(subscriptions: &[Subscription], status: &SubscriptionStatus) -> Option<String> {
     let mut reached = vec![&status.to];
     let own = forwards(subscriptions, &status.from).find(|plan| plan.to == status.to)?;
     let mut next = 0;
@@ -213,14 +213,14 @@ fn forwards<'a>(subscriptions: &'a [Subscription], from: &'a GroupName) -> impl 
 }
 
 /// The sentence about a state that the journal hasn't reported yet, once it is worth one.
-fn state_sentence(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, String)> {
+fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, String)> {
     let (now, before, state) = (lab.shared.now, status.reported, status.state);
-    let awaits_log = status.trouble.is_none() && status.failed_at.is_some_and(|at| now.ms_since(at) < EXPLAINED_MS);
+    let awaits_log = status.last_error.is_none() && status.failed_at.is_some_and(|at| now.ms_since(at) < EXPLAINED_MS);
     let is_brief = now.ms_since(status.since) < RESTART_MS;
     let is_too_early = match state {
         State::Unseen => true,
-        State::Flows | State::Connected => false,
-        State::Fails => awaits_log,
+        State::Streaming | State::Connected => false,
+        State::Failing => awaits_log,
         State::Idle | State::Missing => is_brief,
         State::Silent | State::Disabled => is_brief && before == State::Unseen,
     };
@@ -230,14 +230,14 @@ fn state_sentence(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, S
     status.reported = state;
     let (from, to) = (&status.from, &status.to);
     Some(match state {
-        State::Flows | State::Connected if before.is_well() || before == State::Unseen => return None,
-        State::Flows | State::Connected => (Tone::Good, format!("{to} receives the changes from {from} again")),
-        State::Fails => {
-            let why = status.trouble.as_ref().map_or(String::new(), |why| format!(" ({why})"));
+        State::Streaming | State::Connected if before.is_healthy() || before == State::Unseen => return None,
+        State::Streaming | State::Connected => (Tone::Good, format!("{to} receives the changes from {from} again")),
+        State::Failing => {
+            let why = status.last_error.as_ref().map_or(String::new(), |why| format!(" ({why})"));
             let then = format!("PostgreSQL keeps retrying, and no later change of {from} reaches {to}");
             (Tone::Bad, format!("{to} can't apply a change of {from}{why}: {then}"))
         }
-        State::Silent if let Some(why) = forwarding_circle(&lab.shared.subscriptions, status) => (Tone::Warn, why),
+        State::Silent if let Some(why) = forwarding_loop(&lab.shared.subscriptions, status) => (Tone::Warn, why),
         State::Silent => (Tone::Warn, format!("nothing that {from} writes reaches {to} any more")),
         State::Idle => (Tone::Warn, format!("{to} has no worker for the changes from {from}: its log says why")),
         State::Disabled => (Tone::Warn, format!("{to} has disabled its subscription to {from}")),
@@ -246,7 +246,7 @@ fn state_sentence(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, S
     })
 }
 
-fn missing_writes_sentence(old: &SubscriptionStatus, new: &SubscriptionStatus) -> Option<(Tone, String)> {
+fn missing_writes_message(old: &SubscriptionStatus, new: &SubscriptionStatus) -> Option<(Tone, String)> {
     let (_, missing) = new.missing.filter(|read| *read != old.missing.unwrap_or_default())?;
     let (from, to) = (&new.from, &new.to);
     let writes = plural(missing, "acknowledged write");

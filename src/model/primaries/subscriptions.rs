@@ -16,13 +16,15 @@ worded! {
         #[default]
         Unseen = "unknown",
         /// Changes are streaming.
-        Flows = "streaming",
+        #[serde(rename = "Flows")]
+Streaming = "streaming",
         /// Its worker runs; without a heartbeat nothing more is known.
         Connected = "connected",
         /// Nothing new arrives.
         Silent = "silent",
         /// A change can't be applied: PostgreSQL keeps retrying, and holds all later ones back.
-        Fails = "fails",
+        #[serde(rename = "Fails")]
+Failing = "fails",
         /// It has no worker.
         Idle = "no worker",
         /// It is disabled.
@@ -34,14 +36,14 @@ worded! {
 
 impl SubscriptionState {
     /// Whether writes at one end can be relied on to reach the other.
-    pub fn is_well(self) -> bool {
-        matches!(self, Self::Flows | Self::Connected)
+    pub fn is_healthy(self) -> bool {
+        matches!(self, Self::Streaming | Self::Connected)
     }
 }
 
 /// A subscription and the servers that it connects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PlacedSubscription {
+pub struct ResolvedSubscription {
     /// As configured when the lab started.
     pub plan: Subscription,
     /// The server that publishes.
@@ -79,11 +81,13 @@ pub struct SubscriptionStatus {
     /// When both ends were last asked to be read, and how many acknowledged writes hadn't arrived then.
     pub missing: Option<(Stamp, u64)>,
     /// The last error in the subscriber's log, while the subscription fails.
-    pub trouble: Option<String>,
+    #[serde(rename = "trouble")]
+pub last_error: Option<String>,
     /// Where the transaction ends that can't be applied, as the subscriber's log says.
     pub stuck_at: Option<Lsn>,
     /// The primaries of the publishing and of the subscribing group that the lab has repointed it to.
-    pub led_to: [Option<NodeName>; 2],
+    #[serde(rename = "led_to")]
+pub repointed_to: [Option<NodeName>; 2],
     /// The state that the journal last reported.
     pub reported: SubscriptionState,
 }
@@ -103,7 +107,7 @@ impl SubscriptionStatus {
 impl<'a> Model<'a> {
     /// The subscriptions of this group to others.
     pub fn incoming(self) -> impl Iterator<Item = &'a SubscriptionStatus> {
-        self.shared.subscription_status.iter().filter(move |status| Some(&status.to) == self.called.as_ref())
+        self.shared.subscription_status.iter().filter(move |status| Some(&status.to) == self.group_name.as_ref())
     }
 
     /// The nodes that this group's nodes have links with, its own first.

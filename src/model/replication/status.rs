@@ -2,19 +2,19 @@
 //! unreachable are different things, idle isn't lag, and old values carry their age.
 
 use crate::model::basics::terms::{Stream, SyncState};
-use crate::model::network::links::Lane;
+use crate::model::network::links::DirectionFaults;
 use crate::model::nodes::sample::{ReceiverRow, SenderRow};
-use crate::model::replication::wal_senders::{Feed, is_called};
-use crate::model::{Lsn, Model, Node, NodeName, Stage};
+use crate::model::replication::wal_senders::{SenderMatch, has_name};
+use crate::model::{Lsn, Model, Node, NodeName, LabStage};
 
 /// A standby that hasn't replied for this long, while the heartbeat makes it reply every 100 ms, is silent.
 pub(in crate::model) const SILENT_US: i64 = 500_000;
 
 /// The heartbeat must have run for this long before silence means anything.
-pub(in crate::model) const HEART_WARM_MS: u64 = 1_500;
+pub(in crate::model) const HEARTBEAT_WARMUP_MS: u64 = 1_500;
 
 /// For this long after replab was stalled, links that broke meanwhile aren't reported: standbys try again every half second.
-const FORGIVEN_MS: u64 = 3_000;
+const STALL_GRACE_MS: u64 = 3_000;
 
 /// More WAL than this, in bytes a second, isn't the heartbeat alone. A beat is an update in place and its commit, 200 bytes in
 /// the shipped recordings, so ten beats are 2 kB; the rest is a margin for locks of its row, running-xacts records and a late sample.
@@ -22,7 +22,7 @@ const HEARTBEAT_BYTES: u64 = 8 * 1024;
 
 /// What is known of a standby's connection to its upstream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Link {
+pub enum LinkStatus {
     /// Connected and answering.
     Connected(Stream),
     /// PostgreSQL still lists it, but it doesn't answer any more, or the upstream itself doesn't: this is the last known state.
@@ -42,16 +42,16 @@ pub enum Link {
 
 /// The replication status of one standby.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Rung {
+pub struct StandbyStatus {
     pub name: NodeName,
     pub upstream: Option<NodeName>,
-    pub link: Link,
+    pub link: LinkStatus,
     /// Its `sync_state` on the upstream; None if not connected.
     pub sync_state: Option<SyncState>,
     /// The upstream's WAL position; None if the standby's can't be compared with it.
     pub wal: Option<Lsn>,
     /// The LSN of each stage: sent, written, flushed and replayed.
-    pub steps: [Option<Lsn>; 4],
+    pub stages: [Option<Lsn>; 4],
     /// Bytes that replay is behind the upstream; None if unknown.
     pub behind: Option<u64>,
     /// Microseconds that replay is behind: 0 if nothing is behind, None if unknown.
@@ -64,23 +64,23 @@ pub struct Rung {
 
 impl Model<'_> {
     /// The replication status of every node that has an upstream and isn't a primary.
-    pub fn ladder(self) -> Vec<Rung> {
-        self.ladder_of(|_| true)
+    pub fn replication_status(self) -> Vec<StandbyStatus> {
+        self.replication_status_of(|_| true)
     }
 
     /// The same for some nodes only.
-    pub(in crate::model) fn ladder_of(self, wanted: impl Fn(&Node) -> bool) -> Vec<Rung> {
+    pub(in crate::model) fn replication_status_of(self, wanted: impl Fn(&Node) -> bool) -> Vec<StandbyStatus> {
         let is_standby = |n: &&Node| n.upstream.is_some() && !n.is_primary();
-        self.nodes.iter().filter(is_standby).filter(|n| wanted(n)).map(|n| self.rung(n)).collect()
+        self.nodes.iter().filter(is_standby).filter(|n| wanted(n)).map(|n| self.standby_status(n)).collect()
     }
 
     /// The status of one standby.
-    pub fn rung(self, node: &Node) -> Rung {
+    pub fn standby_status(self, node: &Node) -> StandbyStatus {
         let upstream = self.upstream_of(node);
-        let feed = upstream.map_or(Feed::None, |u| self.feed(u, node));
+        let feed = upstream.map_or(SenderMatch::None, |u| self.sender_of(u, node));
         let row = feed.row();
         let link = match (upstream, node.receiver()) {
-            (Some(up), Some(own)) if feed == Feed::Unclear && !node.reported.forked => {
+            (Some(up), Some(own)) if feed == SenderMatch::Ambiguous && !node.reported.forked => {
                 self.link_by_receiver(node, up, own)
             }
             _ => self.link(node, upstream, row),
@@ -89,21 +89,21 @@ impl Model<'_> {
         let one_history = |up: &Node| !node.reported.forked && self.comparable(node, up);
         let compared = upstream.filter(|up| one_history(up) && can_be_compared(up, &link));
         let wal = compared.and_then(|up| up.sample.as_ref()).map(|s| s.wal);
-        let listed = row.filter(|_| matches!(link, Link::Connected(_) | Link::LastKnown { .. }));
+        let listed = row.filter(|_| matches!(link, LinkStatus::Connected(_) | LinkStatus::LastKnown { .. }));
         // A standby that isn't connected has no row upstream: what it reports itself is the best there is.
         let own = node.sample.as_ref().map_or([None; 4], |s| [None, None, s.flushed, s.replayed]);
-        let steps = listed.map_or(own, |r| [r.sent, r.write, r.flush, r.replay]);
-        let behind = wal.zip(steps[3]).map(|(w, replay)| w.bytes_ahead_of(replay));
-        let fresh = matches!(link, Link::Connected(_));
-        Rung {
+        let stages = listed.map_or(own, |r| [r.sent, r.write, r.flush, r.replay]);
+        let behind = wal.zip(stages[3]).map(|(w, replay)| w.bytes_ahead_of(replay));
+        let fresh = matches!(link, LinkStatus::Connected(_));
+        StandbyStatus {
             name: node.name.clone(),
             upstream: node.upstream.clone(),
             sync_state: listed.map(|r| r.sync_state),
             wal,
-            steps,
+            stages,
             lag_us: replay_lag_us(behind, row, fresh, node),
             lags_us: [(1, row.and_then(|r| r.write_lag_us)), (2, row.and_then(|r| r.flush_lag_us))]
-                .map(|(step, lag)| if wal.is_some() && wal == steps[step] { Some(0) } else { lag }.filter(|_| fresh)),
+                .map(|(stage, lag)| if wal.is_some() && wal == stages[stage] { Some(0) } else { lag }.filter(|_| fresh)),
             idle: fresh && behind == Some(0) && self.only_heartbeat(upstream),
             behind,
             link,
@@ -113,17 +113,17 @@ impl Model<'_> {
     /// Whether only the heartbeat is written: nothing by the lab's writer nor, as the growth of the WAL shows, by other programs.
     fn only_heartbeat(self, upstream: Option<&Node>) -> bool {
         // Two samples in a row: a checkpoint or autovacuum brings some ten pages at once (68 kB seen), but not every time.
-        let is_written = |node: &Node| node.grew.iter().all(|grew| *grew > HEARTBEAT_BYTES);
+        let is_written = |node: &Node| node.wal_rates.iter().all(|grew| *grew > HEARTBEAT_BYTES);
         self.writer.pulse.commits == 0 && !upstream.into_iter().chain(self.primary_node()).any(is_written)
     }
 
-    fn link(self, node: &Node, upstream: Option<&Node>, row: Option<&SenderRow>) -> Link {
-        let Some(upstream) = upstream else { return Link::Disconnected };
-        let Some(seen) = upstream.seen else { return Link::Unseen };
-        let last_known = |row: &SenderRow, ms: u64| Link::LastKnown { state: row.state, ms };
+    fn link(self, node: &Node, upstream: Option<&Node>, row: Option<&SenderRow>) -> LinkStatus {
+        let Some(upstream) = upstream else { return LinkStatus::Disconnected };
+        let Some(seen) = upstream.seen else { return LinkStatus::Unseen };
+        let last_known = |row: &SenderRow, ms: u64| LinkStatus::LastKnown { state: row.state, ms };
         match row {
-            _ if node.reported.forked && node.runs() => Link::Forked,
-            Some(_) if !upstream.answers() && has_lost_upstream(node, upstream) => Link::Disconnected,
+            _ if node.reported.forked && node.runs() => LinkStatus::Forked,
+            Some(_) if !upstream.answers() && has_lost_upstream(node, upstream) => LinkStatus::Disconnected,
             Some(row) if !upstream.answers() => last_known(row, self.shared.now.ms_since(seen)),
             Some(row) if node.is_frozen() => last_known(row, self.shared.now.ms_since(node.state_since)),
             // A connection that is only starting has nothing to reply to yet.
@@ -131,29 +131,29 @@ impl Model<'_> {
                 let age = row.reply_age_us.unwrap_or(0).unsigned_abs() / 1_000;
                 last_known(row, age + self.shared.now.ms_since(seen))
             }
-            Some(row) => Link::Connected(row.state),
-            None => Link::Disconnected,
+            Some(row) => LinkStatus::Connected(row.state),
+            None => LinkStatus::Disconnected,
         }
     }
 
     /// The link as the standby itself reports it, as far as it can know: for when its WAL sender can't be distinguished from others.
-    fn link_by_receiver(self, node: &Node, upstream: &Node, own: &ReceiverRow) -> Link {
-        let last_known = |ms| Link::LastKnown { state: own.status, ms };
+    fn link_by_receiver(self, node: &Node, upstream: &Node, own: &ReceiverRow) -> LinkStatus {
+        let last_known = |ms| LinkStatus::LastKnown { state: own.status, ms };
         if node.is_down() {
-            return Link::Disconnected;
+            return LinkStatus::Disconnected;
         }
         if let Some(ms) = self.stale_ms(node).max(self.stale_ms(upstream)) {
             return last_known(ms);
         }
         // Behind a cut the node hears nothing, or its upstream hears nothing of it: then its WAL sender is the most silent one.
-        let [down, back] = self.lanes(upstream, node);
+        let [down, back] = self.link_faults(upstream, node);
         let unheard =
-            upstream.senders().filter(|row| is_called(row, node.name.as_str())).filter_map(|r| r.reply_age_us);
+            upstream.senders().filter(|row| has_name(row, node.name.as_str())).filter_map(|r| r.reply_age_us);
         let silent_us = own.last_msg_age_us.filter(|_| down.cut).max(unheard.max().filter(|_| back.cut)).unwrap_or(0);
-        if silent_us > self.silent_us(upstream, node) {
+        if silent_us > self.silence_threshold_us(upstream, node) {
             last_known(silent_us.unsigned_abs() / 1_000)
         } else {
-            Link::Connected(own.status)
+            LinkStatus::Connected(own.status)
         }
     }
 
@@ -162,44 +162,44 @@ impl Model<'_> {
         let Some(age) = row.reply_age_us else { return false };
         let owes = upstream.sample.as_ref().is_some_and(|s| row.write < Some(s.wal));
         let age = self.silence_us(age, upstream);
-        let standby = self.node_called(&row.name).filter(|node| self.feed(upstream, node).is(row));
-        let [down, back] = standby.map(|node| self.lanes(upstream, node)).unwrap_or_default();
+        let standby = self.node_by_application_name(&row.name).filter(|node| self.sender_of(upstream, node).is(row));
+        let [down, back] = standby.map(|node| self.link_faults(upstream, node)).unwrap_or_default();
         // A reply is in transit for this long: slow isn't silent, and neither is far.
-        let apart = standby.map_or(0, |node| self.shared.places.between_us(&upstream.name, &node.name));
-        let delay = |lane: Lane| lane.slow.map_or(0, |slow| slow.delay_us + slow.jitter_us);
+        let apart = standby.map_or(0, |node| self.shared.regions.between_us(&upstream.name, &node.name));
+        let delay = |lane: DirectionFaults| lane.slow.map_or(0, |slow| slow.delay_us + slow.jitter_us);
         let age = age.saturating_sub((apart + delay(down) + delay(back)) as i64);
         // Behind a cut silence means something without a heartbeat, too: no reply arrives, or no WAL to confirm.
         let cut = back.cut || (down.cut && owes);
         // Behind a throttle, the WAL to confirm may be in transit for any time.
         let throttled = down.rate.is_some() || back.rate.is_some();
-        age > reply_due_us(upstream) || (age > SILENT_US && (cut || (owes && !throttled && self.beats_at(upstream))))
+        age > reply_due_us(upstream) || (age > SILENT_US && (cut || (owes && !throttled && self.has_heartbeat(upstream))))
     }
 
     /// The part of a silence reported by this node that came after replab itself was last stalled.
     pub(in crate::model) fn silence_us(self, age_us: i64, reported_by: &Node) -> i64 {
-        let Some(still) = self.shared.stood_still else { return age_us };
-        let since = reported_by.seen.unwrap_or(self.shared.now).us_since(still);
+        let Some(stalled_at) = self.shared.stall_ended_at else { return age_us };
+        let since = reported_by.seen.unwrap_or(self.shared.now).us_since(stalled_at);
         age_us.min(i64::try_from(since).unwrap_or(i64::MAX))
     }
 
     /// Whether replab was stalled a moment ago: what broke meanwhile has had no time to recover.
-    pub fn just_stood_still(self) -> bool {
-        self.shared.stood_still.is_some_and(|still| self.shared.now.ms_since(still) < FORGIVEN_MS)
+    pub fn recently_stalled(self) -> bool {
+        self.shared.stall_ended_at.is_some_and(|stalled_at| self.shared.now.ms_since(stalled_at) < STALL_GRACE_MS)
     }
 
     /// How old the last message between two nodes may be before that means something: `SILENT_US` and the round trip.
-    pub(in crate::model) fn silent_us(self, a: &Node, b: &Node) -> i64 {
-        SILENT_US + self.shared.places.between_us(&a.name, &b.name) as i64
+    pub(in crate::model) fn silence_threshold_us(self, a: &Node, b: &Node) -> i64 {
+        SILENT_US + self.shared.regions.between_us(&a.name, &b.name) as i64
     }
 
     /// The faults of a standby's link: down from its upstream, and back.
-    pub(in crate::model) fn lanes(self, upstream: &Node, standby: &Node) -> [Lane; 2] {
-        self.shared.links.both_ways(&upstream.name.clone().into(), &standby.name.clone().into())
+    pub(in crate::model) fn link_faults(self, upstream: &Node, standby: &Node) -> [DirectionFaults; 2] {
+        self.shared.links.both_directions(&upstream.name.clone().into(), &standby.name.clone().into())
     }
 
     /// Whether the heartbeat has reached a node for long enough that silence behind it means something.
-    pub(in crate::model) fn beats_at(self, node: &Node) -> bool {
-        let warm = self.shared.stage == Stage::Live && self.shared.now.ms_since(self.heart_since) > HEART_WARM_MS;
+    pub(in crate::model) fn has_heartbeat(self, node: &Node) -> bool {
+        let warm = self.shared.stage == LabStage::Live && self.shared.now.ms_since(self.heartbeat_since) > HEARTBEAT_WARMUP_MS;
         self.heartbeat && warm && self.heartbeat_reaches(node)
     }
 
@@ -216,9 +216,9 @@ impl Model<'_> {
                 return true;
             }
             let Some(up) = self.upstream_of(at).filter(|_| !at.is_primary()) else { return false };
-            let row = self.feed(up, at).row();
+            let row = self.sender_of(up, at).row();
             // By age alone: `is_silent` would recurse forever in a cycle of nodes.
-            let carries = row.is_some_and(|r| r.reply_age_us.is_none_or(|age| age <= self.silent_us(up, at)));
+            let carries = row.is_some_and(|r| r.reply_age_us.is_none_or(|age| age <= self.silence_threshold_us(up, at)));
             if !carries || self.shared.links.between(&up.name, &at.name).cut {
                 return false;
             }
@@ -240,12 +240,12 @@ pub(in crate::model) fn reply_due_us(upstream: &Node) -> i64 {
 }
 
 /// Whether a standby's position and the last known one of its upstream are equally old. How far a server got before it ended isn't known.
-fn can_be_compared(upstream: &Node, link: &Link) -> bool {
+fn can_be_compared(upstream: &Node, link: &LinkStatus) -> bool {
     match link {
-        Link::Connected(_) => true,
-        Link::LastKnown { .. } => !upstream.is_down(),
-        Link::Disconnected => upstream.answers(),
-        Link::Forked | Link::Unseen => false,
+        LinkStatus::Connected(_) => true,
+        LinkStatus::LastKnown { .. } => !upstream.is_down(),
+        LinkStatus::Disconnected => upstream.answers(),
+        LinkStatus::Forked | LinkStatus::Unseen => false,
     }
 }
 

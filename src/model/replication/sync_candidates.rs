@@ -3,9 +3,9 @@
 
 use crate::model::basics::terms::{CommitLevel, SyncState};
 use crate::model::nodes::sample::SenderRow;
-use crate::model::replication::status::Link;
-use crate::model::replication::sync_rule::{Standing, SyncCandidate, SyncRule};
-use crate::model::replication::wal_senders::{Feed, is_called, is_candidate, may_count, streams};
+use crate::model::replication::status::LinkStatus;
+use crate::model::replication::sync_rule::{CandidateState, SyncCandidate, SyncRule};
+use crate::model::replication::wal_senders::{SenderMatch, has_name, is_candidate, may_count, streams};
 use crate::model::{Group, Model, Node, NodeName};
 
 impl Group {
@@ -13,7 +13,7 @@ impl Group {
     pub fn effective_rule(&self, rule: &SyncRule) -> SyncRule {
         let Some(server) = self.serving_node() else { return rule.clone() };
         let own = server.name.as_str();
-        if server.senders().any(|row| is_called(row, own)) { rule.clone() } else { rule.on(own) }
+        if server.senders().any(|row| has_name(row, own)) { rule.clone() } else { rule.on(own) }
     }
 }
 
@@ -24,45 +24,45 @@ impl Model<'_> {
         let rule = self.effective_rule(rule);
         let mut listed: Vec<&str> = rule.names().iter().map(String::as_str).collect();
         if listed.contains(&"*") {
-            let followers = self.nodes.iter().filter(|n| n.follows(&server.name));
+            let standbys = self.nodes.iter().filter(|n| n.follows(&server.name));
             let others = server.senders().filter(|row| streams(row.state)).map(|row| row.name.as_str());
-            listed.extend(followers.map(|n| n.name.as_str()).chain(others));
+            listed.extend(standbys.map(|n| n.name.as_str()).chain(others));
         }
-        let names = each_once(listed.into_iter().filter(|n| *n != "*"));
+        let names = unique_names(listed.into_iter().filter(|n| *n != "*"));
         let first = matches!(rule, SyncRule::First(..));
         names.into_iter().flat_map(|name| self.candidates_named(server, name, first)).collect()
     }
 
     /// All connections with one name. A FIRST rule takes some of them and leaves the others, as `sync_state` says.
     fn candidates_named(self, server: &Node, name: &str, first: bool) -> Vec<SyncCandidate> {
-        let node = self.node_called(name).filter(|n| n.name != server.name);
-        let standing = node.map(|node| self.standing_for_commits(server, node));
-        let namesakes = || server.senders().filter(|row| is_called(row, name));
-        let own = node.and_then(|node| match self.feed(server, node) {
-            Feed::Own(row) => Some(row),
-            Feed::None => None,
+        let node = self.node_by_application_name(name).filter(|n| n.name != server.name);
+        let standing = node.map(|node| self.candidate_state_for_commits(server, node));
+        let namesakes = || server.senders().filter(|row| has_name(row, name));
+        let own = node.and_then(|node| match self.sender_of(server, node) {
+            SenderMatch::Own(row) => Some(row),
+            SenderMatch::None => None,
             // A node that answers has one of the rows that do; a silent node has the most silent one.
-            Feed::Unclear => match standing {
-                None | Some(Standing::Away) => None,
-                Some(Standing::Well | Standing::Paused) => namesakes().min_by_key(|row| row.reply_age_us),
+            SenderMatch::Ambiguous => match standing {
+                None | Some(CandidateState::Disconnected) => None,
+                Some(CandidateState::Healthy | CandidateState::Paused) => namesakes().min_by_key(|row| row.reply_age_us),
                 Some(_) => namesakes().max_by_key(|row| row.reply_age_us),
             },
         });
         let others = namesakes().filter(|row| own.is_none_or(|own| !std::ptr::eq(own, *row)) && is_candidate(row));
         let mut found: Vec<(Option<&SenderRow>, SyncCandidate)> = Vec::new();
         if let Some(node) = node {
-            let follows = other_upstream(server, node).filter(|_| standing == Some(Standing::Away));
+            let follows = other_upstream(server, node).filter(|_| standing == Some(CandidateState::Disconnected));
             let (counts, follows) = (own.is_some_and(may_count), follows.map(ToString::to_string));
-            found.push((own, SyncCandidate { name: name.to_owned(), standing, counts, follows }));
+            found.push((own, SyncCandidate { name: name.to_owned(), state: standing, counts, follows }));
         }
         for row in others {
             let alone = found.is_empty() && !server.name.as_str().eq_ignore_ascii_case(name);
             let name = if alone { name.to_owned() } else { format!("another {name}") };
-            let standing = Some(self.sender_standing(server, row));
-            found.push((Some(row), SyncCandidate { name, standing, counts: may_count(row), follows: None }));
+            let standing = Some(self.sender_state(server, row));
+            found.push((Some(row), SyncCandidate { name, state: standing, counts: may_count(row), follows: None }));
         }
         if found.is_empty() {
-            return vec![SyncCandidate { name: name.to_owned(), standing: None, counts: false, follows: None }];
+            return vec![SyncCandidate { name: name.to_owned(), state: None, counts: false, follows: None }];
         }
         if first {
             found.sort_by_key(|(row, _)| row.is_none_or(|row| row.sync_state != SyncState::Sync));
@@ -71,20 +71,20 @@ impl Model<'_> {
     }
 
     /// The replication status of a node on the server that the clients write to.
-    fn standing(self, server: &Node, node: &Node) -> Standing {
+    fn candidate_state(self, server: &Node, node: &Node) -> CandidateState {
         if !node.follows(&server.name) {
             // It may stream from there all the same: repointed outside the lab, or not disconnected yet.
             let cut = self.is_cut(&server.name, &node.name);
-            let by_row = |row| if cut { Standing::Silent } else { self.sender_standing(server, row) };
-            return self.feed(server, node).row().map_or(Standing::Away, by_row);
+            let by_row = |row| if cut { CandidateState::Silent } else { self.sender_state(server, row) };
+            return self.sender_of(server, node).row().map_or(CandidateState::Disconnected, by_row);
         }
-        match self.rung(node).link {
-            Link::Connected(state) if !streams(state) => Standing::Behind,
+        match self.standby_status(node).link {
+            LinkStatus::Connected(state) if !streams(state) => CandidateState::CatchingUp,
             // No sample shows it yet, but the lab knows that nothing gets through.
-            Link::Connected(_) if self.is_cut(&server.name, &node.name) => Standing::Silent,
-            Link::Connected(_) => Standing::Well,
-            Link::LastKnown { .. } => Standing::Silent,
-            Link::Disconnected | Link::Forked | Link::Unseen => Standing::Away,
+            LinkStatus::Connected(_) if self.is_cut(&server.name, &node.name) => CandidateState::Silent,
+            LinkStatus::Connected(_) => CandidateState::Healthy,
+            LinkStatus::LastKnown { .. } => CandidateState::Silent,
+            LinkStatus::Disconnected | LinkStatus::Forked | LinkStatus::Unseen => CandidateState::Disconnected,
         }
     }
 
@@ -92,26 +92,26 @@ impl Model<'_> {
     pub fn is_followed(self) -> bool {
         let Some(server) = self.serving_node() else { return false };
         let mut others = self.nodes.iter().filter(|n| n.name != server.name);
-        others.any(|n| self.standing(server, n) != Standing::Away)
+        others.any(|n| self.candidate_state(server, n) != CandidateState::Disconnected)
     }
 
     /// Like `standing`, but paused replay matters if the writer's commits wait for replay.
-    fn standing_for_commits(self, server: &Node, node: &Node) -> Standing {
+    fn candidate_state_for_commits(self, server: &Node, node: &Node) -> CandidateState {
         let paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
-        let standing = self.standing(server, node);
-        if standing == Standing::Well && paused && self.waits_for_replay() { Standing::Paused } else { standing }
+        let standing = self.candidate_state(server, node);
+        if standing == CandidateState::Healthy && paused && self.waits_for_replay() { CandidateState::Paused } else { standing }
     }
 
     /// The replication status of any connection, by its WAL sender's row alone.
-    fn sender_standing(self, server: &Node, row: &SenderRow) -> Standing {
+    fn sender_state(self, server: &Node, row: &SenderRow) -> CandidateState {
         if !streams(row.state) {
-            Standing::Behind
+            CandidateState::CatchingUp
         } else if !server.answers() || self.is_silent(server, row) {
-            Standing::Silent
+            CandidateState::Silent
         } else if self.waits_for_replay() && row.replay.is_none() {
-            Standing::Mute
+            CandidateState::NoReplay
         } else {
-            Standing::Well
+            CandidateState::Healthy
         }
     }
 
@@ -121,7 +121,7 @@ impl Model<'_> {
 }
 
 /// Each name once, at its first position: PostgreSQL compares names without case, and counts no standby twice.
-pub(in crate::model) fn each_once<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+pub(in crate::model) fn unique_names<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut once: Vec<&str> = Vec::new();
     for name in names {
         if !once.iter().any(|n| n.eq_ignore_ascii_case(name)) {

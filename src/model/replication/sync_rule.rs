@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 mod words;
 
-pub use words::{Scene, Standing, SyncCandidate, words};
+pub use words::{RuleContext, CandidateState, SyncCandidate, explain};
 
 /// Which standbys a commit waits for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub enum SyncRule {
 /// The text isn't a rule that the lab understands.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not a synchronous rule: use off, first N (s1, s2) or any N (s1, s2)")]
-pub struct BadRule(String);
+pub struct SyncRuleError(String);
 
 impl SyncRule {
     /// How many standbys must confirm a commit; 0 when off.
@@ -111,11 +111,11 @@ impl fmt::Display for SyncRule {
 }
 
 impl FromStr for SyncRule {
-    type Err = BadRule;
+    type Err = SyncRuleError;
 
     /// Accepts `off` and PostgreSQL's forms: `FIRST n (…)`, `ANY n (…)`, `n (…)` and a bare list.
-    fn from_str(text: &str) -> Result<Self, BadRule> {
-        let bad = || BadRule(text.chars().take(80).collect());
+    fn from_str(text: &str) -> Result<Self, SyncRuleError> {
+        let bad = || SyncRuleError(text.chars().take(80).collect());
         let trimmed = text.trim();
         if ["off", "none", ""].contains(&trimmed.to_ascii_lowercase().as_str()) {
             return Ok(Self::Off);
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn postgres_forms_are_read() {
+    fn parses_postgres_syntax() {
         let list = |names: &[&str]| names.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>();
         for (text, rule) in [
             ("", SyncRule::Off),
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_no_standby_of_its_own() {
+    fn server_is_not_its_own_standby() {
         for (rule, works) in [
             ("off", "off"),
             ("any 1 (p, s1, s2)", "any 1 (s1, s2)"),

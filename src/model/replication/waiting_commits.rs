@@ -3,30 +3,30 @@
 //! A rule, the commits that wait under it and the standbys that they wait for belong to one server: the one that
 //! the clients write to ([`Group::serving`]). That is the primary, unless `target` keeps the clients elsewhere.
 
-use crate::model::basics::text::{one_or, plural};
-use crate::model::lab::journal::{Tone, Who};
-use crate::model::network::links::End;
+use crate::model::basics::text::{singular_or_plural, plural};
+use crate::model::lab::journal::{Tone, Actor};
+use crate::model::network::links::LinkEnd;
 use crate::model::nodes::sample::WaitingCommit;
-use crate::model::replication::sync_rule::{Standing, SyncCandidate, SyncRule};
+use crate::model::replication::sync_rule::{CandidateState, SyncCandidate, SyncRule};
 use crate::model::{Group, Model, ModelMut, Node, NodeName};
 
 /// Every synchronous commit waits for a moment. One is shown if it has waited for longer than this, or if a fault holds it.
-const LONG_US: u64 = 500_000;
+const BLOCKED_AFTER_US: u64 = 500_000;
 
 /// The standbys that must confirm a commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Needs {
+pub struct RequiredStandbys {
     /// All of these must confirm it,
     pub each: Vec<String>,
     /// and so many of these; of any others, if the list is empty.
     pub any: Option<(usize, Vec<String>)>,
     /// Whether one of them can't answer now, so that commits wait until that changes.
-    pub held: bool,
+    pub blocked: bool,
 }
 
-impl Needs {
+impl RequiredStandbys {
     /// "s1 and s2", "1 of s1, s2", "s1 and 1 of s2, s3"; empty if no standby is needed.
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         let any = self.any.iter().map(|(k, names)| match names.as_slice() {
             [] if *k == 1 => "another standby".to_owned(),
             [] => format!("{k} more standbys"),
@@ -46,17 +46,17 @@ impl Needs {
         if missing > 0 && missing >= among.len() {
             let more = missing - among.len();
             each.extend(among);
-            return Self { each, any: (more > 0).then(|| (more, Vec::new())), held };
+            return Self { each, any: (more > 0).then(|| (more, Vec::new())), blocked: held };
         }
-        Self { each, any: (missing > 0).then_some((missing, among)), held }
+        Self { each, any: (missing > 0).then_some((missing, among)), blocked: held }
     }
 }
 
 /// A commit that hasn't returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wait {
+pub struct BlockedCommit {
     /// Its client: "client 3", "pid 4711".
-    pub who: String,
+    pub client: String,
     /// Microseconds that it has waited by now.
     pub age_us: u64,
     /// Whether the server lists it as waiting for a standby, which it does only after the local flush.
@@ -103,16 +103,16 @@ impl Group {
 impl Model<'_> {
     /// The standbys that must confirm a commit there now: of those that count, the ones that hold it
     /// up (if none does, all that are needed); and if too few count, those that would have to connect.
-    pub fn needs(self) -> Needs {
-        let Some(rule) = self.serving_rule().filter(SyncRule::is_on) else { return Needs::default() };
+    pub fn required_standbys(self) -> RequiredStandbys {
+        let Some(rule) = self.serving_rule().filter(SyncRule::is_on) else { return RequiredStandbys::default() };
         let (k, asked) = (rule.needed() as usize, self.sync_candidates(&rule));
-        let answers = |c: &&SyncCandidate| c.standing == Some(Standing::Well);
+        let answers = |c: &&SyncCandidate| c.state == Some(CandidateState::Healthy);
         let names = |all: Vec<&SyncCandidate>| all.into_iter().map(|c| c.name.clone()).collect();
         if let SyncRule::Any(..) = rule {
-            let (well, others): (Vec<_>, Vec<_>) = asked.iter().partition(answers);
-            return match k.saturating_sub(well.len()) {
-                0 => Needs::of(Vec::new(), k, names(well), false),
-                missing => Needs::of(Vec::new(), missing, names(others), true),
+            let (healthy, others): (Vec<_>, Vec<_>) = asked.iter().partition(answers);
+            return match k.saturating_sub(healthy.len()) {
+                0 => RequiredStandbys::of(Vec::new(), k, names(healthy), false),
+                missing => RequiredStandbys::of(Vec::new(), missing, names(others), true),
             };
         }
         let (mut counting, others): (Vec<_>, Vec<_>) = asked.iter().partition(|c| c.counts);
@@ -120,57 +120,57 @@ impl Model<'_> {
         let missing = k - counting.len();
         let silent: Vec<_> = counting.iter().copied().filter(|c| !answers(c)).collect();
         let held = missing > 0 || !silent.is_empty();
-        Needs::of(names(if held { silent } else { counting }), missing, names(others), held)
+        RequiredStandbys::of(names(if held { silent } else { counting }), missing, names(others), held)
     }
 
     /// The commits that have waited for long or that a fault holds, the longest wait first: those that the server lists, and those that
     /// the writer has no answer to. Whether a wait is long goes by its last known age: what has become of the commit since isn't known.
-    pub fn waits(self) -> Vec<Wait> {
+    pub fn blocked_commits(self) -> Vec<BlockedCommit> {
         let Some(server) = self.serving_node() else { return Vec::new() };
-        let held = self.needs().held || !server.answers();
+        let held = self.required_standbys().blocked || !server.answers();
         // The round trips to the standbys and to the client take time, too.
-        let long_us = LONG_US + self.shared.places.farthest_us(&server.name);
+        let long_us = BLOCKED_AFTER_US + self.shared.regions.farthest_us(&server.name);
         let since_us = server.seen.map_or(0, |seen| self.shared.now.us_since(seen));
-        let mut all: Vec<(Wait, bool)> = Vec::new();
+        let mut all: Vec<(BlockedCommit, bool)> = Vec::new();
         for commit in still_waiting(server) {
             let who = match commit.application.strip_prefix("replab writer ") {
                 Some(n) => format!("client {n}"),
                 None => format!("pid {}", commit.pid),
             };
             let age_us = commit.age_us.unsigned_abs();
-            let wait = Wait { who, age_us: age_us + since_us, listed: true, seq: None, query: commit.query.clone() };
+            let wait = BlockedCommit { client: who, age_us: age_us + since_us, listed: true, seq: None, query: commit.query.clone() };
             all.push((wait, held || age_us > long_us));
         }
         let (blocked, since_us) = (self.clients_are_blocked(server), self.shared.now.us_since(self.writer.pulse_at));
         for flight in &self.writer.pulse.waiting {
             let who = format!("client {}", flight.client);
             let is_shown = blocked || flight.age_us > long_us;
-            if let Some((known, known_is_shown)) = all.iter_mut().find(|(wait, _)| wait.who == who) {
+            if let Some((known, known_is_shown)) = all.iter_mut().find(|(wait, _)| wait.client == who) {
                 known.seq = Some(flight.seq);
                 *known_is_shown |= is_shown;
             } else {
                 let (age_us, seq) = (flight.age_us + since_us, Some(flight.seq));
-                all.push((Wait { who, age_us, listed: false, seq, query: String::new() }, is_shown));
+                all.push((BlockedCommit { client: who, age_us, listed: false, seq, query: String::new() }, is_shown));
             }
         }
-        let mut waits: Vec<Wait> = all.into_iter().filter(|(_, is_shown)| *is_shown).map(|(wait, _)| wait).collect();
+        let mut waits: Vec<BlockedCommit> = all.into_iter().filter(|(_, is_shown)| *is_shown).map(|(wait, _)| wait).collect();
         waits.sort_by_key(|w| std::cmp::Reverse(w.age_us));
         waits
     }
 
     /// Whether `waits` finds any, at less cost for callers that ask often.
-    pub fn anybody_waits(self) -> bool {
+    pub fn has_blocked_commits(self) -> bool {
         let Some(server) = self.serving_node() else { return false };
         let listed = still_waiting(server);
-        let (flights, long_us) = (&self.writer.pulse.waiting, LONG_US + self.shared.places.farthest_us(&server.name));
+        let (flights, long_us) = (&self.writer.pulse.waiting, BLOCKED_AFTER_US + self.shared.regions.farthest_us(&server.name));
         listed.iter().any(|commit| commit.age_us.unsigned_abs() > long_us)
             || flights.iter().any(|flight| flight.age_us > long_us)
             || (!flights.is_empty() && self.clients_are_blocked(server))
-            || (!listed.is_empty() && (!server.answers() || self.needs().held))
+            || (!listed.is_empty() && (!server.answers() || self.required_standbys().blocked))
     }
 
     fn clients_are_blocked(self, server: &Node) -> bool {
-        !server.runs() || self.shared.links.is_cut(&End::Client, &server.name.clone().into())
+        !server.runs() || self.shared.links.is_cut(&LinkEnd::Client, &server.name.clone().into())
     }
 }
 
@@ -189,11 +189,11 @@ impl ModelMut<'_> {
         let Some(old) = before.and_then(|n| self.node(n)).filter(|n| n.answers()) else { return };
         let (name, waiting) = (&old.name, still_waiting(old).len() as u64);
         if reported > 0 && waiting > 0 {
-            let (commits, wait) = (plural(waiting, "commit"), one_or(waiting, "waits", "wait"));
-            let them = one_or(waiting, "it", "them");
+            let (commits, wait) = (plural(waiting, "commit"), singular_or_plural(waiting, "waits", "wait"));
+            let them = singular_or_plural(waiting, "it", "them");
             let text =
                 format!("{commits} still {wait} on {name}; the writer moved on and won't learn what becomes of {them}");
-            self.say(Who::Lab, Tone::Warn, text);
+            self.log(Actor::Lab, Tone::Warn, text);
         }
     }
 }

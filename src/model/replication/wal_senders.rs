@@ -3,28 +3,28 @@
 //! through the slot of its own name, which distinguishes its WAL sender from the others; without that slot it may be any of them.
 
 use crate::model::basics::terms::{Stream, SyncState};
-use crate::model::commands::Fate;
+use crate::model::commands::ProcessEffect;
 use crate::model::nodes::sample::{Sample, SenderRow};
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Model, Node};
 
 /// What is known of a node's own WAL sender on its upstream.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Feed<'a> {
+pub enum SenderMatch<'a> {
     /// The node's row in `pg_stat_replication`.
     Own(&'a SenderRow),
     /// The upstream has no WAL sender for it.
     None,
     /// Several WAL senders have the node's name, and none is surely its own.
-    Unclear,
+    Ambiguous,
 }
 
-impl<'a> Feed<'a> {
+impl<'a> SenderMatch<'a> {
     /// The row, if it is known.
     pub fn row(self) -> Option<&'a SenderRow> {
         match self {
             Self::Own(row) => Some(row),
-            Self::None | Self::Unclear => None,
+            Self::None | Self::Ambiguous => None,
         }
     }
 
@@ -36,19 +36,19 @@ impl<'a> Feed<'a> {
 
 impl<'a> Model<'a> {
     /// The WAL sender that `upstream` has for `node`.
-    pub fn feed(self, upstream: &'a Node, node: &Node) -> Feed<'a> {
-        let Some(sample) = upstream.sample.as_ref() else { return Feed::None };
+    pub fn sender_of(self, upstream: &'a Node, node: &Node) -> SenderMatch<'a> {
+        let Some(sample) = upstream.sample.as_ref() else { return SenderMatch::None };
         // While a node is being created, the connection with its name is the base backup.
         let connected = node.answers() && node.receiver().is_some();
-        if node.name == upstream.name || (self.is_being_made(node) && !connected) {
-            return Feed::None;
+        if node.name == upstream.name || (self.is_being_created(node) && !connected) {
+            return SenderMatch::None;
         }
-        if self.is_fed_elsewhere(upstream, node) { Feed::None } else { own_sender(sample, node) }
+        if self.streams_from_elsewhere(upstream, node) { SenderMatch::None } else { own_sender(sample, node) }
     }
 
     /// Whether the node surely streams from another server, by the slot of its name there. That proves nothing against
     /// the rows of an `upstream` that no longer answers; and behind a cut the connection that the node left lives on.
-    fn is_fed_elsewhere(self, upstream: &Node, node: &Node) -> bool {
+    fn streams_from_elsewhere(self, upstream: &Node, node: &Node) -> bool {
         if !upstream.answers() || self.is_cut(&upstream.name, &node.name) {
             return false;
         }
@@ -57,8 +57,8 @@ impl<'a> Model<'a> {
         slots.iter().any(|s| s.name == node.name.as_str() && s.pid.is_some())
     }
 
-    fn is_being_made(self, node: &Node) -> bool {
-        self.begun().any(|command| command.facts().fate_of(&node.name) == Some(Fate::IsCopied))
+    fn is_being_created(self, node: &Node) -> bool {
+        self.active_commands().any(|command| command.facts().effect_on(&node.name) == Some(ProcessEffect::IsCopied))
     }
 
     /// Other WAL senders with a node's name on its upstream.
@@ -66,40 +66,40 @@ impl<'a> Model<'a> {
         let Some(upstream) = self.group.upstream_of(node) else { return Vec::new() };
         upstream
             .senders()
-            .filter(|row| is_called(row, node.name.as_str()) && !self.feed(upstream, node).is(row))
+            .filter(|row| has_name(row, node.name.as_str()) && !self.sender_of(upstream, node).is(row))
             .collect()
     }
 
     /// WAL senders that the server's rule counts, but that no election can ask: those with a node's name
     /// that aren't its own, and for `*` those of no node. What they confirm need not be on any standby.
-    pub fn impostors(self, server: &'a Node) -> Vec<&'a SenderRow> {
+    pub fn foreign_senders(self, server: &'a Node) -> Vec<&'a SenderRow> {
         let Some(rule) = server.rule_text().and_then(SyncRule::from_setting) else { return Vec::new() };
         let by_name = |r: &SenderRow| rule.names().iter().any(|n| n.eq_ignore_ascii_case(&r.name));
-        let is_impostor = |r: &&SenderRow| match self.node_called(&r.name) {
-            Some(node) => !self.feed(server, node).is(r),
+        let is_foreign = |r: &&SenderRow| match self.node_by_application_name(&r.name) {
+            Some(node) => !self.sender_of(server, node).is(r),
             // If the rule lists the name itself, an election waits for its answer.
             None => !by_name(r),
         };
         // A connection that PostgreSQL passes over confirms nothing.
-        server.senders().filter(|r| rule.lists(&r.name) && is_candidate(r)).filter(is_impostor).collect()
+        server.senders().filter(|r| rule.lists(&r.name) && is_candidate(r)).filter(is_foreign).collect()
     }
 
     /// Those of them that PostgreSQL counts now. Another may be next at any moment, so a durability guarantee requires that there are no `impostors`.
-    pub fn impostors_that_count(self, server: &'a Node) -> Vec<&'a SenderRow> {
-        self.impostors(server).into_iter().filter(|r| may_count(r)).collect()
+    pub fn counted_foreign_senders(self, server: &'a Node) -> Vec<&'a SenderRow> {
+        self.foreign_senders(server).into_iter().filter(|r| may_count(r)).collect()
     }
 
     /// A sentence or two for each name that counts on the server that the clients write to; none while that server doesn't answer.
-    pub fn impostors_in_words(self) -> Vec<String> {
+    pub fn describe_foreign_senders(self) -> Vec<String> {
         let Some(server) = self.serving_node().filter(|n| n.answers()) else { return Vec::new() };
-        let mut names: Vec<&str> = self.impostors_that_count(server).iter().map(|r| r.name.as_str()).collect();
+        let mut names: Vec<&str> = self.counted_foreign_senders(server).iter().map(|r| r.name.as_str()).collect();
         names.sort_unstable();
         names.dedup();
-        let sentences = names.into_iter().filter_map(|name| self.impostor_sentence(server, name));
+        let sentences = names.into_iter().filter_map(|name| self.describe_foreign_sender(server, name));
         sentences.map(|text| format!("{text} The rule doesn't guarantee such commits.")).collect()
     }
 
-    fn impostor_sentence(self, on: &Node, name: &str) -> Option<String> {
+    fn describe_foreign_sender(self, on: &Node, name: &str) -> Option<String> {
         let server = &on.name;
         if server.as_str().eq_ignore_ascii_case(name) {
             return Some(format!(
@@ -107,24 +107,24 @@ impl<'a> Model<'a> {
                  confirmed it."
             ));
         }
-        let Some(node) = self.node_called(name) else {
+        let Some(node) = self.node_by_application_name(name) else {
             return Some(format!(
                 "{name} is connected to {server} too, and * counts it: a commit may be on no standby when {name} has confirmed it."
             ));
         };
-        if self.is_being_made(node) {
+        if self.is_being_created(node) {
             return None;
         }
-        Some(match self.feed(on, node) {
-            Feed::Own(row) if may_count(row) => format!(
+        Some(match self.sender_of(on, node) {
+            SenderMatch::Own(row) if may_count(row) => format!(
                 "Another connection to {server} is called {name} too, and PostgreSQL counts both. Which of them confirmed a commit \
                  isn't known."
             ),
-            Feed::Unclear => format!(
+            SenderMatch::Ambiguous => format!(
                 "Several connections to {server} are called {name}, and PostgreSQL counts all. Which of them is the standby {name} \
                  isn't known, nor which confirmed a commit."
             ),
-            Feed::Own(_) | Feed::None => format!(
+            SenderMatch::Own(_) | SenderMatch::None => format!(
                 "A connection to {server} is called {name} and isn't the standby {name}, but PostgreSQL counts it. What it confirms \
                  need not be on {name}."
             ),
@@ -133,7 +133,7 @@ impl<'a> Model<'a> {
 }
 
 /// Whether a WAL sender has this application_name: PostgreSQL compares without case.
-pub(in crate::model) fn is_called(row: &SenderRow, name: &str) -> bool {
+pub(in crate::model) fn has_name(row: &SenderRow, name: &str) -> bool {
     row.name.eq_ignore_ascii_case(name)
 }
 
@@ -152,12 +152,12 @@ pub(in crate::model) fn may_count(row: &SenderRow) -> bool {
     row.sync_state != SyncState::Potential && streams(row.state)
 }
 
-fn own_sender<'a>(sample: &'a Sample, node: &Node) -> Feed<'a> {
+fn own_sender<'a>(sample: &'a Sample, node: &Node) -> SenderMatch<'a> {
     let name = node.name.as_str();
-    let named = || sample.senders.iter().filter(move |r| is_called(r, name));
+    let named = || sample.senders.iter().filter(move |r| has_name(r, name));
     let slot = sample.slots.iter().find(|s| s.name == name && !s.logical);
     if let Some(row) = slot.and_then(|s| s.pid).and_then(|pid| named().find(|r| r.pid == pid)) {
-        return Feed::Own(row);
+        return SenderMatch::Own(row);
     }
     // A standby that streams through its slot isn't connected while the slot is idle; one that reports that it uses no slot may be.
     let by_slot = node.receiver().is_none_or(|r| r.slot.is_some());
@@ -167,8 +167,8 @@ fn own_sender<'a>(sample: &'a Sample, node: &Node) -> Feed<'a> {
     let feeds = |r: &&SenderRow| !(elsewhere(r) || (idle && sends(r)));
     let mut may = named().filter(feeds);
     match (may.next(), may.next()) {
-        (None, _) => Feed::None,
-        (Some(row), None) => Feed::Own(row),
-        (Some(_), Some(_)) => Feed::Unclear,
+        (None, _) => SenderMatch::None,
+        (Some(row), None) => SenderMatch::Own(row),
+        (Some(_), Some(_)) => SenderMatch::Ambiguous,
     }
 }

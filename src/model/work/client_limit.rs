@@ -1,9 +1,9 @@
 //! The lab's clients leave connections free for the lab's own sessions: a server without a free one can't be observed.
 
 use crate::model::basics::text::plural;
-use crate::model::lab::journal::{Tone, Who};
+use crate::model::lab::journal::{Tone, Actor};
 use crate::model::lab::messages::{Effect, WriterPlan};
-use crate::model::{Lab, Model, Stage};
+use crate::model::{Lab, Model, LabStage};
 
 /// Connections for the lab's own sessions, and those that PostgreSQL reserves for superusers by default.
 const RESERVED: u64 = 8;
@@ -25,20 +25,20 @@ pub fn writer_plan(effect: &mut Effect) -> Option<(usize, &mut WriterPlan)> {
 
 /// Notifies the writer if the number of clients without a connection has changed, and reports it.
 pub fn limit_clients(lab: &mut Lab) -> Vec<Effect> {
-    let live = lab.shared.stage == Stage::Live;
-    lab.each(|model| {
-        let Some(room) = free_connections(model.view()).filter(|_| live) else { return Vec::new() };
+    let live = lab.shared.stage == LabStage::Live;
+    lab.for_each_group(|model| {
+        let Some(available) = free_connections(model.view()).filter(|_| live) else { return Vec::new() };
         let clients = model.writer.plan.clients;
-        let without = clients.saturating_sub(room);
-        if std::mem::replace(&mut model.writer.without_room, without) == without {
+        let without = clients.saturating_sub(available);
+        if std::mem::replace(&mut model.writer.over_limit, without) == without {
             return Vec::new();
         }
         if without > 0 {
             let clients = plural(clients.into(), "client");
             let text = format!(
-                "{without} of the {clients} can't connect: max_connections allows {room} in addition to the lab's own sessions"
+                "{without} of the {clients} can't connect: max_connections allows {available} in addition to the lab's own sessions"
             );
-            model.say(Who::Lab, Tone::Warn, text);
+            model.log(Actor::Lab, Tone::Warn, text);
         }
         vec![Effect::Writer(model.writer.plan.clone())]
     })

@@ -39,7 +39,7 @@ impl ClientLog {
     }
 
     /// Adds an exchange; those of other clients are left out.
-    pub(in crate::model) fn note(&mut self, at: Stamp, writes: IdRange, answer: Option<Ack>) {
+    pub(in crate::model) fn record(&mut self, at: Stamp, writes: IdRange, answer: Option<Ack>) {
         if self.client.is_none_or(|client| writes.client < client) {
             (self.client, self.exchanges) = (Some(writes.client), VecDeque::new());
         }
@@ -57,14 +57,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_client_is_followed() {
+    fn only_the_lowest_client_is_logged() {
         let mut log = ClientLog::default();
         for (client, answer) in [(2, None), (1, None), (2, Some(Ack::Acked)), (1, Some(Ack::AckedWithWarning))] {
-            log.note(Stamp(1), IdRange { client, first: 1, last: 1 }, answer);
+            log.record(Stamp(1), IdRange { client, first: 1, last: 1 }, answer);
         }
         let kept: Vec<_> = log.exchanges().map(|e| (e.writes.client, e.answer)).collect();
         assert_eq!((log.client(), kept), (Some(1), vec![(1, None), (1, Some(Ack::AckedWithWarning))]));
-        (0..1_000).for_each(|n| log.note(Stamp(n), IdRange { client: 1, first: n, last: n }, None));
+        (0..1_000).for_each(|n| log.record(Stamp(n), IdRange { client: 1, first: n, last: n }, None));
         assert_eq!(log.exchanges().len(), EXCHANGES);
     }
 }

@@ -13,8 +13,7 @@ worded! {
     /// What is compared.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
     #[serde(rename_all = "kebab-case")]
-    #[expect(missing_docs, reason = "see `description`")]
-    pub enum Subject {
+    pub enum ComparisonSubject {
         Reads = "reads",
         Statements = "statements",
         Wal = "wal",
@@ -23,7 +22,7 @@ worded! {
     }
 }
 
-impl Subject {
+impl ComparisonSubject {
     /// The description, for the middle of a sentence.
     pub fn description(self) -> &'static str {
         match self {
@@ -38,7 +37,7 @@ impl Subject {
 
 /// The servers on which something is measured.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bench {
+pub struct BenchTarget {
     pub primary: NodeName,
     /// The standbys that follow it.
     pub standbys: Vec<NodeName>,
@@ -49,8 +48,7 @@ pub struct Bench {
 /// What is measured of a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[expect(missing_docs, reason = "each is described in the table below")]
-pub enum Column {
+pub enum ComparisonColumn {
     Far,
     Expected,
     Mid,
@@ -75,36 +73,35 @@ pub enum Column {
     AtRisk,
 }
 
-use Column as C;
 use Dimension::{Bytes, Count, Time};
 
 /// Each column with its short name, its long name and its unit: milliseconds, bytes, or a count.
-const COLUMNS: [(Column, &str, &str, Dimension); 22] = [
-    (C::Far, "80 ms", "Time with a round trip of 80 ms", Time),
-    (C::Expected, "expected", "Expected: round trips × 80 ms + near", Time),
-    (C::Mid, "10 ms", "Time with a round trip of 10 ms", Time),
-    (C::Near, "near", "Time on the server's own machine", Time),
-    (C::Trips, "trips", "Round trips", Count),
-    (C::Messages, "messages", "Messages", Count),
-    (C::Bytes, "bytes", "Bytes", Bytes),
-    (C::Rate, "per s", "Reads or commits per second", Count),
-    (C::Times, "times", "Times as many as with one server", Count),
-    (C::Median, "median", "Median latency", Time),
-    (C::Slowest, "p99", "99 of 100 are quicker than", Time),
-    (C::Writes, "writes/s", "Writes per second", Count),
-    (C::Lost, "lost", "Acknowledged writes that no other server had", Count),
-    (C::WithoutOne, "1 down", "Commits per second with one standby down", Count),
-    (C::Unseen, "unseen", "Of 100 own writes, not yet seen on a standby", Count),
-    (C::PerRow, "per row", "Bytes for each changed row", Bytes),
-    (C::Sent, "sent", "Bytes sent", Bytes),
-    (C::Write, "write", "Time of a write", Time),
-    (C::Read, "read", "Time of a read", Time),
-    (C::Abroad, "abroad", "Time of a read in another region", Time),
-    (C::Behind, "behind", "Behind the other regions", Time),
-    (C::AtRisk, "at risk", "Writes in no other region are younger than", Time),
+const COLUMNS: [(ComparisonColumn, &str, &str, Dimension); 22] = [
+    (ComparisonColumn::Far, "80 ms", "Time with a round trip of 80 ms", Time),
+    (ComparisonColumn::Expected, "expected", "Expected: round trips × 80 ms + near", Time),
+    (ComparisonColumn::Mid, "10 ms", "Time with a round trip of 10 ms", Time),
+    (ComparisonColumn::Near, "near", "Time on the server's own machine", Time),
+    (ComparisonColumn::Trips, "trips", "Round trips", Count),
+    (ComparisonColumn::Messages, "messages", "Messages", Count),
+    (ComparisonColumn::Bytes, "bytes", "Bytes", Bytes),
+    (ComparisonColumn::Rate, "per s", "Reads or commits per second", Count),
+    (ComparisonColumn::Times, "times", "Times as many as with one server", Count),
+    (ComparisonColumn::Median, "median", "Median latency", Time),
+    (ComparisonColumn::Slowest, "p99", "99 of 100 are quicker than", Time),
+    (ComparisonColumn::Writes, "writes/s", "Writes per second", Count),
+    (ComparisonColumn::Lost, "lost", "Acknowledged writes that no other server had", Count),
+    (ComparisonColumn::WithoutOne, "1 down", "Commits per second with one standby down", Count),
+    (ComparisonColumn::Unseen, "unseen", "Of 100 own writes, not yet seen on a standby", Count),
+    (ComparisonColumn::PerRow, "per row", "Bytes for each changed row", Bytes),
+    (ComparisonColumn::Sent, "sent", "Bytes sent", Bytes),
+    (ComparisonColumn::Write, "write", "Time of a write", Time),
+    (ComparisonColumn::Read, "read", "Time of a read", Time),
+    (ComparisonColumn::Abroad, "abroad", "Time of a read in another region", Time),
+    (ComparisonColumn::Behind, "behind", "Behind the other regions", Time),
+    (ComparisonColumn::AtRisk, "at risk", "Writes in no other region are younger than", Time),
 ];
 
-impl Column {
+impl ComparisonColumn {
     fn row(self) -> &'static (Self, &'static str, &'static str, Dimension) {
         COLUMNS.iter().find(|(column, ..)| *column == self).unwrap_or(&COLUMNS[0])
     }
@@ -120,11 +117,11 @@ impl Column {
     }
 
     /// A value with its unit.
-    pub fn shown(self, value: f64) -> String {
+    pub fn format_value(self, value: f64) -> String {
         match self.row().3 {
             Time => micros((value * 1e3).round().max(0.0) as u64),
             Bytes => size(value.round().max(0.0) as u64),
-            Count | Dimension::Text | Dimension::Lines if self == C::Times => format!("{value:.1}"),
+            Count | Dimension::Text | Dimension::Lines if self == ComparisonColumn::Times => format!("{value:.1}"),
             Count | Dimension::Text | Dimension::Lines => format!("{value:.0}"),
         }
     }
@@ -132,7 +129,7 @@ impl Column {
 
 /// One alternative and its measurements.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Case {
+pub struct ComparisonCase {
     /// Its name in conditions.
     pub name: NodeName,
     /// Its name on the screen.
@@ -140,18 +137,19 @@ pub struct Case {
     pub label: String,
     /// The measurements. The first is the one that bars show.
     #[serde(with = "by_column")]
-    pub figures: Vec<(Column, f64)>,
+    #[serde(rename = "figures")]
+pub values: Vec<(ComparisonColumn, f64)>,
 }
 
-impl Case {
+impl ComparisonCase {
     /// The value in this column.
-    pub fn get(&self, column: Column) -> Option<f64> {
-        self.figures.iter().find(|(other, _)| *other == column).map(|(_, value)| *value)
+    pub fn get(&self, column: ComparisonColumn) -> Option<f64> {
+        self.values.iter().find(|(other, _)| *other == column).map(|(_, value)| *value)
     }
 
     /// The same with its unit; a dash if there is none.
-    pub fn shown(&self, column: Column) -> String {
-        self.get(column).map_or_else(|| "–".to_owned(), |value| column.shown(value))
+    pub fn format_value(&self, column: ComparisonColumn) -> String {
+        self.get(column).map_or_else(|| "–".to_owned(), |value| column.format_value(value))
     }
 }
 
@@ -162,20 +160,20 @@ mod by_column {
     use serde::de::{Deserializer, MapAccess, Visitor};
     use serde::ser::Serializer;
 
-    use super::Column;
+    use super::ComparisonColumn;
 
-    pub fn serialize<S: Serializer>(figures: &[(Column, f64)], to: S) -> Result<S::Ok, S::Error> {
-        to.collect_map(figures.iter().map(|(column, value)| (column, value)))
+    pub fn serialize<S: Serializer>(values: &[(ComparisonColumn, f64)], to: S) -> Result<S::Ok, S::Error> {
+        to.collect_map(values.iter().map(|(column, value)| (column, value)))
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(Column, f64)>, D::Error> {
-        from.deserialize_map(Figures)
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(ComparisonColumn, f64)>, D::Error> {
+        from.deserialize_map(ValuesVisitor)
     }
 
-    struct Figures;
+    struct ValuesVisitor;
 
-    impl<'de> Visitor<'de> for Figures {
-        type Value = Vec<(Column, f64)>;
+    impl<'de> Visitor<'de> for ValuesVisitor {
+        type Value = Vec<(ComparisonColumn, f64)>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             f.write_str("values by column")
@@ -183,8 +181,8 @@ mod by_column {
 
         fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
             let mut all = Vec::new();
-            while let Some(figure) = map.next_entry()? {
-                all.push(figure);
+            while let Some(entry) = map.next_entry()? {
+                all.push(entry);
             }
             Ok(all)
         }
@@ -193,20 +191,20 @@ mod by_column {
 
 /// Alternatives, side by side.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Comparison {
+pub struct ComparisonTable {
     /// What was compared.
-    pub subject: Subject,
+    pub subject: ComparisonSubject,
     /// Each alternative; while `compare` runs, those that are done.
-    pub cases: Vec<Case>,
+    pub cases: Vec<ComparisonCase>,
     /// What a reader must know about the measurements, in sentences.
     pub notes: Vec<String>,
 }
 
-impl Comparison {
+impl ComparisonTable {
     /// The columns, in the order in which the cases name them.
-    pub fn columns(&self) -> Vec<Column> {
+    pub fn columns(&self) -> Vec<ComparisonColumn> {
         let mut found = Vec::new();
-        for (column, _) in self.cases.iter().flat_map(|case| &case.figures) {
+        for (column, _) in self.cases.iter().flat_map(|case| &case.values) {
             if !found.contains(column) {
                 found.push(*column);
             }
@@ -218,7 +216,7 @@ impl Comparison {
     pub fn lines(&self) -> Vec<String> {
         let columns = self.columns();
         let heads = once(String::new()).chain(columns.iter().map(|column| column.head().to_owned()));
-        let row = |case: &Case| once(case.label.clone()).chain(columns.iter().map(|c| case.shown(*c))).collect();
+        let row = |case: &ComparisonCase| once(case.label.clone()).chain(columns.iter().map(|c| case.format_value(*c))).collect();
         let rows: Vec<Vec<String>> = once(heads.collect()).chain(self.cases.iter().map(row)).collect();
         let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
         let widths: Vec<usize> = (0..=columns.len()).map(width).collect();
@@ -231,12 +229,12 @@ impl Comparison {
 }
 
 /// The value of a case, from the newest table that has it.
-pub fn find_figure(all: &[Comparison], case: &NodeName, column: Column) -> Option<f64> {
+pub fn find_value(all: &[ComparisonTable], case: &NodeName, column: ComparisonColumn) -> Option<f64> {
     all.iter().rev().flat_map(|table| &table.cases).find(|found| found.name == *case)?.get(column)
 }
 
 /// Adds a table in place of the one with the same subject.
-pub fn replace_table(all: &mut Vec<Comparison>, table: Comparison) {
+pub fn replace_table(all: &mut Vec<ComparisonTable>, table: ComparisonTable) {
     all.retain(|old| old.subject != table.subject);
     all.push(table);
 }
@@ -245,40 +243,40 @@ pub fn replace_table(all: &mut Vec<Comparison>, table: Comparison) {
 mod tests {
     use super::*;
 
-    fn table() -> Comparison {
-        let case = |name: &str, label: &str, far: f64, trips: f64| Case {
+    fn table() -> ComparisonTable {
+        let case = |name: &str, label: &str, far: f64, trips: f64| ComparisonCase {
             name: name.parse().unwrap(),
             label: label.to_owned(),
-            figures: vec![(C::Far, far), (C::Trips, trips)],
+            values: vec![(ComparisonColumn::Far, far), (ComparisonColumn::Trips, trips)],
         };
         let cases = vec![case("single", "one by one", 8_012.0, 100.0), case("copy", "COPY", 243.0, 3.0)];
-        Comparison { subject: Subject::Statements, cases, notes: vec!["Near and far.".to_owned()] }
+        ComparisonTable { subject: ComparisonSubject::Statements, cases, notes: vec!["Near and far.".to_owned()] }
     }
 
     #[test]
-    fn a_table_is_lines_too() {
+    fn table_renders_as_text() {
         let lines =
             ["             80 ms  trips", "one by one   8.0 s    100", "COPY        243 ms      3", "Near and far."];
         assert_eq!(table().lines(), lines);
     }
 
     #[test]
-    fn a_table_is_an_object_too() {
+    fn table_round_trips_as_json() {
         let text = serde_json::to_string(&table()).unwrap();
         assert!(text.contains(r#""figures":{"far":243.0,"trips":3.0}"#), "{text}");
-        assert_eq!(serde_json::from_str::<Comparison>(&text).unwrap(), table());
+        assert_eq!(serde_json::from_str::<ComparisonTable>(&text).unwrap(), table());
     }
 
     #[test]
-    fn the_newest_table_of_each_subject_is_kept() {
+    fn newest_table_per_subject_is_kept() {
         let mut all = vec![table()];
         let mut newer = table();
-        newer.cases[1].figures[1].1 = 4.0;
+        newer.cases[1].values[1].1 = 4.0;
         replace_table(&mut all, newer);
         assert_eq!(all.len(), 1);
         let copy: NodeName = "copy".parse().unwrap();
-        assert_eq!((find_figure(&all, &copy, C::Trips), find_figure(&all, &copy, C::Lost)), (Some(4.0), None));
-        for (subject, word) in Subject::ALL.map(|subject| (subject, subject.word())) {
+        assert_eq!((find_value(&all, &copy, ComparisonColumn::Trips), find_value(&all, &copy, ComparisonColumn::Lost)), (Some(4.0), None));
+        for (subject, word) in ComparisonSubject::ALL.map(|subject| (subject, subject.word())) {
             assert_eq!((word.parse(), subject.to_string()), (Ok(subject), word.to_owned()));
         }
     }

@@ -11,7 +11,6 @@ use crate::model::lab::journal::Tone;
 /// A failure that an application must survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(missing_docs, reason = "see `TRIALS`")]
 pub enum Trial {
     Crash,
     Frozen,

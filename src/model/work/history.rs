@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 use crate::model::{NodeName, Stamp};
 
 /// Ten minutes at four points a second.
-const POINTS: usize = 2_400;
+const RECENT_POINTS: usize = 2_400;
 /// At this many points the whole run is downsampled by two; must be even.
-const WHOLE: usize = 1_200;
+const MAX_RUN_POINTS: usize = 1_200;
 
 /// One moment of the charts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Point {
+pub struct ChartPoint {
     pub at: Stamp,
     /// Commits per second.
     pub commits_per_s: f64,
@@ -30,7 +30,7 @@ pub struct Point {
     pub stale: Option<f64>,
 }
 
-impl Point {
+impl ChartPoint {
     /// Merges a later point into one that stands for `count`. Of latencies and lags the worst stays visible, of throughput the mean.
     fn merged(mut self, count: u32, other: &Self) -> Self {
         self.commits_per_s = (self.commits_per_s * f64::from(count) + other.commits_per_s) / f64::from(count + 1);
@@ -50,46 +50,47 @@ impl Point {
 
 /// The points of the charts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct History {
-    last: VecDeque<Point>,
+pub struct ChartHistory {
+    last: VecDeque<ChartPoint>,
     /// The whole run, at one point for each `1 << halvings`.
-    whole: Vec<Point>,
+    whole: Vec<ChartPoint>,
     halvings: u32,
     /// The next point of the whole run, and how many it stands for so far.
-    under_way: Option<(Point, u32)>,
+    #[serde(rename = "under_way")]
+pending: Option<(ChartPoint, u32)>,
 }
 
-impl History {
+impl ChartHistory {
     /// Adds a point.
-    pub fn push(&mut self, point: Point) {
+    pub fn push(&mut self, point: ChartPoint) {
         self.push_to_whole(&point);
-        if self.last.len() == POINTS {
+        if self.last.len() == RECENT_POINTS {
             self.last.pop_front();
         }
         self.last.push_back(point);
     }
 
     /// The last `n` points, oldest first.
-    pub fn last(&self, n: usize) -> impl ExactSizeIterator<Item = &Point> {
+    pub fn last(&self, n: usize) -> impl ExactSizeIterator<Item = &ChartPoint> {
         self.last.range(self.last.len().saturating_sub(n)..)
     }
 
     /// The lab's whole run, oldest first, in at most 1,200 points.
-    pub fn whole(&self) -> impl Iterator<Item = &Point> {
-        self.whole.iter().chain(self.under_way.iter().map(|(point, _)| point))
+    pub fn whole(&self) -> impl Iterator<Item = &ChartPoint> {
+        self.whole.iter().chain(self.pending.iter().map(|(point, _)| point))
     }
 
-    fn push_to_whole(&mut self, point: &Point) {
-        let (sum, count) = match self.under_way.take() {
+    fn push_to_whole(&mut self, point: &ChartPoint) {
+        let (sum, count) = match self.pending.take() {
             Some((sum, count)) => (sum.merged(count, point), count + 1),
             None => (point.clone(), 1),
         };
         if count < 1 << self.halvings {
-            self.under_way = Some((sum, count));
+            self.pending = Some((sum, count));
             return;
         }
         self.whole.push(sum);
-        if self.whole.len() == WHOLE {
+        if self.whole.len() == MAX_RUN_POINTS {
             self.whole = self.whole.as_chunks().0.iter().map(|[a, b]| a.clone().merged(1, b)).collect();
             self.halvings += 1;
         }
@@ -101,8 +102,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn point(n: u64, lag: u64) -> Point {
-        Point {
+    fn point(n: u64, lag: u64) -> ChartPoint {
+        ChartPoint {
             at: Stamp(n * 250_000),
             commits_per_s: n as f64,
             p50_us: None,
@@ -116,13 +117,13 @@ mod tests {
     proptest! {
         /// However long the run, its history stays small and keeps the worst moment.
         #[test]
-        fn the_whole_life_is_bounded_and_keeps_the_worst(count in 1u64..20_000, worst in any::<prop::sample::Index>()) {
-            let (mut history, worst) = (History::default(), worst.index(count as usize) as u64);
+        fn run_history_is_bounded_and_keeps_the_worst_point(count in 1u64..20_000, worst in any::<prop::sample::Index>()) {
+            let (mut history, worst) = (ChartHistory::default(), worst.index(count as usize) as u64);
             for n in 0..count {
                 history.push(point(n, if n == worst { 9_999 } else { 1 }));
             }
-            let whole: Vec<&Point> = history.whole().collect();
-            prop_assert!(whole.len() <= WHOLE && (count < WHOLE as u64) <= (whole.len() as u64 == count));
+            let whole: Vec<&ChartPoint> = history.whole().collect();
+            prop_assert!(whole.len() <= MAX_RUN_POINTS && (count < MAX_RUN_POINTS as u64) <= (whole.len() as u64 == count));
             prop_assert_eq!(whole[0].at, Stamp(0));
             prop_assert!(whole.is_sorted_by_key(|p| p.at));
             prop_assert_eq!(whole.iter().filter(|p| p.behind[0].1 == 9_999 && p.p99_us == Some(9_999)).count(), 1);
@@ -131,8 +132,8 @@ mod tests {
 
     #[test]
     fn throughput_is_the_mean() {
-        let mut history = History::default();
-        (0..WHOLE as u64).for_each(|n| history.push(point(n, 0)));
+        let mut history = ChartHistory::default();
+        (0..MAX_RUN_POINTS as u64).for_each(|n| history.push(point(n, 0)));
         let whole: Vec<f64> = history.whole().map(|p| p.commits_per_s).collect();
         assert_eq!((whole.len(), whole[0], whole[599]), (600, 0.5, 1_198.5));
     }

@@ -41,25 +41,25 @@ impl IdRange {
 }
 
 /// Sets of write ids, per client.
-pub type Ids = BTreeMap<u32, Ranges>;
+pub type WriteIds = BTreeMap<u32, Ranges>;
 
 /// How many ids there are.
-pub fn count(ids: &Ids) -> u64 {
+pub fn count(ids: &WriteIds) -> u64 {
     ids.values().map(Ranges::count).sum()
 }
 
 /// `a` without `b`, per client.
-pub fn minus(a: &Ids, b: &Ids) -> Ids {
-    map_ranges(a, |client, set| b.get(client).map_or_else(|| set.clone(), |other| set.minus(other)))
+pub fn minus(a: &WriteIds, b: &WriteIds) -> WriteIds {
+    map_ranges(a, |client, set| b.get(client).map_or_else(|| set.clone(), |other| set.difference(other)))
 }
 
 /// The ids in both.
-pub fn and(a: &Ids, b: &Ids) -> Ids {
-    map_ranges(a, |client, set| b.get(client).map_or_else(Ranges::default, |other| set.and(other)))
+pub fn and(a: &WriteIds, b: &WriteIds) -> WriteIds {
+    map_ranges(a, |client, set| b.get(client).map_or_else(Ranges::default, |other| set.intersection(other)))
 }
 
 /// The first few ids as ranges: `1: 5-9`.
-pub fn listed(ids: &Ids) -> String {
+pub fn listed(ids: &WriteIds) -> String {
     const SHOWN: usize = 4;
     let one = |client: &u32, (first, last): &(u64, u64)| {
         if first == last { format!("{client}: {first}") } else { format!("{client}: {first}-{last}") }
@@ -70,29 +70,29 @@ pub fn listed(ids: &Ids) -> String {
 }
 
 /// The ids in either.
-pub fn or(a: &Ids, b: &Ids) -> Ids {
+pub fn or(a: &WriteIds, b: &WriteIds) -> WriteIds {
     let mut all = a.clone();
     add_all(&mut all, b);
     all
 }
 
-fn add_all(ids: &mut Ids, more: &Ids) {
+fn add_all(ids: &mut WriteIds, more: &WriteIds) {
     for (client, set) in more {
         ids.entry(*client).or_default().extend(set);
     }
 }
 
-fn map_ranges(a: &Ids, f: impl Fn(&u32, &Ranges) -> Ranges) -> Ids {
+fn map_ranges(a: &WriteIds, f: impl Fn(&u32, &Ranges) -> Ranges) -> WriteIds {
     a.iter().map(|(client, set)| (*client, f(client, set))).filter(|(_, set)| !set.is_empty()).collect()
 }
 
-fn add(ids: &mut Ids, range: IdRange) {
+fn add(ids: &mut WriteIds, range: IdRange) {
     ids.entry(range.client).or_default().insert(range.first, range.last);
 }
 
 /// The totals that are shown and reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counts {
+pub struct LedgerCounts {
     /// Writes that were tried.
     pub tried: u64,
     /// Acknowledged without a warning.
@@ -110,31 +110,34 @@ pub struct Counts {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
     /// All writes that were tried.
-    pub tried: Ids,
+    pub tried: WriteIds,
     /// Acknowledged without a warning.
-    pub acked: Ids,
+    pub acked: WriteIds,
     /// Acknowledged with a warning.
-    pub warned: Ids,
+    pub warned: WriteIds,
     /// Refused with an error.
-    pub failed: Ids,
+    pub failed: WriteIds,
     /// Without an answer.
-    pub unknown: Ids,
+    pub unknown: WriteIds,
     /// Acknowledged writes that a synchronous rule guarantees.
-    pub promised: Ids,
+    #[serde(rename = "promised")]
+pub guaranteed: WriteIds,
     /// Acknowledged since the last sample of the primary: the next one shows whether they were guaranteed.
-    fresh: Ids,
+    fresh: WriteIds,
     /// Acknowledged under a rule by a primary that was never sampled again: whether they were guaranteed can't be known.
-    open: Ids,
+    open: WriteIds,
     /// Writes that were, or may have been, guaranteed until an unsafe election; keyed by why it was unsafe.
-    pub ended: BTreeMap<String, Ids>,
+    #[serde(rename = "ended")]
+pub voided: BTreeMap<String, WriteIds>,
     /// Whether a primary ever had a synchronous rule since the ledger began. If not, all commits were asynchronous.
-    pub ruled: bool,
-    counts: Counts,
+    #[serde(rename = "ruled")]
+pub had_sync_rule: bool,
+    counts: LedgerCounts,
 }
 
 impl Ledger {
     /// Adds writes, before they are sent.
-    pub fn tried(&mut self, ranges: &[IdRange]) {
+    pub fn record_attempts(&mut self, ranges: &[IdRange]) {
         for range in ranges {
             add(&mut self.tried, *range);
             self.counts.tried += range.last - range.first + 1;
@@ -142,7 +145,7 @@ impl Ledger {
     }
 
     /// Adds answers.
-    pub fn wrote(&mut self, answers: &[(IdRange, Ack)]) {
+    pub fn record_acks(&mut self, answers: &[(IdRange, Ack)]) {
         for (range, ack) in answers {
             let (set, total) = match ack {
                 Ack::Acked => (&mut self.acked, &mut self.counts.acked),
@@ -159,12 +162,12 @@ impl Ledger {
     }
 
     /// At a sample of the primary, decides whether the writes acknowledged since the last one are guaranteed. Returns whether any is.
-    pub fn settle_promise(&mut self, promised: bool) -> bool {
+    pub fn resolve_guarantee(&mut self, guaranteed: bool) -> bool {
         let fresh = std::mem::take(&mut self.fresh);
-        if promised {
-            add_all(&mut self.promised, &fresh);
+        if guaranteed {
+            add_all(&mut self.guaranteed, &fresh);
         }
-        promised && !fresh.is_empty()
+        guaranteed && !fresh.is_empty()
     }
 
     /// Another node is the primary: whether writes acknowledged since the old one's last sample were guaranteed will never be known.
@@ -174,28 +177,28 @@ impl Ledger {
 
     /// Voids the guarantee of all writes so far, because an election doesn't cover them (`why`). Those
     /// acknowledged since the last sample of the primary belong to them only after `primary_moved`.
-    pub fn end_promises(&mut self, why: &str) {
-        let given = or(&std::mem::take(&mut self.promised), &std::mem::take(&mut self.open));
+    pub fn void_guarantees(&mut self, why: &str) {
+        let given = or(&std::mem::take(&mut self.guaranteed), &std::mem::take(&mut self.open));
         if !given.is_empty() {
-            add_all(self.ended.entry(why.to_owned()).or_default(), &given);
+            add_all(self.voided.entry(why.to_owned()).or_default(), &given);
         }
     }
 
     /// Acknowledged writes of which it isn't known whether they were guaranteed.
-    pub fn unsettled(&self) -> Ids {
+    pub fn undecided(&self) -> WriteIds {
         or(&self.open, &self.fresh)
     }
 
-    pub fn counts(&self) -> Counts {
+    pub fn counts(&self) -> LedgerCounts {
         let c = self.counts;
-        Counts { pending: c.tried - (c.acked + c.acked_with_warning + c.failed + c.unknown).min(c.tried), ..c }
+        LedgerCounts { pending: c.tried - (c.acked + c.acked_with_warning + c.failed + c.unknown).min(c.tried), ..c }
     }
 
     /// Whether every answer belongs to a write that was tried, and no write has two answers.
-    pub fn adds_up(&self) -> bool {
+    pub fn is_consistent(&self) -> bool {
         let answers = [&self.acked, &self.warned, &self.failed, &self.unknown];
         let total: u64 = answers.iter().map(|ids| count(ids)).sum();
-        let union = answers.iter().fold(Ids::new(), |all, ids| or(&all, ids));
+        let union = answers.iter().fold(WriteIds::new(), |all, ids| or(&all, ids));
         let c = self.counts;
         count(&union) == total
             && minus(&union, &self.tried).is_empty()
@@ -217,60 +220,60 @@ mod tests {
     proptest! {
         /// Against a map from id to answer, the plainest ledger there is.
         #[test]
-        fn the_ledger_agrees_with_a_plain_map(events in prop::collection::vec((0u32..4, 0u8..6, any::<bool>()), 0..300)) {
+        fn ledger_agrees_with_a_plain_map(events in prop::collection::vec((0u32..4, 0u8..6, any::<bool>()), 0..300)) {
             let (mut ledger, mut naive, mut next) = (Ledger::default(), HashMap::<(u32, u64), Option<Ack>>::new(), HashMap::<u32, u64>::new());
-            let mut promised = 0;
+            let mut guaranteed = 0;
             let mut fresh = 0;
             for (client, what, keep) in events {
                 let seq = next.entry(client).or_insert(1);
                 let ack = match what { 0 => Ack::Acked, 1 => Ack::AckedWithWarning, 2 => Ack::Failed, 3 => Ack::Unknown, _ => {
-                    ledger.settle_promise(keep);
-                    promised += if keep { fresh } else { 0 };
+                    ledger.resolve_guarantee(keep);
+                    guaranteed += if keep { fresh } else { 0 };
                     fresh = 0;
                     continue;
                 } };
-                ledger.tried(&[one(client, *seq)]);
+                ledger.record_attempts(&[one(client, *seq)]);
                 naive.insert((client, *seq), None);
                 if keep {
-                    ledger.wrote(&[(one(client, *seq), ack)]);
+                    ledger.record_acks(&[(one(client, *seq), ack)]);
                     naive.insert((client, *seq), Some(ack));
                     fresh += u64::from(ack == Ack::Acked);
                 }
                 *seq += 1;
             }
             let of = |ack| naive.values().filter(|a| **a == ack).count() as u64;
-            prop_assert_eq!(ledger.counts(), Counts {
+            prop_assert_eq!(ledger.counts(), LedgerCounts {
                 tried: naive.len() as u64, acked: of(Some(Ack::Acked)), acked_with_warning: of(Some(Ack::AckedWithWarning)),
                 failed: of(Some(Ack::Failed)), unknown: of(Some(Ack::Unknown)), pending: of(None),
             });
-            prop_assert!(ledger.adds_up());
-            prop_assert_eq!((count(&ledger.promised), count(&ledger.unsettled())), (promised, fresh));
+            prop_assert!(ledger.is_consistent());
+            prop_assert_eq!((count(&ledger.guaranteed), count(&ledger.undecided())), (guaranteed, fresh));
         }
     }
 
     #[test]
-    fn promises_that_end_are_kept_by_why_they_end() {
+    fn voided_guarantees_are_grouped_by_reason() {
         let mut ledger = Ledger::default();
         let acked = |ledger: &mut Ledger, seq: u64| {
-            ledger.tried(&[one(1, seq)]);
-            ledger.wrote(&[(one(1, seq), Ack::Acked)]);
+            ledger.record_attempts(&[one(1, seq)]);
+            ledger.record_acks(&[(one(1, seq), Ack::Acked)]);
         };
         acked(&mut ledger, 1);
-        ledger.settle_promise(true);
+        ledger.resolve_guarantee(true);
         acked(&mut ledger, 2);
-        ledger.end_promises("the rule had changed");
-        assert_eq!((count(&ledger.promised), count(&ledger.unsettled())), (0, 1), "the last one is of the new rule");
+        ledger.void_guarantees("the rule had changed");
+        assert_eq!((count(&ledger.guaranteed), count(&ledger.undecided())), (0, 1), "the last one is of the new rule");
         ledger.primary_moved();
-        ledger.end_promises("s2 was ahead");
-        assert_eq!((count(&ledger.promised), count(&ledger.unsettled())), (0, 0));
-        let ended: Vec<(&str, u64)> = ledger.ended.iter().map(|(why, ids)| (why.as_str(), count(ids))).collect();
+        ledger.void_guarantees("s2 was ahead");
+        assert_eq!((count(&ledger.guaranteed), count(&ledger.undecided())), (0, 0));
+        let ended: Vec<(&str, u64)> = ledger.voided.iter().map(|(why, ids)| (why.as_str(), count(ids))).collect();
         assert_eq!(ended, [("s2 was ahead", 1), ("the rule had changed", 1)]);
     }
 
     #[test]
-    fn an_answer_to_nothing_does_not_add_up() {
+    fn ack_without_attempt_is_inconsistent() {
         let mut ledger = Ledger::default();
-        ledger.wrote(&[(one(1, 1), Ack::Acked)]);
-        assert!(!ledger.adds_up());
+        ledger.record_acks(&[(one(1, 1), Ack::Acked)]);
+        assert!(!ledger.is_consistent());
     }
 }

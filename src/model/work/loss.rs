@@ -2,64 +2,64 @@
 //! is known to have it, "unknown" if it was never answered; what each node has and lacks; and why that breaks no durability guarantee.
 
 use crate::model::NodeName;
-use crate::model::basics::text::{first_up, joined, one_or, plural};
+use crate::model::basics::text::{capitalize, joined, singular_or_plural, plural};
 use crate::model::work::verdict::{Verdict, Verification};
 
 /// The severity of a part of the description.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Weight {
+pub enum LossSeverity {
     /// Nothing is missing.
-    Well,
+    Intact,
     /// Missing on the primary, but not gone.
-    Held,
+    Missing,
     /// Gone.
-    Gone,
+    Lost,
     /// Neither good nor bad.
-    Aside,
+    Info,
 }
 
 impl Verification {
     /// The parts of the sentence, each with its severity.
-    pub fn parts(&self) -> Vec<(Weight, String)> {
-        let Some(primary) = self.primary.as_ref().filter(|_| self.judged) else {
-            return vec![(Weight::Aside, "it is unknown whether writes are lost".to_owned())];
+    pub fn parts(&self) -> Vec<(LossSeverity, String)> {
+        let Some(primary) = self.primary.as_ref().filter(|_| self.evaluated) else {
+            return vec![(LossSeverity::Info, "it is unknown whether writes are lost".to_owned())];
         };
         let mut parts = Vec::new();
-        parts.extend(self.split_brain_costs().map(|text| (Weight::Held, text)));
+        parts.extend(self.split_brain_costs().map(|text| (LossSeverity::Missing, text)));
         let (stranded, rest) = (self.stranded, self.lost.saturating_sub(self.stranded));
         if self.lost == 0 {
-            parts.push((Weight::Well, format!("every acknowledged write of the lab's clients is on {primary}")));
+            parts.push((LossSeverity::Intact, format!("every acknowledged write of the lab's clients is on {primary}")));
         }
-        let tells_stranded = stranded > 0 && !self.is_in_split_brain_costs(primary);
+        let reports_stranded = stranded > 0 && !self.is_in_split_brain_costs(primary);
         // Only with the stranded ones it is the number that is missing on the primary.
-        let together = tells_stranded && rest > 0 && !self.unread.is_empty();
+        let together = reports_stranded && rest > 0 && !self.unread.is_empty();
         if rest > 0 {
             parts.push(self.missing(primary, if together { self.lost } else { rest }));
         }
-        if tells_stranded {
+        if reports_stranded {
             let many = if rest > 0 { stranded.to_string() } else { writes(stranded) };
-            let (are, on) = (one_or(stranded, "is", "are"), joined(self.held.keys(), " and "));
+            let (are, on) = (singular_or_plural(stranded, "is", "are"), joined(self.held.keys(), " and "));
             let text = if together {
                 format!("{many} of them {are} on {on}")
             } else {
                 format!("{many} {are} stranded: on {on}, not on {primary}")
             };
-            parts.push((Weight::Held, text));
+            parts.push((LossSeverity::Missing, text));
         }
         if self.lost_warned > 0 {
-            let were = one_or(self.lost_warned, "was", "were");
-            parts.push((Weight::Aside, format!("{} of them {were} acknowledged with a warning", self.lost_warned)));
+            let were = singular_or_plural(self.lost_warned, "was", "were");
+            parts.push((LossSeverity::Info, format!("{} of them {were} acknowledged with a warning", self.lost_warned)));
         }
-        parts.extend(self.missing_wal.as_ref().map(|wal| (Weight::Held, wal.in_words(primary))));
-        parts.extend(self.unknown_outcomes().map(|text| (Weight::Aside, text)));
+        parts.extend(self.missing_wal.as_ref().map(|wal| (LossSeverity::Missing, wal.describe(primary))));
+        parts.extend(self.unknown_outcomes().map(|text| (LossSeverity::Info, text)));
         if self.pending > 0 {
-            parts.push((Weight::Aside, format!("{} still in progress and not checked", self.pending)));
+            parts.push((LossSeverity::Info, format!("{} still in progress and not checked", self.pending)));
         }
         parts
     }
 
     fn unknown_outcomes(&self) -> Option<String> {
-        let (there, are) = (self.unknown_present, one_or(self.unknown_present, "is", "are"));
+        let (there, are) = (self.unknown_present, singular_or_plural(self.unknown_present, "is", "are"));
         Some(match there + self.unknown_absent {
             0 => return None,
             1 if there == 0 => "1 write has an unknown outcome: it is not there".to_owned(),
@@ -69,67 +69,67 @@ impl Verification {
     }
 
     /// Writes that no node was found to have: gone only if every node was read, and no write was in progress meanwhile.
-    fn missing(&self, primary: &NodeName, n: u64) -> (Weight, String) {
-        let (writes, are) = (writes(n), one_or(n, "is", "are"));
+    fn missing(&self, primary: &NodeName, n: u64) -> (LossSeverity, String) {
+        let (writes, are) = (writes(n), singular_or_plural(n, "is", "are"));
         let elsewhere = match joined(&self.unread, " and ").as_str() {
-            _ if self.gone().is_some() => return (Weight::Gone, format!("{writes} {are} lost")),
+            _ if self.gone().is_some() => return (LossSeverity::Lost, format!("{writes} {are} lost")),
             "" => ", nor on any other node".to_owned(),
             unread => format!("; {unread} could not be read and may still hold them"),
         };
-        (Weight::Held, format!("{writes} {are} not on {primary}{elsewhere}"))
+        (LossSeverity::Missing, format!("{writes} {are} not on {primary}{elsewhere}"))
     }
 
     /// Acknowledged writes that no node has any more; None if a node wasn't read or writes were in progress meanwhile.
     pub fn gone(&self) -> Option<u64> {
-        let all_read = self.judged && self.unread.is_empty() && self.pending == 0;
+        let all_read = self.evaluated && self.unread.is_empty() && self.pending == 0;
         all_read.then(|| self.lost.saturating_sub(self.stranded))
     }
 
     /// Why lost writes break no durability guarantee; None if none is lost, or the verdict isn't `Sound`.
-    pub fn excuse(&self) -> Option<String> {
-        let excused = self.verdict == Verdict::Sound && self.lost > 0;
-        let unruled = || match (self.lost == self.lost_warned, self.asynchronous) {
+    pub fn why_not_guaranteed(&self) -> Option<String> {
+        let is_allowed_loss = self.verdict == Verdict::Sound && self.lost > 0;
+        let without_rule = || match (self.lost == self.lost_warned, self.asynchronous) {
             (true, _) => "writes acknowledged with a warning are not guaranteed",
             (false, true) => "asynchronous commits are not guaranteed",
             (false, false) => "no rule guaranteed the missing writes",
         };
-        excused.then(|| self.uncovered("the rule").unwrap_or_else(|| unruled().to_owned()))
+        is_allowed_loss.then(|| self.unsafe_election_reason("the rule").unwrap_or_else(|| without_rule().to_owned()))
     }
 
     /// Whether the durability guarantees held, and the reason. Shown after the losses.
-    pub fn promises(&self) -> (&'static str, Option<String>) {
+    pub fn guarantee_status(&self) -> (&'static str, Option<String>) {
         match &self.verdict {
-            Verdict::Sound => ("No guarantee was broken", self.excuse()),
+            Verdict::Sound => ("No guarantee was broken", self.why_not_guaranteed()),
             Verdict::Unknown(why) => ("Unknown whether a guarantee was broken", Some(why.clone())),
-            Verdict::Broken(why) if self.lost_promised > 0 => ("A guarantee was broken", Some(why.join("; "))),
+            Verdict::Broken(why) if self.lost_guaranteed > 0 => ("A guarantee was broken", Some(why.join("; "))),
             Verdict::Broken(why) => ("The ledger and the servers disagree", Some(why.join("; "))),
         }
     }
 
     /// The same as a sentence, without its full stop.
-    pub fn promises_in_words(&self) -> String {
-        match self.promises() {
+    pub fn describe_guarantee(&self) -> String {
+        match self.guarantee_status() {
             (text, None) => text.to_owned(),
             (text, Some(why)) => format!("{text}: {why}"),
         }
     }
 
     /// Whether every guarantee held and no acknowledged write is known to be missing, whichever node is the primary or becomes it.
-    pub fn is_well(&self) -> bool {
-        let missing = |(weight, _): (Weight, String)| matches!(weight, Weight::Held | Weight::Gone);
+    pub fn is_healthy(&self) -> bool {
+        let missing = |(severity, _): (LossSeverity, String)| matches!(severity, LossSeverity::Missing | LossSeverity::Lost);
         self.verdict == Verdict::Sound && !self.parts().into_iter().any(missing)
     }
 
     /// The reason if an unsafe election voided the guarantee: then the rule isn't to blame.
-    fn uncovered(&self, none: &str) -> Option<String> {
+    fn unsafe_election_reason(&self, subject: &str) -> Option<String> {
         let why = self.uncovered.join("; ");
-        (!why.is_empty()).then(|| format!("{none} didn't guarantee the missing writes, because {why}"))
+        (!why.is_empty()).then(|| format!("{subject} didn't guarantee the missing writes, because {why}"))
     }
 
     /// The sentences that explain the verdict.
     pub fn findings(&self) -> Vec<String> {
         if self.verdict == Verdict::Sound {
-            return self.uncovered("the rule").into_iter().collect();
+            return self.unsafe_election_reason("the rule").into_iter().collect();
         }
         self.verdict.findings()
     }
@@ -140,7 +140,7 @@ impl Verification {
         match sides[..] {
             [] | [_] => None,
             [(a, of_a), (b, of_b)] => {
-                let (writes, are) = (writes(of_b), one_or(of_b, "is", "are"));
+                let (writes, are) = (writes(of_b), singular_or_plural(of_b, "is", "are"));
                 Some(format!("two primaries. Keep {a}: {writes} of {b} {are} lost. Keep {b}: {of_a} of {a}"))
             }
             _ => {
@@ -158,21 +158,21 @@ impl Verification {
     }
 
     /// What each node has and lacks of the acknowledged writes.
-    pub fn by_node(&self) -> impl Iterator<Item = (Weight, String)> {
+    pub fn by_node(&self) -> impl Iterator<Item = (LossSeverity, String)> {
         self.nodes.iter().map(|(name, tally)| match (&tally.unreadable, tally.missing) {
-            (Some(_), _) => (Weight::Held, format!("{name} not read")),
-            (None, 0) => (Weight::Aside, format!("{name} {} present, 0 missing", tally.present)),
-            (None, missing) => (Weight::Held, format!("{name} {} present, {missing} missing", tally.present)),
+            (Some(_), _) => (LossSeverity::Missing, format!("{name} not read")),
+            (None, 0) => (LossSeverity::Info, format!("{name} {} present, 0 missing", tally.present)),
+            (None, missing) => (LossSeverity::Missing, format!("{name} {} present, {missing} missing", tally.present)),
         })
     }
 
     /// All parts, joined by semicolons; once a part has full stops, as sentences.
-    pub fn in_words(&self) -> String {
+    pub fn describe_losses(&self) -> String {
         let mut all = String::new();
         for (_, text) in self.parts() {
             match all.contains(". ") {
                 _ if all.is_empty() => all.push_str(&text),
-                true => all.push_str(&format!(". {}", first_up(&text))),
+                true => all.push_str(&format!(". {}", capitalize(&text))),
                 false => all.push_str(&format!("; {text}")),
             }
         }

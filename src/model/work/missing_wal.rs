@@ -14,13 +14,14 @@ pub struct MissingWal {
     /// How much, as far as the lab knows.
     pub bytes: u64,
     /// Whether its end was read; if not, there may be more.
-    pub is_all: bool,
+    #[serde(rename = "is_all")]
+pub is_exact: bool,
 }
 
 impl MissingWal {
     /// PostgreSQL writes WAL on its own, too, so this doesn't claim that other programs committed something.
-    pub fn in_words(&self, primary: &NodeName) -> String {
-        let least = if self.is_all { "" } else { "at least " };
+    pub fn describe(&self, primary: &NodeName) -> String {
+        let least = if self.is_exact { "" } else { "at least " };
         format!(
             "the primary {primary} lacks {least}{} of the WAL that {} wrote, and whatever other programs committed in it",
             size(self.bytes),
@@ -32,18 +33,18 @@ impl MissingWal {
 impl Group {
     /// What the primary lacks of the WAL of the one before it; None if nothing is missing, or nothing is known.
     pub fn missing_wal(&self) -> Option<MissingWal> {
-        let line = self.line_of(self.primary_node()?);
+        let line = self.history_of(self.primary_node()?);
         let [.., before, now] = &line[..] else { return None };
-        let (by, fork, since) = (&before.by, now.fork?, self.timelines.get(now.no)?.at);
-        let (end, is_all) = match self.rejoins.iter().find(|(at, node, _)| node == by && *at > since) {
+        let (by, fork, since) = (&before.by, now.fork?, self.timelines.get(now.index)?.at);
+        let (end, is_exact) = match self.rejoins.iter().find(|(at, node, _)| node == by && *at > since) {
             Some((_, _, how)) => (how.end?, true),
             None => {
                 let node = self.node(by)?;
                 // Its position says how much it wrote only while it is on its own history.
-                let is_still_there = self.line_of(node).last().is_some_and(|era| era.no == before.no);
+                let is_still_there = self.history_of(node).last().is_some_and(|era| era.index == before.index);
                 (node.sample.as_ref().filter(|_| is_still_there)?.wal, false)
             }
         };
-        (end > fork).then(|| MissingWal { by: by.clone(), bytes: end.bytes_ahead_of(fork), is_all })
+        (end > fork).then(|| MissingWal { by: by.clone(), bytes: end.bytes_ahead_of(fork), is_exact })
     }
 }

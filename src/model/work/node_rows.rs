@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 
 use crate::model::NodeName;
-use crate::model::primaries::row_changes::Written;
-use crate::model::work::ledger::Ids;
+use crate::model::primaries::row_changes::WriterChanges;
+use crate::model::work::ledger::WriteIds;
 
 /// The lab's writes on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,7 +15,7 @@ pub enum NodeReading {
     /// All its rows were read.
     Rows {
         /// The ids of the rows.
-        present: Ids,
+        present: WriteIds,
         /// The server's system identifier.
         system_identifier: u64,
         /// The lab's marker row, if there is one.
@@ -27,25 +27,25 @@ pub enum NodeReading {
 
 impl NodeReading {
     /// The ids of its rows, if they were read.
-    pub fn rows(&self) -> Option<&Ids> {
+    pub fn rows(&self) -> Option<&WriteIds> {
         if let Self::Rows { present, .. } = self { Some(present) } else { None }
     }
 }
 
 /// The result of reading all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reading {
+pub struct ClusterReading {
     /// By node.
     pub nodes: BTreeMap<NodeName, NodeReading>,
     /// The changes of shared rows that each node has.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub written: BTreeMap<NodeName, Vec<Written>>,
+    pub written: BTreeMap<NodeName, Vec<WriterChanges>>,
 }
 
-impl Reading {
+impl ClusterReading {
     /// Removes the rows of clients outside `own`, which came from other groups, and returns those that `node` had.
-    pub fn part(&mut self, own: &RangeInclusive<u32>, node: Option<&NodeName>) -> Ids {
-        let mut foreign = Ids::new();
+    pub fn split_off_foreign(&mut self, own: &RangeInclusive<u32>, node: Option<&NodeName>) -> WriteIds {
+        let mut foreign = WriteIds::new();
         for (name, reading) in &mut self.nodes {
             let NodeReading::Rows { present, .. } = reading else { continue };
             let (ours, theirs) = std::mem::take(present).into_iter().partition(|(client, _)| own.contains(client));

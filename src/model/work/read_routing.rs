@@ -1,63 +1,63 @@
 //! Where the readers read: updated after each message that may have changed it, like a driver with a multi-host connection string.
 
 use crate::model::lab::messages::Effect;
-use crate::model::nodes::topology::PlaceName;
-use crate::model::work::readers::{ReadOrders, ReaderPlan, Route};
-use crate::model::{Model, ModelMut, Node, NodeName, Stage};
+use crate::model::nodes::topology::RegionName;
+use crate::model::work::readers::{ReadTargets, ReaderPlan, ReadRoute};
+use crate::model::{Model, ModelMut, Node, NodeName, LabStage};
 
 /// A standby that is fresher by no more than these bytes isn't worth a change: each sample finds another one ahead.
-const AS_FRESH: u64 = 64 * 1024;
+const FRESHNESS_MARGIN_BYTES: u64 = 64 * 1024;
 
 /// Sends the readers their targets, if those have changed.
 pub fn route_reads(model: &mut ModelMut) -> Vec<Effect> {
-    let orders = match &model.readers.plan {
-        Some(plan) if model.shared.stage == Stage::Live && !model.shared.is_resetting() => orders(model.view(), plan),
-        _ => ReadOrders::default(),
+    let targets = match &model.readers.plan {
+        Some(plan) if model.shared.stage == LabStage::Live && !model.shared.is_resetting() => read_targets(model.view(), plan),
+        _ => ReadTargets::default(),
     };
-    if orders == model.readers.orders {
+    if targets == model.readers.targets {
         return Vec::new();
     }
-    model.readers.orders.clone_from(&orders);
-    vec![Effect::Readers(orders)]
+    model.readers.targets.clone_from(&targets);
+    vec![Effect::Readers(targets)]
 }
 
-fn orders(model: Model, plan: &ReaderPlan) -> ReadOrders {
+fn read_targets(model: Model, plan: &ReaderPlan) -> ReadTargets {
     // Set even if the primary doesn't answer: only the primary knows the WAL position of a client's last write.
-    let written_at = model.primary.clone().filter(|_| plan.route == Route::Token);
-    ReadOrders {
-        asked: model.readers.asked,
+    let written_at = model.primary.clone().filter(|_| plan.route == ReadRoute::Token);
+    ReadTargets {
+        generation: model.readers.generation,
         clients: plan.clients,
         per_second: plan.per_second,
         nodes: servers(model, plan),
-        sticky: plan.route == Route::Sticky,
+        sticky: plan.route == ReadRoute::Sticky,
         written_at,
-        place: plan.place.clone(),
+        region: plan.region.clone(),
     }
 }
 
 fn primary(model: Model<'_>) -> Option<&NodeName> {
-    model.group.primary_node().filter(|node| node.takes_writes()).map(|node| &node.name)
+    model.group.primary_node().filter(|node| node.accepts_writes()).map(|node| &node.name)
 }
 
 fn servers(model: Model, plan: &ReaderPlan) -> Vec<NodeName> {
     let standbys: Vec<&Node> = model.nodes.iter().filter(|node| node.answers() && node.is_standby()).collect();
     let name = |node: &Node| node.name.clone();
     let found = match &plan.route {
-        Route::Primary => Vec::new(),
-        Route::Node(node) => return model.node(node).filter(|node| node.answers()).map(name).into_iter().collect(),
-        Route::Standbys | Route::Sticky | Route::Token => standbys.into_iter().map(name).collect(),
-        Route::Nearest => nearest(model, &standbys, plan.place.as_ref()),
-        Route::Freshest => freshest(model, &standbys).into_iter().collect(),
+        ReadRoute::Primary => Vec::new(),
+        ReadRoute::Node(node) => return model.node(node).filter(|node| node.answers()).map(name).into_iter().collect(),
+        ReadRoute::Standbys | ReadRoute::Sticky | ReadRoute::Token => standbys.into_iter().map(name).collect(),
+        ReadRoute::Nearest => nearest(model, &standbys, plan.region.as_ref()),
+        ReadRoute::Freshest => freshest(model, &standbys).into_iter().collect(),
     };
     // Without a standby the primary serves the reads, as with `target_session_attrs=prefer-standby` (manual, libpq, "Parameter Key Words").
     if found.is_empty() { primary(model).cloned().into_iter().collect() } else { found }
 }
 
 /// All standbys that are as near as the nearest server; none if the primary is nearer.
-fn nearest(model: Model, standbys: &[&Node], from: Option<&PlaceName>) -> Vec<NodeName> {
-    let distance_us = |name: &NodeName| match from.zip(model.shared.places.place(name)) {
-        Some((from, there)) => model.shared.places.apart_us(from, there),
-        None => model.shared.places.to_clients_us(name),
+fn nearest(model: Model, standbys: &[&Node], from: Option<&RegionName>) -> Vec<NodeName> {
+    let distance_us = |name: &NodeName| match from.zip(model.shared.regions.region(name)) {
+        Some((from, there)) => model.shared.regions.between_regions_us(from, there),
+        None => model.shared.regions.to_clients_us(name),
     };
     let names = standbys.iter().map(|node| &node.name);
     let least = names.clone().chain(primary(model)).map(distance_us).min();
@@ -65,9 +65,9 @@ fn nearest(model: Model, standbys: &[&Node], from: Option<&PlaceName>) -> Vec<No
 }
 
 fn freshest(model: Model, standbys: &[&Node]) -> Option<NodeName> {
-    let behind = |node: &&&Node| model.rung(node).behind.unwrap_or(u64::MAX);
+    let behind = |node: &&&Node| model.standby_status(node).behind.unwrap_or(u64::MAX);
     let best = standbys.iter().min_by_key(behind)?;
-    let now = standbys.iter().find(|node| model.readers.orders.nodes == [node.name.clone()]);
-    let stays = now.filter(|node| behind(node) <= behind(&best).saturating_add(AS_FRESH));
+    let now = standbys.iter().find(|node| model.readers.targets.nodes == [node.name.clone()]);
+    let stays = now.filter(|node| behind(node) <= behind(&best).saturating_add(FRESHNESS_MARGIN_BYTES));
     Some(stays.unwrap_or(best).name.clone())
 }

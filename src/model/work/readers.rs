@@ -7,24 +7,24 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::nodes::topology::PlaceName;
+use crate::model::nodes::topology::RegionName;
 use crate::model::{NodeName, Stamp};
 
 /// Upper bounds, in microseconds, of the intervals in which stale reads are counted, by the age of the oldest write that they lack.
 const AFTER_US: [u64; 12] =
     [1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000, 1_000_000, 2_000_000, 5_000_000];
 /// Fewer reads say nothing about percentages.
-const ENOUGH: u64 = 20;
+const MIN_READS: u64 = 20;
 /// What the chart shows, in microseconds.
 const RECENT_US: u64 = 60_000_000;
 /// Reads a second by default.
-const RATE: u32 = 100;
-const MOST_CLIENTS: u32 = 64;
+const DEFAULT_RATE: u32 = 100;
+const MAX_CLIENTS: u32 = 64;
 
 /// Which servers are read from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub enum Route {
+pub enum ReadRoute {
     /// The primary, whichever node it is.
     Primary,
     /// Each standby in turn.
@@ -41,16 +41,16 @@ pub enum Route {
     Node(NodeName),
 }
 
-const ROUTES: [(Route, &str); 6] = [
-    (Route::Primary, "primary"),
-    (Route::Standbys, "standbys"),
-    (Route::Nearest, "nearest"),
-    (Route::Freshest, "freshest"),
-    (Route::Sticky, "sticky"),
-    (Route::Token, "token"),
+const ROUTES: [(ReadRoute, &str); 6] = [
+    (ReadRoute::Primary, "primary"),
+    (ReadRoute::Standbys, "standbys"),
+    (ReadRoute::Nearest, "nearest"),
+    (ReadRoute::Freshest, "freshest"),
+    (ReadRoute::Sticky, "sticky"),
+    (ReadRoute::Token, "token"),
 ];
 
-impl fmt::Display for Route {
+impl fmt::Display for ReadRoute {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self, ROUTES.iter().find(|(route, _)| route == self)) {
             (Self::Node(name), _) => name.fmt(f),
@@ -59,7 +59,7 @@ impl fmt::Display for Route {
     }
 }
 
-impl FromStr for Route {
+impl FromStr for ReadRoute {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -70,7 +70,7 @@ impl FromStr for Route {
     }
 }
 
-impl TryFrom<String> for Route {
+impl TryFrom<String> for ReadRoute {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -78,8 +78,8 @@ impl TryFrom<String> for Route {
     }
 }
 
-impl From<Route> for String {
-    fn from(route: Route) -> Self {
+impl From<ReadRoute> for String {
+    fn from(route: ReadRoute) -> Self {
         route.to_string()
     }
 }
@@ -92,17 +92,18 @@ pub struct ReaderPlan {
     /// Reads a second of all clients together; None: as fast as they are answered.
     pub per_second: Option<u32>,
     /// Which servers they read from.
-    pub route: Route,
+    pub route: ReadRoute,
     /// Where the clients are; None: where the writers are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub place: Option<PlaceName>,
+    #[serde(rename = "place")]
+pub region: Option<RegionName>,
 }
 
 impl fmt::Display for ReaderPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rate = self.per_second.map_or("max".to_owned(), |n| format!("{n}/s"));
         write!(f, "{} at {rate} from {}", self.clients, self.route)?;
-        self.place.as_ref().map_or(Ok(()), |place| write!(f, " in {place}"))
+        self.region.as_ref().map_or(Ok(()), |region| write!(f, " in {region}"))
     }
 }
 
@@ -110,21 +111,21 @@ impl FromStr for ReaderPlan {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const WRONG: &str = "as in `4 at 100/s from standbys`";
+        const USAGE: &str = "as in `4 at 100/s from standbys`";
         let words: Vec<&str> = text.split_whitespace().collect();
-        let (clients, rest) = words.split_first().ok_or(WRONG)?;
-        let clients = clients.parse().ok().filter(|n| (1..=MOST_CLIENTS).contains(n)).ok_or(WRONG)?;
-        let mut plan = Self { clients, per_second: Some(RATE), route: Route::Standbys, place: None };
+        let (clients, rest) = words.split_first().ok_or(USAGE)?;
+        let clients = clients.parse().ok().filter(|n| (1..=MAX_CLIENTS).contains(n)).ok_or(USAGE)?;
+        let mut plan = Self { clients, per_second: Some(DEFAULT_RATE), route: ReadRoute::Standbys, region: None };
         for pair in rest.chunks(2) {
             match pair {
                 ["at", "max"] => plan.per_second = None,
                 ["at", rate] => {
                     let number = rate.strip_suffix("/s").unwrap_or(rate).parse().ok();
-                    plan.per_second = Some(number.filter(|n| (1..=1_000_000).contains(n)).ok_or(WRONG)?);
+                    plan.per_second = Some(number.filter(|n| (1..=1_000_000).contains(n)).ok_or(USAGE)?);
                 }
-                ["from", route] => plan.route = route.parse().map_err(|_| WRONG)?,
-                ["in", place] => plan.place = Some(place.parse().map_err(|_| WRONG)?),
-                _ => return Err(WRONG),
+                ["from", route] => plan.route = route.parse().map_err(|_| USAGE)?,
+                ["in", region] => plan.region = Some(region.parse().map_err(|_| USAGE)?),
+                _ => return Err(USAGE),
             }
         }
         Ok(plan)
@@ -133,9 +134,10 @@ impl FromStr for ReaderPlan {
 
 /// The plan, with the servers to read from now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReadOrders {
+pub struct ReadTargets {
     /// Number of the plan. Metrics carry it, so that none counts for another plan.
-    pub asked: u64,
+    #[serde(rename = "asked")]
+pub generation: u64,
     /// Number of clients.
     pub clients: u32,
     /// See [`ReaderPlan`].
@@ -148,12 +150,13 @@ pub struct ReadOrders {
     pub written_at: Option<NodeName>,
     /// Where the clients are, if not with the writers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub place: Option<PlaceName>,
+    #[serde(rename = "place")]
+pub region: Option<RegionName>,
 }
 
 /// What reads of one server lacked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tally {
+pub struct ReadStats {
     /// Reads that were answered.
     pub reads: u64,
     /// Reads that lacked an acknowledged write that the primary has.
@@ -171,7 +174,7 @@ pub struct Tally {
     pub by_age: Vec<u64>,
 }
 
-impl Tally {
+impl ReadStats {
     /// A read that lacked so many writes, the oldest of them acknowledged so long before.
     pub fn of_read(lacks: u64, oldest_us: u64) -> Self {
         let mut by_age = vec![0; AFTER_US.len() + 2];
@@ -180,12 +183,12 @@ impl Tally {
     }
 
     /// A read that lacked a write which the primary may lack, too: the write's client has not reconnected to a primary yet.
-    pub fn unjudged() -> Self {
+    pub fn unevaluated() -> Self {
         Self { reads: 1, ..Self::default() }
     }
 
     /// How many reads could be evaluated.
-    pub fn judged(&self) -> u64 {
+    pub fn evaluated(&self) -> u64 {
         self.by_age.iter().sum()
     }
 
@@ -203,41 +206,43 @@ impl Tally {
 
     /// After how many microseconds this percentage of reads showed every acknowledged write, 0 for at
     /// once. None if there were too few reads, or writes were missing for longer than the last bound.
-    pub fn shown_after(&self, of_100: u64) -> Option<u64> {
-        let (mut shown, judged) = (0, self.judged());
+    pub fn visible_after(&self, percent: u64) -> Option<u64> {
+        let (mut shown, evaluated) = (0, self.evaluated());
         let wanted = self.by_age.iter().position(|reads| {
             shown += reads;
-            shown * 100 >= judged * of_100
+            shown * 100 >= evaluated * percent
         });
-        match wanted.filter(|_| judged >= ENOUGH)? {
+        match wanted.filter(|_| evaluated >= MIN_READS)? {
             0 => Some(0),
             n => AFTER_US.get(n - 1).copied(),
         }
     }
 
     /// Percentage of stale reads; None if none could be evaluated.
-    pub fn stale_of_100(&self) -> Option<f64> {
-        let judged = self.judged();
-        (judged > 0).then(|| self.stale as f64 * 100.0 / judged as f64)
+    pub fn stale_percent(&self) -> Option<f64> {
+        let evaluated = self.evaluated();
+        (evaluated > 0).then(|| self.stale as f64 * 100.0 / evaluated as f64)
     }
 }
 
 /// What the readers measured since their last report (about every 250 ms).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadPulse {
-    /// See [`ReadOrders`].
-    pub asked: u64,
+    /// See [`ReadTargets`].
+    #[serde(rename = "asked")]
+pub generation: u64,
     /// Length of the interval in microseconds.
     pub interval_us: u64,
     /// What the reads of each server lacked.
-    pub nodes: Vec<(NodeName, Tally)>,
+    pub nodes: Vec<(NodeName, ReadStats)>,
     /// Median latency of the reads in microseconds; None if none was answered.
     pub p50_us: Option<u64>,
     /// See `p50_us`: the 99th percentile.
     pub p99_us: Option<u64>,
     /// The last reason why a client couldn't read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub trouble: Option<String>,
+    #[serde(rename = "trouble")]
+pub last_error: Option<String>,
 }
 
 /// The readers as the model sees them.
@@ -246,11 +251,13 @@ pub struct Readers {
     /// What they were asked to do; None if there are no readers.
     pub plan: Option<ReaderPlan>,
     /// Number of the plan.
-    pub asked: u64,
+    #[serde(rename = "asked")]
+pub generation: u64,
     /// The last targets that were sent to them.
-    pub orders: ReadOrders,
+    #[serde(rename = "orders")]
+pub targets: ReadTargets,
     /// What reads have lacked under this plan, by server.
-    pub nodes: BTreeMap<NodeName, Tally>,
+    pub nodes: BTreeMap<NodeName, ReadStats>,
     /// Their latest metrics.
     pub pulse: ReadPulse,
     /// The last minute: when, reads that could be evaluated, and how many of them were stale.
@@ -259,25 +266,25 @@ pub struct Readers {
 
 impl Readers {
     /// Sets a plan and drops all metrics of the last one.
-    pub fn ask(&mut self, plan: Option<ReaderPlan>) {
-        *self = Self { plan, asked: self.asked + 1, orders: std::mem::take(&mut self.orders), ..Self::default() };
+    pub fn set_plan(&mut self, plan: Option<ReaderPlan>) {
+        *self = Self { plan, generation: self.generation + 1, targets: std::mem::take(&mut self.targets), ..Self::default() };
     }
 
     /// Records a metrics report.
     pub fn add_pulse(&mut self, now: Stamp, mut pulse: ReadPulse) {
-        if self.plan.is_none() || pulse.asked != self.asked {
+        if self.plan.is_none() || pulse.generation != self.generation {
             return;
         }
         if pulse.nodes.is_empty() {
             // No client could read since the last report, for the same reason.
-            pulse.trouble = pulse.trouble.or(self.pulse.trouble.take());
+            pulse.last_error = pulse.last_error.or(self.pulse.last_error.take());
         }
-        let mut all = Tally::default();
+        let mut all = ReadStats::default();
         for (node, tally) in &pulse.nodes {
             self.nodes.entry(node.clone()).or_default().add(tally);
             all.add(tally);
         }
-        self.recent.push_back((now, all.judged(), all.stale));
+        self.recent.push_back((now, all.evaluated(), all.stale));
         while self.recent.front().is_some_and(|(at, ..)| now.us_since(*at) > RECENT_US) {
             self.recent.pop_front();
         }
@@ -291,8 +298,8 @@ impl Readers {
     }
 
     /// The sum of all servers.
-    pub fn all(&self) -> Tally {
-        let mut all = Tally::default();
+    pub fn all(&self) -> ReadStats {
+        let mut all = ReadStats::default();
         self.nodes.values().for_each(|tally| all.add(tally));
         all
     }
@@ -309,7 +316,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plan_reads_back_as_it_is_written() {
+    fn plan_round_trips() {
         for text in ["4 at 100/s from standbys", "1 at max from primary", "64 at 5/s from s1", "2 at 100/s from token"]
         {
             assert_eq!(text.parse::<ReaderPlan>().unwrap().to_string(), text);
@@ -321,11 +328,11 @@ mod tests {
     }
 
     #[test]
-    fn the_time_after_which_a_write_is_seen() {
-        let mut tally = Tally::default();
+    fn visibility_delay_percentiles() {
+        let mut tally = ReadStats::default();
         let mut read = |times: u64, lacks, oldest_us| {
-            (0..times).for_each(|_| tally.add(&Tally::of_read(lacks, oldest_us)));
-            [50, 99].map(|of_100| tally.shown_after(of_100))
+            (0..times).for_each(|_| tally.add(&ReadStats::of_read(lacks, oldest_us)));
+            [50, 99].map(|percent| tally.visible_after(percent))
         };
         assert_eq!(read(19, 0, 0), [None; 2], "too few");
         assert_eq!(read(41, 0, 0), [Some(0); 2]);

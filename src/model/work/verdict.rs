@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{one_or, plural, things};
-use crate::model::primaries::row_changes::Written;
-use crate::model::work::ledger::{Ids, Ledger, and, count, minus, or};
+use crate::model::basics::text::{singular_or_plural, plural, pluralize};
+use crate::model::primaries::row_changes::WriterChanges;
+use crate::model::work::ledger::{WriteIds, Ledger, and, count, minus, or};
 use crate::model::work::missing_wal::MissingWal;
-use crate::model::work::node_rows::{NodeReading, Reading};
+use crate::model::work::node_rows::{NodeReading, ClusterReading};
 use crate::model::{NodeName, Stamp};
 
 /// The verdict on the durability guarantees.
@@ -58,7 +58,8 @@ pub struct NodeTally {
     /// Why it couldn't be read.
     pub unreadable: Option<String>,
     /// Rows that only this node or only the primary has; 0 if either couldn't be read.
-    pub apart: u64,
+    #[serde(rename = "apart")]
+pub differing: u64,
 }
 
 /// The result of a verification.
@@ -77,11 +78,11 @@ pub struct Verification {
     /// Lost writes that were acknowledged with a warning.
     pub lost_warned: u64,
     /// The ids of the lost writes.
-    pub lost_ids: Ids,
+    pub lost_ids: WriteIds,
     /// The ids of the stranded writes.
-    pub stranded_ids: Ids,
+    pub stranded_ids: WriteIds,
     /// The lost writes that each node was found to have; nodes with none are left out.
-    pub held: BTreeMap<NodeName, Ids>,
+    pub held: BTreeMap<NodeName, WriteIds>,
     /// Nodes that couldn't be read, and may have more.
     pub unread: Vec<NodeName>,
     /// Writes with unknown outcome that are there.
@@ -93,23 +94,25 @@ pub struct Verification {
     /// When it was asked for: the same for all groups that were read together.
     pub asked: Stamp,
     /// This group's acknowledged writes when the reading began, if other groups get them.
-    pub acked: Ids,
+    pub acked: WriteIds,
     /// The rows on the primary that came from other groups.
-    pub foreign: Ids,
+    pub foreign: WriteIds,
     /// The changes of shared rows that the primary has; None if it couldn't say.
-    pub written: Option<Vec<Written>>,
+    pub written: Option<Vec<WriterChanges>>,
     /// WAL of the old primary that the primary lacks, if programs wrote there whose writes aren't in the ledger.
     pub missing_wal: Option<MissingWal>,
     /// Writes that were in progress when the reading began: not evaluated.
     pub pending: u64,
     /// Whether the primary's rows were read at all: if not, losses aren't known.
-    pub judged: bool,
+    #[serde(rename = "judged")]
+pub evaluated: bool,
     /// Each side of a split brain, the lab's primary among them; empty otherwise.
-    pub sides: BTreeMap<NodeName, Side>,
+    pub sides: BTreeMap<NodeName, SplitBrainSide>,
     /// Why elections didn't cover the guarantees of lost writes; empty if those had none.
     pub uncovered: Vec<String>,
     /// Lost writes that were guaranteed.
-    pub lost_promised: u64,
+    #[serde(rename = "lost_promised")]
+pub lost_guaranteed: u64,
     /// Whether no synchronous rule was ever seen active: all commits were asynchronous.
     pub asynchronous: bool,
     pub verdict: Verdict,
@@ -117,16 +120,16 @@ pub struct Verification {
 
 /// One side of a split brain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Side {
+pub struct SplitBrainSide {
     /// Rows that no other side has.
-    pub only: Ids,
+    pub only: WriteIds,
     /// The acknowledged ones among them: lost if this side isn't kept.
     pub acked_only: u64,
 }
 
 /// The input of an evaluation.
 #[derive(Clone, Debug)]
-pub struct Case<'a> {
+pub struct VerificationInput<'a> {
     /// When it is evaluated.
     pub at: Stamp,
     /// The ledger before the first row was read.
@@ -134,7 +137,7 @@ pub struct Case<'a> {
     /// The ledger after the last row was read: rows may be read before it has them as tried, and an election may void guarantees meanwhile.
     pub now: &'a Ledger,
     /// What was read.
-    pub reading: &'a Reading,
+    pub reading: &'a ClusterReading,
     /// The current primary, whose rows count.
     pub primary: Option<&'a NodeName>,
     /// The lab's system identifier.
@@ -146,8 +149,8 @@ pub struct Case<'a> {
 }
 
 /// Evaluates a reading of the nodes.
-pub fn judge(case: &Case<'_>) -> Verification {
-    let (acked, nodes) = (or(&case.ledger.acked, &case.ledger.warned), &case.reading.nodes);
+pub fn evaluate(input: &VerificationInput<'_>) -> Verification {
+    let (acked, nodes) = (or(&input.ledger.acked, &input.ledger.warned), &input.reading.nodes);
     let tally = |reading: &NodeReading| match reading {
         NodeReading::Rows { present, .. } => {
             let missing = count(&minus(&acked, present));
@@ -156,79 +159,79 @@ pub fn judge(case: &Case<'_>) -> Verification {
         NodeReading::Unreadable(why) => NodeTally { unreadable: Some(why.clone()), ..NodeTally::default() },
     };
     let mut result = Verification {
-        at: case.at,
-        primary: case.primary.cloned(),
+        at: input.at,
+        primary: input.primary.cloned(),
         nodes: nodes.iter().map(|(name, r)| (name.clone(), tally(r))).collect(),
         unread: nodes.iter().filter(|(_, r)| r.rows().is_none()).map(|(name, _)| name.clone()).collect(),
-        pending: case.ledger.counts().pending,
-        sides: sides(case, &acked),
-        written: case.primary.and_then(|name| case.reading.written.get(name)).cloned(),
+        pending: input.ledger.counts().pending,
+        sides: sides(input, &acked),
+        written: input.primary.and_then(|name| input.reading.written.get(name)).cloned(),
         ..Verification::default()
     };
-    match rows_that_count(case) {
+    match rows_that_count(input) {
         Err(why) => result.verdict = Verdict::Unknown(why),
-        Ok(present) => count_losses(case, present, &acked, &mut result),
+        Ok(present) => count_losses(input, present, &acked, &mut result),
     }
     result
 }
 
 /// The rows that only one of several primaries has, for each.
-fn sides(case: &Case<'_>, acked: &Ids) -> BTreeMap<NodeName, Side> {
-    if case.rivals.is_empty() {
+fn sides(input: &VerificationInput<'_>, acked: &WriteIds) -> BTreeMap<NodeName, SplitBrainSide> {
+    if input.rivals.is_empty() {
         return BTreeMap::new();
     }
-    let names: Vec<&NodeName> = case.primary.into_iter().chain(case.rivals).collect();
-    let rows = |name: &NodeName| case.reading.nodes.get(name)?.rows();
+    let names: Vec<&NodeName> = input.primary.into_iter().chain(input.rivals).collect();
+    let rows = |name: &NodeName| input.reading.nodes.get(name)?.rows();
     let side = |name: &&NodeName| {
         let own = rows(name)?;
         let others = names.iter().filter(|n| n != &name).filter_map(|n| rows(n));
         let only = others.fold(own.clone(), |left, other| minus(&left, other));
-        Some(((*name).clone(), Side { acked_only: count(&and(&only, acked)), only }))
+        Some(((*name).clone(), SplitBrainSide { acked_only: count(&and(&only, acked)), only }))
     };
     names.iter().filter_map(side).collect()
 }
 
-fn rows_that_count<'a>(case: &Case<'a>) -> Result<&'a Ids, String> {
-    let name = case.primary.ok_or("there is no primary to read")?;
-    let reading = case.reading.nodes.get(name).ok_or_else(|| format!("the primary {name} was not read"))?;
-    own_rows(case, reading).map_err(|why| format!("the primary {name} {why}"))
+fn rows_that_count<'a>(input: &VerificationInput<'a>) -> Result<&'a WriteIds, String> {
+    let name = input.primary.ok_or("there is no primary to read")?;
+    let reading = input.reading.nodes.get(name).ok_or_else(|| format!("the primary {name} was not read"))?;
+    own_rows(input, reading).map_err(|why| format!("the primary {name} {why}"))
 }
 
 /// A node's rows, or why they don't count: ids are the same in every lab, so they alone prove nothing.
-fn own_rows<'a>(case: &Case<'_>, reading: &'a NodeReading) -> Result<&'a Ids, String> {
+fn own_rows<'a>(input: &VerificationInput<'_>, reading: &'a NodeReading) -> Result<&'a WriteIds, String> {
     match reading {
         NodeReading::Unreadable(why) => Err(format!("could not be read: {why}")),
-        NodeReading::Rows { system_identifier: id, .. } if case.system_identifier.is_some_and(|own| own != *id) => {
+        NodeReading::Rows { system_identifier: id, .. } if input.system_identifier.is_some_and(|own| own != *id) => {
             Err("has another system identifier: it is not this lab's database any more".to_owned())
         }
-        NodeReading::Rows { present, marker, .. } if marker.as_deref() == Some(case.marker) => Ok(present),
+        NodeReading::Rows { present, marker, .. } if marker.as_deref() == Some(input.marker) => Ok(present),
         NodeReading::Rows { .. } => Err("doesn't carry this lab's marker row".to_owned()),
     }
 }
 
-fn count_losses(case: &Case<'_>, present: &Ids, acked: &Ids, result: &mut Verification) {
+fn count_losses(input: &VerificationInput<'_>, present: &WriteIds, acked: &WriteIds, result: &mut Verification) {
     let lost = minus(acked, present);
     result.lost = count(&lost);
-    result.lost_warned = count(&and(&lost, &case.ledger.warned));
-    result.unknown_present = count(&and(&case.ledger.unknown, present));
-    result.unknown_absent = count(&case.ledger.unknown) - result.unknown_present;
-    result.strays = count(&minus(present, &or(&case.ledger.tried, &case.now.tried)));
-    for (name, reading) in &case.reading.nodes {
+    result.lost_warned = count(&and(&lost, &input.ledger.warned));
+    result.unknown_present = count(&and(&input.ledger.unknown, present));
+    result.unknown_absent = count(&input.ledger.unknown) - result.unknown_present;
+    result.strays = count(&minus(present, &or(&input.ledger.tried, &input.now.tried)));
+    for (name, reading) in &input.reading.nodes {
         if let (Some(own), Some(tally)) = (reading.rows(), result.nodes.get_mut(name)) {
-            tally.apart = count(&minus(own, present)) + count(&minus(present, own));
+            tally.differing = count(&minus(own, present)) + count(&minus(present, own));
         }
-        let held = own_rows(case, reading).map(|own| and(&lost, own)).unwrap_or_default();
+        let held = own_rows(input, reading).map(|own| and(&lost, own)).unwrap_or_default();
         if !held.is_empty() {
             result.held.insert(name.clone(), held);
         }
     }
     result.count_stranded();
-    result.judged = true;
-    let ended = case.now.ended.iter().filter(|(_, ids)| count(&and(&lost, ids)) > 0);
+    result.evaluated = true;
+    let ended = input.now.voided.iter().filter(|(_, ids)| count(&and(&lost, ids)) > 0);
     result.uncovered = ended.map(|(why, _)| why.clone()).collect();
-    result.lost_promised = count(&and(&lost, &case.now.promised));
-    result.asynchronous = !case.now.ruled;
-    result.verdict = verdict(case, present, &lost);
+    result.lost_guaranteed = count(&and(&lost, &input.now.guaranteed));
+    result.asynchronous = !input.now.had_sync_rule;
+    result.verdict = verdict(input, present, &lost);
     result.lost_ids = lost;
 }
 
@@ -253,31 +256,31 @@ impl Verification {
     }
 
     fn count_stranded(&mut self) {
-        self.stranded_ids = self.held.values().fold(Ids::new(), |all, held| or(&all, held));
+        self.stranded_ids = self.held.values().fold(WriteIds::new(), |all, held| or(&all, held));
         self.stranded = count(&self.stranded_ids);
     }
 }
 
-fn verdict(case: &Case<'_>, present: &Ids, lost: &Ids) -> Verdict {
-    let broken = count(&and(lost, &case.now.promised));
-    let unsettled = count(&and(lost, &case.now.unsettled()));
-    let ghosts = count(&and(&case.ledger.failed, present));
+fn verdict(input: &VerificationInput<'_>, present: &WriteIds, lost: &WriteIds) -> Verdict {
+    let broken = count(&and(lost, &input.now.guaranteed));
+    let undecided = count(&and(lost, &input.now.undecided()));
+    let failed_but_present = count(&and(&input.ledger.failed, present));
     let mut findings = Vec::new();
     if broken > 0 {
-        let (writes, were) = (things(broken, "write"), one_or(broken, "was", "were"));
+        let (writes, were) = (pluralize(broken, "write"), singular_or_plural(broken, "was", "were"));
         findings.push(format!("{broken} lost {writes} {were} guaranteed by the synchronous rule"));
     }
-    if ghosts > 0 {
-        let (writes, are) = (plural(ghosts, "write"), one_or(ghosts, "is", "are"));
+    if failed_but_present > 0 {
+        let (writes, are) = (plural(failed_but_present, "write"), singular_or_plural(failed_but_present, "is", "are"));
         findings.push(format!("{writes} that failed {are} present anyway"));
     }
-    if !case.ledger.adds_up() {
+    if !input.ledger.is_consistent() {
         findings.push("the ledger is inconsistent: tried is not acked + warned + failed + unknown + pending".to_owned());
     }
     if !findings.is_empty() {
         Verdict::Broken(findings)
-    } else if unsettled > 0 {
-        let why = format!("no sample of the primary shows which rule applied to {unsettled} of the lost writes");
+    } else if undecided > 0 {
+        let why = format!("no sample of the primary shows which rule applied to {undecided} of the lost writes");
         Verdict::Unknown(why)
     } else {
         Verdict::Sound
@@ -288,19 +291,19 @@ fn verdict(case: &Case<'_>, present: &Ids, lost: &Ids) -> Verdict {
 mod tests {
     use super::*;
     use crate::model::work::ledger::{Ack, IdRange};
-    use crate::model::work::loss::Weight;
+    use crate::model::work::loss::LossSeverity;
 
-    fn ledger_of(acked: (u64, u64), promised: bool) -> Ledger {
+    fn ledger_of(acked: (u64, u64), guaranteed: bool) -> Ledger {
         let mut ledger = Ledger::default();
         let range = IdRange { client: 1, first: acked.0, last: acked.1 };
-        ledger.tried(&[range]);
-        ledger.wrote(&[(range, Ack::Acked)]);
-        ledger.settle_promise(promised);
+        ledger.record_attempts(&[range]);
+        ledger.record_acks(&[(range, Ack::Acked)]);
+        ledger.resolve_guarantee(guaranteed);
         ledger
     }
 
     fn rows(first: u64, last: u64) -> NodeReading {
-        let present = Ids::from([(1, [(first, last)].into_iter().collect())]);
+        let present = WriteIds::from([(1, [(first, last)].into_iter().collect())]);
         NodeReading::Rows { present, system_identifier: 7, marker: Some("lab".into()) }
     }
 
@@ -310,12 +313,12 @@ mod tests {
 
     /// `ledger` is the state when the reading began, `now` when it ended.
     fn read_while(ledger: &Ledger, now: &Ledger, nodes: &[(&str, NodeReading)]) -> Verification {
-        let reading = Reading {
+        let reading = ClusterReading {
             nodes: nodes.iter().map(|(n, r)| (n.parse().unwrap(), r.clone())).collect(),
-            ..Reading::default()
+            ..ClusterReading::default()
         };
         let primary = "s1".parse().unwrap();
-        judge(&Case {
+        evaluate(&VerificationInput {
             at: Stamp(0),
             ledger,
             now,
@@ -328,15 +331,15 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_that_nothing_promised_is_sound() {
+    fn unguaranteed_loss_is_sound() {
         let v = verdict_of(&ledger_of((1, 10), false), &[("s1", rows(1, 7)), ("p", rows(1, 9))]);
         assert_eq!((v.lost, v.stranded, v.verdict.clone()), (3, 2, Verdict::Sound));
-        assert_eq!(v.in_words(), "1 acknowledged write is lost; 2 are stranded: on p, not on s1");
+        assert_eq!(v.describe_losses(), "1 acknowledged write is lost; 2 are stranded: on p, not on s1");
     }
 
     #[test]
     fn rows_of_another_cluster_or_lab_are_not_stranded() {
-        let present = Ids::from([(1, [(1, 9)].into_iter().collect())]);
+        let present = WriteIds::from([(1, [(1, 9)].into_iter().collect())]);
         for (system_identifier, marker) in [(8, Some("lab")), (7, Some("another")), (7, None)] {
             let marker = marker.map(str::to_owned);
             let other = NodeReading::Rows { present: present.clone(), system_identifier, marker };
@@ -346,92 +349,92 @@ mod tests {
     }
 
     #[test]
-    fn what_an_unread_node_may_hold_is_said() {
+    fn unread_nodes_are_mentioned() {
         let dead = NodeReading::Unreadable("connection refused".into());
         let v = verdict_of(&ledger_of((1, 10), false), &[("s1", rows(1, 7)), ("p", dead)]);
         let words = "3 acknowledged writes are not on s1; p could not be read and may still hold them";
-        assert_eq!((v.in_words().as_str(), v.parts()[0].0), (words, Weight::Held));
+        assert_eq!((v.describe_losses().as_str(), v.parts()[0].0), (words, LossSeverity::Missing));
         let dead = NodeReading::Unreadable("connection refused".into());
         let v = verdict_of(&ledger_of((1, 10), false), &[("s1", rows(1, 7)), ("s2", rows(1, 8)), ("p", dead)]);
-        assert_eq!(v.in_words(), format!("{words}; 1 of them is on s2"), "as many as are missing on s1");
+        assert_eq!(v.describe_losses(), format!("{words}; 1 of them is on s2"), "as many as are missing on s1");
         let dead = NodeReading::Unreadable("connection refused".into());
         let v = verdict_of(&ledger_of((1, 10), false), &[("s1", dead)]);
-        assert_eq!(v.in_words(), "it is unknown whether writes are lost", "the primary was not read");
+        assert_eq!(v.describe_losses(), "it is unknown whether writes are lost", "the primary was not read");
     }
 
     #[test]
-    fn nothing_is_lost_for_sure_while_writes_are_under_way() {
+    fn loss_is_not_certain_while_writes_are_pending() {
         let mut ledger = ledger_of((1, 10), false);
         let said = |ledger: &Ledger| verdict_of(ledger, &[("s1", rows(1, 9)), ("p", rows(1, 9))]).parts();
-        assert_eq!(said(&ledger), [(Weight::Gone, "1 acknowledged write is lost".to_owned())]);
-        ledger.tried(&[IdRange { client: 2, first: 1, last: 1 }]);
+        assert_eq!(said(&ledger), [(LossSeverity::Lost, "1 acknowledged write is lost".to_owned())]);
+        ledger.record_attempts(&[IdRange { client: 2, first: 1, last: 1 }]);
         let words = "1 acknowledged write is not on s1, nor on any other node";
-        assert_eq!(said(&ledger)[0], (Weight::Held, words.to_owned()));
+        assert_eq!(said(&ledger)[0], (LossSeverity::Missing, words.to_owned()));
     }
 
     #[test]
-    fn unknown_writes_are_kept_apart() {
+    fn unknown_writes_are_counted_separately() {
         let mut ledger = ledger_of((1, 6), false);
         let range = IdRange { client: 1, first: 7, last: 10 };
-        ledger.tried(&[range, IdRange { client: 2, first: 1, last: 1 }]);
-        ledger.wrote(&[(range, Ack::Unknown)]);
+        ledger.record_attempts(&[range, IdRange { client: 2, first: 1, last: 1 }]);
+        ledger.record_acks(&[(range, Ack::Unknown)]);
         let v = verdict_of(&ledger, &[("s1", rows(1, 8))]);
         assert_eq!((v.lost, v.unknown_present, v.unknown_absent, v.pending), (0, 2, 2, 1));
         let words = "every acknowledged write of the lab's clients is on s1; 4 writes have an unknown outcome, 2 of them are there; 1 still in progress and not checked";
-        assert_eq!(v.in_words(), words);
+        assert_eq!(v.describe_losses(), words);
     }
 
     #[test]
-    fn a_promised_loss_is_broken_unless_the_election_was_unsafe() {
+    fn guaranteed_loss_is_broken_unless_the_election_was_unsafe() {
         let v = verdict_of(&ledger_of((1, 10), true), &[("s1", rows(1, 7))]);
         assert_eq!((v.lost, v.verdict.word()), (3, "broken"));
         let mut ended = ledger_of((1, 10), true);
-        ended.end_promises("s2 was ahead");
+        ended.void_guarantees("s2 was ahead");
         let v = verdict_of(&ended, &[("s1", rows(1, 7))]);
         assert_eq!((v.lost, v.verdict.word()), (3, "sound"));
         assert_eq!(v.findings(), ["the rule didn't guarantee the missing writes, because s2 was ahead"]);
         // Where nothing is lost there is nothing to explain.
         let v = verdict_of(&ended, &[("s1", rows(1, 10))]);
-        assert_eq!((v.findings(), v.excuse()), (vec![], None));
+        assert_eq!((v.findings(), v.why_not_guaranteed()), (vec![], None));
         // Each write is evaluated by its own guarantee: a later one still counts.
         let range = IdRange { client: 2, first: 1, last: 1 };
-        ended.tried(&[range]);
-        ended.wrote(&[(range, Ack::Acked)]);
-        ended.settle_promise(true);
+        ended.record_attempts(&[range]);
+        ended.record_acks(&[(range, Ack::Acked)]);
+        ended.resolve_guarantee(true);
         let v = verdict_of(&ended, &[("s1", rows(1, 7))]);
         assert_eq!(v.findings(), ["1 lost write was guaranteed by the synchronous rule"]);
     }
 
     /// The rows are read for a while; an election meanwhile voids guarantees that the ledger had when the reading began.
     #[test]
-    fn a_promise_that_ends_during_the_reading_counts_no_more() {
+    fn guarantee_voided_during_the_reading_does_not_count() {
         let (before, mut now) = (ledger_of((1, 10), true), ledger_of((1, 10), true));
-        now.end_promises("p was fenced, and s1 kept");
-        let judged = |now: &Ledger| read_while(&before, now, &[("s1", rows(1, 7))]).verdict.word();
-        assert_eq!((judged(&before), judged(&now)), ("broken", "sound"));
+        now.void_guarantees("p was fenced, and s1 kept");
+        let evaluated = |now: &Ledger| read_while(&before, now, &[("s1", rows(1, 7))]).verdict.word();
+        assert_eq!((evaluated(&before), evaluated(&now)), ("broken", "sound"));
     }
 
     #[test]
-    fn rows_that_differ_or_that_nobody_tried_are_counted() {
+    fn differing_and_stray_rows_are_counted() {
         let v = verdict_of(&ledger_of((1, 10), false), &[("s1", rows(1, 12)), ("p", rows(3, 13))]);
-        assert_eq!((v.strays, v.nodes["p"].apart, v.nodes["s1"].apart), (2, 3, 0));
+        assert_eq!((v.strays, v.nodes["p"].differing, v.nodes["s1"].differing), (2, 3, 0));
         let v = verdict_of(&ledger_of((1, 10), false), &[("s1", rows(1, 10)), ("p", rows(1, 10))]);
-        assert_eq!((v.strays, v.nodes["p"].apart), (0, 0));
+        assert_eq!((v.strays, v.nodes["p"].differing), (0, 0));
     }
 
     #[test]
-    fn what_is_read_before_the_ledger_hears_of_it_is_no_stray() {
+    fn row_read_before_it_is_recorded_is_not_a_stray() {
         let (before, now) = (ledger_of((1, 10), false), ledger_of((1, 12), false));
         let strays = |now: &Ledger| read_while(&before, now, &[("s1", rows(1, 12))]).strays;
         assert_eq!((strays(&before), strays(&now)), (2, 0));
     }
 
     #[test]
-    fn what_cannot_be_read_is_unknown() {
+    fn unreadable_primary_gives_unknown() {
         for reading in [
             NodeReading::Unreadable("timed out".into()),
-            NodeReading::Rows { present: Ids::new(), system_identifier: 8, marker: Some("lab".into()) },
-            NodeReading::Rows { present: Ids::new(), system_identifier: 7, marker: None },
+            NodeReading::Rows { present: WriteIds::new(), system_identifier: 8, marker: Some("lab".into()) },
+            NodeReading::Rows { present: WriteIds::new(), system_identifier: 7, marker: None },
         ] {
             assert_eq!(verdict_of(&ledger_of((1, 10), true), &[("s1", reading)]).verdict.word(), "unknown");
         }
@@ -439,11 +442,11 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_write_that_is_there_breaks_it() {
+    fn present_failed_write_gives_broken() {
         let mut ledger = Ledger::default();
         let range = IdRange { client: 1, first: 1, last: 2 };
-        ledger.tried(&[range]);
-        ledger.wrote(&[(range, Ack::Failed)]);
+        ledger.record_attempts(&[range]);
+        ledger.record_acks(&[(range, Ack::Failed)]);
         let v = verdict_of(&ledger, &[("s1", rows(1, 2))]);
         assert_eq!(
             (v.verdict.word(), v.findings()),

@@ -9,11 +9,11 @@ use crate::model::work::client_log::ClientLog;
 use crate::model::{NodeName, Stamp};
 
 /// A pulse that arrives this long after a moment covers all writes tried before it: pulses come every 250 ms.
-const BOOKED_MS: u64 = 300;
+const RECORDED_MS: u64 = 300;
 
 /// Clients of other groups that write here.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Guests {
+pub struct GuestClients {
     /// How many.
     pub clients: u32,
     /// How fast they write, all together.
@@ -32,9 +32,10 @@ pub struct Writer {
     /// The group that they write to, while their own has no server that accepts writes.
     pub away: Option<GroupName>,
     /// Clients of other groups that write here for that reason.
-    pub guests: Option<Guests>,
+    pub guests: Option<GuestClients>,
     /// How many of the clients exceed the server's connection limit.
-    pub without_room: u32,
+    #[serde(rename = "without_room")]
+pub over_limit: u32,
     /// The node whose first acknowledgement arrived last. All answers from the target before it are in the ledger by then.
     pub arrived: Option<NodeName>,
     /// The latest metrics.
@@ -52,7 +53,7 @@ impl Writer {
     }
 
     /// Whether the ledger has all writes that were tried until then.
-    pub fn has_booked(&self, until: Stamp) -> bool {
-        self.pulse_at.ms_since(until) >= BOOKED_MS
+    pub fn has_recorded(&self, until: Stamp) -> bool {
+        self.pulse_at.ms_since(until) >= RECORDED_MS
     }
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::model::safe_text;
-use crate::pg::connect::NoConnection;
+use crate::pg::connect::ConnectError;
 
 /// An error or notice of the server (manual, "Error and Notice Message Fields"), safe for a terminal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub enum ControlError {
     Connect(SocketAddr, String),
     /// No answer within this time. The statement may still run.
     #[error("no answer within {} ms", .0.as_millis())]
-    Deadline(Duration),
+    Timeout(Duration),
     /// The connection ended during the call. The statement may have run.
     #[error("the connection ended: {0}")]
     Lost(String),
@@ -49,7 +49,7 @@ pub enum ControlError {
     Server(Box<ServerError>),
     /// The response or the request is malformed.
     #[error("{0}")]
-    Shape(String),
+    Malformed(String),
 }
 
 impl From<tokio_postgres::Error> for ControlError {
@@ -69,10 +69,10 @@ impl From<tokio_postgres::Error> for ControlError {
 }
 
 impl ControlError {
-    pub(in crate::pg) fn no_connection(address: SocketAddr, why: NoConnection) -> Self {
+    pub(in crate::pg) fn from_connect_error(address: SocketAddr, why: ConnectError) -> Self {
         match why {
-            NoConnection::Unreachable(error) => Self::Connect(address, safe_text(&error.to_string())),
-            NoConnection::Refused(error) => Self::from(error).while_connecting(address),
+            ConnectError::Unreachable(error) => Self::Connect(address, safe_text(&error.to_string())),
+            ConnectError::Refused(error) => Self::from(error).while_connecting(address),
         }
     }
 
@@ -100,19 +100,19 @@ impl ControlError {
     }
 
     /// Whether retrying is pointless: the server responds and refuses.
-    pub(super) fn is_hopeless(&self) -> bool {
+    pub(super) fn is_permanent(&self) -> bool {
         match self {
             // 57P03: starting up or shutting down; 53300: no slot free.
             Self::Server(error) => !matches!(error.code.as_str(), "57P03" | "53300" | "57P01" | "57P02"),
-            Self::Shape(_) => true,
+            Self::Malformed(_) => true,
             _ => false,
         }
     }
 
-    pub(super) fn leaves_connection(&self) -> bool {
+    pub(super) fn keeps_connection_usable(&self) -> bool {
         match self {
             Self::Server(error) => error.severity == "ERROR",
-            Self::Shape(_) => true,
+            Self::Malformed(_) => true,
             _ => false,
         }
     }

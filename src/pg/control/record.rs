@@ -6,27 +6,27 @@ use super::ControlError;
 use crate::model::safe_text;
 
 #[derive(Debug)]
-pub(super) struct Fields {
+pub(super) struct RecordFields {
     fields: std::vec::IntoIter<Option<String>>,
 }
 
-impl Fields {
-    pub(super) fn of(text: &str) -> Result<Self, ControlError> {
-        split(text).map(|fields| Self { fields: fields.into_iter() }).ok_or_else(|| bad(text))
+impl RecordFields {
+    pub(super) fn parse(text: &str) -> Result<Self, ControlError> {
+        split(text).map(|fields| Self { fields: fields.into_iter() }).ok_or_else(|| malformed(text))
     }
 
     /// The next field as text; None is NULL.
     pub(super) fn text(&mut self) -> Result<Option<String>, ControlError> {
-        self.fields.next().ok_or_else(|| bad("too few fields"))
+        self.fields.next().ok_or_else(|| malformed("too few fields"))
     }
 
     /// The next field, safe to show; NULL is empty.
-    pub(super) fn shown(&mut self) -> Result<String, ControlError> {
+    pub(super) fn sanitized(&mut self) -> Result<String, ControlError> {
         Ok(safe_text(&self.text()?.unwrap_or_default()))
     }
 
     /// The next field as one of PostgreSQL's enumerated values; NULL is an unknown one.
-    pub(super) fn word<T: for<'a> From<&'a str>>(&mut self) -> Result<T, ControlError> {
+    pub(super) fn keyword<T: for<'a> From<&'a str>>(&mut self) -> Result<T, ControlError> {
         Ok(self.text()?.unwrap_or_default().as_str().into())
     }
 
@@ -37,27 +37,27 @@ impl Fields {
 
     /// The next field, parsed; None is NULL.
     pub(super) fn read<T: FromStr>(&mut self) -> Result<Option<T>, ControlError> {
-        self.text()?.map(|text| text.parse().map_err(|_| bad(&text))).transpose()
+        self.text()?.map(|text| text.parse().map_err(|_| malformed(&text))).transpose()
     }
 
-    pub(super) fn must<T: FromStr>(&mut self) -> Result<T, ControlError> {
-        self.read()?.ok_or_else(|| bad("NULL"))
+    pub(super) fn required<T: FromStr>(&mut self) -> Result<T, ControlError> {
+        self.read()?.ok_or_else(|| malformed("NULL"))
     }
 }
 
-fn bad(text: &str) -> ControlError {
-    ControlError::Shape(format!("malformed sample row: {}", safe_text(text)))
+fn malformed(text: &str) -> ControlError {
+    ControlError::Malformed(format!("malformed sample row: {}", safe_text(text)))
 }
 
 /// In a quoted field quotes and backslashes are doubled. An empty field without quotes is NULL.
 fn split(text: &str) -> Option<Vec<Option<String>>> {
     let inside = text.strip_prefix('(')?.strip_suffix(')')?;
     let (mut fields, mut field, mut quoted) = (Vec::new(), None::<String>, false);
-    let mut letters = inside.chars().peekable();
-    while let Some(letter) = letters.next() {
-        match letter {
-            '"' if quoted && letters.peek() == Some(&'"') => field.get_or_insert_default().extend(letters.next()),
-            '\\' if quoted => field.get_or_insert_default().push(letters.next()?),
+    let mut chars = inside.chars().peekable();
+    while let Some(ch) = chars.next() {
+        match ch {
+            '"' if quoted && chars.peek() == Some(&'"') => field.get_or_insert_default().extend(chars.next()),
+            '\\' if quoted => field.get_or_insert_default().push(chars.next()?),
             '"' => {
                 quoted = !quoted;
                 field.get_or_insert_default();
@@ -86,34 +86,34 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_taken_in_order() {
-        let mut row = Fields::of(r#"(s1,7,,"",t,"a ""b\\c""")"#).unwrap();
-        assert_eq!(row.must::<String>(), Ok("s1".to_owned()));
+    fn fields_are_read_in_order() {
+        let mut row = RecordFields::parse(r#"(s1,7,,"",t,"a ""b\\c""")"#).unwrap();
+        assert_eq!(row.required::<String>(), Ok("s1".to_owned()));
         assert_eq!(row.read::<i32>(), Ok(Some(7)));
         assert_eq!((row.text(), row.text()), (Ok(None), Ok(Some(String::new()))));
-        assert_eq!((row.shown(), row.shown()), (Ok("t".to_owned()), Ok("a \"b\\c\"".to_owned())));
+        assert_eq!((row.sanitized(), row.sanitized()), (Ok("t".to_owned()), Ok("a \"b\\c\"".to_owned())));
         assert!(row.text().is_err());
     }
 
     #[test]
-    fn what_is_no_row_is_refused() {
+    fn malformed_records_are_rejected() {
         for text in ["", "(", "(a", "a)", "(\"a)", "(\"\\)"] {
-            assert!(Fields::of(text).is_err(), "{text}");
+            assert!(RecordFields::parse(text).is_err(), "{text}");
         }
         assert!(
-            Fields::of("(x)").unwrap().must::<i32>().is_err() && Fields::of("(x,)").unwrap().read::<i32>().is_err()
+            RecordFields::parse("(x)").unwrap().required::<i32>().is_err() && RecordFields::parse("(x,)").unwrap().read::<i32>().is_err()
         );
     }
 
     proptest! {
         #[test]
-        fn what_was_written_is_read(fields in prop::collection::vec(prop::option::of(".{0,6}"), 1..5)) {
+        fn records_round_trip(fields in prop::collection::vec(prop::option::of(".{0,6}"), 1..5)) {
             prop_assert_eq!(split(&written(&fields)), Some(fields));
         }
 
         #[test]
-        fn anything_may_come(text in ".{0,20}") {
-            drop(Fields::of(&text));
+        fn arbitrary_input_does_not_panic(text in ".{0,20}") {
+            drop(RecordFields::parse(&text));
         }
     }
 }

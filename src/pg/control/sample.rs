@@ -7,40 +7,40 @@ use tokio_postgres::Row;
 use tokio_postgres::types::{FromSql, PgLsn};
 
 use crate::model::basics::units::{self, Units};
-use crate::model::nodes::sample::{Locked, NodeSettings, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit};
+use crate::model::nodes::sample::{LockWait, NodeSettings, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit};
 use crate::model::nodes::standby_settings::AT_LEAST;
 use crate::model::{Lsn, safe_text};
-use crate::pg::control::record::Fields;
-use crate::pg::control::session::{Identity, Names, Session};
+use crate::pg::control::record::RecordFields;
+use crate::pg::control::session::{ServerIdentity, SenderNames, ControlSession};
 use crate::pg::control::{Control, ControlError};
 use crate::pg::sql;
 
-/// Where only the [`Identity`] has the timeline, it is read again at this interval, in samples.
-const IDENTITY_EVERY: u32 = 10;
+/// Where only the [`ServerIdentity`] has the timeline, it is read again at this interval, in samples.
+const IDENTITY_REFRESH_SAMPLES: u32 = 10;
 
 impl Control {
     /// One sample, in one round trip. A promotion in the middle can make the statement fail with 55000 (recovery is over): then it is sent again.
     pub async fn sample(&self) -> Result<Sample, ControlError> {
-        let began = Instant::now();
-        let look = async |session: &Session| match look(session).await {
-            Err(error) if error.code() == Some("55000") => look(session).await,
+        let started = Instant::now();
+        let attempt = async |session: &ControlSession| match take_sample(session).await {
+            Err(error) if error.code() == Some("55000") => take_sample(session).await,
             done => done,
         };
-        let mut sample = self.call(look).await?;
-        sample.took_us = began.elapsed().as_micros() as u64;
+        let mut sample = self.call(attempt).await?;
+        sample.took_us = started.elapsed().as_micros() as u64;
         Ok(sample)
     }
 
     /// Sessions that have waited for a lock for two seconds, if any. None on a standby.
-    pub async fn locked(&self) -> Result<Option<Locked>, ControlError> {
+    pub async fn locked(&self) -> Result<Option<LockWait>, ControlError> {
         let rows = self.call(async |session| session.rows(sql::LOCKED, read_locked).await).await?;
         Ok(rows.into_iter().next())
     }
 }
 
-fn read_locked(row: &Row) -> Result<Locked, tokio_postgres::Error> {
+fn read_locked(row: &Row) -> Result<LockWait, tokio_postgres::Error> {
     let text = |column| row.try_get(column).map(safe_text);
-    Ok(Locked {
+    Ok(LockWait {
         waiting: row.try_get::<_, i64>(0)?.cast_unsigned(),
         table: text(1)?,
         pid: row.try_get(2)?,
@@ -50,71 +50,71 @@ fn read_locked(row: &Row) -> Result<Locked, tokio_postgres::Error> {
     })
 }
 
-async fn look(session: &Session) -> Result<Sample, ControlError> {
+async fn take_sample(session: &ControlSession) -> Result<Sample, ControlError> {
     let (identity, guessed, turn) = {
-        let mut known = session.known();
+        let mut known = session.cache();
         let turn = known.samples;
         known.samples = turn.wrapping_add(1);
-        (known.identity.clone(), known.guessed, turn)
+        (known.identity.clone(), known.timeline_is_inferred, turn)
     };
     let row = session.client.query_one(&session.prepared().await?.sample, &[]);
-    let Some(identity) = identity.filter(|_| !guessed || !turn.is_multiple_of(IDENTITY_EVERY)) else {
-        let (row, identity) = tokio::join!(row, identify_anew(session));
+    let Some(identity) = identity.filter(|_| !guessed || !turn.is_multiple_of(IDENTITY_REFRESH_SAMPLES)) else {
+        let (row, identity) = tokio::join!(row, refresh_identity(session));
         return finish(session, &row?, &identity?).await;
     };
     let row = row.await?;
-    let guessed = session.known().guessed;
+    let guessed = session.cache().timeline_is_inferred;
     let sample = finish(session, &row, &identity).await?;
-    if guessed || !session.known().guessed {
+    if guessed || !session.cache().timeline_is_inferred {
         return Ok(sample);
     }
     // Its stream has just ended: the timeline that was read at connect may be outdated.
-    finish(session, &row, &identify_anew(session).await?).await
+    finish(session, &row, &refresh_identity(session).await?).await
 }
 
-async fn identify_anew(session: &Session) -> Result<Identity, ControlError> {
+async fn refresh_identity(session: &ControlSession) -> Result<ServerIdentity, ControlError> {
     let identity = identify(session).await?;
-    session.known().identity = Some(identity.clone());
+    session.cache().identity = Some(identity.clone());
     Ok(identity)
 }
 
 /// Puts the row and what was known together. After each reload of the server's files this takes one more round trip.
-async fn finish(session: &Session, row: &Row, identity: &Identity) -> Result<Sample, ControlError> {
+async fn finish(session: &ControlSession, row: &Row, identity: &ServerIdentity) -> Result<Sample, ControlError> {
     let loaded: i64 = get(row, 15)?;
-    let known = session.known().level.clone();
+    let known = session.cache().level.clone();
     let level = match known {
         Some((when, level)) if when == loaded => level,
         _ => {
             let found = session.client.query_one(&session.prepared().await?.default_level, &[]).await?;
-            let level = shown(&found, 0)?;
-            session.known().level = Some((loaded, level.clone()));
+            let level = sanitized(&found, 0)?;
+            session.cache().level = Some((loaded, level.clone()));
             level
         }
     };
     let names = names_of(session, row).await?;
     let (sample, guessed) = read_sample(row, identity, level, &names)?;
-    session.known().guessed = guessed;
+    session.cache().timeline_is_inferred = guessed;
     Ok(sample)
 }
 
 /// The names of the WAL senders in a row. A name never changes, and finding it among all backends costs more than the senders themselves: so names
 /// are read only when a new sender appears. One that is gone by then has no name.
-async fn names_of(session: &Session, row: &Row) -> Result<Names, ControlError> {
-    let pids = rows(row, 7, |text| Fields::of(text)?.must::<i32>())?;
-    let mut names = session.known().names.clone();
+async fn names_of(session: &ControlSession, row: &Row) -> Result<SenderNames, ControlError> {
+    let pids = rows(row, 7, |text| RecordFields::parse(text)?.required::<i32>())?;
+    let mut names = session.cache().names.clone();
     names.retain(|pid, _| pids.contains(pid));
     if !pids.iter().all(|pid| names.contains_key(pid)) {
         let statement = &session.prepared().await?.sender_names;
         let found = session.client.query(statement, &[]).await?;
-        names = found.iter().map(|row| Ok((get(row, 0)?, shown(row, 1)?))).collect::<Result<_, ControlError>>()?;
+        names = found.iter().map(|row| Ok((get(row, 0)?, sanitized(row, 1)?))).collect::<Result<_, ControlError>>()?;
         // Another sender may just be starting: it has no name yet, and must not be remembered without one.
         names.retain(|pid, _| pids.contains(pid));
     }
-    session.known().names.clone_from(&names);
+    session.cache().names.clone_from(&names);
     Ok(names)
 }
 
-pub(super) async fn identify(session: &Session) -> Result<Identity, ControlError> {
+pub(super) async fn identify(session: &ControlSession) -> Result<ServerIdentity, ControlError> {
     let statements = session.prepared().await?;
     let marker = async {
         match &statements.tables {
@@ -125,22 +125,22 @@ pub(super) async fn identify(session: &Session) -> Result<Identity, ControlError
     let row = async { session.client.query_one(&statements.identity, &[&&AT_LEAST[..]]).await };
     let (row, marker) = tokio::try_join!(row, marker)?;
     let received = get::<Option<String>>(&row, 3)?.and_then(|file| timeline_of(&file)).unwrap_or(0);
-    Ok(Identity {
+    Ok(ServerIdentity {
         system_identifier: get::<i64>(&row, 0)?.cast_unsigned(),
         start_epoch_us: get(&row, 1)?,
         timeline: get::<Option<i32>>(&row, 2)?.map_or(0, i32::cast_unsigned).max(received),
         limits: get::<Vec<i64>>(&row, 4)?.try_into().ok().map(|limits: [i64; 5]| limits.map(i64::cast_unsigned)),
-        marker: marker.map(|row| shown(&row, 0)).transpose()?,
+        marker: marker.map(|row| sanitized(&row, 0)).transpose()?,
     })
 }
 
 fn get<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, ControlError> {
     row.try_get(column)
-        .map_err(|error| ControlError::Shape(format!("column {column} of a sample: {}", safe_text(&error.to_string()))))
+        .map_err(|error| ControlError::Malformed(format!("column {column} of a sample: {}", safe_text(&error.to_string()))))
 }
 
 /// A text, safe for a terminal.
-fn shown(row: &Row, column: usize) -> Result<String, ControlError> {
+fn sanitized(row: &Row, column: usize) -> Result<String, ControlError> {
     get(row, column).map(safe_text)
 }
 
@@ -152,12 +152,12 @@ fn rows<T>(row: &Row, column: usize, read: impl Fn(&str) -> Result<T, ControlErr
     get::<Vec<String>>(row, column)?.iter().map(|text| read(text)).collect()
 }
 
-/// The sample, and whether its timeline is only that of the [`Identity`].
+/// The sample, and whether its timeline is only that of the [`ServerIdentity`].
 fn read_sample(
     row: &Row,
-    identity: &Identity,
+    identity: &ServerIdentity,
     synchronous_commit: String,
-    names: &Names,
+    names: &SenderNames,
 ) -> Result<(Sample, bool), ControlError> {
     let role = if get(row, 0)? { Role::Standby } else { Role::Primary };
     let receiver = get::<Option<String>>(row, 8)?.map(|text| receiver(&text)).transpose()?;
@@ -185,7 +185,7 @@ fn read_sample(
         slots,
         waiting,
         settings: NodeSettings {
-            synchronous_standby_names: shown(row, 11)?,
+            synchronous_standby_names: sanitized(row, 11)?,
             synchronous_commit,
             wal_sender_timeout_ms: milliseconds(get(row, 12)?)?,
             wal_receiver_timeout_ms: milliseconds(get(row, 13)?)?,
@@ -205,8 +205,8 @@ fn timeline_of(wal_file: &str) -> Option<u32> {
 
 /// A setting as `current_setting` prints it (`1min`, `64MB`, `0`), in microseconds or bytes.
 fn setting(text: &str, units: &Units) -> Result<u64, ControlError> {
-    let number = if text == "0" { Some(0) } else { units::measured(text, units) };
-    number.ok_or_else(|| ControlError::Shape(format!("`{}` is not a setting value with a unit", safe_text(text))))
+    let number = if text == "0" { Some(0) } else { units::parse_quantity(text, units) };
+    number.ok_or_else(|| ControlError::Malformed(format!("`{}` is not a setting value with a unit", safe_text(text))))
 }
 
 fn milliseconds(text: &str) -> Result<u64, ControlError> {
@@ -218,15 +218,15 @@ fn bytes(text: &str) -> Result<Option<u64>, ControlError> {
     if text == "-1" { Ok(None) } else { setting(text, units::SIZES).map(Some) }
 }
 
-fn sender(text: &str, names: &Names) -> Result<Option<SenderRow>, ControlError> {
-    let mut row = Fields::of(text)?;
-    let pid = row.must()?;
+fn sender(text: &str, names: &SenderNames) -> Result<Option<SenderRow>, ControlError> {
+    let mut row = RecordFields::parse(text)?;
+    let pid = row.required()?;
     let Some(name) = names.get(&pid) else { return Ok(None) };
     Ok(Some(SenderRow {
         name: name.clone(),
         pid,
-        state: row.word()?,
-        sync_state: row.word()?,
+        state: row.keyword()?,
+        sync_state: row.keyword()?,
         sent: row.read()?,
         write: row.read()?,
         flush: row.read()?,
@@ -239,8 +239,8 @@ fn sender(text: &str, names: &Names) -> Result<Option<SenderRow>, ControlError> 
 }
 
 fn receiver(text: &str) -> Result<ReceiverRow, ControlError> {
-    let mut row = Fields::of(text)?;
-    let (status, host, port) = (row.word()?, row.shown()?, row.read::<i32>()?);
+    let mut row = RecordFields::parse(text)?;
+    let (status, host, port) = (row.keyword()?, row.sanitized()?, row.read::<i32>()?);
     Ok(ReceiverRow {
         status,
         sender: port.map_or_else(|| host.clone(), |port| format!("{host}:{port}")),
@@ -251,9 +251,9 @@ fn receiver(text: &str) -> Result<ReceiverRow, ControlError> {
 }
 
 fn slot(text: &str) -> Result<SlotRow, ControlError> {
-    let mut row = Fields::of(text)?;
+    let mut row = RecordFields::parse(text)?;
     Ok(SlotRow {
-        name: row.shown()?,
+        name: row.sanitized()?,
         active: row.flag()? == Some(true),
         restart: row.read()?,
         wal_status: row.text()?.map(|status| status.as_str().into()),
@@ -267,12 +267,12 @@ fn slot(text: &str) -> Result<SlotRow, ControlError> {
 }
 
 fn waiting(text: &str) -> Result<WaitingCommit, ControlError> {
-    let mut row = Fields::of(text)?;
+    let mut row = RecordFields::parse(text)?;
     Ok(WaitingCommit {
-        pid: row.must()?,
+        pid: row.required()?,
         age_us: row.read()?.unwrap_or_default(),
-        application: row.shown()?,
-        query: row.shown()?,
+        application: row.sanitized()?,
+        query: row.sanitized()?,
     })
 }
 

@@ -11,33 +11,33 @@ use tokio_postgres::{Client, Error, Row, SimpleQueryMessage, Statement, ToStatem
 
 use super::ControlError;
 use crate::model::{locked, safe_text};
-use crate::pg::connect::Connection;
+use crate::pg::connect::PgConnection;
 use crate::pg::secret::Secret;
 use crate::pg::sql;
 
 #[derive(Debug)]
-pub(super) struct Session {
-    pub(super) client: Connection,
-    prepared: OnceCell<Prepared>,
+pub(super) struct ControlSession {
+    pub(super) client: PgConnection,
+    prepared: OnceCell<PreparedStatements>,
     /// For subscriptions and heartbeats: only where groups subscribe to each other.
     subscribed: OnceCell<(Statement, Statement)>,
-    known: Mutex<Known>,
+    cache: Mutex<SampleCache>,
 }
 
 /// State cached between samples, so that the next one needs only one round trip.
 #[derive(Debug, Default)]
-pub(super) struct Known {
-    pub(super) identity: Option<Identity>,
+pub(super) struct SampleCache {
+    pub(super) identity: Option<ServerIdentity>,
     /// When the server had last read its files, and its default of `synchronous_commit` then.
     pub(super) level: Option<(i64, String)>,
-    pub(super) names: Names,
-    /// Whether the last sample's timeline was only that of the [`Identity`].
-    pub(super) guessed: bool,
+    pub(super) names: SenderNames,
+    /// Whether the last sample's timeline was only that of the [`ServerIdentity`].
+    pub(super) timeline_is_inferred: bool,
     pub(super) samples: u32,
 }
 
 /// Names of WAL senders, by process id.
-pub(super) type Names = BTreeMap<i32, String>;
+pub(super) type SenderNames = BTreeMap<i32, String>;
 
 #[derive(Debug)]
 pub(super) struct TableStatements {
@@ -45,12 +45,12 @@ pub(super) struct TableStatements {
     pub(super) beat: Statement,
 }
 
-impl Session {
-    pub(super) async fn connect(address: SocketAddr, key: &Secret, limit: Duration) -> Result<Self, ControlError> {
+impl ControlSession {
+    pub(super) async fn connect(address: SocketAddr, password: &Secret, limit: Duration) -> Result<Self, ControlError> {
         let work = async {
-            match Self::log_in(address, key, sql::DATABASE).await {
+            match Self::log_in(address, password, sql::DATABASE).await {
                 // 3D000: a server that wasn't created from the template has no database `lab`.
-                Err(error) if error.code() == Some("3D000") => Self::log_in(address, key, sql::DATABASE_OF_ALL).await,
+                Err(error) if error.code() == Some("3D000") => Self::log_in(address, password, sql::MAINTENANCE_DATABASE).await,
                 done => done,
             }
         };
@@ -59,11 +59,11 @@ impl Session {
         })
     }
 
-    async fn log_in(address: SocketAddr, key: &Secret, database: &str) -> Result<Self, ControlError> {
-        let client = Connection::open(address, (sql::CONTROL_ROLE, key), database, sql::CONTROL_NAME).await;
-        let client = client.map_err(|why| ControlError::no_connection(address, why))?;
+    async fn log_in(address: SocketAddr, password: &Secret, database: &str) -> Result<Self, ControlError> {
+        let client = PgConnection::open(address, (sql::CONTROL_ROLE, password), database, sql::CONTROL_NAME).await;
+        let client = client.map_err(|why| ControlError::from_connect_error(address, why))?;
         client.batch_execute(sql::SESSION).await?;
-        Ok(Self { client, prepared: OnceCell::new(), subscribed: OnceCell::new(), known: Mutex::default() })
+        Ok(Self { client, prepared: OnceCell::new(), subscribed: OnceCell::new(), cache: Mutex::default() })
     }
 
     pub(super) async fn batch(&self, statements: &str) -> Result<(), ControlError> {
@@ -88,12 +88,12 @@ impl Session {
         Ok(self.client.query(query, &[]).await?.iter().map(read).collect::<Result<_, _>>()?)
     }
 
-    pub(super) fn known(&self) -> MutexGuard<'_, Known> {
-        locked(&self.known)
+    pub(super) fn cache(&self) -> MutexGuard<'_, SampleCache> {
+        locked(&self.cache)
     }
 
-    pub(super) async fn prepared(&self) -> Result<&Prepared, ControlError> {
-        Ok(self.prepared.get_or_try_init(|| Prepared::new(&self.client)).await?)
+    pub(super) async fn prepared(&self) -> Result<&PreparedStatements, ControlError> {
+        Ok(self.prepared.get_or_try_init(|| PreparedStatements::new(&self.client)).await?)
     }
 
     pub(super) async fn subscribed(&self) -> Result<&(Statement, Statement), ControlError> {
@@ -111,14 +111,14 @@ impl Session {
     }
 
     /// Makes the next sample read everything again: something was changed.
-    pub(super) fn forget(&self) {
-        let known = &mut *self.known();
-        (known.identity, known.names, known.samples) = (None, Names::new(), 0);
+    pub(super) fn invalidate_cache(&self) {
+        let cache = &mut *self.cache();
+        (cache.identity, cache.names, cache.samples) = (None, SenderNames::new(), 0);
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Prepared {
+pub(super) struct PreparedStatements {
     pub(super) sample: Statement,
     pub(super) identity: Statement,
     pub(super) default_level: Statement,
@@ -127,13 +127,13 @@ pub(super) struct Prepared {
     pub(super) tables: Option<TableStatements>,
 }
 
-impl Prepared {
+impl PreparedStatements {
     async fn new(client: &Client) -> Result<Self, Error> {
         let (has_tables, sample, identity, default_level, sender_names) = tokio::try_join!(
             client.query_one(sql::HAS_TABLES, &[]),
             client.prepare(sql::SAMPLE),
             client.prepare(sql::IDENTITY),
-            client.prepare(sql::DEFAULT_LEVEL),
+            client.prepare(sql::DEFAULT_SYNCHRONOUS_COMMIT),
             client.prepare(sql::SENDER_NAMES),
         )?;
         let tables = if has_tables.try_get(0)? {
@@ -148,7 +148,7 @@ impl Prepared {
 
 /// What can't change while a server runs, except a standby's timeline without a stream. Read once: the control file's functions read a file.
 #[derive(Clone, Debug)]
-pub(super) struct Identity {
+pub(super) struct ServerIdentity {
     pub(super) system_identifier: u64,
     pub(super) start_epoch_us: i64,
     /// The timeline by its files: of the last checkpoint, the one that recovery must at least reach, or that of the received WAL.

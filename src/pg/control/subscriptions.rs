@@ -4,25 +4,25 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::{Error, Row};
 
-use crate::model::nodes::sample::{Subscribed, SubscriptionRow};
+use crate::model::nodes::sample::{SubscriberSample, SubscriptionRow};
 use crate::model::safe_text;
 use crate::pg::control::{Control, ControlError};
 use crate::pg::sql;
 
 impl Control {
     /// Drops a subscription; its slot stays at the publisher.
-    pub async fn end_subscription(&self, name: &str) -> Result<(), ControlError> {
+    pub async fn drop_subscription(&self, name: &str) -> Result<(), ControlError> {
         if !self.has_row(&sql::has_subscription(name)).await? {
             return Ok(());
         }
-        for statement in sql::end_subscription(name).split("; ") {
+        for statement in sql::drop_subscription(name).split("; ") {
             self.execute(statement).await?;
         }
         Ok(())
     }
 
     /// What the server receives from others, by two queries at once.
-    pub async fn subscribed(&self) -> Result<Subscribed, ControlError> {
+    pub async fn subscribed(&self) -> Result<SubscriberSample, ControlError> {
         self.call(async |session| {
             let (subscriptions, beats) = session.subscribed().await?;
             let (rows, beats) =
@@ -32,7 +32,7 @@ impl Control {
                 Ok((usize::try_from(id - 1).unwrap_or(0), age.cast_unsigned()))
             };
             let counts = |row: &Row| row.try_get::<_, &str>(3).is_ok_and(|text| text.contains("\"confl_"));
-            Ok(Subscribed {
+            Ok(SubscriberSample {
                 counts_conflicts: rows.iter().any(counts),
                 rows: rows.iter().map(row).collect::<Result<_, Error>>()?,
                 beats_us: beats.iter().map(beat).collect::<Result<_, Error>>()?,

@@ -37,7 +37,7 @@ pub fn insert_all() -> String {
 }
 
 /// All rows as [`COPY`] reads them.
-pub fn copied() -> String {
+pub fn copy_data() -> String {
     (0..ROWS).map(|row| format!("0\t{row}\n")).collect()
 }
 
@@ -54,8 +54,8 @@ pub const READ: &str = "SELECT count(*) FROM public.compared WHERE seq % 7 = $1 
 /// The last number of each client.
 pub const LAST: &str = "SELECT client, max(seq) FROM public.compared GROUP BY client";
 /// A row if this write is visible.
-pub const SEEN: &str = "SELECT 1 FROM public.compared WHERE client = $1 AND seq = $2";
-/// Makes [`SEEN`] quick.
+pub const READ_BACK: &str = "SELECT 1 FROM public.compared WHERE client = $1 AND seq = $2";
+/// Makes [`READ_BACK`] quick.
 pub const INDEX: &str = "CREATE INDEX ON public.compared (client, seq)";
 
 /// 50,000 rows, some fifty on each page.

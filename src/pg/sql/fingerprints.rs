@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use super::tables::Table;
+use super::tables::TableDefinition;
 use crate::pg::quote::literal;
 
 /// Makes a session output values in a fixed format.
@@ -51,7 +51,7 @@ pub struct Fingerprint {
 
 impl Fingerprint {
     /// For a table with these columns. `key`: the rows of [`key_of`].
-    pub fn new(table: &str, columns: &Table, key: &[Vec<Option<String>>]) -> Self {
+    pub fn new(table: &str, columns: &TableDefinition, key: &[Vec<Option<String>>]) -> Self {
         let mut names = columns.names();
         // The other server may have them in another order.
         names.sort_unstable();
@@ -82,7 +82,7 @@ impl Fingerprint {
     }
 
     /// The parts in batches of this size; a single batch if each batch would read the whole table.
-    pub fn stretches(&self, bounds: &[String], parts: usize) -> Vec<Range<usize>> {
+    pub fn batches(&self, bounds: &[String], parts: usize) -> Vec<Range<usize>> {
         let (all, each) = (bounds.len() + 1, if self.has_key { parts.max(1) } else { usize::MAX });
         (0..all).step_by(each).map(|first| first..all.min(first.saturating_add(each))).collect()
     }

@@ -7,39 +7,39 @@ use base64::engine::general_purpose::STANDARD;
 use crate::pg::quote::literal;
 
 /// Rows, each value as text or NULL.
-pub type Texts = Vec<Vec<Option<String>>>;
+pub type TextRows = Vec<Vec<Option<String>>>;
 
 /// Some rows of a table, with all its columns.
 #[derive(Clone, Debug)]
-pub struct Rows {
+pub struct RowSelection {
     /// The full name, quoted where needed.
     pub table: String,
     /// The columns that can be written, quoted where needed.
     pub columns: Vec<String>,
     /// The condition for the rows.
-    pub within: String,
+    pub condition: String,
 }
 
-impl Rows {
+impl RowSelection {
     /// Reads the rows, for [`read`].
-    pub fn take(&self) -> String {
+    pub fn select(&self) -> String {
         let coded = |column| format!("translate(encode(convert_to({column}::text, 'UTF8'), 'base64'), E'\\n', '')");
         let texts: Vec<String> = self.columns.iter().map(coded).collect();
-        format!("SELECT {} FROM {} WHERE {}", texts.join(", "), self.table, self.within)
+        format!("SELECT {} FROM {} WHERE {}", texts.join(", "), self.table, self.condition)
     }
 
     /// Replaces the rows by these.
-    pub fn put(&self, rows: &Texts) -> String {
+    pub fn replace(&self, rows: &TextRows) -> String {
         format!("{}; {}", self.delete(), self.insert(rows))
     }
 
     /// Deletes the rows.
     pub fn delete(&self) -> String {
-        format!("DELETE FROM {} WHERE {}", self.table, self.within)
+        format!("DELETE FROM {} WHERE {}", self.table, self.condition)
     }
 
     /// Inserts these; an empty text for none.
-    pub fn insert(&self, rows: &Texts) -> String {
+    pub fn insert(&self, rows: &TextRows) -> String {
         if rows.is_empty() {
             return String::new();
         }
@@ -51,8 +51,8 @@ impl Rows {
     }
 }
 
-/// Decodes what [`Rows::take`] returned. None: the response is damaged, and nothing may be written back.
-pub fn read(answer: &Texts) -> Option<Texts> {
+/// Decodes what [`RowSelection::select`] returned. None: the response is damaged, and nothing may be written back.
+pub fn read(answer: &TextRows) -> Option<TextRows> {
     let value = |coded: &Option<String>| match coded {
         Some(coded) => Some(Some(String::from_utf8(STANDARD.decode(coded).ok()?).ok()?)),
         None => Some(None),
@@ -65,16 +65,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_come_back_as_they_were() {
-        let rows = Rows { table: "t".into(), columns: vec!["id".into(), "\"Ä\"".into()], within: "id = 1".into() };
-        assert!(rows.take().contains("(\"Ä\"::text, 'UTF8')") && rows.take().ends_with(" FROM t WHERE id = 1"));
+    fn values_round_trip() {
+        let rows = RowSelection { table: "t".into(), columns: vec!["id".into(), "\"Ä\"".into()], condition: "id = 1".into() };
+        assert!(rows.select().contains("(\"Ä\"::text, 'UTF8')") && rows.select().ends_with(" FROM t WHERE id = 1"));
         assert_eq!(read(&vec![vec![Some("YQli".into()), None]]), Some(vec![vec![Some("a\tb".to_owned()), None]]));
         assert_eq!(read(&vec![vec![Some("cut o…".into())]]), None);
-        assert_eq!(rows.put(&Vec::new()), "DELETE FROM t WHERE id = 1; ");
-        let put = rows.put(&vec![vec![Some("1".into()), None], vec![Some("2".into()), Some("it's".into())]]);
+        assert_eq!(rows.replace(&Vec::new()), "DELETE FROM t WHERE id = 1; ");
+        let replace = rows.replace(&vec![vec![Some("1".into()), None], vec![Some("2".into()), Some("it's".into())]]);
         assert!(
-            put.ends_with("INSERT INTO t (id, \"Ä\") OVERRIDING SYSTEM VALUE VALUES ('1', NULL), ('2', 'it''s')"),
-            "{put}"
+            replace.ends_with("INSERT INTO t (id, \"Ä\") OVERRIDING SYSTEM VALUE VALUES ('1', NULL), ('2', 'it''s')"),
+            "{replace}"
         );
     }
 }

@@ -1,9 +1,9 @@
 //! SQL on the rows that all groups share. Each version of a row has a name, and the name of the version that it was derived from.
 
 use crate::model::NodeName;
-use crate::model::lab::groups::CLIENTS_EACH;
-use crate::model::primaries::row_changes::Mix;
-use crate::model::primaries::shared_rows::Settling;
+use crate::model::lab::groups::CLIENTS_PER_GROUP;
+use crate::model::primaries::row_changes::WriteMix;
+use crate::model::primaries::shared_rows::ConflictPolicy;
 use crate::pg::quote::literal;
 
 /// The shared rows, the journal of all their changes, and markers, which show whether a group's last write has arrived elsewhere. All are published.
@@ -66,12 +66,12 @@ GRANT SELECT ON replab.changes, replab.lost TO replab_lesson;
 ";
 
 /// Keys up to this one are for conflicts on demand, the higher ones for the writers.
-const HOT: i32 = 1_000;
+const MAX_CONFLICT_KEY: i32 = 1_000;
 /// The maximum number of groups: each has its own keys.
-const GROUPS: i32 = 26;
+const MAX_GROUPS: i32 = 26;
 /// The next key for a conflict. A key that was used before would mix up what became of two rows.
-pub fn next() -> String {
-    format!("SELECT coalesce(max(item), 0) + 1 FROM replab.changes WHERE item <= {HOT}")
+pub fn next_key() -> String {
+    format!("SELECT coalesce(max(item), 0) + 1 FROM replab.changes WHERE item <= {MAX_CONFLICT_KEY}")
 }
 /// How many changes of each server have arrived here, and from how many of them no row here descends. No rows on a standby, which is never queried.
 pub(in crate::pg) const WRITTEN: &str = "\
@@ -90,27 +90,27 @@ pub(in crate::pg) fn lost(ids: &[i32]) -> String {
     format!("SELECT version FROM replab.lost WHERE item = ANY ({})", array(ids))
 }
 /// Makes a new primary skip keys that the old one may have issued and that other servers already have.
-pub const LEAVE_KEYS_OUT: &str = "SELECT setval('replab.keys', nextval('replab.keys') + 1000)";
+pub const SKIP_ISSUED_KEYS: &str = "SELECT setval('replab.keys', nextval('replab.keys') + 1000)";
 
 /// The writers' statement: always a new row in `replab.writes`, and in the same transaction the changes that `mix` wants. A changed row's value
-/// names the write. A client's number shows its group (`CLIENTS_EACH`), and each group has its own keys.
-pub fn write(mix: Option<Mix>) -> String {
-    let Some(Mix { updates, deletes, rows }) = mix else { return super::INSERT.to_owned() };
+/// names the write. A client's number shows its group (`CLIENTS_PER_GROUP`), and each group has its own keys.
+pub fn write(mix: Option<WriteMix>) -> String {
+    let Some(WriteMix { updates, deletes, rows }) = mix else { return super::INSERT.to_owned() };
     let changes = updates + deletes;
     format!(
         "\
 WITH dice AS MATERIALIZED (
-    SELECT random() * 100 AS n, count(*) >= {rows} AS full_house FROM replab.items WHERE id > {HOT} AND NOT gone
+    SELECT random() * 100 AS n, count(*) >= {rows} AS full_house FROM replab.items WHERE id > {MAX_CONFLICT_KEY} AND NOT gone
 ), hot AS MATERIALIZED (
-    SELECT i.id, n FROM replab.items i, dice WHERE i.id > {HOT} AND NOT gone AND full_house AND n < {changes} ORDER BY random() LIMIT 1
-), told AS (SELECT 'write ' || $2 || ' of client ' || (($1 - 1) % {CLIENTS_EACH} + 1) AS text
+    SELECT i.id, n FROM replab.items i, dice WHERE i.id > {MAX_CONFLICT_KEY} AND NOT gone AND full_house AND n < {changes} ORDER BY random() LIMIT 1
+), told AS (SELECT 'write ' || $2 || ' of client ' || (($1 - 1) % {CLIENTS_PER_GROUP} + 1) AS text
 ), changed AS (
     UPDATE replab.items i SET value = text FROM hot, told WHERE i.id = hot.id AND n < {updates}
 ), deleted AS (
     DELETE FROM replab.items i USING hot WHERE i.id = hot.id AND n >= {updates}
 ), made AS (
     INSERT INTO replab.items (id, value)
-    SELECT {HOT} + {GROUPS} * nextval('replab.keys') + ($1 - 1) / {CLIENTS_EACH}, text FROM dice, told WHERE n < {changes} AND NOT full_house
+    SELECT {MAX_CONFLICT_KEY} + {MAX_GROUPS} * nextval('replab.keys') + ($1 - 1) / {CLIENTS_PER_GROUP}, text FROM dice, told WHERE n < {changes} AND NOT full_house
 )
 {}",
         super::INSERT
@@ -127,13 +127,13 @@ SELECT id, value, writer, version, made_from, code, gone, at::text, changed, hom
 FROM replab.items i, later ORDER BY id";
 
 /// Writes a new marker and returns it. Always a new row: a server that subscribed later has no old one to update.
-pub(in crate::pg) fn mark(sender: &str) -> String {
+pub(in crate::pg) fn write_marker(sender: &str) -> String {
     format!(
         "INSERT INTO replab.passed (sender, mark) VALUES ({}, clock_timestamp()::text) RETURNING mark",
         literal(sender)
     )
 }
-pub(in crate::pg) fn marked(sender: &str, mark: &str) -> String {
+pub(in crate::pg) fn has_marker(sender: &str, mark: &str) -> String {
     format!("SELECT 1 FROM replab.passed WHERE sender = {} AND mark = {}", literal(sender), literal(mark))
 }
 
@@ -162,15 +162,15 @@ pub fn with_ids(ids: &[i32]) -> String {
 /// Installs a conflict policy. One trigger fires only for changes from other servers (manual, ALTER TABLE, ENABLE REPLICA TRIGGER).
 /// Another turns a deleted row into a tombstone, because a change of a missing row would fire nothing. Applying a change reads no clock: both
 /// rows have their own time, and the writer's name decides where that is the same.
-pub fn settle(settling: Settling) -> String {
-    let wins = match settling {
-        Settling::Off => return UNSETTLE.to_owned(),
-        Settling::Owners => return format!("{UNSETTLE}; {GUARD}"),
-        Settling::LastWriter => "(new.at, new.writer) > (mine.at, mine.writer)",
-        Settling::FirstWriter => "new.made_from = mine.version OR (new.at, new.writer) < (mine.at, mine.writer)",
+pub fn set_conflict_policy(policy: ConflictPolicy) -> String {
+    let wins = match policy {
+        ConflictPolicy::Off => return DROP_CONFLICT_POLICY.to_owned(),
+        ConflictPolicy::Owners => return format!("{DROP_CONFLICT_POLICY}; {GUARD}"),
+        ConflictPolicy::LastWriter => "(new.at, new.writer) > (mine.at, mine.writer)",
+        ConflictPolicy::FirstWriter => "new.made_from = mine.version OR (new.at, new.writer) < (mine.at, mine.writer)",
     };
     format!(
-        "{UNSETTLE}; \
+        "{DROP_CONFLICT_POLICY}; \
 CREATE FUNCTION replab.settle() RETURNS trigger LANGUAGE plpgsql AS $$
 DECLARE mine replab.items;
 BEGIN
@@ -192,7 +192,7 @@ END $$; \
 CREATE TRIGGER bury BEFORE DELETE ON replab.items FOR EACH ROW EXECUTE FUNCTION replab.bury()"
     )
 }
-const UNSETTLE: &str = "DROP FUNCTION IF EXISTS replab.settle, replab.bury, replab.guard CASCADE";
+const DROP_CONFLICT_POLICY: &str = "DROP FUNCTION IF EXISTS replab.settle, replab.bury, replab.guard CASCADE";
 /// Rows are changed only where they were created. An ordinary trigger lets changes from other servers in; a CHECK would stop their apply worker.
 const GUARD: &str = "\
 CREATE FUNCTION replab.guard() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -208,7 +208,7 @@ pub const REFUSED: &str = "P0001";
 
 /// Gives the session an origin (manual, "Replication Progress Tracking"), so that its changes aren't replicated: subscriptions with `origin = none` get only changes without
 /// one. In the replica role ordinary triggers don't fire, so a deletion stays one and no version gets a new name.
-pub const TAKE_ORIGIN: [&str; 3] = [
+pub const SET_UP_ORIGIN: [&str; 3] = [
     "SELECT pg_replication_origin_create('replab_mend') \
      WHERE NOT EXISTS (SELECT FROM pg_replication_origin WHERE roname = 'replab_mend')",
     "SELECT pg_replication_origin_session_setup('replab_mend')",
@@ -225,7 +225,7 @@ pub fn as_lesson(text: &str) -> String {
         literal(text)
     )
 }
-/// A text after [`TAKE_ORIGIN`], as the user would type it.
-pub fn alone(text: &str) -> String {
-    format!("{}; {text}", TAKE_ORIGIN.join("; "))
+/// A text after [`SET_UP_ORIGIN`], as the user would type it.
+pub fn without_replication(text: &str) -> String {
+    format!("{}; {text}", SET_UP_ORIGIN.join("; "))
 }

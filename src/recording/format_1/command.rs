@@ -7,7 +7,7 @@ use serde::Deserialize;
 use crate::model::NodeName;
 use crate::model::commands::{Rate, RejoinMethod};
 use crate::model::failover::detector::AutoFailover;
-use crate::model::network::links::{Harm, Which};
+use crate::model::network::links::{LinkFaultKind, LinkSelector};
 use crate::model::replication::sync_rule::SyncRule;
 
 #[derive(Deserialize)]
@@ -41,8 +41,8 @@ pub(super) enum Command {
     Remove(NodeName),
     PauseReplay(NodeName),
     ResumeReplay(NodeName),
-    Link(Harm, Which),
-    Heal(Option<Which>),
+    Link(LinkFaultKind, LinkSelector),
+    Heal(Option<LinkSelector>),
     Heartbeat(bool),
     Verify,
     Reset,
@@ -89,9 +89,9 @@ impl fmt::Display for Command {
             Self::Remove(node) => write!(f, "remove {node}"),
             Self::PauseReplay(node) => write!(f, "replay pause {node}"),
             Self::ResumeReplay(node) => write!(f, "replay resume {node}"),
-            Self::Link(Harm::Cut, Which::Of(end)) => write!(f, "isolate {end}"),
-            Self::Link(harm @ (Harm::Cut | Harm::Refuse), which) => write!(f, "{} {which}", harm.verb()),
-            Self::Link(harm, which) => write!(f, "{} {which} {}", harm.verb(), harm.amount()),
+            Self::Link(LinkFaultKind::Cut, LinkSelector::Of(end)) => write!(f, "isolate {end}"),
+            Self::Link(fault_kind @ (LinkFaultKind::Cut | LinkFaultKind::Refuse), which) => write!(f, "{} {which}", fault_kind.verb()),
+            Self::Link(fault_kind, which) => write!(f, "{} {which} {}", fault_kind.verb(), fault_kind.amount()),
             Self::Heal(None) => f.write_str("heal"),
             Self::Heal(Some(which)) => write!(f, "heal {which}"),
             Self::Heartbeat(true) => f.write_str("heartbeat on"),

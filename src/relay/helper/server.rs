@@ -16,12 +16,12 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use yamux::Mode;
 
-use crate::relay::dial::{DIAL_LIMIT, Dialled, tcp};
-use crate::relay::helper::orders::{ORDERS, Order, Report, Upstream, Wanted, send};
-use crate::relay::streams::{Tunnel, share};
-use crate::relay::{Door, Reading, Relay, thread};
+use crate::relay::dial::{DIAL_TIMEOUT, DialTarget, tcp};
+use crate::relay::helper::messages::{CONTROL_STREAM, HelperRequest, HelperReport, RelayUpstream, DesiredRelayState, send};
+use crate::relay::streams::{Tunnel, multiplex};
+use crate::relay::{ListenAddress, RelayStats, Relay, thread};
 
-const COUNT_EVERY: Duration = Duration::from_millis(100);
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs the helper until its stream ends.
 pub fn main() -> io::Result<()> {
@@ -36,12 +36,12 @@ fn stdio() -> io::Result<impl AsyncRead + AsyncWrite + Unpin> {
 }
 
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
-    let (_opener, mut come, shared) = share(stream, Mode::Server);
+    let (_opener, mut incoming, shared) = multiplex(stream, Mode::Server);
     let work = async {
         let mut tunnels = JoinSet::new();
         loop {
             tokio::select! {
-                Some(tunnel) = come.recv() => drop(tunnels.spawn(serve_tunnel(tunnel))),
+                Some(tunnel) = incoming.recv() => drop(tunnels.spawn(serve_tunnel(tunnel))),
                 Some(Ok(Some(done))) = tunnels.join_next() => return done,
             }
         }
@@ -55,7 +55,7 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
 /// Dispatches one connection by its first byte. Returns Some with the result if it was the control connection.
 async fn serve_tunnel(mut tunnel: Tunnel) -> Option<io::Result<()>> {
     match tunnel.read_u8().await.ok()? {
-        ORDERS => return Some(obey(tunnel).await),
+        CONTROL_STREAM => return Some(serve_control(tunnel).await),
         // A connection that fails or breaks off ends alone.
         length => drop(tunnel_to_address(tunnel, length).await),
     }
@@ -63,43 +63,43 @@ async fn serve_tunnel(mut tunnel: Tunnel) -> Option<io::Result<()>> {
 }
 
 /// A relay with its last applied state and last reported counters.
-struct Hosted {
+struct HostedRelay {
     relay: Relay,
-    dial: watch::Sender<Option<Dialled>>,
-    ordered: Wanted,
-    counted: Reading,
+    dial: watch::Sender<Option<DialTarget>>,
+    applied: DesiredRelayState,
+    reported: RelayStats,
 }
 
-impl Hosted {
+impl HostedRelay {
     fn open(port: u16) -> io::Result<Self> {
         let (dial, upstream) = watch::channel(None);
-        let relay = Relay::at(Door::of_container(port), upstream)?;
-        Ok(Self { relay, dial, ordered: Wanted::default(), counted: Reading::default() })
+        let relay = Relay::at(ListenAddress::of_container(port), upstream)?;
+        Ok(Self { relay, dial, applied: DesiredRelayState::default(), reported: RelayStats::default() })
     }
 
-    fn obey(&mut self, wanted: Wanted) {
-        self.relay.set(wanted.faults);
-        if wanted.upstream != self.ordered.upstream {
-            self.dial.send_replace(wanted.upstream.as_ref().map(|upstream| match upstream {
-                Upstream::At(address) => Dialled::Tcp(*address),
-                Upstream::Nowhere => Dialled::Nowhere,
+    fn apply(&mut self, desired: DesiredRelayState) {
+        self.relay.set(desired.faults);
+        if desired.upstream != self.applied.upstream {
+            self.dial.send_replace(desired.upstream.as_ref().map(|upstream| match upstream {
+                RelayUpstream::At(address) => DialTarget::Tcp(*address),
+                RelayUpstream::Down => DialTarget::Down,
             }));
         }
-        if wanted.hung_up > self.ordered.hung_up {
+        if desired.hung_up > self.applied.hung_up {
             self.relay.hang_up();
         }
-        if wanted.answers > self.ordered.answers {
-            self.relay.upstream_answers();
+        if desired.answers > self.applied.answers {
+            self.relay.notify_upstream_ready();
         }
-        self.ordered = wanted;
+        self.applied = desired;
     }
 }
 
-async fn obey(orders: Tunnel) -> io::Result<()> {
+async fn serve_control(orders: Tunnel) -> io::Result<()> {
     let (read, mut write) = split(orders);
     let mut orders = BufReader::new(read).lines();
-    let mut relays: BTreeMap<u16, Hosted> = BTreeMap::new();
-    let mut clock = interval(COUNT_EVERY);
+    let mut relays: BTreeMap<u16, HostedRelay> = BTreeMap::new();
+    let mut clock = interval(REPORT_INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let order = tokio::select! {
@@ -110,12 +110,12 @@ async fn obey(orders: Tunnel) -> io::Result<()> {
             _ = clock.tick() => None,
         };
         match order {
-            Some(Order::Relay(port, None)) => drop(relays.remove(&port)),
-            Some(Order::Relay(port, Some(wanted))) => match relays.entry(port) {
-                Entry::Occupied(known) => known.into_mut().obey(wanted),
-                Entry::Vacant(place) => place.insert(Hosted::open(port)?).obey(wanted),
+            Some(HelperRequest::Relay(port, None)) => drop(relays.remove(&port)),
+            Some(HelperRequest::Relay(port, Some(desired))) => match relays.entry(port) {
+                Entry::Occupied(known) => known.into_mut().apply(desired),
+                Entry::Vacant(slot) => slot.insert(HostedRelay::open(port)?).apply(desired),
             },
-            Some(Order::Count(number)) => report(&mut write, &mut relays, Some(number)).await?,
+            Some(HelperRequest::Count(number)) => report(&mut write, &mut relays, Some(number)).await?,
             None => report(&mut write, &mut relays, None).await?,
         }
     }
@@ -124,18 +124,18 @@ async fn obey(orders: Tunnel) -> io::Result<()> {
 /// Sends the changed counters, then the sync request's number, if any.
 async fn report(
     to: &mut WriteHalf<Tunnel>,
-    relays: &mut BTreeMap<u16, Hosted>,
-    question: Option<u64>,
+    relays: &mut BTreeMap<u16, HostedRelay>,
+    sync_number: Option<u64>,
 ) -> io::Result<()> {
-    let mut news = Vec::new();
+    let mut reports = Vec::new();
     for (port, hosted) in relays {
-        let now = hosted.relay.reading();
-        if std::mem::replace(&mut hosted.counted, now) != now {
-            news.push(Report::Passed(*port, now));
+        let now = hosted.relay.stats();
+        if std::mem::replace(&mut hosted.reported, now) != now {
+            reports.push(HelperReport::Passed(*port, now));
         }
     }
-    news.extend(question.map(Report::Counted));
-    if news.is_empty() { Ok(()) } else { send(to, &news).await }
+    reports.extend(sync_number.map(HelperReport::Counted));
+    if reports.is_empty() { Ok(()) } else { send(to, &reports).await }
 }
 
 /// Connects to the address that comes first, confirms that by one byte, and then copies both ways.
@@ -143,7 +143,7 @@ async fn tunnel_to_address(mut near: Tunnel, length: u8) -> io::Result<()> {
     let mut to = vec![0; length.into()];
     near.read_exact(&mut to).await?;
     let to = String::from_utf8_lossy(&to).parse().map_err(io::Error::other)?;
-    let mut far = timeout(DIAL_LIMIT, tcp(to)).await??;
+    let mut far = timeout(DIAL_TIMEOUT, tcp(to)).await??;
     near.write_u8(1).await?;
     copy_bidirectional(&mut near, &mut far).await.map(drop)
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 
 use super::container::Container;
-use super::failure::{Failed as _, plain, unless_missing};
+use super::failure::{ErrorContext as _, plain, unless_missing};
 use super::text::quoted;
 use crate::runtime::{NodeFile, NodePath, Result};
 
@@ -20,13 +20,13 @@ pub(super) const DATA: &str = "/replab/data";
 pub(super) const NEW_DATA: &str = "/replab/data.new";
 pub(super) const PRIVATE: &str = "/replab/private";
 /// Exists once a node's first files are written: see `node.sh`.
-const LAID: &str = "/replab/laid";
+const FILES_WRITTEN_MARK: &str = "/replab/laid";
 /// Not empty if the container is to be kept when it starts: see `node.sh`.
 const KEPT_MARK: &str = "/replab/held";
-const READ_BYTES: usize = 16 * 1024 * 1024;
+const MAX_READ_BYTES: usize = 16 * 1024 * 1024;
 /// How often a file is requested if the answer makes no sense, and the pause between.
 const READ_TRIES: usize = 5;
-const READ_AGAIN: Duration = Duration::from_millis(200);
+const READ_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The server's account in the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,29 +35,29 @@ pub(super) struct Account {
     pub(super) gid: u32,
 }
 
-pub(super) fn path(place: &NodePath) -> String {
-    match place {
+pub(super) fn path(node_path: &NodePath) -> String {
+    match node_path {
         NodePath::Data(name) => format!("{DATA}/{name}"),
         NodePath::Private(name) => format!("{PRIVATE}/{name}"),
     }
 }
 
 /// The path in the container. Fails if the name escapes its directory.
-fn checked_path(place: &NodePath) -> Result<String> {
-    if !place.is_inside() || place.name().contains('\0') {
-        return Err(plain("place a file", format!("`{}` leaves the node's directory", place.name())));
+fn checked_path(node_path: &NodePath) -> Result<String> {
+    if !node_path.is_inside() || node_path.name().contains('\0') {
+        return Err(plain("place a file", format!("`{}` leaves the node's directory", node_path.name())));
     }
-    Ok(path(place))
+    Ok(path(node_path))
 }
 
 /// An archive under construction; one account owns all its entries.
-pub(super) struct Pack {
+pub(super) struct TarArchive {
     tar: tar::Builder<Vec<u8>>,
     account: Account,
     now: u64,
 }
 
-impl Pack {
+impl TarArchive {
     pub(super) fn new(account: Account) -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
         Self { tar: tar::Builder::new(Vec::new()), account, now }
@@ -72,10 +72,10 @@ impl Pack {
     }
 
     pub(super) fn node_files(mut self, files: &[NodeFile]) -> Result<Self> {
-        for NodeFile { place, text } in files {
-            let path = checked_path(place)?;
-            let base = path.len() - place.name().len();
-            for (at, _) in place.name().match_indices('/') {
+        for NodeFile { path: node_path, text } in files {
+            let path = checked_path(node_path)?;
+            let base = path.len() - node_path.name().len();
+            for (at, _) in node_path.name().match_indices('/') {
                 self = self.dir(&path[..base + at])?;
             }
             self = self.file(&path, text)?;
@@ -84,13 +84,13 @@ impl Pack {
     }
 
     pub(super) fn first_files(self, files: &[NodeFile]) -> Result<Self> {
-        self.node_files(files)?.file(LAID, "")
+        self.node_files(files)?.file(FILES_WRITTEN_MARK, "")
     }
 
     /// The directories of a node without data, and the script of its first process.
     pub(super) fn skeleton(self) -> Result<Self> {
-        let folders = self.dir("/replab")?.dir(DATA)?.dir(PRIVATE)?;
-        folders.entry("/replab/node.sh", 0o500, tar::EntryType::Regular, include_str!("node.sh"))
+        let dirs = self.dir("/replab")?.dir(DATA)?.dir(PRIVATE)?;
+        dirs.entry("/replab/node.sh", 0o500, tar::EntryType::Regular, include_str!("node.sh"))
     }
 
     pub(super) fn mark_kept(self, kept: bool) -> Result<Self> {
@@ -122,17 +122,17 @@ impl Pack {
 /// A shell script that writes a node's first files, run by the server's own user.
 pub(super) fn script(files: &[NodeFile]) -> Result<String> {
     let mut script = String::new();
-    for NodeFile { place, text } in files {
-        let path = checked_path(place)?;
+    for NodeFile { path: node_path, text } in files {
+        let path = checked_path(node_path)?;
         if text.contains('\0') {
             return Err(plain("place a file", "its text has a zero byte"));
         }
-        if let Some((folder, _)) = path.rsplit_once('/').filter(|_| place.name().contains('/')) {
-            script += &format!("mkdir -p {} || exit 125\n", quoted(folder));
+        if let Some((dir, _)) = path.rsplit_once('/').filter(|_| node_path.name().contains('/')) {
+            script += &format!("mkdir -p {} || exit 125\n", quoted(dir));
         }
         script += &format!("printf %s {} >{} || exit 125\n", quoted(text), quoted(&path));
     }
-    Ok(format!("{script}: >{LAID}\n"))
+    Ok(format!("{script}: >{FILES_WRITTEN_MARK}\n"))
 }
 
 /// The text of one file of a container. None only if the engine answers "not found". An answer without
@@ -145,8 +145,8 @@ pub(super) async fn read(container: &Container, path: &str) -> Result<Option<Str
             // The container itself may be the missing thing.
             return container.inspect().await.map(|_| None);
         };
-        if packed.len() > READ_BYTES {
-            return Err(plain(what, format!("{path} has more than {READ_BYTES} bytes")));
+        if packed.len() > MAX_READ_BYTES {
+            return Err(plain(what, format!("{path} has more than {MAX_READ_BYTES} bytes")));
         }
         match only_file(&packed) {
             Ok(text) => return Ok(Some(text)),
@@ -155,7 +155,7 @@ pub(super) async fn read(container: &Container, path: &str) -> Result<Option<Str
             }
             Err(why) => tracing::debug!(what, path, %why, "the engine's answer can't be understood"),
         }
-        tokio::time::sleep(READ_AGAIN).await;
+        tokio::time::sleep(READ_RETRY_DELAY).await;
     }
 }
 
@@ -166,7 +166,7 @@ async fn fetch(container: &Container, path: &str) -> std::result::Result<Vec<u8>
     let mut packed = Vec::new();
     while let Some(part) = parts.try_next().await? {
         packed.extend_from_slice(&part);
-        if packed.len() > READ_BYTES {
+        if packed.len() > MAX_READ_BYTES {
             break;
         }
     }
@@ -191,45 +191,45 @@ fn only_file(packed: &[u8]) -> std::io::Result<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::scripted::Scripted;
+    use super::super::scripted::ScriptedEngine;
     use super::*;
 
-    fn file(place: NodePath) -> NodeFile {
-        NodeFile { place, text: "x".into() }
+    fn file(node_path: NodePath) -> NodeFile {
+        NodeFile { path: node_path, text: "x".into() }
     }
 
     #[test]
-    fn files_belong_to_the_server_alone() {
+    fn files_are_private_to_server_account() {
         let files = [file(NodePath::Data("conf.d/a.conf".into())), file(NodePath::Private("passfile".into()))];
-        let pack = Pack::new(Account { uid: 70, gid: 71 }).node_files(&files).expect("good names");
+        let pack = TarArchive::new(Account { uid: 70, gid: 71 }).node_files(&files).expect("good names");
         let bytes = pack.tar.into_inner().expect("in memory");
         let mut archive = tar::Archive::new(bytes.as_slice());
-        let told = archive.entries().expect("entries").map(|entry| {
+        let listed = archive.entries().expect("entries").map(|entry| {
             let entry = entry.expect("an entry");
             let header = entry.header();
             let ids = (header.uid().expect("uid"), header.gid().expect("gid"));
             assert_eq!(ids, (70, 71));
             (entry.path().expect("a path").display().to_string(), header.mode().expect("a mode"))
         });
-        let told: Vec<_> = told.collect();
+        let listed: Vec<_> = listed.collect();
         let want =
             [("replab/data/conf.d", 0o700), ("replab/data/conf.d/a.conf", 0o600), ("replab/private/passfile", 0o600)];
-        assert_eq!(told, want.map(|(path, mode)| (path.to_owned(), mode)));
+        assert_eq!(listed, want.map(|(path, mode)| (path.to_owned(), mode)));
     }
 
     #[test]
-    fn a_script_lays_files_and_says_so_last() {
+    fn script_writes_marker_last() {
         let text = "it's $HOME\nand `more`\n".to_owned();
-        let file = NodeFile { place: NodePath::Data("conf.d/a.conf".into()), text };
-        let laid = script(&[file]).expect("a script");
+        let file = NodeFile { path: NodePath::Data("conf.d/a.conf".into()), text };
+        let generated = script(&[file]).expect("a script");
         assert!(
-            laid.starts_with("mkdir -p '/replab/data/conf.d' || exit 125\nprintf %s 'it'\\''s $HOME\nand `more`\n' >")
+            generated.starts_with("mkdir -p '/replab/data/conf.d' || exit 125\nprintf %s 'it'\\''s $HOME\nand `more`\n' >")
         );
-        assert!(laid.ends_with("\n: >/replab/laid\n"));
+        assert!(generated.ends_with("\n: >/replab/laid\n"));
     }
 
     fn packed(text: &str) -> Vec<u8> {
-        let pack = Pack::new(Account { uid: 1, gid: 1 }).file("/replab/x", text).expect("a file");
+        let pack = TarArchive::new(Account { uid: 1, gid: 1 }).file("/replab/x", text).expect("a file");
         pack.tar.into_inner().expect("in memory")
     }
 
@@ -237,7 +237,7 @@ mod tests {
         let mut all: Vec<_> =
             answers.into_iter().map(|(status, body)| ("GET", "/containers/c1/archive", status, body)).collect();
         all.push(("GET", "/containers/c1/json", container, br#"{"Id":"c1"}"#.to_vec()));
-        read(&Scripted::new(all).container(), "/replab/x").await
+        read(&ScriptedEngine::new(all).container(), "/replab/x").await
     }
 
     #[tokio::test]
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn no_name_leads_out_of_the_node() {
+    fn path_traversal_is_rejected() {
         for name in ["", "../x", "/etc/passwd", "a/../../b", "a//b", "."] {
             assert!(checked_path(&NodePath::Data(name.into())).is_err(), "{name}");
         }

@@ -6,90 +6,90 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::failure::{Failed as _, plain};
-use crate::runtime::{Leftover, Result, entries, is_own_folder};
+use super::failure::{ErrorContext as _, plain};
+use crate::runtime::{Leftover, Result, entries, is_own_dir};
 
 /// The kind of these leftovers.
 pub const BUILD: &str = "image build";
 /// Prefix of the directories' names. The image's name follows as the recipe writes it, a dot, and `mktemp`'s random characters.
-const BEGIN: &str = "replab-image.";
-const RANDOM: usize = 8;
+const PREFIX: &str = "replab-image.";
+const SUFFIX_LEN: usize = 8;
 const LOCKS: &str = "/run/replab-image";
 /// The recipe's working directory unless TMPDIR is set.
-const USUAL: &str = "/var/tmp";
+const DEFAULT_TMPDIR: &str = "/var/tmp";
 
 /// The directories of this user's builds that no longer run.
 pub fn abandoned_builds() -> Vec<Leftover> {
-    let mut named = vec![PathBuf::from(USUAL)];
-    named.extend(std::env::var_os("TMPDIR").map(PathBuf::from).filter(|place| place.is_absolute()));
-    let mut places: Vec<PathBuf> = named.iter().filter_map(|place| fs::canonicalize(place).ok()).collect();
-    places.sort();
-    places.dedup();
-    let folders = places.iter().flat_map(|place| entries(place)).filter(|folder| is_ours(folder));
-    let over = folders.filter(|folder| matches!(lock_of(Path::new(LOCKS), folder), Ok(Lock::Free(_))));
-    over.map(|folder| Leftover::abandoned(BUILD, &folder)).collect()
+    let mut named = vec![PathBuf::from(DEFAULT_TMPDIR)];
+    named.extend(std::env::var_os("TMPDIR").map(PathBuf::from).filter(|parent| parent.is_absolute()));
+    let mut parents: Vec<PathBuf> = named.iter().filter_map(|parent| fs::canonicalize(parent).ok()).collect();
+    parents.sort();
+    parents.dedup();
+    let dirs = parents.iter().flat_map(|parent| entries(parent)).filter(|dir| is_ours(dir));
+    let finished = dirs.filter(|dir| matches!(lock_of(Path::new(LOCKS), dir), Ok(BuildLock::Free(_))));
+    finished.map(|dir| Leftover::abandoned(BUILD, &dir)).collect()
 }
 
 /// Removes one after checking it again, while no build of that image can start.
 pub fn remove_build(left: &Leftover) -> Result<()> {
-    let (folder, what) = (Path::new(&left.id), format!("remove {}", left.name));
-    if fs::symlink_metadata(folder).is_err_and(|e| e.kind() == ErrorKind::NotFound) {
+    let (dir, what) = (Path::new(&left.id), format!("remove {}", left.name));
+    if fs::symlink_metadata(dir).is_err_and(|e| e.kind() == ErrorKind::NotFound) {
         return Ok(());
     }
-    if !is_ours(folder) {
+    if !is_ours(dir) {
         return Err(plain(what, "it isn't an image build's directory, or not this user's"));
     }
-    let Lock::Free(lock) = lock_of(Path::new(LOCKS), folder).failed(&what)? else {
+    let BuildLock::Free(lock) = lock_of(Path::new(LOCKS), dir).failed(&what)? else {
         return Err(plain(what, "a build of this image is in progress"));
     };
-    unmount_below(folder).failed(&what)?;
-    fs::remove_dir_all(folder).failed(&what)?;
+    unmount_below(dir).failed(&what)?;
+    fs::remove_dir_all(dir).failed(&what)?;
     drop(lock);
     Ok(())
 }
 
-fn is_ours(folder: &Path) -> bool {
-    image_of(folder).is_some() && is_own_folder(folder)
+fn is_ours(dir: &Path) -> bool {
+    image_of(dir).is_some() && is_own_dir(dir)
 }
 
-fn image_of(folder: &Path) -> Option<&str> {
-    let (image, random) = folder.file_name()?.to_str()?.strip_prefix(BEGIN)?.rsplit_once('.')?;
+fn image_of(dir: &Path) -> Option<&str> {
+    let (image, random) = dir.file_name()?.to_str()?.strip_prefix(PREFIX)?.rsplit_once('.')?;
     let plain = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
-    (!image.is_empty() && plain(image) && random.len() == RANDOM && plain(random)).then_some(image)
+    (!image.is_empty() && plain(image) && random.len() == SUFFIX_LEN && plain(random)).then_some(image)
 }
 
-enum Lock {
+enum BuildLock {
     /// No build can run while this file is held. None if there never was a lock.
     Free(Option<File>),
-    Taken,
+    Held,
 }
 
-fn lock_of(locks: &Path, folder: &Path) -> io::Result<Lock> {
-    let file = match File::open(locks.join(format!("{}.lock", image_of(folder).unwrap_or_default()))) {
-        Err(e) if e.kind() == ErrorKind::NotFound => return Ok(Lock::Free(None)),
+fn lock_of(locks: &Path, dir: &Path) -> io::Result<BuildLock> {
+    let file = match File::open(locks.join(format!("{}.lock", image_of(dir).unwrap_or_default()))) {
+        Err(e) if e.kind() == ErrorKind::NotFound => return Ok(BuildLock::Free(None)),
         file => file?,
     };
     match file.try_lock() {
-        Ok(()) => Ok(Lock::Free(Some(file))),
-        Err(TryLockError::WouldBlock) => Ok(Lock::Taken),
+        Ok(()) => Ok(BuildLock::Free(Some(file))),
+        Err(TryLockError::WouldBlock) => Ok(BuildLock::Held),
         Err(TryLockError::Error(e)) => Err(e),
     }
 }
 
 /// A killed build may have left file systems of this machine mounted in its directory: nothing in those may be deleted.
-fn unmount_below(folder: &Path) -> io::Result<()> {
-    for mounted in mounted_below(folder) {
+fn unmount_below(dir: &Path) -> io::Result<()> {
+    for mounted in mounted_below(dir) {
         Command::new("umount").arg("-l").arg(mounted).status()?;
     }
-    let left = mounted_below(folder);
+    let left = mounted_below(dir);
     if left.is_empty() { Ok(()) } else { Err(io::Error::other(format!("{} is still mounted", left.join(", ")))) }
 }
 
 /// The innermost mount comes first.
-fn mounted_below(folder: &Path) -> Vec<String> {
+fn mounted_below(dir: &Path) -> Vec<String> {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let points = mounts.lines().rev().filter_map(|line| line.split(' ').nth(1));
-    points.filter(|point| Path::new(point).starts_with(folder)).map(str::to_owned).collect()
+    points.filter(|point| Path::new(point).starts_with(dir)).map(str::to_owned).collect()
 }
 
 #[cfg(test)]
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_of_the_recipe_count() {
+    fn only_recipe_directory_names_match() {
         let image = |name: &str| image_of(&Path::new("/var/tmp").join(name)).map(str::to_owned);
         assert_eq!(image("replab-image.replab_postgres_18.a1B2c3D4").as_deref(), Some("replab_postgres_18"));
         for name in
@@ -108,13 +108,13 @@ mod tests {
     }
 
     #[test]
-    fn a_build_that_goes_on_has_its_lock() {
+    fn running_build_holds_its_lock() {
         let locks = tempfile::tempdir().expect("a directory");
-        let folder = Path::new("/var/tmp/replab-image.x_1.a1B2c3D4");
-        assert!(matches!(lock_of(locks.path(), folder), Ok(Lock::Free(None))), "there never was a build");
+        let dir = Path::new("/var/tmp/replab-image.x_1.a1B2c3D4");
+        assert!(matches!(lock_of(locks.path(), dir), Ok(BuildLock::Free(None))), "there never was a build");
         let file = File::create(locks.path().join("x_1.lock")).expect("a lock");
-        assert!(matches!(lock_of(locks.path(), folder), Ok(Lock::Free(Some(_)))), "nobody has it");
+        assert!(matches!(lock_of(locks.path(), dir), Ok(BuildLock::Free(Some(_)))), "nobody has it");
         file.lock().expect("locked");
-        assert!(matches!(lock_of(locks.path(), folder), Ok(Lock::Taken)), "a build has it");
+        assert!(matches!(lock_of(locks.path(), dir), Ok(BuildLock::Held)), "a build has it");
     }
 }

@@ -17,11 +17,11 @@ pub(super) const PORT: u16 = 5432;
 /// The same, as engines name it.
 pub(super) const TCP_PORT: &str = "5432/tcp";
 /// Limits of every container with PostgreSQL.
-pub(super) const SERVER_LIMITS: Limits = Limits { memory_mb: 512, processes: 512, shared_mb: 128 };
+pub(super) const SERVER_LIMITS: ContainerLimits = ContainerLimits { memory_mb: 512, processes: 512, shared_mb: 128 };
 const MEGABYTE: i64 = 1024 * 1024;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
+pub(super) struct ContainerLimits {
     /// Includes the page cache of the container's files.
     pub(super) memory_mb: u32,
     pub(super) processes: u32,
@@ -29,7 +29,7 @@ pub(super) struct Limits {
 }
 
 /// No capabilities, no new privileges, and these limits. The caller adds network and mounts.
-pub(super) fn host_config(limits: Limits) -> HostConfig {
+pub(super) fn host_config(limits: ContainerLimits) -> HostConfig {
     let log = [("max-size", "5m"), ("max-file", "2")].map(|(key, value)| (key.to_owned(), value.to_owned()));
     HostConfig {
         cap_drop: Some(vec!["ALL".to_owned()]),
@@ -47,7 +47,7 @@ pub(super) fn host_config(limits: Limits) -> HostConfig {
 /// A container of an image with PostgreSQL. The directories that the image declares as `volumes` get small empty tmpfs
 /// mounts: without them each container would get volumes that nothing uses.
 fn of_image(image: &str, volumes: &[String], entrypoint: &[&str], host: HostConfig) -> ContainerCreateBody {
-    let tmpfs = volumes.iter().map(|folder| (folder.clone(), "size=64k".to_owned())).collect();
+    let tmpfs = volumes.iter().map(|dir| (dir.clone(), "size=64k".to_owned())).collect();
     ContainerCreateBody {
         image: Some(image.to_owned()),
         user: Some(USER.to_owned()),
@@ -59,9 +59,9 @@ fn of_image(image: &str, volumes: &[String], entrypoint: &[&str], host: HostConf
 }
 
 /// A container without a network that isn't a node. `clean` finds it by its label once its creator is gone.
-pub(super) fn offline(image: &str, volumes: &[String], entrypoint: &[&str], maker: &Owner) -> ContainerCreateBody {
+pub(super) fn offline(image: &str, volumes: &[String], entrypoint: &[&str], creator: &Owner) -> ContainerCreateBody {
     let host = HostConfig { network_mode: Some("none".to_owned()), ..host_config(SERVER_LIMITS) };
-    ContainerCreateBody { labels: Some(labels::of_maker(maker)), ..of_image(image, volumes, entrypoint, host) }
+    ContainerCreateBody { labels: Some(labels::of_maker(creator)), ..of_image(image, volumes, entrypoint, host) }
 }
 
 /// A container in a lab's network. `host_port` publishes the server's port at 127.0.0.1; if it is empty, the engine chooses one.

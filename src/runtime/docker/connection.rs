@@ -7,26 +7,26 @@ use std::time::Duration;
 use bollard::models::{SystemInfo, SystemInfoCgroupDriverEnum, SystemInfoCgroupVersionEnum};
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
 
-use super::failure::{Cause as _, Failed as _, hinted};
-use super::host::{self, DEFAULT_SOCKET, Host};
+use super::failure::{Cause as _, ErrorContext as _, hinted};
+use super::host::{self, DEFAULT_SOCKET, EngineHost};
 use super::network;
-use super::ssh::Forward;
+use super::ssh::SshForward;
 use crate::runtime::{Result, RuntimeError};
 
-const CONNECT_LIMIT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for the answer to an ordinary request; streams may take longer.
-const REQUEST_LIMIT: Duration = Duration::from_mins(1);
-const OLDEST_API: (usize, usize) = (1, 41);
-const WHAT: &str = "connect to the Docker engine";
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
+const MIN_API_VERSION: (usize, usize) = (1, 41);
+const OPERATION: &str = "connect to the Docker engine";
 
 /// A connection to a Docker engine.
 #[derive(Clone, Debug)]
 pub struct Engine {
     pub(super) docker: Docker,
-    host: Host,
+    host: EngineHost,
     /// Its socket on this machine; empty if it has none.
     socket: PathBuf,
-    _forward: Option<Arc<Forward>>,
+    _forward: Option<Arc<SshForward>>,
 }
 
 impl Engine {
@@ -38,7 +38,7 @@ impl Engine {
     /// Like `connect`, but None if there is no Docker: no setting names an engine, and the usual socket doesn't exist.
     pub async fn connect_if_any() -> Result<Option<Self>> {
         let host = host::chosen()?;
-        if host == Host::Socket(PathBuf::from(DEFAULT_SOCKET)) && !Path::new(DEFAULT_SOCKET).exists() {
+        if host == EngineHost::Socket(PathBuf::from(DEFAULT_SOCKET)) && !Path::new(DEFAULT_SOCKET).exists() {
             return Ok(None);
         }
         Self::to(host).await.map(Some)
@@ -46,31 +46,31 @@ impl Engine {
 
     /// Connects to the engine behind this socket.
     pub async fn at(socket: &Path) -> Result<Self> {
-        Self::to(Host::Socket(socket.to_owned())).await
+        Self::to(EngineHost::Socket(socket.to_owned())).await
     }
 
-    async fn to(host: Host) -> Result<Self> {
+    async fn to(host: EngineHost) -> Result<Self> {
         let (socket, forward) = match &host {
-            Host::Socket(path) => (path.clone(), None),
-            Host::Ssh(login) => {
-                let forward = Forward::open(login).await?;
+            EngineHost::Socket(path) => (path.clone(), None),
+            EngineHost::Ssh(login) => {
+                let forward = SshForward::open(login).await?;
                 (forward.socket().to_owned(), Some(Arc::new(forward)))
             }
-            Host::Tcp(..) => (PathBuf::new(), None),
+            EngineHost::Tcp(..) => (PathBuf::new(), None),
         };
         let docker = client(&host, &socket, API_DEFAULT_VERSION)?;
-        let negotiated = tokio::time::timeout(CONNECT_LIMIT, docker.negotiate_version()).await;
+        let negotiated = tokio::time::timeout(CONNECT_TIMEOUT, docker.negotiate_version()).await;
         let restart = match host {
-            Host::Socket(_) => "restart it: sudo systemctl restart docker",
-            Host::Ssh(_) | Host::Tcp(..) => "check that an engine listens there",
+            EngineHost::Socket(_) => "restart it: sudo systemctl restart docker",
+            EngineHost::Ssh(_) | EngineHost::Tcp(..) => "check that an engine listens there",
         };
         let docker = negotiated
-            .map_err(|_| hinted(WHAT, format!("{host} doesn't answer"), restart))?
+            .map_err(|_| hinted(OPERATION, format!("{host} doesn't answer"), restart))?
             .map_err(|err| refused(&host, &err))?;
         let api = docker.client_version();
-        if (api.major_version, api.minor_version) < OLDEST_API {
-            let why = format!("its API is {api}, and {}.{} is needed", OLDEST_API.0, OLDEST_API.1);
-            return Err(hinted(WHAT, why, "install Docker 20.10 or newer"));
+        if (api.major_version, api.minor_version) < MIN_API_VERSION {
+            let why = format!("its API is {api}, and {}.{} is needed", MIN_API_VERSION.0, MIN_API_VERSION.1);
+            return Err(hinted(OPERATION, why, "install Docker 20.10 or newer"));
         }
         Ok(Self { docker, host, socket, _forward: forward })
     }
@@ -86,31 +86,31 @@ impl Engine {
     }
 
     /// The engine's address, for messages.
-    pub fn place(&self) -> String {
+    pub fn address(&self) -> String {
         self.host.to_string()
     }
 
     pub(super) fn docker_host(&self) -> String {
         match &self.host {
-            Host::Tcp(address, _) => format!("tcp://{address}"),
-            Host::Socket(_) | Host::Ssh(_) => format!("unix://{}", self.socket.display()),
+            EngineHost::Tcp(address, _) => format!("tcp://{address}"),
+            EngineHost::Socket(_) | EngineHost::Ssh(_) => format!("unix://{}", self.socket.display()),
         }
     }
 
     /// Whether its address is on another machine, or may be.
-    pub(super) fn is_far(&self) -> bool {
-        !matches!(self.host, Host::Socket(_))
+    pub(super) fn is_remote(&self) -> bool {
+        !matches!(self.host, EngineHost::Socket(_))
     }
 
     /// Whether it listens at the usual socket and its networks are on this host: then the ports of its containers are too.
-    pub(super) async fn is_near(&self) -> bool {
+    pub(super) async fn is_local(&self) -> bool {
         let usual = [DEFAULT_SOCKET, "/run/docker.sock"].iter().any(|usual| self.socket == Path::new(usual));
-        usual && network::is_near(&self.docker).await
+        usual && network::is_local(&self.docker).await
     }
 
     /// The directory of the engine's images and containers, if this machine can see it.
     pub async fn root_dir(&self) -> Option<PathBuf> {
-        if self.is_far() {
+        if self.is_remote() {
             return None;
         }
         let info = self.docker.info().await.ok()?;
@@ -125,9 +125,9 @@ impl Engine {
     }
 
     /// Why containers can't be limited to a share of the processors, and what helps, if that is known beforehand.
-    pub async fn no_shares(&self) -> Option<(&'static str, &'static str)> {
+    pub async fn cpu_limit_unsupported(&self) -> Option<(&'static str, &'static str)> {
         let podman = podman_version(&self.docker).await;
-        no_shares(&self.docker.info().await.unwrap_or_default(), podman.as_deref())
+        cpu_limit_unsupported(&self.docker.info().await.unwrap_or_default(), podman.as_deref())
     }
 
     pub(super) fn with_timeout(&self, limit: Duration) -> Docker {
@@ -136,55 +136,55 @@ impl Engine {
 }
 
 /// Over the network with TLS if there are certificates, else unencrypted, as docker does it.
-fn client(host: &Host, socket: &Path, version: &ClientVersion) -> Result<Docker> {
-    let limit = REQUEST_LIMIT.as_secs();
+fn client(host: &EngineHost, socket: &Path, version: &ClientVersion) -> Result<Docker> {
+    let limit = REQUEST_TIMEOUT.as_secs();
     match host {
-        Host::Tcp(address, Some(certificates)) => with_certificates(address, certificates, limit, version),
-        Host::Tcp(address, None) => Docker::connect_with_http(address, limit, version).failed(WHAT),
-        Host::Socket(_) | Host::Ssh(_) => {
-            Docker::connect_with_unix(&socket.to_string_lossy(), limit, version).failed(WHAT)
+        EngineHost::Tcp(address, Some(certificates)) => with_certificates(address, certificates, limit, version),
+        EngineHost::Tcp(address, None) => Docker::connect_with_http(address, limit, version).failed(OPERATION),
+        EngineHost::Socket(_) | EngineHost::Ssh(_) => {
+            Docker::connect_with_unix(&socket.to_string_lossy(), limit, version).failed(OPERATION)
         }
     }
 }
 
 #[cfg(feature = "tls")]
-fn with_certificates(address: &str, folder: &Path, limit: u64, version: &ClientVersion) -> Result<Docker> {
-    let [key, certificate, authority] = ["key.pem", "cert.pem", "ca.pem"].map(|name| folder.join(name));
+fn with_certificates(address: &str, dir: &Path, limit: u64, version: &ClientVersion) -> Result<Docker> {
+    let [key, certificate, authority] = ["key.pem", "cert.pem", "ca.pem"].map(|name| dir.join(name));
     // An engine may not ask for a client certificate: then there is neither a key nor a certificate.
     let has_own = key.exists() || certificate.exists();
     let needed = [&authority, &key, &certificate].into_iter().take(if has_own { 3 } else { 1 });
     if let Some(missing) = needed.into_iter().find(|file| !file.exists()) {
         let hint =
             "set DOCKER_CERT_PATH=DIR to the directory with ca.pem, and cert.pem and key.pem if the engine needs them";
-        return Err(hinted(WHAT, format!("there is no certificate {}", missing.display()), hint));
+        return Err(hinted(OPERATION, format!("there is no certificate {}", missing.display()), hint));
     }
-    Docker::connect_with_ssl(address, &key, &certificate, &authority, limit, version).failed(WHAT)
+    Docker::connect_with_ssl(address, &key, &certificate, &authority, limit, version).failed(OPERATION)
 }
 
 #[cfg(not(feature = "tls"))]
 fn with_certificates(address: &str, _folder: &Path, _limit: u64, _version: &ClientVersion) -> Result<Docker> {
     let why = format!("tcp://{address} needs certificates, but this replab was built without TLS");
-    Err(hinted(WHAT, why, "install it again with its default features; or use ssh://USER@HOST"))
+    Err(hinted(OPERATION, why, "install it again with its default features; or use ssh://USER@HOST"))
 }
 
-fn refused(host: &Host, err: &bollard::errors::Error) -> RuntimeError {
-    let engine_error = err.of(WHAT);
+fn refused(host: &EngineHost, err: &bollard::errors::Error) -> RuntimeError {
+    let engine_error = err.of(OPERATION);
     match host {
-        Host::Socket(_) => engine_error,
-        Host::Ssh(login) => {
+        EngineHost::Socket(_) => engine_error,
+        EngineHost::Ssh(login) => {
             let why =
                 format!("ssh reached {}, but the engine's socket {} did not answer", login.to, login.socket.display());
             let hint = "log in there and try `docker ps`; if that works, its ssh server must allow AllowStreamLocalForwarding. \
                         To use another socket: ssh://USER@HOST/run/user/1000/docker.sock";
-            hinted(WHAT, why, hint)
+            hinted(OPERATION, why, hint)
         }
-        Host::Tcp(..) => {
+        EngineHost::Tcp(..) => {
             let hint = if engine_error.why.contains("certificate") || engine_error.why.contains("alert") {
                 "check that the certificates in DOCKER_CERT_PATH belong to this engine, and that DOCKER_HOST uses the name in the engine's certificate"
             } else {
                 "check that an engine listens there; if it needs certificates, set DOCKER_TLS_VERIFY=1"
             };
-            hinted(WHAT, format!("{host}: {}", engine_error.why), hint)
+            hinted(OPERATION, format!("{host}: {}", engine_error.why), hint)
         }
     }
 }
@@ -200,7 +200,7 @@ fn store(info: &SystemInfo) -> Option<PathBuf> {
     Some(if socket.contains("/docker/") { root.join("containerd/daemon") } else { "/var/lib/containerd".into() })
 }
 
-fn no_shares(info: &SystemInfo, podman: Option<&str>) -> Option<(&'static str, &'static str)> {
+fn cpu_limit_unsupported(info: &SystemInfo, podman: Option<&str>) -> Option<(&'static str, &'static str)> {
     let mut numbers = podman.unwrap_or_default().split('.').map_while(|part| part.parse::<u32>().ok());
     if let (Some(major), Some(minor)) = (numbers.next(), numbers.next())
         && (major, minor) < (5, 1)
@@ -224,8 +224,8 @@ fn is_rootless(info: &SystemInfo) -> bool {
 /// Whether a refusal to freeze is final: for a rootless engine with cgroup v1, and for one without cgroups.
 pub(super) async fn never_freezes(docker: &Docker) -> bool {
     let Ok(info) = docker.info().await else { return false };
-    let first_kind = info.cgroup_version == Some(SystemInfoCgroupVersionEnum::_1);
-    (is_rootless(&info) && first_kind) || info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::NONE)
+    let cgroup_v1 = info.cgroup_version == Some(SystemInfoCgroupVersionEnum::_1);
+    (is_rootless(&info) && cgroup_v1) || info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::NONE)
 }
 
 #[cfg(test)]
@@ -234,22 +234,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn images_are_where_their_store_is() {
-        let told = |driver: &str, socket: &str| {
+    fn image_store_follows_storage_driver() {
+        let store_for = |driver: &str, socket: &str| {
             let info = format!(
                 r#"{{"DockerRootDir":"/d","DriverStatus":[["driver-type","{driver}"]],"Containerd":{{"Address":"{socket}"}}}}"#
             );
             store(&serde_json::from_str(&info).expect("JSON")).expect("a directory")
         };
         let containerd = "io.containerd.snapshotter.v1";
-        assert_eq!(told("xfs", "/run/containerd/containerd.sock"), Path::new("/d"));
-        assert_eq!(told(containerd, "/run/containerd/containerd.sock"), Path::new("/var/lib/containerd"));
-        assert_eq!(told(containerd, "/var/run/docker/containerd/containerd.sock"), Path::new("/d/containerd/daemon"));
+        assert_eq!(store_for("xfs", "/run/containerd/containerd.sock"), Path::new("/d"));
+        assert_eq!(store_for(containerd, "/run/containerd/containerd.sock"), Path::new("/var/lib/containerd"));
+        assert_eq!(store_for(containerd, "/var/run/docker/containerd/containerd.sock"), Path::new("/d/containerd/daemon"));
     }
 
     #[test]
-    fn an_engine_tells_whether_it_can_share_processors_out() {
-        let told = |cpu_cfs_quota| SystemInfo { cpu_cfs_quota, ..SystemInfo::default() };
+    fn cpu_limit_support_is_detected() {
+        let info_with = |cpu_cfs_quota| SystemInfo { cpu_cfs_quota, ..SystemInfo::default() };
         for (quota, podman, can) in [
             (Some(true), None, true),
             (None, None, true),
@@ -258,12 +258,12 @@ mod tests {
             (Some(true), Some("5.0.3"), false),
             (Some(true), Some("5.4.2"), true),
         ] {
-            assert_eq!(no_shares(&told(quota), podman).is_none(), can, "{quota:?} {podman:?}");
+            assert_eq!(cpu_limit_unsupported(&info_with(quota), podman).is_none(), can, "{quota:?} {podman:?}");
         }
     }
 
     #[tokio::test]
-    async fn a_missing_socket_says_how_to_start_the_engine() {
+    async fn missing_socket_hints_at_starting_engine() {
         let err = Engine::at(Path::new("/nowhere/docker.sock")).await.expect_err("no engine");
         assert_eq!(err.hint.as_deref(), Some(START_HINT));
     }

@@ -19,14 +19,14 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
 
 use super::connection::podman_version;
-use super::failure::{Cause as _, Failed as _, hinted, is_refusal, plain, reason, too_late, unless_missing};
+use super::failure::{Cause as _, ErrorContext as _, hinted, is_refusal, plain, reason, timed_out, unless_missing};
 use super::labels::Labels;
 use crate::runtime::Result;
 
 /// A signal is lost if the server hasn't set its handlers yet, so it is sent again after this time.
-const SIGNAL_AGAIN: Duration = Duration::from_secs(1);
-const KILL_LIMIT: Duration = Duration::from_secs(10);
-const REMOVAL_LIMIT: Duration = Duration::from_secs(20);
+const SIGNAL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
 /// CPU quota period in microseconds. It is short, so that a throttled container doesn't wait long.
 const CPU_PERIOD: i64 = 10_000;
 
@@ -47,8 +47,8 @@ impl Container {
 
     /// Creates a container without a name.
     pub(super) async fn create(docker: &Docker, body: ContainerCreateBody, what: &str) -> Result<Self> {
-        let made = docker.create_container(None::<CreateContainerOptions>, body).await.failed(what)?;
-        Ok(Self::new(docker, &made.id, what))
+        let created = docker.create_container(None::<CreateContainerOptions>, body).await.failed(what)?;
+        Ok(Self::new(docker, &created.id, what))
     }
 
     pub(super) async fn start(&self) -> Result<()> {
@@ -104,22 +104,22 @@ impl Container {
             return Err(hinted(&self.what, "it is frozen", "thaw it first, or kill it"));
         }
         if state.running == Some(true) {
-            self.ask_to_stop(limit, || self.stopped()).await?.transpose()?;
+            self.request_stop(limit, || self.stopped()).await?.transpose()?;
         }
         Ok(())
     }
 
     /// Asks the first process for a fast shutdown, repeatedly, until `ended` returns; None if the container is down.
-    pub(super) async fn ask_to_stop<F: Future>(
+    pub(super) async fn request_stop<F: Future>(
         &self,
         limit: Duration,
         ended: impl Fn() -> F,
     ) -> Result<Option<F::Output>> {
         let deadline = Instant::now() + limit;
         while self.signal("SIGINT").await? {
-            match timeout_at(deadline.min(Instant::now() + SIGNAL_AGAIN), ended()).await {
+            match timeout_at(deadline.min(Instant::now() + SIGNAL_RETRY_INTERVAL), ended()).await {
                 Ok(end) => return Ok(Some(end)),
-                Err(_) if Instant::now() >= deadline => return Err(too_late(&self.what, limit)),
+                Err(_) if Instant::now() >= deadline => return Err(timed_out(&self.what, limit)),
                 Err(_) => {}
             }
         }
@@ -135,10 +135,10 @@ impl Container {
             return Ok(());
         }
         // Some engines leave a frozen container frozen with the signal pending; once thawed, it dies before it does anything else.
-        if timeout(SIGNAL_AGAIN, self.stopped()).await.is_err() && self.is_frozen().await? {
+        if timeout(SIGNAL_RETRY_INTERVAL, self.stopped()).await.is_err() && self.is_frozen().await? {
             self.set_frozen(false).await?;
         }
-        self.stopped_within(KILL_LIMIT).await.map(drop)
+        self.stopped_within(KILL_TIMEOUT).await.map(drop)
     }
 
     /// Freezes or thaws the container; succeeds if it is already in that state.
@@ -153,7 +153,7 @@ impl Container {
 
     /// Limits the container to this share of one processor, in thousandths; None removes the limit. False if it isn't set:
     /// without a cpu controller some engines refuse, and others report success but change nothing.
-    pub(super) async fn share(&self, thousandths: Option<u32>) -> Result<bool> {
+    pub(super) async fn limit_cpu(&self, thousandths: Option<u32>) -> Result<bool> {
         let quota = thousandths.map_or(-1, |share| CPU_PERIOD * i64::from(share) / 1_000);
         let limits = ContainerUpdateBody { cpu_period: Some(CPU_PERIOD), cpu_quota: Some(quota), ..Default::default() };
         match self.docker.update_container(&self.id, limits).await {
@@ -177,7 +177,7 @@ impl Container {
     }
 
     pub(super) async fn stopped_within(&self, limit: Duration) -> Result<i64> {
-        timeout(limit, self.stopped()).await.map_err(|_| too_late(&self.what, limit))?
+        timeout(limit, self.stopped()).await.map_err(|_| timed_out(&self.what, limit))?
     }
 
     /// Waits until the container is removed, or was before; false after `limit`.
@@ -193,7 +193,7 @@ impl Container {
         match self.docker.remove_container(&self.id, Some(options)).await {
             // Another program is removing it: wait, so that it is gone afterwards.
             Err(err) if is_refusal(&err) && self.state().await.is_ok_and(is_being_removed) => {
-                self.is_removed_within(REMOVAL_LIMIT).await;
+                self.is_removed_within(REMOVAL_TIMEOUT).await;
                 Ok(())
             }
             removed => unless_missing(removed, &self.what).map(drop),
@@ -223,15 +223,15 @@ pub(super) fn create_tracked(
 
 #[cfg(test)]
 mod tests {
-    use super::super::scripted::Scripted;
+    use super::super::scripted::ScriptedEngine;
     use super::*;
 
     /// An engine that refuses every signal, pause and thaw with this status, and reports this state.
-    fn refusing(status: u16, state: &str) -> Scripted {
+    fn refusing(status: u16, state: &str) -> ScriptedEngine {
         let refusal = |end| ("POST", end, status, br#"{"message":"nie da rady"}"#.to_vec());
         let state = format!(r#"{{"Id":"c1","State":{state}}}"#).into_bytes();
         let state = ("GET", "/containers/c1/json", 200, state);
-        Scripted::new(vec![refusal("/kill"), refusal("/pause"), refusal("/unpause"), state])
+        ScriptedEngine::new(vec![refusal("/kill"), refusal("/pause"), refusal("/unpause"), state])
     }
 
     const RUNNING: &str = r#"{"Running":true,"Paused":false}"#;
@@ -240,7 +240,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(5);
 
     #[tokio::test]
-    async fn a_share_is_what_the_container_has() {
+    async fn cpu_limit_is_verified_by_inspection() {
         let (yes, no) = (br#"{"Warnings":[]}"#, br#"{"message":"no such thing"}"#);
         for (status, body, quota, has) in [
             (200, &yes[..], 1_000, true),
@@ -249,22 +249,22 @@ mod tests {
             (500, &no[..], 0, false),
         ] {
             let container = format!(r#"{{"Id":"c1","HostConfig":{{"CpuQuota":{quota}}}}}"#).into_bytes();
-            let engine = Scripted::new(vec![
+            let engine = ScriptedEngine::new(vec![
                 ("POST", "/containers/c1/update", status, body.to_vec()),
                 ("GET", "/containers/c1/json", 200, container),
             ]);
-            assert_eq!(engine.container().share(Some(100)).await.expect("an answer"), has, "{status} {quota}");
+            assert_eq!(engine.container().limit_cpu(Some(100)).await.expect("an answer"), has, "{status} {quota}");
         }
     }
 
     #[tokio::test]
-    async fn a_refusal_is_judged_by_the_containers_state() {
+    async fn refusal_is_evaluated_by_container_state() {
         for status in [409, 500] {
             let kill = async |state| refusing(status, state).container().kill().await;
             assert!(kill(DOWN).await.is_ok(), "what is down needs no signal: {status}");
             assert!(kill(RUNNING).await.is_err() && kill(FROZEN).await.is_err(), "{status}");
             let stop =
-                async |state| refusing(status, state).container().ask_to_stop(LIMIT, std::future::pending::<()>).await;
+                async |state| refusing(status, state).container().request_stop(LIMIT, std::future::pending::<()>).await;
             assert!(matches!(stop(DOWN).await, Ok(None)) && stop(RUNNING).await.is_err(), "{status}");
             let pause = async |state, frozen| refusing(status, state).container().set_frozen(frozen).await.is_ok();
             assert!(pause(FROZEN, true).await && pause(RUNNING, false).await, "it is so already: {status}");

@@ -26,10 +26,10 @@ pub(super) fn plain(what: impl Into<String>, why: impl AsRef<str>) -> RuntimeErr
 }
 
 pub(super) fn hinted(what: impl Into<String>, why: impl AsRef<str>, hint: impl Into<String>) -> RuntimeError {
-    plain(what, why).hinted(hint)
+    plain(what, why).with_hint(hint)
 }
 
-pub(super) fn too_late(what: impl Into<String>, limit: Duration) -> RuntimeError {
+pub(super) fn timed_out(what: impl Into<String>, limit: Duration) -> RuntimeError {
     plain(what, format!("not done after {} s", limit.as_secs_f32()))
 }
 
@@ -53,12 +53,12 @@ impl Cause for Error {
     }
 }
 
-pub(super) trait Failed<T> {
+pub(super) trait ErrorContext<T> {
     /// Names the operation that failed.
     fn failed(self, what: &str) -> Result<T, RuntimeError>;
 }
 
-impl<T, E: Cause> Failed<T> for Result<T, E> {
+impl<T, E: Cause> ErrorContext<T> for Result<T, E> {
     fn failed(self, what: &str) -> Result<T, RuntimeError> {
         self.map_err(|cause| cause.of(what))
     }
@@ -70,13 +70,13 @@ pub(super) fn reason(err: &Error) -> String {
         Error::DockerStreamError { error } => error.trim().to_owned(),
         Error::RequestTimeoutError => "the engine doesn't answer in time".to_owned(),
         Error::SocketNotFoundError(path) => format!("there is no socket {path}"),
-        Error::IOError { .. } | Error::HyperResponseError { .. } | Error::HyperLegacyError { .. } => lost(err),
+        Error::IOError { .. } | Error::HyperResponseError { .. } | Error::HyperLegacyError { .. } => connection_error(err),
         other => other.to_string(),
     }
 }
 
 /// For a failed connection, the innermost cause says most.
-fn lost(err: &Error) -> String {
+fn connection_error(err: &Error) -> String {
     let causes = successors(Some(err as &dyn std::error::Error), |cause| cause.source());
     let innermost = causes.last().unwrap_or(err);
     format!("the connection to the engine failed: {innermost}")
@@ -97,7 +97,7 @@ fn hint_for(why: &str) -> Option<String> {
         ("is already in use by container", "remove what an earlier lab left: replab clean"),
         ("has active endpoints", ENDPOINTS_HINT),
     ];
-    table.into_iter().find(|(sign, _)| why.contains(sign)).map(|(_, hint)| hint.to_owned())
+    table.into_iter().find(|(pattern, _)| why.contains(pattern)).map(|(_, hint)| hint.to_owned())
 }
 
 pub(super) fn status(err: &Error) -> Option<u16> {
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_told_plainly_with_the_next_step() {
+    fn engine_error_has_message_and_hint() {
         let message = "driver failed: listen tcp4 127.0.0.1:23999: bind: address already in use\n".to_owned();
         let err = Error::DockerResponseServerError { status_code: 500, message }.of("start p");
         assert_eq!(err.why, "driver failed: listen tcp4 127.0.0.1:23999: bind: address already in use");
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn an_engine_that_lost_count_of_endpoints_is_told_of() {
+    fn stale_endpoints_error_hints_at_restart() {
         let message = "error while removing network: network replab-0011aabb id 5f has active endpoints\n".to_owned();
         let err = Error::DockerResponseServerError { status_code: 403, message }.of("remove network 5f");
         let hint = err.hint.expect("a hint");

@@ -6,7 +6,7 @@ use futures_util::StreamExt;
 
 use super::archive::DATA;
 
-pub(super) async fn ask(docker: &Docker, id: &str) -> Option<u64> {
+pub(super) async fn query(docker: &Docker, id: &str) -> Option<u64> {
     let options = CreateExecOptions {
         attach_stdout: Some(true),
         cmd: Some(vec!["df", "-P", "-k", DATA]),
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn df_is_read() {
+    fn parses_df_output() {
         let text = "Filesystem 1024-blocks Used Available Capacity Mounted on\noverlay 100 40 60 40% /\n";
         assert_eq!(available(text), Some(60 * 1024));
         assert_eq!(available("df: /x: No such file"), None);

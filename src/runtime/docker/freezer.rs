@@ -12,12 +12,12 @@ use super::image::Image;
 use super::text::safe_text;
 use crate::runtime::{Result, owner};
 
-const WHAT: &str = "try to freeze a container";
+const OPERATION: &str = "try to freeze a container";
 /// What this is called among the checks of `replab doctor`.
 pub const CHECK: &str = "freeze";
 /// How long the test container runs, in seconds.
-const STAYS: &str = "30";
-const LIMIT: Duration = Duration::from_secs(20);
+const SLEEP_SECONDS: &str = "30";
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Whether an engine can freeze containers. Stored with its template, so that not every lab has to try.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,25 +66,25 @@ impl Freezer {
 
 /// Why containers of this image can't be frozen, if so. Tests this on a temporary container.
 pub async fn no_freezer(engine: &Engine, image: &Image) -> Result<Option<String>> {
-    let body = confine::offline(&image.id, &image.volumes, &["sleep", STAYS], &owner::current(owner::new_lab_id()));
-    let container = Container::create(&engine.docker, body, WHAT).await?;
-    let tried = tokio::time::timeout(LIMIT, async {
+    let body = confine::offline(&image.id, &image.volumes, &["sleep", SLEEP_SECONDS], &owner::current(owner::new_lab_id()));
+    let container = Container::create(&engine.docker, body, OPERATION).await?;
+    let tried = tokio::time::timeout(TIMEOUT, async {
         container.start().await?;
         refusal(&engine.docker, &container.id).await
     });
-    let tried = tried.await.unwrap_or_else(|_| Err(failure::too_late(WHAT, LIMIT)));
+    let tried = tried.await.unwrap_or_else(|_| Err(failure::timed_out(OPERATION, TIMEOUT)));
     container.remove().await?;
     tried
 }
 
 /// Why this running container can't be frozen, if so. One that has ended meanwhile proves nothing, and counts as one that can.
 pub(super) async fn refusal(docker: &Docker, id: &str) -> Result<Option<String>> {
-    let container = Container::new(docker, id, WHAT);
+    let container = Container::new(docker, id, OPERATION);
     let asked = docker.pause_container(id).await;
     let state = container.state().await?;
     match asked {
         Ok(()) if state.paused == Some(true) => container.set_frozen(false).await.map(|()| None),
-        Err(err) if !failure::is_refusal(&err) => Err(err.of(WHAT)),
+        Err(err) if !failure::is_refusal(&err) => Err(err.of(OPERATION)),
         _ if state.running != Some(true) => Ok(None),
         Ok(()) => Ok(Some("it says that a container is frozen, and it is not".to_owned())),
         Err(err) => Ok(Some(safe_text(&failure::reason(&err)))),
@@ -93,24 +93,24 @@ pub(super) async fn refusal(docker: &Docker, id: &str) -> Result<Option<String>>
 
 #[cfg(test)]
 mod tests {
-    use super::super::scripted::Scripted;
+    use super::super::scripted::ScriptedEngine;
     use super::*;
 
     /// A rootful engine may succeed next time; a rootless one with cgroup v1 never will.
     #[tokio::test]
-    async fn a_refusal_of_one_moment_is_not_kept() {
+    async fn transient_refusal_is_not_stored() {
         for (info, kept) in [
             (r#"{"CgroupVersion":"1","CgroupDriver":"cgroupfs","SecurityOptions":[]}"#, "?"),
             (r#"{"CgroupVersion":"2","SecurityOptions":["name=rootless"]}"#, "?"),
             (r#"{"CgroupVersion":"1","SecurityOptions":["name=seccomp","name=rootless"]}"#, "nie ma  jak"),
             (r#"{"CgroupDriver":"none"}"#, "nie ma  jak"),
         ] {
-            let engine = Scripted::new(vec![("GET", "/info", 200, info.as_bytes().to_vec())]);
+            let engine = ScriptedEngine::new(vec![("GET", "/info", 200, info.as_bytes().to_vec())]);
             let freezer = Freezer::to_store(&engine.docker, Some("nie ma $jak".to_owned())).await;
             assert_eq!(freezer.label(), kept, "{info}");
             assert_eq!(Freezer::of_label(Some(kept)).label(), kept);
         }
-        let silent = Scripted::new(Vec::new());
+        let silent = ScriptedEngine::new(Vec::new());
         assert_eq!(Freezer::to_store(&silent.docker, Some("x".to_owned())).await, Freezer::Unknown);
         assert_eq!(Freezer::to_store(&silent.docker, None).await.label(), "");
         assert_eq!(Freezer::of_label(None), Freezer::Works);
@@ -119,7 +119,7 @@ mod tests {
     async fn tried(status: u16, state: &str) -> Option<String> {
         let body = br#"{"message":"nie ma jak"}"#.to_vec();
         let state = format!(r#"{{"Id":"c1","State":{state}}}"#).into_bytes();
-        let engine = Scripted::new(vec![
+        let engine = ScriptedEngine::new(vec![
             ("POST", "/pause", status, body),
             ("POST", "/unpause", 204, Vec::new()),
             ("GET", "/containers/c1/json", 200, state),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_runs_and_is_not_frozen_cant_be() {
+    async fn container_still_running_means_no_freezer() {
         assert_eq!(tried(204, r#"{"Running":true,"Paused":true}"#).await, None);
         assert_eq!(tried(500, r#"{"Running":true,"Paused":false}"#).await.as_deref(), Some("nie ma jak"));
         assert_eq!(tried(409, r#"{"Running":true,"Paused":false}"#).await.as_deref(), Some("nie ma jak"));

@@ -12,39 +12,39 @@ use crate::runtime::hash::hex;
 use crate::runtime::{Result, entries};
 
 pub(super) const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
-const WHAT: &str = "find the Docker engine";
-const FORMS: &str = "name it as unix:///PATH, ssh://USER@HOST or tcp://HOST:PORT";
-const CHECKED: &str = "set DOCKER_TLS_VERIFY=1, with the engine's ca.pem in the directory DOCKER_CERT_PATH";
+const OPERATION: &str = "find the Docker engine";
+const ADDRESS_HINT: &str = "name it as unix:///PATH, ssh://USER@HOST or tcp://HOST:PORT";
+const TLS_VERIFY_HINT: &str = "set DOCKER_TLS_VERIFY=1, with the engine's ca.pem in the directory DOCKER_CERT_PATH";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Host {
+pub(super) enum EngineHost {
     Socket(PathBuf),
-    Ssh(Login),
+    Ssh(SshLogin),
     /// A network address, and the directory of the certificates if the connection uses TLS.
     Tcp(String, Option<PathBuf>),
 }
 
 /// A socket of another machine, and how to log in there.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Login {
+pub(super) struct SshLogin {
     /// "user@host", as ssh takes it.
     pub(super) to: String,
     pub(super) port: Option<u16>,
     pub(super) socket: PathBuf,
 }
 
-impl Login {
-    pub(super) fn words(&self) -> Vec<String> {
+impl SshLogin {
+    pub(super) fn ssh_args(&self) -> Vec<String> {
         let port = self.port.map(|port| ["-p".to_owned(), port.to_string()]);
         port.into_iter().flatten().chain([self.to.clone()]).collect()
     }
 }
 
-impl fmt::Display for Host {
+impl fmt::Display for EngineHost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Socket(path) => write!(f, "{}", path.display()),
-            Self::Ssh(Login { to, port, .. }) => {
+            Self::Ssh(SshLogin { to, port, .. }) => {
                 write!(f, "ssh://{to}")?;
                 port.map_or(Ok(()), |port| write!(f, ":{port}"))
             }
@@ -53,48 +53,48 @@ impl fmt::Display for Host {
     }
 }
 
-pub(super) fn chosen() -> Result<Host> {
+pub(super) fn chosen() -> Result<EngineHost> {
     let usual = || etcetera::home_dir().ok().map(|home| home.join(".docker"));
-    let folder = env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(usual);
-    choose(|name| env::var(name).ok().filter(|value| !value.is_empty()), folder.as_deref())
+    let dir = env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(usual);
+    choose(|name| env::var(name).ok().filter(|value| !value.is_empty()), dir.as_deref())
 }
 
-fn choose(var: impl Fn(&str) -> Option<String>, folder: Option<&Path>) -> Result<Host> {
+fn choose(var: impl Fn(&str) -> Option<String>, dir: Option<&Path>) -> Result<EngineHost> {
     if let Some(host) = var("DOCKER_HOST") {
-        let named = var("DOCKER_CERT_PATH").map(PathBuf::from).or_else(|| folder.map(Path::to_owned));
+        let named = var("DOCKER_CERT_PATH").map(PathBuf::from).or_else(|| dir.map(Path::to_owned));
         let certificates = named.filter(|_| var("DOCKER_TLS_VERIFY").is_some());
         let is_unchecked = certificates.is_none() && var("DOCKER_TLS").is_some();
         return checked(parse(&host, "DOCKER_HOST", certificates)?, is_unchecked, "DOCKER_TLS");
     }
-    let context = var("DOCKER_CONTEXT").or_else(|| current_context(folder?));
-    match (context, folder) {
-        (Some(name), Some(folder)) if name != "default" => of_context(folder, &name),
-        _ => Ok(Host::Socket(PathBuf::from(DEFAULT_SOCKET))),
+    let context = var("DOCKER_CONTEXT").or_else(|| current_context(dir?));
+    match (context, dir) {
+        (Some(name), Some(dir)) if name != "default" => of_context(dir, &name),
+        _ => Ok(EngineHost::Socket(PathBuf::from(DEFAULT_SOCKET))),
     }
 }
 
-fn checked(host: Host, is_unchecked: bool, source: &str) -> Result<Host> {
-    if is_unchecked && matches!(host, Host::Tcp(..)) {
+fn checked(host: EngineHost, is_unchecked: bool, source: &str) -> Result<EngineHost> {
+    if is_unchecked && matches!(host, EngineHost::Tcp(..)) {
         let why =
             format!("{source} asks for TLS without a check of the engine's certificate, and replab always checks it");
-        return Err(hinted(WHAT, why, CHECKED));
+        return Err(hinted(OPERATION, why, TLS_VERIFY_HINT));
     }
     Ok(host)
 }
 
-fn parse(host: &str, source: &str, certificates: Option<PathBuf>) -> Result<Host> {
+fn parse(host: &str, source: &str, certificates: Option<PathBuf>) -> Result<EngineHost> {
     let text = host.trim();
-    let is_path = ["/", "./", "../"].iter().any(|begin| text.starts_with(begin));
+    let is_path = ["/", "./", "../"].iter().any(|prefix| text.starts_with(prefix));
     let (kind, rest) = text.split_once("://").unwrap_or((if is_path { "unix" } else { "tcp" }, text));
     let found = match kind {
-        "unix" => Some(Host::Socket(PathBuf::from(if rest.is_empty() { DEFAULT_SOCKET } else { rest }))),
-        "ssh" => login(rest).map(Host::Ssh),
-        "tcp" => address(rest).map(|address| Host::Tcp(address, certificates)),
-        "http" | "https" if !rest.is_empty() => Some(Host::Tcp(rest.trim_end_matches('/').to_owned(), certificates)),
+        "unix" => Some(EngineHost::Socket(PathBuf::from(if rest.is_empty() { DEFAULT_SOCKET } else { rest }))),
+        "ssh" => login(rest).map(EngineHost::Ssh),
+        "tcp" => address(rest).map(|address| EngineHost::Tcp(address, certificates)),
+        "http" | "https" if !rest.is_empty() => Some(EngineHost::Tcp(rest.trim_end_matches('/').to_owned(), certificates)),
         _ => None,
     };
     found.ok_or_else(|| {
-        hinted(WHAT, format!("{source} is {host}, and replab can't use that as an engine's address"), FORMS)
+        hinted(OPERATION, format!("{source} is {host}, and replab can't use that as an engine's address"), ADDRESS_HINT)
     })
 }
 
@@ -108,23 +108,23 @@ fn address(text: &str) -> Option<String> {
 }
 
 /// Parses `[USER@]HOST[:PORT][/PATH]`.
-fn login(text: &str) -> Option<Login> {
+fn login(text: &str) -> Option<SshLogin> {
     let (to, port, path) = split_address(text);
     let port = port.map(str::parse).transpose().ok()?;
     let to = to.replace(['[', ']'], "");
     // ssh would take a name that starts with `-` for an option.
     let named = !to.is_empty() && !to.starts_with('-') && !to.ends_with('@') && !to.contains(char::is_whitespace);
     let socket = if path.len() > 1 { path } else { DEFAULT_SOCKET };
-    named.then(|| Login { to, port, socket: PathBuf::from(socket) })
+    named.then(|| SshLogin { to, port, socket: PathBuf::from(socket) })
 }
 
 /// Splits `HOST[:PORT][/PATH]`.
 fn split_address(text: &str) -> (&str, Option<&str>, &str) {
-    let (place, path) = text.find('/').map_or((text, ""), |at| text.split_at(at));
-    match place.rsplit_once(':') {
+    let (authority, path) = text.find('/').map_or((text, ""), |at| text.split_at(at));
+    match authority.rsplit_once(':') {
         // Colons within brackets belong to an IPv6 address.
         Some((host, port)) if !port.ends_with(']') => (host, Some(port), path),
-        _ => (place, None, path),
+        _ => (authority, None, path),
     }
 }
 
@@ -132,21 +132,21 @@ fn read_json(file: &Path) -> Option<Value> {
     serde_json::from_str(&std::fs::read_to_string(file).ok()?).ok()
 }
 
-fn current_context(folder: &Path) -> Option<String> {
-    let config = read_json(&folder.join("config.json"))?;
+fn current_context(dir: &Path) -> Option<String> {
+    let config = read_json(&dir.join("config.json"))?;
     config["currentContext"].as_str().filter(|name| !name.is_empty()).map(str::to_owned)
 }
 
 /// The engine of a context. The contexts' directories have hashes as names; each `meta.json` has the name of its context.
-fn of_context(folder: &Path, name: &str) -> Result<Host> {
-    let mut contexts = entries(&folder.join("contexts/meta")).filter_map(|one| read_json(&one.join("meta.json")));
+fn of_context(dir: &Path, name: &str) -> Result<EngineHost> {
+    let mut contexts = entries(&dir.join("contexts/meta")).filter_map(|one| read_json(&one.join("meta.json")));
     let context = contexts.find(|context| context["Name"] == name).unwrap_or_default();
     let (endpoint, source) = (&context["Endpoints"]["docker"], format!("the Docker context {name}"));
     let Some(host) = endpoint["Host"].as_str().filter(|host| !host.is_empty()) else {
         let why = format!("{source} isn't known, or names no engine");
-        return Err(hinted(WHAT, why, "docker context ls shows the contexts"));
+        return Err(hinted(OPERATION, why, "docker context ls shows the contexts"));
     };
-    let certificates = folder.join("contexts/tls").join(hex(&Sha256::digest(name))).join("docker");
+    let certificates = dir.join("contexts/tls").join(hex(&Sha256::digest(name))).join("docker");
     let host = parse(host, &source, certificates.exists().then_some(certificates))?;
     checked(host, endpoint["SkipTLSVerify"] == true, &source)
 }
@@ -155,24 +155,24 @@ fn of_context(folder: &Path, name: &str) -> Result<Host> {
 mod tests {
     use super::*;
 
-    fn chosen(vars: &[(&str, &str)], folder: Option<&Path>) -> Result<Host> {
-        choose(|name| vars.iter().find(|(one, _)| *one == name).map(|(_, value)| (*value).to_owned()), folder)
+    fn chosen(vars: &[(&str, &str)], dir: Option<&Path>) -> Result<EngineHost> {
+        choose(|name| vars.iter().find(|(one, _)| *one == name).map(|(_, value)| (*value).to_owned()), dir)
     }
 
-    fn socket(path: &str) -> Host {
-        Host::Socket(path.into())
+    fn socket(path: &str) -> EngineHost {
+        EngineHost::Socket(path.into())
     }
 
     #[test]
-    fn the_host_variable_wins() {
+    fn docker_host_overrides_context() {
         let host = chosen(&[("DOCKER_HOST", "unix:///run/x.sock"), ("DOCKER_CONTEXT", "other")], None);
         assert_eq!(host.expect("a socket"), socket("/run/x.sock"));
     }
 
     #[test]
-    fn engines_elsewhere_are_named_as_docker_names_them() {
+    fn parses_remote_engine_addresses() {
         let ssh = |host: &str| match chosen(&[("DOCKER_HOST", host)], None) {
-            Ok(Host::Ssh(Login { to, port, socket })) => Some((to, port, socket.display().to_string())),
+            Ok(EngineHost::Ssh(SshLogin { to, port, socket })) => Some((to, port, socket.display().to_string())),
             _ => None,
         };
         let login = |to: &str, port, socket: &str| Some((to.to_owned(), port, socket.to_owned()));
@@ -183,7 +183,7 @@ mod tests {
         let tcp = |more: &[(&str, &str)]| {
             chosen(&[&[("DOCKER_HOST", "tcp://10.0.0.1:2376")], more].concat(), Some(Path::new("/d"))).expect("a host")
         };
-        let at = |folder: Option<&str>| Host::Tcp("10.0.0.1:2376".to_owned(), folder.map(Into::into));
+        let at = |dir: Option<&str>| EngineHost::Tcp("10.0.0.1:2376".to_owned(), dir.map(Into::into));
         assert_eq!(tcp(&[]), at(None));
         assert_eq!(tcp(&[("DOCKER_TLS_VERIFY", "1")]), at(Some("/d")));
         assert_eq!(tcp(&[("DOCKER_TLS_VERIFY", "1"), ("DOCKER_CERT_PATH", "/c")]), at(Some("/c")));
@@ -191,7 +191,7 @@ mod tests {
 
     /// How `docker` parses each form (docker/cli, opts/hosts.go).
     #[test]
-    fn docker_host_is_read_as_docker_reads_it() {
+    fn docker_host_parsing_matches_docker() {
         for (given, meant) in [
             ("unix:///run/x.sock", "/run/x.sock"),
             ("unix://", DEFAULT_SOCKET),
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_engines_address_is_refused_by_name() {
+    fn invalid_address_is_named_in_error() {
         for host in [
             "npipe:////./pipe/docker",
             "fd://",
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn an_engine_whose_certificate_nobody_checks_is_refused() {
+    fn unverified_tls_is_refused() {
         let of = |host, more: &[_]| chosen(&[&[("DOCKER_HOST", host), ("DOCKER_TLS", "1")], more].concat(), None);
         assert!(of("tcp://there", &[]).expect_err("unchecked").why.contains("DOCKER_TLS asks"));
         assert!(of("unix://", &[]).is_ok(), "a socket has no TLS");
@@ -240,28 +240,28 @@ mod tests {
 
     #[test]
     fn the_current_context_is_followed() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let meta = folder.path().join("contexts/meta/abc");
+        let dir = tempfile::tempdir().expect("a directory");
+        let meta = dir.path().join("contexts/meta/abc");
         std::fs::create_dir_all(&meta).expect("directories");
         let text = r#"{"Name":"mine","Metadata":{},"Endpoints":{"docker":{"Host":"tcp://there:2376"}}}"#;
         std::fs::write(meta.join("meta.json"), text).expect("a file");
-        std::fs::write(folder.path().join("config.json"), r#"{"currentContext":"mine","auths":{}}"#).expect("a file");
-        let there = |keys| Host::Tcp("there:2376".to_owned(), keys);
-        assert_eq!(chosen(&[], Some(folder.path())).expect("a host"), there(None));
+        std::fs::write(dir.path().join("config.json"), r#"{"currentContext":"mine","auths":{}}"#).expect("a file");
+        let there = |keys| EngineHost::Tcp("there:2376".to_owned(), keys);
+        assert_eq!(chosen(&[], Some(dir.path())).expect("a host"), there(None));
         // Docker names the directory after the SHA-256 of the context's name.
         let keys = "contexts/tls/3fd30542fe3f61b14bd4a4b2dc0b6fb30fa6f63ebce52dd1778aaa8c4dc02cff/docker";
-        std::fs::create_dir_all(folder.path().join(keys)).expect("directories");
-        assert_eq!(chosen(&[], Some(folder.path())).expect("a host"), there(Some(folder.path().join(keys))));
+        std::fs::create_dir_all(dir.path().join(keys)).expect("directories");
+        assert_eq!(chosen(&[], Some(dir.path())).expect("a host"), there(Some(dir.path().join(keys))));
         let text = text.replace(r#"2376""#, r#"2376","SkipTLSVerify":true"#);
         std::fs::write(meta.join("meta.json"), text).expect("a file");
-        assert!(chosen(&[], Some(folder.path())).expect_err("unchecked").why.contains("context mine asks"));
-        let of = |name| chosen(&[("DOCKER_CONTEXT", name)], Some(folder.path()));
+        assert!(chosen(&[], Some(dir.path())).expect_err("unchecked").why.contains("context mine asks"));
+        let of = |name| chosen(&[("DOCKER_CONTEXT", name)], Some(dir.path()));
         assert_eq!(of("default").expect("one"), socket(DEFAULT_SOCKET));
         assert!(of("gone").expect_err("unknown").why.contains("gone"));
     }
 
     #[test]
-    fn without_any_settings_it_is_the_usual_socket() {
+    fn defaults_to_standard_socket() {
         assert_eq!(chosen(&[], None).expect("a socket"), socket(DEFAULT_SOCKET));
     }
 }

@@ -14,7 +14,7 @@ use super::failure::{hinted, plain, unless_missing};
 use crate::model::POSTGRES;
 use crate::runtime::{Result, owner, versions};
 
-const ASK_LIMIT: Duration = Duration::from_secs(30);
+const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Which image to use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl ImageChoice {
     }
 
     /// What to build if the named image is one that only the recipe builds, and no registry has.
-    pub fn of_our_own(&self) -> Option<Self> {
+    pub fn buildable(&self) -> Option<Self> {
         let major = self.explicit.as_ref()?.strip_prefix("replab/postgres:")?.parse().ok()?;
         Some(Self { explicit: None, major })
     }
@@ -84,14 +84,14 @@ async fn check(docker: &Docker, name: String, found: ImageInspect) -> Result<Ima
     let declared = config.env.iter().flatten().find_map(|pair| pair.strip_prefix("PG_MAJOR="));
     let major = match declared.and_then(|major| major.parse().ok()) {
         Some(major) => major,
-        None => ask_major(docker, &id, &volumes, &what).await?,
+        None => query_major(docker, &id, &volumes, &what).await?,
     };
-    let warning = versions::judge(major).map_err(|why| hinted(&what, why, "choose another version: --postgres 18"))?;
+    let warning = versions::validate(major).map_err(|why| hinted(&what, why, "choose another version: --postgres 18"))?;
     Ok(Image { name, id, major, warning, volumes })
 }
 
 /// Runs `postgres --version` in a container of that image. There is no lab yet, so this process alone is the container's owner.
-async fn ask_major(docker: &Docker, image: &str, volumes: &[String], what: &str) -> Result<u32> {
+async fn query_major(docker: &Docker, image: &str, volumes: &[String], what: &str) -> Result<u32> {
     let body = confine::offline(image, volumes, &["postgres"], &owner::current(owner::new_lab_id()));
     let body = ContainerCreateBody { cmd: Some(vec!["--version".to_owned()]), ..body };
     let container = Container::create(docker, body, what).await?;
@@ -105,7 +105,7 @@ async fn ask_major(docker: &Docker, image: &str, volumes: &[String], what: &str)
 /// Runs the container to its end.
 async fn output_of(container: &Container) -> Result<String> {
     container.start().await?;
-    container.stopped_within(ASK_LIMIT).await?;
+    container.stopped_within(VERSION_TIMEOUT).await?;
     let options = LogsOptionsBuilder::new().stdout(true).stderr(true).build();
     let parts = container.docker.logs(&container.id, Some(options)).filter_map(async |part| part.ok());
     Ok(parts.map(|part| part.to_string()).collect::<String>().await.trim().to_owned())
@@ -116,16 +116,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_official_image_comes_before_ours() {
+    fn official_image_is_preferred() {
         assert_eq!(ImageChoice::default().names(), ["postgres:18", "replab/postgres:18"]);
         let named = ImageChoice { explicit: Some("my/pg".into()), major: 17 };
-        assert_eq!((named.names(), named.of_our_own()), (vec!["my/pg".to_owned()], None));
+        assert_eq!((named.names(), named.buildable()), (vec!["my/pg".to_owned()], None));
         let ours = ImageChoice { explicit: Some("replab/postgres:16".into()), major: 18 };
-        assert_eq!(ours.of_our_own(), Some(ImageChoice { explicit: None, major: 16 }));
+        assert_eq!(ours.buildable(), Some(ImageChoice { explicit: None, major: 16 }));
     }
 
     #[test]
-    fn a_version_is_read() {
+    fn parses_version() {
         assert_eq!(versions::parse_version("postgres (PostgreSQL) 17.11 (Debian 17.11-1)"), Some(("17.11", 17)));
         assert_eq!(versions::parse_version("postgres (PostgreSQL) 19beta1"), Some(("19beta1", 19)));
         assert_eq!(versions::parse_version("sh: postgres: not found"), None);

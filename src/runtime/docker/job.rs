@@ -11,22 +11,22 @@ use super::failure::hinted;
 use super::kept_container::KeptContainer;
 use super::text::{quoted, safe_lines};
 use crate::model::NodeName;
-use crate::runtime::{Job, JobOutput, Result};
+use crate::runtime::{NodeJob, JobOutput, Result};
 
 /// The job file that the container's first process looks for.
 pub(super) const FILE: &str = "/replab/job";
 /// Its name while it runs: see `node.sh`.
-const TAKEN: &str = "/replab/job.taken";
+const RUNNING_FILE: &str = "/replab/job.taken";
 pub(super) const OUTPUT: &str = "/replab/job.out";
 /// Only the end of a longer output is kept.
 const OUTPUT_CHARS: usize = 64 * 1024;
 /// In a shell, exit codes above this mean a signal.
 const SIGNAL_BASE: i64 = 128;
 /// The last event of a job comes within this time after its end, unless the engine's event stream is broken.
-const LAST_EVENT_LIMIT: Duration = Duration::from_secs(2);
+const LAST_EVENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl DockerRuntime {
-    pub(super) async fn run_job(&self, node: &NodeName, container: &Container, job: &Job) -> Result<JobOutput> {
+    pub(super) async fn run_job(&self, node: &NodeName, container: &Container, job: &NodeJob) -> Result<JobOutput> {
         let code = match self.nodes.kept_idle(node) {
             Some(kept) => self.run_in_kept(node, container, &kept, job).await?,
             None => self.run_in_stopped(node, container, job).await?,
@@ -35,7 +35,7 @@ impl DockerRuntime {
             return Ok(JobOutput { code: Some(0), output: String::new() });
         }
         let output = archive::read(container, OUTPUT).await?.unwrap_or_default();
-        Ok(JobOutput { code: (code <= SIGNAL_BASE).then_some(code), output: safe_lines(end_of(&output)) })
+        Ok(JobOutput { code: (code <= SIGNAL_BASE).then_some(code), output: safe_lines(tail(&output)) })
     }
 
     /// Returns the job's exit code. If the job is cut short, the container is killed and no longer kept.
@@ -44,7 +44,7 @@ impl DockerRuntime {
         node: &NodeName,
         container: &Container,
         kept: &KeptContainer,
-        job: &Job,
+        job: &NodeJob,
     ) -> Result<i64> {
         let run = async {
             if !job.before.is_empty() {
@@ -61,7 +61,7 @@ impl DockerRuntime {
     }
 
     /// Returns the job's exit code. The container's events meanwhile don't concern the server, so they are suppressed.
-    async fn run_in_stopped(&self, node: &NodeName, container: &Container, job: &Job) -> Result<i64> {
+    async fn run_in_stopped(&self, node: &NodeName, container: &Container, job: &NodeJob) -> Result<i64> {
         let what = &container.what;
         self.remove_mark(node, container).await?;
         if container.is_running().await? {
@@ -71,7 +71,7 @@ impl DockerRuntime {
         pack.node_files(&job.before)?.upload(container).await?;
         // An empty file means that there is no job.
         let withdrawal = self.pack(what)?.file(FILE, "")?;
-        let end_reported = self.nodes.begin_job(&container.id);
+        let end_reported = self.nodes.start_job(&container.id);
         if let Err(err) = container.start().await {
             self.nodes.forget_job(&container.id);
             withdrawal.upload(container).await?;
@@ -83,26 +83,26 @@ impl DockerRuntime {
             withdrawal.upload(container).await?;
         }
         // The job's end must not be taken for the server's. If the event stream is broken, the watch reports a fresh state later.
-        let _ = timeout(LAST_EVENT_LIMIT, end_reported).await;
+        let _ = timeout(LAST_EVENT_TIMEOUT, end_reported).await;
         code
     }
 }
 
 /// `exec` makes the program the container's first process. If files must be written after it, the shell
 /// stays and writes them; the script may then hold passwords, so it is deleted first.
-fn script(job: &Job) -> Result<String> {
-    if job.after.is_empty() && !job.anew {
+fn script(job: &NodeJob) -> Result<String> {
+    if job.after.is_empty() && !job.replaces_data {
         return Ok(format!("exec {}\n", call(job)));
     }
-    Ok(format!("rm -f {TAKEN}\numask 077\n{}{}", work(job), archive::script(&job.after)?))
+    Ok(format!("rm -f {RUNNING_FILE}\numask 077\n{}{}", work(job), archive::script(&job.after)?))
 }
 
 /// The job's commands. One that fills a new data directory leaves the old one alone until it has succeeded. Then the
 /// old one's entries are removed, but not the directory itself, which can't be renamed if it is part of the image.
 /// `postgresql.conf` is moved among the last, and a server doesn't start without it.
-fn work(job: &Job) -> String {
+fn work(job: &NodeJob) -> String {
     let call = call(job);
-    if !job.anew {
+    if !job.replaces_data {
         return format!("{call} || exit $?\n");
     }
     format!(
@@ -113,14 +113,14 @@ fn work(job: &Job) -> String {
 }
 
 /// The script for a kept container, whose first process keeps running and reports the end.
-fn kept_script(job: &Job) -> Result<String> {
+fn kept_script(job: &NodeJob) -> Result<String> {
     let (work, after) = (work(job), archive::script(&job.after)?);
     Ok(format!("(\nrm -f {DATA}/postmaster.pid\n{work}{after}) >{OUTPUT} 2>&1 </dev/null\necho \"ended $?\"\n"))
 }
 
-fn call(job: &Job) -> String {
+fn call(job: &NodeJob) -> String {
     let mut words = vec!["env".to_owned()];
-    let data = if job.anew { NEW_DATA } else { DATA };
+    let data = if job.replaces_data { NEW_DATA } else { DATA };
     let filled_in = |text: &str| text.replace("{data}", data).replace("{private}", PRIVATE);
     words.extend(job.env.iter().map(|(name, value)| quoted(&format!("{name}={}", filled_in(value)))));
     words.push(quoted(&job.program));
@@ -128,7 +128,7 @@ fn call(job: &Job) -> String {
     words.join(" ")
 }
 
-fn end_of(output_text: &str) -> &str {
+fn tail(output_text: &str) -> &str {
     let from = output_text.char_indices().rev().nth(OUTPUT_CHARS - 1).map_or(0, |(at, _)| at);
     &output_text[from..]
 }
@@ -140,21 +140,21 @@ mod tests {
 
     #[test]
     fn placeholders_and_quotes_are_filled_in() {
-        let job = Job {
+        let job = NodeJob {
             program: "pg_rewind".into(),
             args: vec!["-D".into(), "{data}".into(), "it's".into()],
             env: vec![("PGPASSFILE".into(), "{private}/passfile".into())],
             limit: Duration::from_secs(1),
-            ..Job::default()
+            ..NodeJob::default()
         };
         let want = r"exec env 'PGPASSFILE=/replab/private/passfile' 'pg_rewind' '-D' '/replab/data' 'it'\''s'";
         assert_eq!(script(&job).unwrap().trim_end(), want);
     }
 
     #[test]
-    fn files_that_come_after_are_laid_only_where_it_succeeds() {
-        let file = NodeFile { place: NodePath::Data("standby.signal".into()), text: String::new() };
-        let job = Job { program: "pg_rewind".into(), after: vec![file], ..Job::default() };
+    fn after_files_are_written_only_on_success() {
+        let file = NodeFile { path: NodePath::Data("standby.signal".into()), text: String::new() };
+        let job = NodeJob { program: "pg_rewind".into(), after: vec![file], ..NodeJob::default() };
         let script = script(&job).unwrap();
         let at = |part: &str| script.find(part).unwrap_or_else(|| panic!("{part} is not in {script}"));
         assert!(at("rm -f /replab/job.taken") < at("env 'pg_rewind' || exit $?"));
@@ -163,8 +163,8 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_filled_anew_takes_its_place_only_where_that_succeeded() {
-        let job = Job { program: "pg_basebackup".into(), args: vec!["-D{data}".into()], anew: true, ..Job::default() };
+    fn data_directory_is_replaced_only_on_success() {
+        let job = NodeJob { program: "pg_basebackup".into(), args: vec!["-D{data}".into()], replaces_data: true, ..NodeJob::default() };
         for script in [script(&job).unwrap(), kept_script(&job).unwrap()] {
             let at = |part: &str| script.find(part).unwrap_or_else(|| panic!("{part} is not in {script}"));
             let (call, gone) =
@@ -179,9 +179,9 @@ mod tests {
 
     #[test]
     fn the_end_of_a_long_output_is_kept() {
-        let told = "ä".repeat(OUTPUT_CHARS) + "end";
-        assert!(end_of(&told).ends_with("end"));
-        assert_eq!(end_of(&told).chars().count(), OUTPUT_CHARS);
-        assert_eq!(end_of("short"), "short");
+        let output = "ä".repeat(OUTPUT_CHARS) + "end";
+        assert!(tail(&output).ends_with("end"));
+        assert_eq!(tail(&output).chars().count(), OUTPUT_CHARS);
+        assert_eq!(tail("short"), "short");
     }
 }

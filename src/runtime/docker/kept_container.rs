@@ -21,39 +21,39 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::container::Container;
-use super::failure::{self, Failed as _, plain};
+use super::failure::{self, ErrorContext as _, plain};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeState;
 use crate::runtime::Result;
-use crate::runtime::events::Events;
+use crate::runtime::events::EventSender;
 
 /// Ends each command for the first process: see `node.sh`.
-const THAT_IS_ALL: &str = "# replab: that is all";
+const END_OF_COMMAND: &str = "# replab: that is all";
 /// The first process reports an exit code after this word.
 const ENDED: &str = "ended ";
 /// The first process confirms its release with this word.
 const FREE: &str = "free";
-const RELEASE_LIMIT: Duration = Duration::from_secs(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    Serves,
-    Works,
+enum ContainerPhase {
+    Serving,
+    RunningJob,
     /// Nothing runs; the exit code of the last server or program.
     Idle(i64),
     /// The release was sent, but not confirmed.
-    Leaves,
+    Releasing,
     /// Released: the server replaces the first process.
-    Free,
+    Released,
     Gone,
 }
 
 /// A container whose first process waits for commands; `node.sh` calls it held.
 pub(super) struct KeptContainer {
     node: NodeName,
-    events: Events,
+    events: EventSender,
     input: Mutex<Pin<Box<dyn AsyncWrite + Send>>>,
-    phase: watch::Sender<Phase>,
+    phase: watch::Sender<ContainerPhase>,
     _listener: AbortOnDropHandle<()>,
 }
 
@@ -65,12 +65,12 @@ impl fmt::Debug for KeptContainer {
 
 impl KeptContainer {
     /// Starts a container that is marked to be kept, and its server. The engine doesn't see that server's states, so they go to `events`.
-    pub(super) async fn start(container: &Container, node: &NodeName, events: &Events) -> Result<Self> {
+    pub(super) async fn start(container: &Container, node: &NodeName, events: &EventSender) -> Result<Self> {
         let Container { docker, id, what } = container;
         let options = AttachContainerOptionsBuilder::new().stdin(true).stdout(true).stream(true).build();
         let AttachContainerResults { input, output } = docker.attach_container(id, Some(options)).await.failed(what)?;
         container.start().await?;
-        let phase = watch::Sender::new(Phase::Serves);
+        let phase = watch::Sender::new(ContainerPhase::Serving);
         let listener =
             AbortOnDropHandle::new(tokio::spawn(listen(output, phase.clone(), node.clone(), events.clone())));
         Ok(Self { node: node.clone(), events: events.clone(), input: Mutex::new(input), phase, _listener: listener })
@@ -83,40 +83,40 @@ impl KeptContainer {
     /// The exit code of the last server or program; None unless the container is idle.
     pub(super) fn exit_code(&self) -> Option<i64> {
         match *self.phase.borrow() {
-            Phase::Idle(code) => Some(code),
+            ContainerPhase::Idle(code) => Some(code),
             _ => None,
         }
     }
 
-    pub(super) fn serves(&self) -> bool {
-        *self.phase.borrow() == Phase::Serves
+    pub(super) fn is_serving(&self) -> bool {
+        *self.phase.borrow() == ContainerPhase::Serving
     }
 
     pub(super) fn is_gone(&self) -> bool {
-        *self.phase.borrow() == Phase::Gone
+        *self.phase.borrow() == ContainerPhase::Gone
     }
 
     /// Stops the server; succeeds if the container is idle.
     pub(super) async fn stop(&self, container: &Container, limit: Duration) -> Result<()> {
         if self.exit_code().is_none() {
-            container.ask_to_stop(limit, || self.phase_after(Phase::Serves)).await?;
+            container.request_stop(limit, || self.phase_after(ContainerPhase::Serving)).await?;
         }
         Ok(())
     }
 
     pub(super) async fn run(&self, script: &str, limit: Duration, what: &str) -> Result<i64> {
-        self.phase.send_replace(Phase::Works);
+        self.phase.send_replace(ContainerPhase::RunningJob);
         self.send_script(script, what).await?;
-        match timeout(limit, self.phase_after(Phase::Works)).await {
-            Ok(Phase::Idle(code)) => Ok(code),
+        match timeout(limit, self.phase_after(ContainerPhase::RunningJob)).await {
+            Ok(ContainerPhase::Idle(code)) => Ok(code),
             Ok(_) => Err(plain(what, "its container went down meanwhile")),
-            Err(_) => Err(failure::too_late(what, limit)),
+            Err(_) => Err(failure::timed_out(what, limit)),
         }
     }
 
     /// Starts the server again, in a container that stays kept.
     pub(super) async fn serve(&self, what: &str) -> Result<()> {
-        self.phase.send_replace(Phase::Serves);
+        self.phase.send_replace(ContainerPhase::Serving);
         self.send_script("serve \"$@\"\n", what).await?;
         self.report_running().await;
         Ok(())
@@ -124,10 +124,10 @@ impl KeptContainer {
 
     /// Starts the server in place of the first process and releases the container. After success no command is still in flight.
     pub(super) async fn release(&self, what: &str) -> Result<()> {
-        self.phase.send_replace(Phase::Leaves);
+        self.phase.send_replace(ContainerPhase::Releasing);
         self.send_script(&format!("trap - INT\necho '{FREE}'\nexec postgres \"$@\" </dev/null\n"), what).await?;
-        match timeout(RELEASE_LIMIT, self.phase_after(Phase::Leaves)).await {
-            Ok(Phase::Free) => Ok(()),
+        match timeout(RELEASE_TIMEOUT, self.phase_after(ContainerPhase::Releasing)).await {
+            Ok(ContainerPhase::Released) => Ok(()),
             Ok(_) => Err(plain(what, "its container stopped before it received the start command")),
             Err(_) => Err(plain(what, "its container did not confirm the start command")),
         }
@@ -136,49 +136,49 @@ impl KeptContainer {
     async fn send_script(&self, script: &str, what: &str) -> Result<()> {
         let mut input = self.input.lock().await;
         let sent = async {
-            input.write_all(format!("{script}{THAT_IS_ALL}\n").as_bytes()).await?;
+            input.write_all(format!("{script}{END_OF_COMMAND}\n").as_bytes()).await?;
             input.flush().await
         };
         sent.await.map_err(|err| plain(what, format!("can't send a command to its container: {err}")))
     }
 
     /// Waits until this phase is over, and returns the next one.
-    async fn phase_after(&self, phase: Phase) -> Phase {
+    async fn phase_after(&self, phase: ContainerPhase) -> ContainerPhase {
         let mut phases = self.phase.subscribe();
         // The sender lives as long as `self`.
-        phases.wait_for(|now| *now != phase).await.map_or(Phase::Gone, |now| *now)
+        phases.wait_for(|now| *now != phase).await.map_or(ContainerPhase::Gone, |now| *now)
     }
 }
 
 async fn listen(
     mut output: Pin<Box<dyn Stream<Item = std::result::Result<LogOutput, Error>> + Send>>,
-    phase: watch::Sender<Phase>,
+    phase: watch::Sender<ContainerPhase>,
     node: NodeName,
-    events: Events,
+    events: EventSender,
 ) {
-    let mut said = String::new();
+    let mut buffer = String::new();
     while let Some(Ok(part)) = output.next().await {
         let LogOutput::StdOut { message } = part else { continue };
-        said.push_str(&String::from_utf8_lossy(&message));
-        while let Some(next) = next_phase(&mut said) {
+        buffer.push_str(&String::from_utf8_lossy(&message));
+        while let Some(next) = next_phase(&mut buffer) {
             let before = phase.send_replace(next);
-            if let (Phase::Serves, Phase::Idle(code)) = (before, next) {
+            if let (ContainerPhase::Serving, ContainerPhase::Idle(code)) = (before, next) {
                 events.state(&node, NodeState::Exited(Some(code))).await;
             }
         }
     }
-    phase.send_replace(Phase::Gone);
+    phase.send_replace(ContainerPhase::Gone);
 }
 
 /// Removes lines up to the first one that reports a new phase.
-fn next_phase(said: &mut String) -> Option<Phase> {
-    while let Some(end) = said.find('\n') {
-        let line: String = said.drain(..=end).collect();
+fn next_phase(buffer: &mut String) -> Option<ContainerPhase> {
+    while let Some(end) = buffer.find('\n') {
+        let line: String = buffer.drain(..=end).collect();
         if line.trim() == FREE {
-            return Some(Phase::Free);
+            return Some(ContainerPhase::Released);
         }
         if let Some(code) = line.trim().strip_prefix(ENDED).and_then(|code| code.parse().ok()) {
-            return Some(Phase::Idle(code));
+            return Some(ContainerPhase::Idle(code));
         }
     }
     None
@@ -189,12 +189,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ends_are_heard_in_whole_lines() {
-        let mut said = "x\nended 1".to_owned();
-        assert_eq!(next_phase(&mut said), None);
-        said.push_str("37\nended 0\nfree\nended");
-        let heard = [(); 4].map(|()| next_phase(&mut said));
-        assert_eq!(heard, [Some(Phase::Idle(137)), Some(Phase::Idle(0)), Some(Phase::Free), None]);
-        assert_eq!(said, "ended");
+    fn phases_are_parsed_from_complete_lines() {
+        let mut buffer = "x\nended 1".to_owned();
+        assert_eq!(next_phase(&mut buffer), None);
+        buffer.push_str("37\nended 0\nfree\nended");
+        let phases = [(); 4].map(|()| next_phase(&mut buffer));
+        assert_eq!(phases, [Some(ContainerPhase::Idle(137)), Some(ContainerPhase::Idle(0)), Some(ContainerPhase::Released), None]);
+        assert_eq!(buffer, "ended");
     }
 }

@@ -34,15 +34,15 @@ pub(super) fn owner_of(labels: &Labels) -> Option<Owner> {
     if let Some(json) = labels.get(MAKER).filter(|json| !json.is_empty()) {
         return serde_json::from_str(json).ok();
     }
-    owner::from_labels(|key| filled(labels, key))
+    owner::from_labels(|key| non_empty(labels, key))
 }
 
-pub(super) fn filled<'a>(labels: &'a Labels, key: &str) -> Option<&'a str> {
+pub(super) fn non_empty<'a>(labels: &'a Labels, key: &str) -> Option<&'a str> {
     labels.get(key).map(String::as_str).filter(|value| !value.is_empty())
 }
 
 pub(super) fn is_ours(labels: &Labels) -> bool {
-    filled(labels, LAB).is_some() || filled(labels, MAKER).is_some()
+    non_empty(labels, LAB).is_some() || non_empty(labels, MAKER).is_some()
 }
 
 /// An engine's filter for this label, or for this label and value (`key=value`).
@@ -59,21 +59,21 @@ pub(super) fn with_lab(lab: &str) -> String {
 mod tests {
     use super::*;
 
-    fn someone() -> Owner {
+    fn sample_owner() -> Owner {
         let (lab, boot_id, pid_ns) = ("0011aabb".into(), "boot".into(), "pid:[1]".into());
         Owner { lab, pid: 7, pid_start: 99, boot_id, pid_ns, machine: "m".into(), uid: 1000 }
     }
 
     #[test]
-    fn an_owner_survives_the_labels() {
-        assert_eq!(owner_of(&of_lab(&someone())), Some(someone()));
-        assert_eq!(owner_of(&of_maker(&someone())), Some(someone()));
+    fn owner_round_trips_through_labels() {
+        assert_eq!(owner_of(&of_lab(&sample_owner())), Some(sample_owner()));
+        assert_eq!(owner_of(&of_maker(&sample_owner())), Some(sample_owner()));
     }
 
     #[test]
-    fn blank_labels_make_nothing_ours() {
+    fn blank_labels_do_not_imply_ownership() {
         let blank = HashMap::from([(MAKER.to_owned(), String::new()), (LAB.to_owned(), String::new())]);
         assert!(!is_ours(&blank) && owner_of(&blank).is_none());
-        assert!(is_ours(&of_lab(&someone())));
+        assert!(is_ours(&of_lab(&sample_owner())));
     }
 }

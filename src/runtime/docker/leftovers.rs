@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 
 use super::connection::Engine;
 use super::container::Container;
-use super::failure::{Failed as _, plain, unless_missing};
+use super::failure::{ErrorContext as _, plain, unless_missing};
 use super::labels::{self, Labels};
 use super::{listing, network};
 use crate::runtime::{Leftover, Owner, Result};
@@ -24,9 +24,9 @@ pub async fn leftovers(engine: &Engine, alive: impl Fn(&Owner) -> bool) -> Resul
         networks(docker, labels::LAB)
     )?;
     // Nodes have a blank `MAKER` label and are in the first list already.
-    let makers = makers.into_iter().filter(|found| labels::filled(&found.labels, labels::MAKER).is_some());
+    let makers = makers.into_iter().filter(|found| labels::non_empty(&found.labels, labels::MAKER).is_some());
     let ours = nodes.into_iter().chain(makers).chain(networks).filter(|found| labels::is_ours(&found.labels));
-    let leftover = |Found { kind, id, name, labels }| {
+    let leftover = |DockerResource { kind, id, name, labels }| {
         let owner = labels::owner_of(&labels);
         Leftover { kind: kind.to_owned(), id, name, alive: owner.as_ref().is_some_and(&alive), owner }
     };
@@ -56,7 +56,7 @@ pub async fn remove(engine: &Engine, leftover: &Leftover) -> Result<()> {
 }
 
 pub(super) async fn remove_lab(docker: &Docker, lab: &str) -> Result<()> {
-    let ours = |labels: &Labels| labels::filled(labels, labels::LAB) == Some(lab);
+    let ours = |labels: &Labels| labels::non_empty(labels, labels::LAB) == Some(lab);
     let label = labels::with_lab(lab);
     let found = containers(docker, &label).await?;
     let removed = join_all(found.iter().map(|container| remove_container(docker, &container.id, ours))).await;
@@ -67,27 +67,27 @@ pub(super) async fn remove_lab(docker: &Docker, lab: &str) -> Result<()> {
 }
 
 /// A container or a network.
-struct Found {
+struct DockerResource {
     kind: &'static str,
     id: String,
     name: String,
     labels: Labels,
 }
 
-async fn containers(docker: &Docker, label: &str) -> Result<Vec<Found>> {
+async fn containers(docker: &Docker, label: &str) -> Result<Vec<DockerResource>> {
     let listed = listing::containers(docker, label).await.failed("list containers")?;
     let found = listed.into_iter().filter_map(|container| {
         let name = container.names.unwrap_or_default().into_iter().next().unwrap_or_default();
         let (name, labels) = (name.trim_start_matches('/').to_owned(), container.labels.unwrap_or_default());
-        Some(Found { kind: CONTAINER, id: container.id?, name, labels })
+        Some(DockerResource { kind: CONTAINER, id: container.id?, name, labels })
     });
     Ok(found.collect())
 }
 
-async fn networks(docker: &Docker, label: &str) -> Result<Vec<Found>> {
+async fn networks(docker: &Docker, label: &str) -> Result<Vec<DockerResource>> {
     let found = network::list(docker, label).await?.into_iter().filter_map(|network| {
         let (name, labels) = (network.name.unwrap_or_default(), network.labels.unwrap_or_default());
-        Some(Found { kind: NETWORK, id: network.id?, name, labels })
+        Some(DockerResource { kind: NETWORK, id: network.id?, name, labels })
     });
     Ok(found.collect())
 }
@@ -108,7 +108,7 @@ async fn remove_template(docker: &Docker, id: &str) -> Result<()> {
     let what = format!("remove template image {id}");
     let Some(found) = unless_missing(docker.inspect_image(id).await, &what)? else { return Ok(()) };
     let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
-    if found.id.as_deref() != Some(id) || labels::filled(&labels, labels::TEMPLATE).is_none() {
+    if found.id.as_deref() != Some(id) || labels::non_empty(&labels, labels::TEMPLATE).is_none() {
         return Err(plain(what, "it doesn't carry replab's label"));
     }
     let options = RemoveImageOptionsBuilder::new().force(false).build();

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_strange_word_for_a_state_costs_no_list() {
+    fn unknown_state_does_not_fail_listing() {
         let listed =
             r#"[{"Id": "a", "State": "running"}, {"Id": "b", "State": "stopped"}, {"Id": "c", "State": "napping"}]"#;
         assert!(serde_json::from_str::<Vec<ContainerSummary>>(listed).is_err(), "bollard now parses this: remove this module");

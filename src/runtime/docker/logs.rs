@@ -14,7 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::container::Container;
 use crate::model::NodeName;
 use crate::model::nodes::sample::LogLine;
-use crate::runtime::events::Events;
+use crate::runtime::events::EventSender;
 use crate::runtime::{RuntimeEvent, log_line};
 
 /// Lines within this time after the first are one batch.
@@ -24,21 +24,21 @@ const BATCH_LINES: usize = 200;
 
 /// Follows the log of one container, as long as this value exists.
 #[derive(Debug)]
-pub(super) struct Follower {
+pub(super) struct LogFollower {
     started: Arc<Notify>,
     _task: AbortOnDropHandle<()>,
 }
 
-impl Follower {
-    pub(super) fn new(container: Container, node: NodeName, events: Events) -> Self {
+impl LogFollower {
+    pub(super) fn new(container: Container, node: NodeName, events: EventSender) -> Self {
         let started = Arc::new(Notify::new());
         let starts = Arc::clone(&started);
         let task = tokio::spawn(async move {
-            let mut seen = Seen::default();
+            let mut cursor = LogCursor::default();
             // The stream of lines ends when the container stops, and a new one opens at each start.
             loop {
                 starts.notified().await;
-                follow(&container, &node, &events, &mut seen).await;
+                follow(&container, &node, &events, &mut cursor).await;
             }
         });
         Self { started, _task: AbortOnDropHandle::new(task) }
@@ -53,21 +53,21 @@ impl Follower {
 /// Recognises lines that were read before. The engine's `since` has whole seconds only, so the last lines come again;
 /// several lines may have the same timestamp, which some engines report in whole seconds too.
 #[derive(Debug, Default)]
-struct Seen {
+struct LogCursor {
     stamp: Timestamp,
     /// Number of lines read with the timestamp `stamp`.
     lines: usize,
     /// How many of them the current stream has repeated.
-    again: usize,
+    repeated: usize,
 }
 
-impl Seen {
+impl LogCursor {
     /// Records a line's timestamp; false if the line was read before.
     fn is_new(&mut self, stamp: Timestamp) -> bool {
         match stamp.cmp(&self.stamp) {
             Ordering::Less => return false,
-            Ordering::Equal if self.again < self.lines => {
-                self.again += 1;
+            Ordering::Equal if self.repeated < self.lines => {
+                self.repeated += 1;
                 return false;
             }
             Ordering::Equal => {}
@@ -77,30 +77,30 @@ impl Seen {
             }
         }
         self.lines += 1;
-        self.again = self.lines;
+        self.repeated = self.lines;
         true
     }
 }
 
 /// Reports the lines of the container's log until it stops.
-async fn follow(container: &Container, node: &NodeName, events: &Events, seen: &mut Seen) {
-    seen.again = 0;
+async fn follow(container: &Container, node: &NodeName, events: &EventSender, cursor: &mut LogCursor) {
+    cursor.repeated = 0;
     let options = LogsOptionsBuilder::new()
         .follow(true)
         // Servers log to standard error; standard output has the reports to `kept_container`.
         .stderr(true)
         .timestamps(true)
-        .since(i32::try_from(seen.stamp.as_second()).unwrap_or(0))
+        .since(i32::try_from(cursor.stamp.as_second()).unwrap_or(0))
         .build();
     let mut parts = Box::pin(container.docker.logs(&container.id, Some(options)));
-    let mut batch = Batch::default();
+    let mut batch = LogBatch::default();
     loop {
         let part = match batch.due {
             Some(due) => timeout_at(due, parts.next()).await,
             None => Ok(parts.next().await),
         };
         match part {
-            Ok(Some(Ok(part))) => batch.add(seen, &String::from_utf8_lossy(part.as_ref())),
+            Ok(Some(Ok(part))) => batch.add(cursor, &String::from_utf8_lossy(part.as_ref())),
             Ok(_) => return batch.report(node, events).await,
             Err(_due) => batch.report(node, events).await,
         }
@@ -108,14 +108,14 @@ async fn follow(container: &Container, node: &NodeName, events: &Events, seen: &
 }
 
 #[derive(Debug, Default)]
-struct Batch {
+struct LogBatch {
     lines: Vec<LogLine>,
-    left_out: usize,
+    omitted: usize,
     due: Option<Instant>,
 }
 
-impl Batch {
-    async fn report(&mut self, node: &NodeName, events: &Events) {
+impl LogBatch {
+    async fn report(&mut self, node: &NodeName, events: &EventSender) {
         let lines = self.take();
         if !lines.is_empty() {
             events.send(RuntimeEvent::Log(node.clone(), lines)).await;
@@ -123,25 +123,25 @@ impl Batch {
     }
 
     /// Adds a line, which starts with the engine's timestamp, unless it was read before.
-    fn add(&mut self, seen: &mut Seen, stamped: &str) {
+    fn add(&mut self, cursor: &mut LogCursor, stamped: &str) {
         let (stamp, line) = stamped.split_once(' ').unwrap_or((stamped.trim_end(), ""));
         // A line without a timestamp counts as new.
-        if stamp.parse().is_ok_and(|stamp| !seen.is_new(stamp)) {
+        if stamp.parse().is_ok_and(|stamp| !cursor.is_new(stamp)) {
             return;
         }
         self.due.get_or_insert_with(|| Instant::now() + BATCH_TIME);
         if self.lines.len() < BATCH_LINES {
             self.lines.push(log_line::read(line));
         } else {
-            self.left_out += 1;
+            self.omitted += 1;
         }
     }
 
     fn take(&mut self) -> Vec<LogLine> {
         let batch = std::mem::take(self);
         let mut lines = batch.lines;
-        if batch.left_out > 0 {
-            let text = format!("… {} more lines omitted", batch.left_out);
+        if batch.omitted > 0 {
+            let text = format!("… {} more lines omitted", batch.omitted);
             lines.push(LogLine { severity: String::new(), text });
         }
         lines
@@ -153,15 +153,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_come_once_and_floods_are_counted() {
-        let (mut batch, mut seen) = (Batch::default(), Seen::default());
-        batch.add(&mut seen, "2026-11-23T14:00:00.000000005Z LOG:  old\n");
+    fn lines_are_deduplicated_and_floods_are_counted() {
+        let (mut batch, mut cursor) = (LogBatch::default(), LogCursor::default());
+        batch.add(&mut cursor, "2026-11-23T14:00:00.000000005Z LOG:  old\n");
         batch.take();
-        seen.again = 0;
-        batch.add(&mut seen, "2026-11-23T14:00:00.000000005Z LOG:  old\n");
+        cursor.repeated = 0;
+        batch.add(&mut cursor, "2026-11-23T14:00:00.000000005Z LOG:  old\n");
         assert!(batch.take().is_empty());
         for n in 0..(BATCH_LINES + 3) {
-            batch.add(&mut seen, &format!("2026-11-23T14:00:01.{n:09}Z x [1] LOG:  {n}\n"));
+            batch.add(&mut cursor, &format!("2026-11-23T14:00:01.{n:09}Z x [1] LOG:  {n}\n"));
         }
         let lines = batch.take();
         assert_eq!((lines[0].severity.as_str(), lines[0].text.as_str()), ("LOG", "0"));
@@ -172,19 +172,19 @@ mod tests {
 
     #[test]
     fn lines_with_the_same_stamp_all_count() {
-        let (mut batch, mut seen) = (Batch::default(), Seen::default());
-        let texts = |batch: &mut Batch| batch.take().into_iter().map(|line| line.text).collect::<Vec<_>>();
-        let add = |batch: &mut Batch, seen: &mut Seen, second: u32, text: &str| {
-            batch.add(seen, &format!("2026-11-23T14:00:0{second}Z LOG:  {text}\n"));
+        let (mut batch, mut cursor) = (LogBatch::default(), LogCursor::default());
+        let texts = |batch: &mut LogBatch| batch.take().into_iter().map(|line| line.text).collect::<Vec<_>>();
+        let add = |batch: &mut LogBatch, cursor: &mut LogCursor, second: u32, text: &str| {
+            batch.add(cursor, &format!("2026-11-23T14:00:0{second}Z LOG:  {text}\n"));
         };
         for text in ["a", "b", "b"] {
-            add(&mut batch, &mut seen, 1, text);
+            add(&mut batch, &mut cursor, 1, text);
         }
         assert_eq!(texts(&mut batch), ["a", "b", "b"]);
         // The stream restarts: earlier lines are repeated, followed by a new one with the same timestamp.
-        seen.again = 0;
+        cursor.repeated = 0;
         for (second, text) in [(0, "old"), (1, "a"), (1, "b"), (1, "b"), (1, "c"), (2, "d"), (2, "d")] {
-            add(&mut batch, &mut seen, second, text);
+            add(&mut batch, &mut cursor, second, text);
         }
         assert_eq!(texts(&mut batch), ["c", "d", "d"]);
     }

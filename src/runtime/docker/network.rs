@@ -13,9 +13,9 @@ use futures_util::future::{BoxFuture, Shared};
 use futures_util::{FutureExt as _, StreamExt as _};
 use tokio_util::task::TaskTracker;
 
-use super::failure::{Cause as _, Failed as _, hinted, is_refusal, plain, unless_missing};
+use super::failure::{Cause as _, ErrorContext as _, hinted, is_refusal, plain, unless_missing};
 use super::labels;
-use crate::relay::{Door, Subnet};
+use crate::relay::{ListenAddress, Subnet};
 use crate::runtime::{Owner, Result};
 
 /// How many subnets are tried if the engine has none left of its own.
@@ -32,9 +32,9 @@ pub(super) struct LabNetwork {
 
 impl LabNetwork {
     /// A listen address at the network's gateway, for its containers and this host, and the gateway's address as text.
-    pub(super) fn door(&self) -> Option<(Door, String)> {
+    pub(super) fn listen_address(&self) -> Option<(ListenAddress, String)> {
         let (gateway, subnet) = self.gateway?;
-        Some((Door::near(SocketAddr::new(gateway, 0), subnet), gateway.to_string()))
+        Some((ListenAddress::for_subnet(SocketAddr::new(gateway, 0), subnet), gateway.to_string()))
     }
 }
 
@@ -52,7 +52,7 @@ pub(super) fn with_alias(owner: &Owner, alias: &str) -> NetworkingConfig {
 }
 
 /// Finds or creates the lab's network in the background, tracked by `tasks`.
-pub(super) fn begin(docker: &Docker, owner: &Owner, tasks: &TaskTracker) -> PendingNetwork {
+pub(super) fn spawn_ensure(docker: &Docker, owner: &Owner, tasks: &TaskTracker) -> PendingNetwork {
     let task = tasks.spawn(ensure(docker.clone(), owner.clone()));
     async { task.await.failed("create the lab's network")? }.boxed().shared()
 }
@@ -61,23 +61,23 @@ async fn ensure(docker: Docker, owner: Owner) -> Result<LabNetwork> {
     let what = format!("create network {}", name(&owner));
     let id = match list(&docker, &labels::with_lab(&owner.lab)).await?.into_iter().find_map(|network| network.id) {
         Some(id) => id,
-        None => make(&docker, &owner, &what).await?,
+        None => create(&docker, &owner, &what).await?,
     };
     let found = docker.inspect_network(&id, None).await.failed(&what)?;
-    Ok(LabNetwork { id, gateway: gateway(&found), shared: is_here(&found) })
+    Ok(LabNetwork { id, gateway: gateway(&found), shared: is_on_this_host(&found) })
 }
 
 /// Whether the engine's default network is on this host: then its other networks are too.
-pub(super) async fn is_near(docker: &Docker) -> bool {
-    docker.inspect_network("bridge", None).await.is_ok_and(|found| is_here(&found))
+pub(super) async fn is_local(docker: &Docker) -> bool {
+    docker.inspect_network("bridge", None).await.is_ok_and(|found| is_on_this_host(&found))
 }
 
 /// Whether a network's bridge and gateway address are on this host. The address alone proves nothing: two engines may use the same.
-fn is_here(found: &NetworkInspect) -> bool {
+fn is_on_this_host(found: &NetworkInspect) -> bool {
     let named = found.options.as_ref().and_then(|options| options.get("com.docker.network.bridge.name")).cloned();
-    let made = || found.id.as_ref().and_then(|id| id.get(..12)).map(|id| format!("br-{id}"));
+    let default_name = || found.id.as_ref().and_then(|id| id.get(..12)).map(|id| format!("br-{id}"));
     let interfaces = std::fs::read_to_string("/proc/thread-self/net/dev").unwrap_or_default();
-    named.or_else(made).is_some_and(|bridge| has_interface(&interfaces, &bridge))
+    named.or_else(default_name).is_some_and(|bridge| has_interface(&interfaces, &bridge))
         && gateway(found).is_some_and(|(gateway, _)| is_own_address(gateway))
 }
 
@@ -100,17 +100,17 @@ fn gateway(found: &NetworkInspect) -> Option<(IpAddr, Subnet)> {
     })
 }
 
-async fn make(docker: &Docker, owner: &Owner, what: &str) -> Result<String> {
+async fn create(docker: &Docker, owner: &Owner, what: &str) -> Result<String> {
     let refused = match docker.create_network(request(owner, None)).await {
         Err(err) if is_refusal(&err) => err.of(what),
-        made => return Ok(made.failed(what)?.id),
+        created => return Ok(created.failed(what)?.id),
     };
     // Most likely the engine has no subnet left, or its subnet overlaps with another. Each engine words that differently, so try other subnets.
     for _ in 0..SUBNET_TRIES {
         let subnet = format!("10.{}.{}.0/24", fastrand::u8(100..=250), fastrand::u8(..));
         match docker.create_network(request(owner, Some(subnet))).await {
             Err(err) if is_refusal(&err) => {}
-            made => return Ok(made.failed(what)?.id),
+            created => return Ok(created.failed(what)?.id),
         }
     }
     let why = format!("{}; nor does it take any of {SUBNET_TRIES} other subnets", refused.why);
@@ -159,22 +159,22 @@ pub(super) async fn remove(docker: &Docker, id: &str, ours: impl Fn(&labels::Lab
 
 #[cfg(test)]
 mod tests {
-    use super::super::scripted::Scripted;
+    use super::super::scripted::ScriptedEngine;
     use super::*;
     use crate::runtime::owner;
 
     #[tokio::test]
-    async fn an_engine_whose_own_subnets_are_used_up_is_given_others() {
+    async fn retries_with_explicit_subnet_when_pool_is_exhausted() {
         let refusal = |status| ("POST", "/networks/create", status, br#"{"message":"nie ma wolnych"}"#.to_vec());
         let owner = owner::current("0011aabb".to_owned());
         for status in [400, 403, 409, 500] {
-            let made = ("POST", "/networks/create", 201, br#"{"Id":"n1","Warning":""}"#.to_vec());
-            let engine = Scripted::new(vec![refusal(status), made]);
-            assert_eq!(make(&engine.docker, &owner, "make n").await.unwrap(), "n1");
-            let subnets: Vec<bool> = engine.asked().iter().map(|body| body.contains("Subnet")).collect();
+            let created = ("POST", "/networks/create", 201, br#"{"Id":"n1","Warning":""}"#.to_vec());
+            let engine = ScriptedEngine::new(vec![refusal(status), created]);
+            assert_eq!(create(&engine.docker, &owner, "make n").await.unwrap(), "n1");
+            let subnets: Vec<bool> = engine.requests().iter().map(|body| body.contains("Subnet")).collect();
             assert_eq!(subnets, [false, true], "{status}");
         }
-        let why = make(&Scripted::new(vec![refusal(500)]).docker, &owner, "make n").await.unwrap_err();
+        let why = create(&ScriptedEngine::new(vec![refusal(500)]).docker, &owner, "make n").await.unwrap_err();
         assert!(why.why.contains("nie ma wolnych") && why.hint.is_some(), "{why}");
     }
 
@@ -187,15 +187,15 @@ mod tests {
 
     /// The gateway address exists on this host but belongs to another engine: two engines may use the same subnet.
     #[test]
-    fn an_address_alone_proves_nothing() {
-        let [gateway_told, subnet] = ["127.0.0.1", "127.0.0.0/8"].map(|text| Some(text.to_owned()));
-        let config = IpamConfig { gateway: gateway_told, subnet, ..IpamConfig::default() };
+    fn gateway_address_alone_does_not_imply_local_network() {
+        let [gateway_text, subnet] = ["127.0.0.1", "127.0.0.0/8"].map(|text| Some(text.to_owned()));
+        let config = IpamConfig { gateway: gateway_text, subnet, ..IpamConfig::default() };
         let ipam = Some(Ipam { config: Some(vec![config]), ..Ipam::default() });
         let id = Some("0011aabbccddeeff".to_owned());
         let other = NetworkInspect { id: id.clone(), ipam: ipam.clone(), ..NetworkInspect::default() };
-        assert!(is_own_address(gateway(&other).expect("a gateway").0) && !is_here(&other));
+        assert!(is_own_address(gateway(&other).expect("a gateway").0) && !is_on_this_host(&other));
         let options = Some(HashMap::from([("com.docker.network.bridge.name".to_owned(), "lo".to_owned())]));
         let here = NetworkInspect { id, ipam, options, ..NetworkInspect::default() };
-        assert_eq!(is_here(&here), cfg!(target_os = "linux"));
+        assert_eq!(is_on_this_host(&here), cfg!(target_os = "linux"));
     }
 }

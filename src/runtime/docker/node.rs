@@ -13,13 +13,13 @@ use tokio::time::timeout;
 
 use super::archive::{self, DATA, ENTRYPOINT};
 use super::container::{Container, create_tracked};
-use super::failure::{self, Failed as _};
-use super::table::Node;
-use super::tunnel::Tunnel;
+use super::failure::{self, ErrorContext as _};
+use super::table::ContainerNode;
+use super::tunnel::TunnelListener;
 use super::{DockerRuntime, Prepared, confine, labels, network};
 use crate::model::NodeName;
 use crate::runtime::ports::is_free;
-use crate::runtime::{NodeFile, Origin, Result};
+use crate::runtime::{NodeFile, DataOrigin, Result};
 
 /// Another program may take a node's port before the node starts. Then another port is tried, this often.
 const PORT_TRIES: usize = 5;
@@ -28,16 +28,16 @@ const HEAD_START: Duration = Duration::from_millis(300);
 
 impl DockerRuntime {
     /// Creates a node's container, with a port of its own. The node isn't in the table yet.
-    pub(super) async fn make(&self, prepared: &Prepared, name: &NodeName, origin: Origin, what: &str) -> Result<Node> {
-        let tunnel = self.helper_for_all().map(|helper| Tunnel::new(helper).map(Arc::new)).transpose().failed(what)?;
+    pub(super) async fn create_node(&self, prepared: &Prepared, name: &NodeName, origin: DataOrigin, what: &str) -> Result<ContainerNode> {
+        let tunnel = self.helper_for_all().map(|helper| TunnelListener::new(helper).map(Arc::new)).transpose().failed(what)?;
         let port = tunnel.as_ref().map_or_else(|| self.nodes.claim_port(), |tunnel| Ok(tunnel.port()))?;
         let image = match origin {
-            Origin::Template(number) => prepared.images.get(number).unwrap_or(&prepared.template.id),
-            Origin::Empty => &self.image.id,
+            DataOrigin::Template(number) => prepared.images.get(number).unwrap_or(&prepared.template.id),
+            DataOrigin::Empty => &self.image.id,
         };
         let body = self.node_body(name, image, tunnel.is_none().then_some(port));
-        let made = self.create_container(prepared, name, body, what).await;
-        made.map(|id| Node { id, port, tunnel, origin }).inspect_err(|_| self.nodes.release_port(port))
+        let created = self.create_container(prepared, name, body, what).await;
+        created.map(|id| ContainerNode { id, port, tunnel, origin }).inspect_err(|_| self.nodes.release_port(port))
     }
 
     /// Returns the container's id. Replaces a container of that name that a cancelled attempt of this lab left.
@@ -51,8 +51,8 @@ impl DockerRuntime {
         let (docker, name) = (&self.engine.docker, format!("replab-{}-{node}", self.owner.lab));
         let request = || create_tracked(docker, &self.tasks, &name, body.clone());
         let is_own = |labels: &labels::Labels| {
-            labels::filled(labels, labels::LAB) == Some(self.owner.lab.as_str())
-                && labels::filled(labels, labels::NODE) == Some(node.as_str())
+            labels::non_empty(labels, labels::LAB) == Some(self.owner.lab.as_str())
+                && labels::non_empty(labels, labels::NODE) == Some(node.as_str())
         };
         let early = prepared.network.peek().is_none();
         match request().await.failed(what)? {
@@ -61,7 +61,7 @@ impl DockerRuntime {
                     && Container::new(docker, &name, what).remove_if(is_own).await? => {}
             // Some engines look for the network already when a container is created.
             Err(err) if early && failure::is_refusal(&err) => drop(prepared.network.clone().await?),
-            made => return made.failed(what),
+            created => return created.failed(what),
         }
         request().await.failed(what)?.failed(what)
     }
@@ -99,7 +99,7 @@ impl DockerRuntime {
             }
             // The node stays in the table meanwhile, because other tasks look it up.
             container.remove().await?;
-            let other = self.make(&prepared, name, node.origin, what).await?;
+            let other = self.create_node(&prepared, name, node.origin, what).await?;
             self.nodes.remove(name);
             self.nodes.insert(name, other, None);
         }

@@ -6,10 +6,10 @@ use tokio::sync::mpsc;
 
 use super::confine::PORT;
 use super::failure::plain;
-use super::relay_container::{self, Carries};
+use super::relay_container::{self, SidecarScope};
 use super::{DockerRuntime, archive, reachability};
 use crate::model::NodeName;
-use crate::relay::{Dialled, Site};
+use crate::relay::{DialTarget, RelaySite};
 use crate::runtime::{self, NodePath, Nodes, Result, RuntimeEvent, locked};
 
 impl Nodes for DockerRuntime {
@@ -39,7 +39,7 @@ impl Nodes for DockerRuntime {
         Some(format!("{program} exec -it {names}{node} psql -h {} -U postgres", archive::PRIVATE))
     }
 
-    async fn peer_address(&self, node: &NodeName) -> Result<Dialled> {
+    async fn peer_address(&self, node: &NodeName) -> Result<DialTarget> {
         let what = format!("find {node}'s address");
         let (network, (found, container)) = (self.prepared(&what)?.network.await?, self.node(node, &what)?);
         if self.nodes.runs_job(&found.id) {
@@ -51,7 +51,7 @@ impl Nodes for DockerRuntime {
             return Ok(SocketAddr::from((Ipv4Addr::LOCALHOST, found.port)).into());
         }
         let address = SocketAddr::new(container.address(Some(&network.id)).await?, PORT);
-        Ok(helper.map_or(Dialled::Tcp(address), |helper| helper.reaches(address)))
+        Ok(helper.map_or(DialTarget::Tcp(address), |helper| helper.dial_target(address)))
     }
 
     async fn direct_address(&self, node: &NodeName) -> Result<(String, u16)> {
@@ -62,24 +62,24 @@ impl Nodes for DockerRuntime {
         Ok((node.to_string(), PORT))
     }
 
-    async fn relay_host(&self) -> Result<(Site, String)> {
+    async fn relay_host(&self) -> Result<(RelaySite, String)> {
         if let Some(helper) = self.helper() {
-            return Ok((Site::Beside(helper), relay_container::HOST.to_owned()));
+            return Ok((RelaySite::Sidecar(helper), relay_container::HOST.to_owned()));
         }
         let network = self.prepared("find the relays' address")?.network.await?;
-        let (door, host) = match network.door().filter(|_| network.shared) {
-            Some(door) => door,
-            None => self.reachability(&network).await?.door?,
+        let (listen_address, host) = match network.listen_address().filter(|_| network.shared) {
+            Some(listen_address) => listen_address,
+            None => self.reachability(&network).await?.listen_address?,
         };
-        Ok((door.into(), host))
+        Ok((listen_address.into(), host))
     }
 
     async fn move_relays(&self, why: &str) -> Result<()> {
-        self.use_relay_container(Carries::Links, why).await?;
+        self.use_relay_container(SidecarScope::Links, why).await?;
         self.until_relay_container_runs().await.inspect_err(|_| *locked(&self.relay_container) = None)
     }
 
-    fn relays_beside(&self) -> Option<String> {
+    fn sidecar_reason(&self) -> Option<String> {
         locked(&self.relay_container).as_ref().map(|container| container.why.clone())
     }
 
@@ -92,13 +92,13 @@ impl Nodes for DockerRuntime {
         Some(reachability::firewall_command(network.is_none_or(|network| network.shared)))
     }
 
-    fn path(&self, _node: &NodeName, place: &NodePath) -> String {
-        archive::path(place)
+    fn path(&self, _node: &NodeName, node_path: &NodePath) -> String {
+        archive::path(node_path)
     }
 
     async fn free_bytes(&self) -> Option<u64> {
         match self.root.get_or_init(|| self.engine.root_dir()).await {
-            Some(folder) => runtime::free_bytes(folder).ok(),
+            Some(dir) => runtime::free_bytes(dir).ok(),
             None => self.free_bytes_from_inside().await,
         }
     }

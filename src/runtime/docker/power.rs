@@ -51,8 +51,8 @@ impl Power for DockerRuntime {
         }
     }
 
-    async fn share(&self, node: &NodeName, thousandths: Option<u32>) -> Result<bool> {
-        self.container(node, &format!("set {node}'s CPU limit"))?.share(thousandths).await
+    async fn limit_cpu(&self, node: &NodeName, thousandths: Option<u32>) -> Result<bool> {
+        self.container(node, &format!("set {node}'s CPU limit"))?.limit_cpu(thousandths).await
     }
 }
 

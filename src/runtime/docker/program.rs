@@ -13,57 +13,57 @@ use futures_util::TryStreamExt as _;
 use sha2::{Digest as _, Sha256};
 
 use super::connection::Engine;
-use super::failure::{Failed as _, hinted, plain, unless_missing};
+use super::failure::{ErrorContext as _, hinted, plain, unless_missing};
 use super::{labels, leftovers};
 use crate::runtime::hash::hex;
 use crate::runtime::{Result, RuntimeError, owner};
 
 const REPOSITORY: &str = "replab/relay";
-const WHAT: &str = "build the relay image";
+const OPERATION: &str = "build the relay image";
 /// Time for the engine to receive the image; one on another machine gets it over the network.
-const LIMIT: Duration = Duration::from_mins(5);
+const UPLOAD_TIMEOUT: Duration = Duration::from_mins(5);
 /// The variable that names a program for the engine's machine, if that differs from this one.
-const OTHER: &str = "REPLAB_RELAY";
+const RELAY_VAR: &str = "REPLAB_RELAY";
 /// The engines' names of architectures, and Rust's.
 const ARCHITECTURES: [(&str, &str); 4] =
     [("amd64", "x86_64"), ("arm64", "aarch64"), ("386", "x86"), ("ppc64le", "powerpc64")];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Program {
+pub(super) struct RelayProgram {
     pub(super) image: String,
     pub(super) entrypoint: Vec<String>,
 }
 
-struct Parts {
+struct ImageContents {
     files: Vec<(String, PathBuf)>,
     entrypoint: Vec<String>,
 }
 
 /// Finds or builds the image of this program, or of the `named` one, and removes older ones.
-pub(super) async fn ensure(engine: &Engine, named: Option<&Path>) -> Result<Program> {
-    let arch = engine.docker.version().await.failed(WHAT)?.arch.unwrap_or_default();
+pub(super) async fn ensure(engine: &Engine, named: Option<&Path>) -> Result<RelayProgram> {
+    let arch = engine.docker.version().await.failed(OPERATION)?.arch.unwrap_or_default();
     let parts = parts(&arch, named)?;
     let (machine, entrypoint) = (owner::machine(), parts.entrypoint.clone());
-    let name = format!("{machine}-{}", hash(&parts).failed(WHAT)?);
+    let name = format!("{machine}-{}", hash(&parts).failed(OPERATION)?);
     let tagged = format!("{REPOSITORY}:{name}");
-    let id_of = |found: ImageInspect| found.id.ok_or_else(|| plain(WHAT, "the engine returned no id"));
-    if let Some(found) = unless_missing(engine.docker.inspect_image(&tagged).await, WHAT)? {
-        return Ok(Program { image: id_of(found)?, entrypoint });
+    let id_of = |found: ImageInspect| found.id.ok_or_else(|| plain(OPERATION, "the engine returned no id"));
+    if let Some(found) = unless_missing(engine.docker.inspect_image(&tagged).await, OPERATION)? {
+        return Ok(RelayProgram { image: id_of(found)?, entrypoint });
     }
-    let packed = tokio::task::spawn_blocking(move || pack(&parts)).await.failed(WHAT)?.failed(WHAT)?;
+    let packed = tokio::task::spawn_blocking(move || pack(&parts)).await.failed(OPERATION)?.failed(OPERATION)?;
     let options = CreateImageOptionsBuilder::new()
         .from_src("-")
         .repo(REPOSITORY)
         .tag(&name)
         .changes(vec![format!("LABEL {}=\"{name}\"", labels::TEMPLATE)])
         .build();
-    let docker = engine.with_timeout(LIMIT);
-    let made = docker.create_image(Some(options), Some(bollard::body_full(Bytes::from(packed))), None);
-    made.try_collect::<Vec<_>>().await.failed(WHAT)?;
-    let image = id_of(engine.docker.inspect_image(&tagged).await.failed(WHAT)?)?;
+    let docker = engine.with_timeout(UPLOAD_TIMEOUT);
+    let imported = docker.create_image(Some(options), Some(bollard::body_full(Bytes::from(packed))), None);
+    imported.try_collect::<Vec<_>>().await.failed(OPERATION)?;
+    let image = id_of(engine.docker.inspect_image(&tagged).await.failed(OPERATION)?)?;
     // Images of other machines that share the engine must stay.
     remove_older(engine, &format!("{REPOSITORY}:{machine}-"), &image).await;
-    Ok(Program { image, entrypoint })
+    Ok(RelayProgram { image, entrypoint })
 }
 
 async fn remove_older(engine: &Engine, ours: &str, image: &str) {
@@ -78,36 +78,36 @@ async fn remove_older(engine: &Engine, ours: &str, image: &str) {
 }
 
 /// The program that the variable names, else this one if it fits the engine's machine, else one next to it.
-fn parts(arch: &str, named: Option<&Path>) -> Result<Parts> {
+fn parts(arch: &str, named: Option<&Path>) -> Result<ImageContents> {
     let arch = ARCHITECTURES.iter().find(|(theirs, _)| *theirs == arch).map_or(arch, |(_, ours)| ours);
     // Other programs are next to the file itself, not next to a link to it.
-    let own = env::current_exe().and_then(fs::canonicalize).failed(WHAT)?;
+    let own = env::current_exe().and_then(fs::canonicalize).failed(OPERATION)?;
     let alone =
-        |file: PathBuf| Parts { files: vec![("replab".to_owned(), file)], entrypoint: vec!["/replab".to_owned()] };
+        |file: PathBuf| ImageContents { files: vec![("replab".to_owned(), file)], entrypoint: vec!["/replab".to_owned()] };
     // Release archives have them in the directory `relays`.
     let name = format!("replab-linux-{arch}");
-    let beside = [own.with_file_name(&name), own.with_file_name("relays").join(&name)];
-    match env::var_os(OTHER).filter(|file| !file.is_empty()).map(PathBuf::from) {
+    let candidates = [own.with_file_name(&name), own.with_file_name("relays").join(&name)];
+    match env::var_os(RELAY_VAR).filter(|file| !file.is_empty()).map(PathBuf::from) {
         Some(named) => Ok(alone(named)),
         None if cfg!(target_os = "linux") && arch == env::consts::ARCH => {
             running(named.unwrap_or(Path::new("/proc/self/exe")))
-                .map_err(|err| plain(WHAT, format!("this program can't be read: {err}")))
+                .map_err(|err| plain(OPERATION, format!("this program can't be read: {err}")))
         }
-        None => beside.into_iter().find(|file| file.exists()).map(alone).ok_or_else(|| unfit(arch)),
+        None => candidates.into_iter().find(|file| file.exists()).map(alone).ok_or_else(|| no_matching_binary(arch)),
     }
 }
 
-fn unfit(arch: &str) -> RuntimeError {
+fn no_matching_binary(arch: &str) -> RuntimeError {
     let ours = format!("this replab is for {} on {}", env::consts::OS, env::consts::ARCH);
     let why = format!("a container must carry the links, and it needs a replab for Linux on {arch}; {ours}");
     let hint =
-        format!("set {OTHER}=FILE to a static replab for Linux on {arch} (docs/platforms.md says how to build one)");
-    hinted(WHAT, why, hint)
+        format!("set {RELAY_VAR}=FILE to a static replab for Linux on {arch} (docs/platforms.md says how to build one)");
+    hinted(OPERATION, why, hint)
 }
 
 /// The `named` program, which is built like this one, and the libraries that this one has mapped. The entrypoint calls
 /// the loader itself, so that the program finds its libraries wherever they were on this machine.
-fn running(named: &Path) -> std::io::Result<Parts> {
+fn running(named: &Path) -> std::io::Result<ImageContents> {
     let maps = fs::read_to_string("/proc/self/maps")?;
     let program = fs::read_link("/proc/self/exe")?;
     let mut mapped: Vec<&str> = maps.lines().filter_map(code_of).collect();
@@ -123,7 +123,7 @@ fn running(named: &Path) -> std::io::Result<Parts> {
             files.push((format!("lib/{name}"), library.to_owned()));
         }
     }
-    Ok(Parts { files, entrypoint })
+    Ok(ImageContents { files, entrypoint })
 }
 
 /// The file from which a line of /proc/self/maps has mapped code (proc(5)).
@@ -135,15 +135,15 @@ fn code_of(line: &str) -> Option<&str> {
 
 /// The library's own name and those of links next to it: a program may load it by any of them.
 fn names_of(library: &Path) -> std::io::Result<Vec<String>> {
-    let Some(folder) = library.parent() else { return Ok(Vec::new()) };
+    let Some(dir) = library.parent() else { return Ok(Vec::new()) };
     let name = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned());
-    let links = fs::read_dir(folder)?.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_symlink()));
+    let links = fs::read_dir(dir)?.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_symlink()));
     let same = links.filter(|entry| fs::canonicalize(entry.path()).is_ok_and(|path| path == library));
     Ok(name(library).into_iter().chain(same.filter_map(|entry| name(&entry.path()))).collect())
 }
 
 /// A hash of the files' paths, inodes, sizes and times.
-fn hash(parts: &Parts) -> std::io::Result<String> {
+fn hash(parts: &ImageContents) -> std::io::Result<String> {
     let mut sum = Sha256::new();
     for (path, file) in &parts.files {
         let meta = fs::metadata(file)?;
@@ -152,7 +152,7 @@ fn hash(parts: &Parts) -> std::io::Result<String> {
     Ok(hex(&sum.finalize()[..12]))
 }
 
-fn pack(parts: &Parts) -> std::io::Result<Vec<u8>> {
+fn pack(parts: &ImageContents) -> std::io::Result<Vec<u8>> {
     let mut tar = tar::Builder::new(Vec::new());
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     for (path, file) in &parts.files {
@@ -187,16 +187,16 @@ mod tests {
     }
 
     #[test]
-    fn an_engine_of_another_architecture_is_told_with_what_it_needs() {
+    fn other_architecture_error_names_required_binary() {
         let here = ARCHITECTURES.iter().find(|(_, ours)| *ours == env::consts::ARCH).expect("a known one").0;
         assert!(parts(here, None).is_ok());
         let err = parts("riscv64", None).err().expect("nothing fits");
-        assert!(err.why.contains("Linux on riscv64") && err.hint.is_some_and(|hint| hint.contains(OTHER)));
+        assert!(err.why.contains("Linux on riscv64") && err.hint.is_some_and(|hint| hint.contains(RELAY_VAR)));
     }
 
     /// The packed program must run in an otherwise empty file system, through the loader's own path.
     #[test]
-    fn the_running_program_has_all_that_it_needs() {
+    fn packed_program_includes_its_libraries() {
         let parts = running(Path::new("/proc/self/exe")).expect("read");
         assert!(parts.files.iter().all(|(_, file)| file.exists()));
         let libraries = parts.files.len() - 1;

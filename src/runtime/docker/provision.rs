@@ -3,21 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::archive::{self, Pack};
+use super::archive::{self, TarArchive};
 use super::container::Container;
 use super::failure::plain;
 use super::kept_container::KeptContainer;
-use super::table::Node;
+use super::table::ContainerNode;
 use super::{DockerRuntime, Prepared, leftovers, template};
 use crate::model::NodeName;
 use crate::runtime::provision::is_own_failure;
-use crate::runtime::{Job, JobOutput, NodeFile, NodePath, Origin, Progress, Provision, Result, Template, locked};
+use crate::runtime::{NodeJob, JobOutput, NodeFile, NodePath, DataOrigin, ProgressSender, Provision, Result, TemplateSpec, locked};
 
 /// Time for the engine to answer the requests that are still in progress.
-const TASKS_LIMIT: Duration = Duration::from_secs(20);
+const TASKS_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Provision for DockerRuntime {
-    async fn prepare(&self, templates: &[Template], progress: &Progress) -> Result<()> {
+    async fn prepare(&self, templates: &[TemplateSpec], progress: &ProgressSender) -> Result<()> {
         let network = self.network();
         let mut all = Vec::new();
         for template in templates {
@@ -37,27 +37,27 @@ impl Provision for DockerRuntime {
         Ok(())
     }
 
-    async fn create(&self, node: &NodeName, origin: Origin, files: &[NodeFile]) -> Result<()> {
+    async fn create(&self, node: &NodeName, origin: DataOrigin, files: &[NodeFile]) -> Result<()> {
         let what = format!("create {node}");
         let prepared = self.prepared(&what)?;
         if self.nodes.get(node).is_some() {
             return Err(plain(what, "it already exists"));
         }
-        let made = self.make(&prepared, node, origin, &what).await?;
-        if origin != Origin::Empty {
+        let created = self.create_node(&prepared, node, origin, &what).await?;
+        if origin != DataOrigin::Empty {
             // The files are written at the first start, which is faster.
-            self.nodes.insert(node, made, Some(files.to_vec()));
+            self.nodes.insert(node, created, Some(files.to_vec()));
             return Ok(());
         }
-        let container = Container::new(&self.engine.docker, &made.id, &what);
+        let container = Container::new(&self.engine.docker, &created.id, &what);
         let fill =
-            async { Pack::new(prepared.template.account).skeleton()?.first_files(files)?.upload(&container).await };
+            async { TarArchive::new(prepared.template.account).skeleton()?.first_files(files)?.upload(&container).await };
         if let Err(err) = fill.await {
-            self.nodes.release_port(made.port);
+            self.nodes.release_port(created.port);
             container.remove().await?;
             return Err(err);
         }
-        self.nodes.insert(node, made, None);
+        self.nodes.insert(node, created, None);
         Ok(())
     }
 
@@ -69,13 +69,13 @@ impl Provision for DockerRuntime {
         self.pack(&container.what)?.node_files(files)?.upload(&container).await
     }
 
-    async fn read(&self, node: &NodeName, place: &NodePath) -> Result<Option<String>> {
-        let path = archive::path(place);
+    async fn read(&self, node: &NodeName, node_path: &NodePath) -> Result<Option<String>> {
+        let path = archive::path(node_path);
         let (_, container) = self.with_first_files(node, &format!("read {path} of {node}")).await?;
         archive::read(&container, &path).await
     }
 
-    async fn run(&self, node: &NodeName, job: &Job) -> Result<JobOutput> {
+    async fn run(&self, node: &NodeName, job: &NodeJob) -> Result<JobOutput> {
         let (_, container) = self.with_first_files(node, &format!("run {} on {node}", job.program)).await?;
         self.run_job(node, &container, job).await
     }
@@ -96,7 +96,7 @@ impl Provision for DockerRuntime {
         self.connect_tunnel(name, &what).await
     }
 
-    async fn gave_up(&self, node: &NodeName) -> Result<bool> {
+    async fn has_failed(&self, node: &NodeName) -> Result<bool> {
         Ok(self.nodes.kept(node).and_then(|kept| kept.exit_code()).is_some_and(is_own_failure))
     }
 
@@ -111,7 +111,7 @@ impl Provision for DockerRuntime {
         *locked(&self.relay_container) = None;
         // The engine may still be creating something for a cancelled call: it must exist before it can be removed.
         self.tasks.close();
-        if tokio::time::timeout(TASKS_LIMIT, self.tasks.wait()).await.is_err() {
+        if tokio::time::timeout(TASKS_TIMEOUT, self.tasks.wait()).await.is_err() {
             tracing::warn!("the engine is still creating a resource; replab clean removes it");
         }
         self.tasks.reopen();
@@ -125,7 +125,7 @@ impl Provision for DockerRuntime {
 
 impl DockerRuntime {
     /// The node and its container. If it was never started, its first files are written, so that its files can be read and jobs can run.
-    async fn with_first_files(&self, name: &NodeName, what: &str) -> Result<(Node, Container)> {
+    async fn with_first_files(&self, name: &NodeName, what: &str) -> Result<(ContainerNode, Container)> {
         let (pack, (node, container)) = (self.pack(what)?, self.node(name, what)?);
         if let Some(files) = self.nodes.take_first_files(name) {
             let written = async { pack.first_files(&files)?.upload(&container).await }.await;

@@ -13,15 +13,15 @@ use super::connection::Engine;
 use super::failure::{self, hinted};
 use super::image::{Image, ImageChoice, find_image};
 use super::text::safe_text;
-use crate::runtime::{Progress, Result};
+use crate::runtime::{ProgressSender, Result};
 
 /// How long the engine may be silent. Before its first line it gets a token, the tag and the manifest; after a broken layer it waits for up to 20 s.
-const SILENCE: Duration = Duration::from_mins(1);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The same once every layer is downloaded: some engines are silent while they unpack.
-const UNPACKING: Duration = Duration::from_mins(5);
+const UNPACK_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Pulls the image and then looks for it even after an error: some engines end successful pulls with one.
-pub async fn pull(engine: &Engine, choice: &ImageChoice, progress: &Progress) -> Result<Image> {
+pub async fn pull(engine: &Engine, choice: &ImageChoice, progress: &ProgressSender) -> Result<Image> {
     let name = choice.pulled_name();
     let (repo, tag) = split_tag(&name);
     let options = CreateImageOptionsBuilder::new().from_image(repo).tag(tag).build();
@@ -38,17 +38,17 @@ pub async fn pull(engine: &Engine, choice: &ImageChoice, progress: &Progress) ->
 /// Reads the engine's messages to the end and forwards progress lines. An error is the reason for a failed pull.
 async fn follow(
     messages: impl Stream<Item = std::result::Result<CreateImageInfo, Error>>,
-    mut say: impl FnMut(&str),
+    mut report: impl FnMut(&str),
 ) -> std::result::Result<(), String> {
     let mut messages = std::pin::pin!(messages);
     let mut layers = Layers::default();
     loop {
-        let patience = if layers.are_loaded() { UNPACKING } else { SILENCE };
-        match timeout(patience, messages.next()).await {
-            Err(_) => return Err(format!("the engine said nothing for {} s", patience.as_secs())),
+        let idle_timeout = if layers.are_loaded() { UNPACK_TIMEOUT } else { IDLE_TIMEOUT };
+        match timeout(idle_timeout, messages.next()).await {
+            Err(_) => return Err(format!("the engine said nothing for {} s", idle_timeout.as_secs())),
             Ok(None) => return Ok(()),
             Ok(Some(Err(err))) => return Err(failure::reason(&err)),
-            Ok(Some(Ok(info))) => layers.note(info).iter().for_each(|line| say(line)),
+            Ok(Some(Ok(info))) => layers.record(info).iter().for_each(|line| report(line)),
         }
     }
 }
@@ -90,7 +90,7 @@ struct Layers(HashMap<String, Layer>);
 
 impl Layers {
     /// Records the message, and returns a progress line if it is new.
-    fn note(&mut self, info: CreateImageInfo) -> Option<String> {
+    fn record(&mut self, info: CreateImageInfo) -> Option<String> {
         let (id, status) = (info.id.unwrap_or_default(), info.status?);
         let (current, total) = info.progress_detail.map_or((0, 0), |d| (d.current.unwrap_or(0), d.total.unwrap_or(0)));
         let layer = Layer { status: status.clone(), current, total };
@@ -137,17 +137,17 @@ mod tests {
 
     /// Lines of an engine, each after so many seconds of silence.
     async fn followed(lines: &[(u64, &'static str, &'static str)]) -> (std::result::Result<(), String>, Vec<String>) {
-        let told = stream::iter(lines.to_vec()).then(async |(silence, id, status)| {
+        let messages = stream::iter(lines.to_vec()).then(async |(silence, id, status)| {
             tokio::time::sleep(Duration::from_secs(silence)).await;
             Ok(info(id, status, 1_000_000))
         });
-        let mut said = Vec::new();
-        let ended = follow(told, |line| said.push(line.to_owned())).await;
-        (ended, said)
+        let mut reported = Vec::new();
+        let ended = follow(messages, |line| reported.push(line.to_owned())).await;
+        (ended, reported)
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_engine_may_be_silent_for_a_while() {
+    async fn pull_tolerates_silence_up_to_timeout() {
         let good = [
             (50, "18", "Pulling from library/postgres"),
             (1, "a", "Downloading"),
@@ -156,8 +156,8 @@ mod tests {
             (20, "a", "Download complete"),
             (250, "a", "Pull complete"),
         ];
-        let (ended, said) = followed(&good).await;
-        assert_eq!((ended, said.len()), (Ok(()), 5), "repeated lines are reported once: {said:?}");
+        let (ended, reported) = followed(&good).await;
+        assert_eq!((ended, reported.len()), (Ok(()), 5), "repeated lines are reported once: {reported:?}");
         let (ended, _) = followed(&[(70, "18", "Pulling from library/postgres")]).await;
         assert_eq!(ended, Err("the engine said nothing for 60 s".to_owned()));
         let (ended, _) =
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_names_what_uses_the_persons_log_in() {
+    fn refusal_hints_at_docker_login() {
         for why in [
             "toomanyrequests: You have reached your pull rate limit",
             "unauthorized: authentication required",
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_is_no_tag() {
+    fn registry_port_is_not_a_tag() {
         assert_eq!(split_tag("postgres:18"), ("postgres", "18"));
         assert_eq!(split_tag("host:5000/pg"), ("host:5000/pg", "latest"));
         assert_eq!(split_tag("host:5000/pg:17"), ("host:5000/pg", "17"));
@@ -186,10 +186,10 @@ mod tests {
     }
 
     #[test]
-    fn the_megabytes_of_all_layers_are_told() {
+    fn progress_sums_all_layers() {
         let mut layers = Layers::default();
-        assert_eq!(layers.note(info("a", "Downloading", 2_000_000)).as_deref(), Some("2 of 9 MB"));
-        assert_eq!(layers.note(info("b", "Downloading", 2_000_000)).as_deref(), Some("4 of 18 MB"));
-        assert_eq!(layers.note(info("b", "Downloading", 2_000_000)), None);
+        assert_eq!(layers.record(info("a", "Downloading", 2_000_000)).as_deref(), Some("2 of 9 MB"));
+        assert_eq!(layers.record(info("b", "Downloading", 2_000_000)).as_deref(), Some("4 of 18 MB"));
+        assert_eq!(layers.record(info("b", "Downloading", 2_000_000)), None);
     }
 }

@@ -14,27 +14,27 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::confine::{self, TCP_PORT};
 use super::container::Container;
-use super::failure::{Failed as _, hinted};
+use super::failure::{ErrorContext as _, hinted};
 use super::network::{self, LabNetwork, is_own_address};
 use super::{DockerRuntime, labels};
-use crate::relay::Door;
+use crate::relay::ListenAddress;
 use crate::runtime::{Result, RuntimeError};
 
-const WHAT: &str = "test connectivity between containers and this host";
+const OPERATION: &str = "test connectivity between containers and this host";
 /// The name that engines on another host give to this one.
 const HOST: &str = "host.docker.internal";
 /// The probe is considered hung after this long. It can be slow on a busy machine.
-const WAY_LIMIT: Duration = Duration::from_secs(15);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 /// A connection made just before the container ended is noticed within this time.
-const LATE: Duration = Duration::from_millis(100);
+const GRACE_PERIOD: Duration = Duration::from_millis(100);
 /// Once the container has reached this host, it knows within this time whether a connection reached it.
-const PORT_LIMIT: Duration = Duration::from_secs(5);
+const PORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between tries. One isn't enough: a port is published before its container runs, and some engines forward it with a proxy process.
-const AGAIN: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// A connection to a port of this host succeeds or fails long before this.
-const KNOCK_LIMIT: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How the container connects to this host: with a program that every image has.
-const TRY: &str = "pg_isready -q -t 1";
+const CONNECT_COMMAND: &str = "pg_isready -q -t 1";
 /// Detects in the container whether a connection reached it. No server listens there, so its kernel answers each connection with a reset and
 /// counts that: `OutRsts`, the 14th number of `Tcp:` in /proc/net/snmp (proc_net(5)). The container's own tries cause no resets. They come
 /// first: meanwhile this host learns which port to connect to. Whether a connection succeeds on this host would prove less: some engines
@@ -51,19 +51,19 @@ while [ $turn -lt 24 ] && [ $code != 10 ]; do
 done
 exit $code";
 /// Exit codes of `WATCH`: a connection came, or none did. Any other code: unknown.
-const CAME: i64 = 10;
-const NOBODY_CAME: i64 = 11;
+const EXIT_REACHED: i64 = 10;
+const EXIT_NOT_REACHED: i64 = 11;
 
 #[derive(Clone, Debug)]
 pub(super) struct Reachability {
     /// Whether published ports of containers are at 127.0.0.1 of this host.
     pub(super) ports: bool,
     /// Where relays must listen, and the name of this host in containers; an error says why containers don't reach it.
-    pub(super) door: Result<(Door, String)>,
+    pub(super) listen_address: Result<(ListenAddress, String)>,
 }
 
 /// A listening socket, its listen address, and the host name by which containers reach it.
-type OpenDoor = (TcpListener, Door, String);
+type ProbeListener = (TcpListener, ListenAddress, String);
 
 impl DockerRuntime {
     /// Tests whether containers and this host reach each other; the result is kept until `prepare` runs again.
@@ -72,8 +72,8 @@ impl DockerRuntime {
         if let Some(known) = &*known {
             return Ok(known.clone());
         }
-        let (probe, doors) = self.make_probe(network).await?;
-        let found = try_both_ways(&probe, network, doors).await;
+        let (probe, listeners) = self.create_probe(network).await?;
+        let found = run_probe(&probe, network, listeners).await;
         // Remove it while nodes are being created.
         let removal = self.tasks.spawn(async move {
             if let Err(error) = probe.remove().await {
@@ -96,13 +96,13 @@ impl DockerRuntime {
     }
 
     /// Opens the listeners and creates a container that connects to each of them.
-    async fn make_probe(&self, network: &LabNetwork) -> Result<(Container, Vec<OpenDoor>)> {
-        let (mut doors, mut script) = (Vec::new(), String::new());
-        for (door, name) in network.ways() {
+    async fn create_probe(&self, network: &LabNetwork) -> Result<(Container, Vec<ProbeListener>)> {
+        let (mut listeners, mut script) = (Vec::new(), String::new());
+        for (listen_address, name) in network.candidate_routes() {
             // The bridge may appear only with the network's first container, which is this one. If it appears on another host, no connection comes.
-            if let Ok(listener) = door.socket().and_then(|socket| socket.listen(16)) {
-                script += &format!("{TRY} -h {name} -p {} &\n", listener.local_addr().failed(WHAT)?.port());
-                doors.push((listener, door, name));
+            if let Ok(listener) = listen_address.socket().and_then(|socket| socket.listen(16)) {
+                script += &format!("{CONNECT_COMMAND} -h {name} -p {} &\n", listener.local_addr().failed(OPERATION)?.port());
+                listeners.push((listener, listen_address, name));
             }
         }
         script += if network.shared { "wait" } else { WATCH };
@@ -111,54 +111,54 @@ impl DockerRuntime {
         let (image, name) = (&self.image, network::name(&self.owner));
         let body = confine::online(&image.id, &image.volumes, &["/bin/sh", "-c"], name, any_port);
         let body = ContainerCreateBody { cmd: Some(vec![script]), labels: Some(labels::of_lab(&self.owner)), ..body };
-        Ok((Container::create(&self.engine.docker, body, WHAT).await?, doors))
+        Ok((Container::create(&self.engine.docker, body, OPERATION).await?, listeners))
     }
 }
 
 /// Starts the container and waits for the result in both directions. If only the route to this host is
 /// unknown, the first connection ends the wait; else the end of the container's tries does.
-async fn try_both_ways(probe: &Container, network: &LabNetwork, doors: Vec<OpenDoor>) -> Result<Reachability> {
+async fn run_probe(probe: &Container, network: &LabNetwork, listeners: Vec<ProbeListener>) -> Result<Reachability> {
     let shared = network.shared;
-    let mut names: Vec<String> = doors.iter().map(|(_, _, name)| name.clone()).collect();
+    let mut names: Vec<String> = listeners.iter().map(|(_, _, name)| name.clone()).collect();
     names.dedup();
-    let mut coming = first_connection(doors);
+    let mut incoming = first_connection(listeners);
     let elsewhere = network.gateway.map(|(gateway, _)| gateway).filter(|gateway| !is_own_address(*gateway));
     probe.start().await?;
-    let mut end = Instant::now() + WAY_LIMIT;
+    let mut end = Instant::now() + PROBE_TIMEOUT;
     let here = shared || elsewhere.is_some_and(is_own_address);
     let port = if shared { None } else { published_port(probe).await? };
-    let (knocked, answered) = (AtomicBool::new(false), AtomicBool::new(false));
+    let (attempted, answered) = (AtomicBool::new(false), AtomicBool::new(false));
     let mut stopped = pin!(probe.stopped());
-    let mut knocks = pin!(knock(port, &knocked, &answered));
-    let mut way = None;
+    let mut attempts = pin!(connect_repeatedly(port, &attempted, &answered));
+    let mut route = None;
     let code = loop {
         tokio::select! {
             biased;
-            came = &mut coming, if way.is_none() => {
-                way = Some(came);
+            came = &mut incoming, if route.is_none() => {
+                route = Some(came);
                 if shared {
                     break None;
                 }
-                end = end.min(Instant::now() + PORT_LIMIT);
+                end = end.min(Instant::now() + PORT_TIMEOUT);
             }
             code = timeout_at(end, stopped.as_mut()) => break code.ok().and_then(Result::ok),
-            never = &mut knocks => match never {},
+            never = &mut attempts => match never {},
         }
     };
-    if way.is_none() {
-        way = timeout(LATE, coming).await.ok();
+    if route.is_none() {
+        route = timeout(GRACE_PERIOD, incoming).await.ok();
     }
-    let way = way.and_then(std::io::Result::ok);
+    let route = route.and_then(std::io::Result::ok);
     // A container that came through its network's own gateway shares that with this host, so ports are here too.
-    let gateway = way.as_ref().is_some_and(|(door, _)| !door.is_own() && !door.address().ip().is_unspecified());
+    let gateway = route.as_ref().is_some_and(|(listen_address, _)| !listen_address.is_local_only() && !listen_address.address().ip().is_unspecified());
     let ports = match code {
-        Some(CAME) => true,
+        Some(EXIT_REACHED) => true,
         // If this host never tried to connect, nothing is known: a container that has ended by then has no port any more.
-        Some(NOBODY_CAME) => !knocked.load(Ordering::Relaxed),
+        Some(EXIT_NOT_REACHED) => !attempted.load(Ordering::Relaxed),
         _ => answered.load(Ordering::Relaxed),
     };
-    let door = way.ok_or_else(|| no_way(here, shared, &names.join(", ")));
-    Ok(Reachability { ports: ports || shared || gateway, door })
+    let listen_address = route.ok_or_else(|| no_route(here, shared, &names.join(", ")));
+    Ok(Reachability { ports: ports || shared || gateway, listen_address })
 }
 
 async fn published_port(probe: &Container) -> Result<Option<u16>> {
@@ -168,33 +168,33 @@ async fn published_port(probe: &Container) -> Result<Option<u16>> {
 }
 
 /// Waits for the first container to connect to any of these listeners, and returns its address.
-fn first_connection(doors: Vec<OpenDoor>) -> BoxFuture<'static, std::io::Result<(Door, String)>> {
-    let comes = |(listener, door, name): OpenDoor| {
+fn first_connection(listeners: Vec<ProbeListener>) -> BoxFuture<'static, std::io::Result<(ListenAddress, String)>> {
+    let accept = |(listener, listen_address, name): ProbeListener| {
         async move {
             loop {
-                let (guest, _) = listener.accept().await?;
+                let (peer, _) = listener.accept().await?;
                 // A connection from another machine proves nothing.
-                if door.lets_in(&guest) {
-                    return Ok((door.where_came(&guest), name));
+                if listen_address.accepts(&peer) {
+                    return Ok((listen_address.at_local_addr(&peer), name));
                 }
             }
         }
         .boxed()
     };
-    if doors.is_empty() {
+    if listeners.is_empty() {
         return std::future::pending().boxed();
     }
-    select_ok(doors.into_iter().map(comes)).map(|came| came.map(|(way, _)| way)).boxed()
+    select_ok(listeners.into_iter().map(accept)).map(|came| came.map(|(route, _)| route)).boxed()
 }
 
 /// Connects to a port on 127.0.0.1 repeatedly. Records whether it has tried, and whether a connection succeeded.
-async fn knock(port: Option<u16>, knocked: &AtomicBool, answered: &AtomicBool) -> Infallible {
+async fn connect_repeatedly(port: Option<u16>, attempted: &AtomicBool, answered: &AtomicBool) -> Infallible {
     let Some(port) = port else { return std::future::pending().await };
     loop {
-        let came = timeout(KNOCK_LIMIT, TcpStream::connect((Ipv4Addr::LOCALHOST, port))).await;
-        knocked.store(true, Ordering::Relaxed);
+        let came = timeout(CONNECT_TIMEOUT, TcpStream::connect((Ipv4Addr::LOCALHOST, port))).await;
+        attempted.store(true, Ordering::Relaxed);
         answered.fetch_or(came.is_ok_and(|came| came.is_ok()), Ordering::Relaxed);
-        sleep(AGAIN).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -202,12 +202,12 @@ impl LabNetwork {
     /// Where containers may reach this host: at the network's gateway, if that is an address of this host, and by the name
     /// that rootless engines and engines on another host give to it. That name leads to this host's loopback or to another
     /// address of it, and such connections come from this host itself: others are refused.
-    fn ways(&self) -> Vec<(Door, String)> {
+    fn candidate_routes(&self) -> Vec<(ListenAddress, String)> {
         let anywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         // On other systems than Linux, a firewall may ask the user about a program that listens at all addresses.
-        let doors = [Some(Door::at(anywhere)), cfg!(target_os = "linux").then(|| Door::own(anywhere))];
-        let far = doors.into_iter().flatten().filter(|_| !self.shared).map(|door| (door, HOST.to_owned()));
-        self.door().into_iter().chain(far).collect()
+        let listeners = [Some(ListenAddress::at(anywhere)), cfg!(target_os = "linux").then(|| ListenAddress::local_only(anywhere))];
+        let far = listeners.into_iter().flatten().filter(|_| !self.shared).map(|listen_address| (listen_address, HOST.to_owned()));
+        self.listen_address().into_iter().chain(far).collect()
     }
 }
 
@@ -220,7 +220,7 @@ pub(super) fn no_ports(engine: &str) -> RuntimeError {
 }
 
 /// `here`: the network may be on this host.
-fn no_way(here: bool, shared: bool, names: &str) -> RuntimeError {
+fn no_route(here: bool, shared: bool, names: &str) -> RuntimeError {
     let (what, why) = ("link nodes through this host", "no connection of a container reaches this host");
     if here {
         let hint = format!("allow it: {}; or omit --relays host, or --runtime process", firewall_command(shared));
@@ -250,20 +250,20 @@ mod tests {
 
     /// Connections are accepted only at the network's gateway, or from this host itself.
     #[test]
-    fn nobody_beyond_this_machine_is_let_in() {
+    fn probe_listeners_reject_remote_peers() {
         let gateway: Option<(IpAddr, Subnet)> = "172.20.0.1".parse().ok().zip("172.20.0.0/16".parse().ok());
         for (shared, gateway) in [(true, gateway), (false, gateway), (false, None)] {
             let network = LabNetwork { id: "n".into(), gateway, shared };
-            for (door, _) in network.ways() {
-                let ip = door.address().ip();
+            for (listen_address, _) in network.candidate_routes() {
+                let ip = listen_address.address().ip();
                 let far = !shared && ip.is_unspecified();
                 assert!(
-                    far || gateway.is_some_and(|(at, subnet)| door == Door::near((at, 0).into(), subnet)),
-                    "{door:?}"
+                    far || gateway.is_some_and(|(at, subnet)| listen_address == ListenAddress::for_subnet((at, 0).into(), subnet)),
+                    "{listen_address:?}"
                 );
             }
             assert_eq!(
-                network.ways().iter().any(|(_, name)| name == HOST),
+                network.candidate_routes().iter().any(|(_, name)| name == HOST),
                 !shared,
                 "by name only where it is elsewhere"
             );
@@ -272,8 +272,8 @@ mod tests {
 
     /// Runs the watch script in its own network namespace, so that nothing else is counted, with the given command in the background.
     #[cfg(target_os = "linux")]
-    fn watched(come: &str) -> Option<i32> {
-        let script = format!("ip link set lo up && {{ {come} & }}\n{WATCH}");
+    fn watched(command: &str) -> Option<i32> {
+        let script = format!("ip link set lo up && {{ {command} & }}\n{WATCH}");
         let ran = Command::new("unshare").args(["--user", "--map-root-user", "--net", "sh", "-c", &script]).status();
         ran.ok().and_then(|status| status.code())
     }
@@ -281,17 +281,17 @@ mod tests {
     /// A connection to a closed port is detected, however it got there, and nothing is detected without one.
     #[cfg(target_os = "linux")]
     #[test]
-    fn a_container_sees_who_is_turned_away() {
+    fn watch_script_detects_refused_connections() {
         let can = Command::new("unshare").args(["--user", "--map-root-user", "--net", "ip", "link"]).output();
         if !can.is_ok_and(|output| output.status.success()) {
             assert!(std::env::var("CI").as_deref() != Ok("true"), "no network of its own on CI");
             eprintln!("skipped: can't create a network namespace");
             return;
         }
-        let knock = "bash -c ': </dev/tcp/127.0.0.1/5432'";
-        assert_eq!(watched(knock).map(i64::from), Some(CAME));
+        let connect = "bash -c ': </dev/tcp/127.0.0.1/5432'";
+        assert_eq!(watched(connect).map(i64::from), Some(EXIT_REACHED));
         // Simulates a busy machine.
-        assert_eq!(watched(&format!("sleep 1.5; {knock}")).map(i64::from), Some(CAME));
-        assert_eq!(watched("true").map(i64::from), Some(NOBODY_CAME));
+        assert_eq!(watched(&format!("sleep 1.5; {connect}")).map(i64::from), Some(EXIT_REACHED));
+        assert_eq!(watched("true").map(i64::from), Some(EXIT_NOT_REACHED));
     }
 }

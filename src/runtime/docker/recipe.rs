@@ -9,19 +9,19 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
 use super::connection::Engine;
-use super::failure::{Failed as _, hinted, plain};
+use super::failure::{ErrorContext as _, hinted, plain};
 use super::image::{Image, ImageChoice, find_image};
 use super::text::safe_text;
-use crate::runtime::{Progress, Result};
+use crate::runtime::{ProgressSender, Result};
 
 const SCRIPTS: [(&str, &str); 2] = [
     ("build.sh", include_str!("../../../assets/image/build.sh")),
     ("docker-entrypoint.sh", include_str!("../../../assets/image/docker-entrypoint.sh")),
 ];
-const SIGN: &str = "replab-image: ";
+const LINE_PREFIX: &str = "replab-image: ";
 /// The variable that tells the recipe which command its messages should name for another try.
-const AGAIN: &str = "REPLAB_BUILD_COMMAND";
-const NEEDS_A_PERSON: i32 = 4;
+const RETRY_COMMAND_VAR: &str = "REPLAB_BUILD_COMMAND";
+const EXIT_NEEDS_USER_ACTION: i32 = 4;
 
 /// Why the image can't be built on this machine; None if it is worth a try.
 pub fn build_refusal(choice: &ImageChoice) -> Option<String> {
@@ -30,13 +30,13 @@ pub fn build_refusal(choice: &ImageChoice) -> Option<String> {
     } else if !Path::new("/etc/debian_version").exists() {
         Some("building an image needs a Debian-like system".to_owned())
     } else if !geteuid().is_root() {
-        Some(format!("building an image needs root: {}", by_hand(choice)))
+        Some(format!("building an image needs root: {}", manual_command(choice)))
     } else {
         None
     }
 }
 
-fn by_hand(choice: &ImageChoice) -> String {
+fn manual_command(choice: &ImageChoice) -> String {
     let sudo = if geteuid().is_root() { "" } else { "sudo " };
     format!("{sudo}{}", command(choice))
 }
@@ -50,34 +50,34 @@ fn command(choice: &ImageChoice) -> String {
 /// The command that builds the image, if this machine can.
 pub fn build_command(choice: &ImageChoice) -> Option<String> {
     let can = choice.explicit.is_none() && Path::new("/etc/debian_version").exists();
-    can.then(|| by_hand(choice))
+    can.then(|| manual_command(choice))
 }
 
 /// Builds the image. This takes a minute and needs a Debian mirror.
-pub async fn build(engine: &Engine, choice: &ImageChoice, progress: &Progress) -> Result<Image> {
+pub async fn build(engine: &Engine, choice: &ImageChoice, progress: &ProgressSender) -> Result<Image> {
     let name = choice.built_name();
     let what = format!("build {name}");
     if let Some(why) = build_refusal(choice) {
         return Err(plain(what, why));
     }
-    let folder = tempfile::tempdir().failed(&what)?;
-    let mut recipe = write_recipe(folder.path(), choice, &engine.docker_host()).failed(&what)?;
+    let dir = tempfile::tempdir().failed(&what)?;
+    let mut recipe = write_recipe(dir.path(), choice, &engine.docker_host()).failed(&what)?;
     let child = recipe.spawn().map_err(|err| plain(&what, format!("bash can't be run: {err}")))?;
-    follow(Building(child), &what, &name, progress).await?;
+    follow(RunningBuild(child), &what, &name, progress).await?;
     let found = find_image(engine, &ImageChoice { explicit: Some(name), ..choice.clone() }).await?;
     found.ok_or_else(|| plain(what, "the recipe succeeded, but the image isn't here"))
 }
 
 /// Writes the recipe into this directory, which is gone when the user reads the recipe's messages: so they name replab's own command for another try.
-fn write_recipe(folder: &Path, choice: &ImageChoice, host: &str) -> io::Result<Command> {
+fn write_recipe(dir: &Path, choice: &ImageChoice, host: &str) -> io::Result<Command> {
     for (file, text) in SCRIPTS {
-        std::fs::write(folder.join(file), text)?;
+        std::fs::write(dir.join(file), text)?;
     }
     let mut command = Command::new("bash");
     command
-        .arg(folder.join("build.sh"))
+        .arg(dir.join("build.sh"))
         .args([&choice.major.to_string(), &choice.built_name()])
-        .env(AGAIN, self::command(choice))
+        .env(RETRY_COMMAND_VAR, self::command(choice))
         .env("DOCKER_HOST", host)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
@@ -86,9 +86,9 @@ fn write_recipe(folder: &Path, choice: &ImageChoice, host: &str) -> io::Result<C
 }
 
 /// A running build; dropping it asks the recipe to stop and clean up.
-struct Building(Child);
+struct RunningBuild(Child);
 
-impl Drop for Building {
+impl Drop for RunningBuild {
     fn drop(&mut self) {
         if let Some(pid) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
             // Fails if the build has just ended.
@@ -97,16 +97,16 @@ impl Drop for Building {
     }
 }
 
-async fn follow(mut building: Building, what: &str, name: &str, progress: &Progress) -> Result<()> {
+async fn follow(mut building: RunningBuild, what: &str, name: &str, progress: &ProgressSender) -> Result<()> {
     let mut last = String::new();
     if let Some(stderr) = building.0.stderr.take() {
         let mut lines = BufReader::new(stderr).lines();
         while let Ok(Some(line)) = lines.next_line().await {
-            let Some(said) = line.strip_prefix(SIGN) else { continue };
-            match said.strip_prefix("phase ") {
+            let Some(message) = line.strip_prefix(LINE_PREFIX) else { continue };
+            match message.strip_prefix("phase ") {
                 // The build continues even if the progress receiver is gone.
                 Some(phase) => drop(progress.send(format!("building {name}: {}", safe_text(phase)))),
-                None => said.clone_into(&mut last),
+                None => message.clone_into(&mut last),
             }
         }
     }
@@ -115,7 +115,7 @@ async fn follow(mut building: Building, what: &str, name: &str, progress: &Progr
         return Ok(());
     }
     let why = last.strip_prefix("error: ").unwrap_or(&last);
-    match why.split_once(" Run: ").filter(|_| status.code() == Some(NEEDS_A_PERSON)) {
+    match why.split_once(" Run: ").filter(|_| status.code() == Some(EXIT_NEEDS_USER_ACTION)) {
         Some((why, command)) => Err(hinted(what, why, safe_text(command))),
         None if why.is_empty() => Err(plain(what, format!("the recipe failed: {status}"))),
         None => Err(plain(what, why)),
@@ -126,10 +126,10 @@ async fn follow(mut building: Building, what: &str, name: &str, progress: &Progr
 mod tests {
     use super::*;
 
-    async fn told(script: &str) -> (Result<()>, Vec<String>) {
+    async fn run_script(script: &str) -> (Result<()>, Vec<String>) {
         let child = Command::new("bash").arg("-c").arg(script).stderr(Stdio::piped()).spawn().expect("bash");
         let (progress, mut phases) = tokio::sync::mpsc::unbounded_channel();
-        let result = follow(Building(child), "build x", "x", &progress).await;
+        let result = follow(RunningBuild(child), "build x", "x", &progress).await;
         drop(progress);
         let mut all = Vec::new();
         while let Some(phase) = phases.recv().await {
@@ -140,7 +140,7 @@ mod tests {
 
     #[tokio::test]
     async fn phases_are_passed_on() {
-        let (result, phases) = told("echo 'replab-image: phase pack x' >&2; echo noise >&2").await;
+        let (result, phases) = run_script("echo 'replab-image: phase pack x' >&2; echo noise >&2").await;
         assert!(result.is_ok());
         assert_eq!(phases, ["building x: pack x"]);
     }
@@ -148,22 +148,22 @@ mod tests {
     #[tokio::test]
     async fn a_missing_tool_comes_with_its_command() {
         let (result, _) =
-            told("echo 'replab-image: error: no docker. Run: apt-get install -y docker.io' >&2; exit 4").await;
+            run_script("echo 'replab-image: error: no docker. Run: apt-get install -y docker.io' >&2; exit 4").await;
         let err = result.expect_err("exit 4");
         assert_eq!((err.why.as_str(), err.hint.as_deref()), ("no docker.", Some("apt-get install -y docker.io")));
-        let (result, _) = told("exit 7").await;
+        let (result, _) = run_script("exit 7").await;
         assert!(result.expect_err("exit 7").why.contains('7'));
     }
 
     #[tokio::test]
-    async fn what_is_to_be_run_again_is_still_there() {
-        let folder = tempfile::tempdir().expect("a directory");
+    async fn retry_hint_names_replab_command() {
+        let dir = tempfile::tempdir().expect("a directory");
         let choice = ImageChoice { explicit: None, major: 17 };
-        let mut command = write_recipe(folder.path(), &choice, "unix:///nowhere").expect("written");
+        let mut command = write_recipe(dir.path(), &choice, "unix:///nowhere").expect("written");
         // Fakes a non-root user: the recipe reports that it needs root before doing anything.
         let child = command.env("BASH_FUNC_id%%", "() { echo 1000; }").spawn().expect("bash");
         let (progress, _phases) = tokio::sync::mpsc::unbounded_channel();
-        let err = follow(Building(child), "build x", "x", &progress).await.expect_err("no root");
+        let err = follow(RunningBuild(child), "build x", "x", &progress).await.expect_err("no root");
         let hint = err.hint.expect("a hint");
         assert!(hint.starts_with("sudo /") && hint.ends_with(" image build --postgres 17"), "{hint}");
     }
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_named_by_hand_is_not_built() {
+    fn explicit_image_is_not_built() {
         let choice = ImageChoice { explicit: Some("my/pg".into()), major: 17 };
         assert!(build_refusal(&choice).is_some());
     }

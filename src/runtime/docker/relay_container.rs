@@ -16,33 +16,33 @@ use tokio::time::{Instant, sleep};
 use tokio_util::io::StreamReader;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
-use super::confine::{self, Limits};
+use super::confine::{self, ContainerLimits};
 use super::connection::Engine;
 use super::container::{Container, create_tracked};
-use super::failure::{self, Failed as _, plain};
+use super::failure::{self, ErrorContext as _, plain};
 use super::network::{self, PendingNetwork};
-use super::program::{self, Program};
+use super::program::{self, RelayProgram};
 use super::text::safe_text;
 use super::{DockerRuntime, labels};
-use crate::relay::helper::Helper;
-use crate::runtime::events::Events;
+use crate::relay::helper::RelayHelper;
+use crate::runtime::events::EventSender;
 use crate::runtime::{Owner, Result, RuntimeEvent};
 
 /// The container's host name for nodes. No node can have that name.
 pub(super) const HOST: &str = "replab-relay";
-const WHAT: &str = "start the relay sidecar";
+const OPERATION: &str = "start the relay sidecar";
 /// The memory for links is bounded: a lab of 16 nodes takes a tenth of this.
-const LIMITS: Limits = Limits { memory_mb: 512, processes: 64, shared_mb: 1 };
+const LIMITS: ContainerLimits = ContainerLimits { memory_mb: 512, processes: 64, shared_mb: 1 };
 /// Pause before the next container.
-const AGAIN: Duration = Duration::from_millis(250);
+const RESTART_DELAY: Duration = Duration::from_millis(250);
 /// A running container answers long before this, even over a slow network.
-const ANSWER_LIMIT: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The user `nobody`: the program needs no account.
 const USER: &str = "65534:65534";
 
 /// Which connections go through the relay container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Carries {
+pub(super) enum SidecarScope {
     /// Links between nodes; the nodes' ports are on this host.
     Links,
     /// All connections, because no port of a node is on this host.
@@ -52,8 +52,8 @@ pub(super) enum Carries {
 /// The relay container, which exists as long as this value.
 #[derive(Debug)]
 pub(super) struct RelayContainer {
-    pub(super) helper: Helper,
-    pub(super) carries: Carries,
+    pub(super) helper: RelayHelper,
+    pub(super) scope: SidecarScope,
     /// Why the relays don't run in this process.
     pub(super) why: String,
     /// The result of the first container's start, once it is known.
@@ -62,8 +62,8 @@ pub(super) struct RelayContainer {
 }
 
 impl RelayContainer {
-    pub(super) fn begin(runtime: &DockerRuntime, network: PendingNetwork, carries: Carries, why: &str) -> Self {
-        let (helper, first_start) = (Helper::default(), watch::Sender::new(None));
+    pub(super) fn start(runtime: &DockerRuntime, network: PendingNetwork, scope: SidecarScope, why: &str) -> Self {
+        let (helper, first_start) = (RelayHelper::default(), watch::Sender::new(None));
         let mut supervisor = Supervisor {
             engine: runtime.engine.clone(),
             owner: runtime.owner.clone(),
@@ -81,7 +81,7 @@ impl RelayContainer {
             let Err(why) = supervisor.keep_running().await;
             supervisor.first_start.send_replace(Some(Err(why)));
         });
-        Self { helper, carries, why: why.to_owned(), first_start, _supervisor: AbortOnDropHandle::new(task) }
+        Self { helper, scope, why: why.to_owned(), first_start, _supervisor: AbortOnDropHandle::new(task) }
     }
 
     /// Waits until the first container runs; an error says why it can't.
@@ -89,7 +89,7 @@ impl RelayContainer {
         let mut first_start = self.first_start.clone();
         async move {
             let result = first_start.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
-            result.unwrap_or_else(|| Err(plain(WHAT, "the lab is ending")))
+            result.unwrap_or_else(|| Err(plain(OPERATION, "the lab is ending")))
         }
     }
 }
@@ -102,8 +102,8 @@ struct Supervisor {
     /// See [`DockerRuntime::with_program`].
     program: Option<PathBuf>,
     tasks: TaskTracker,
-    events: Events,
-    helper: Helper,
+    events: EventSender,
+    helper: RelayHelper,
     first_start: watch::Sender<Option<Result<()>>>,
     /// The loss of a container was reported, and no new one answers yet.
     is_lost: bool,
@@ -123,15 +123,15 @@ impl Supervisor {
             if !std::mem::replace(&mut self.is_lost, true) {
                 self.events.send(RuntimeEvent::Relays(Some(why))).await;
             }
-            sleep(AGAIN).await;
+            sleep(RESTART_DELAY).await;
         }
     }
 
     /// Runs one container, from its creation to its removal.
-    async fn run_once(&mut self, program: &mut Program) -> Result<()> {
+    async fn run_once(&mut self, program: &mut RelayProgram) -> Result<()> {
         self.network.clone().await?;
-        let container = Container::new(&self.engine.docker, &self.create(program).await?, WHAT);
-        let ended = self.steer(&container).await;
+        let container = Container::new(&self.engine.docker, &self.create(program).await?, OPERATION);
+        let ended = self.control(&container).await;
         if let Err(error) = container.remove().await {
             tracing::warn!(%error, "the relay container will be removed with the lab");
         }
@@ -139,7 +139,7 @@ impl Supervisor {
     }
 
     /// Starts the container and controls its relays until it ends.
-    async fn steer(&mut self, container: &Container) -> Result<()> {
+    async fn control(&mut self, container: &Container) -> Result<()> {
         let (report, attached) = oneshot::channel();
         let (engine, id) = (self.engine.clone(), container.id.clone());
         let stream = async move {
@@ -148,50 +148,50 @@ impl Supervisor {
             drop(report.send(stream.as_ref().map(drop).map_err(Clone::clone)));
             stream.map_err(|err| io::Error::other(err.why))
         };
-        let mut steered = self.helper.steer(stream).failed(WHAT)?;
-        attached.await.failed(WHAT)??;
+        let mut control_task = self.helper.control(stream).failed(OPERATION)?;
+        attached.await.failed(OPERATION)??;
         container.start().await?;
-        let end = Instant::now() + ANSWER_LIMIT;
+        let end = Instant::now() + RESPONSE_TIMEOUT;
         loop {
             let answers = tokio::select! {
-                ended = &mut steered => return ended.failed(WHAT)?.failed(WHAT),
-                answers = self.helper.heard() => answers,
+                ended = &mut control_task => return ended.failed(OPERATION)?.failed(OPERATION),
+                answers = self.helper.sync() => answers,
             };
             if answers {
                 break;
             }
             if Instant::now() >= end {
-                return Err(failure::too_late(WHAT, ANSWER_LIMIT));
+                return Err(failure::timed_out(OPERATION, RESPONSE_TIMEOUT));
             }
         }
         self.first_start.send_replace(Some(Ok(())));
         if std::mem::take(&mut self.is_lost) {
             self.events.send(RuntimeEvent::Relays(None)).await;
         }
-        steered.await.failed(WHAT)?.failed(WHAT)
+        control_task.await.failed(OPERATION)?.failed(OPERATION)
     }
 
     /// Creates the container and returns its id.
-    async fn create(&self, program: &mut Program) -> Result<String> {
+    async fn create(&self, program: &mut RelayProgram) -> Result<String> {
         // With a hyphen in the last part, which no node's container has.
         let (docker, name) = (&self.engine.docker, format!("replab-{}-relay-helper", self.owner.lab));
-        let request = |program: &Program| create_tracked(docker, &self.tasks, &name, self.body(program));
-        let is_own = |labels: &labels::Labels| labels::filled(labels, labels::LAB) == Some(self.owner.lab.as_str());
-        match request(program).await.failed(WHAT)? {
+        let request = |program: &RelayProgram| create_tracked(docker, &self.tasks, &name, self.body(program));
+        let is_own = |labels: &labels::Labels| labels::non_empty(labels, labels::LAB) == Some(self.owner.lab.as_str());
+        match request(program).await.failed(OPERATION)? {
             // An old container that could not be removed while the engine was unreachable.
             Err(err)
                 if failure::status(&err) == Some(409)
-                    && Container::new(docker, &name, WHAT).remove_if(is_own).await? => {}
+                    && Container::new(docker, &name, OPERATION).remove_if(is_own).await? => {}
             // The image was removed while no container used it.
             Err(err) if failure::is_missing(&err) => {
                 *program = program::ensure(&self.engine, self.program.as_deref()).await?;
             }
-            made => return made.failed(WHAT),
+            created => return created.failed(OPERATION),
         }
-        request(program).await.failed(WHAT)?.failed(WHAT)
+        request(program).await.failed(OPERATION)?.failed(OPERATION)
     }
 
-    fn body(&self, program: &Program) -> ContainerCreateBody {
+    fn body(&self, program: &RelayProgram) -> ContainerCreateBody {
         ContainerCreateBody {
             image: Some(program.image.clone()),
             hostname: Some(HOST.to_owned()),
@@ -222,7 +222,7 @@ async fn attach(engine: &Engine, id: &str) -> Result<impl AsyncRead + AsyncWrite
     let options =
         AttachContainerOptionsBuilder::new().stdin(true).stdout(true).stderr(true).stream(true).detach_keys("").build();
     let attached = engine.new_client()?.attach_container(id, Some(options)).await;
-    let AttachContainerResults { input, output } = attached.failed(WHAT)?;
+    let AttachContainerResults { input, output } = attached.failed(OPERATION)?;
     let bytes = output.filter_map(async |part| match part {
         Ok(LogOutput::StdOut { message }) => Some(Ok(message)),
         // Standard error has only the reason for the program's end.

@@ -10,30 +10,30 @@ use super::container::Container;
 use crate::runtime::locked;
 
 /// The request's method and the end of its path, then the status and body of the answer.
-pub(super) type Answer = (&'static str, &'static str, u16, Vec<u8>);
+pub(super) type ScriptedResponse = (&'static str, &'static str, u16, Vec<u8>);
 
 /// Answers as long as the test lives. Of several answers to the same request, each is given once and the last one repeatedly.
-pub(super) struct Scripted {
-    _folder: tempfile::TempDir,
+pub(super) struct ScriptedEngine {
+    _dir: tempfile::TempDir,
     pub(super) docker: Docker,
-    asked: Arc<Mutex<Vec<String>>>,
+    requests: Arc<Mutex<Vec<String>>>,
 }
 
-impl Scripted {
-    pub(super) fn new(mut answers: Vec<Answer>) -> Self {
-        let folder = tempfile::tempdir().expect("a directory");
-        let socket = folder.path().join("engine.sock");
+impl ScriptedEngine {
+    pub(super) fn new(mut answers: Vec<ScriptedResponse>) -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        let socket = dir.path().join("engine.sock");
         let listener = UnixListener::bind(&socket).expect("a socket");
         let docker = Docker::connect_with_unix(&socket.to_string_lossy(), 5, API_DEFAULT_VERSION).expect("a client");
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let heard = Arc::clone(&asked);
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let received = Arc::clone(&requests);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 // Fails if the client has closed the connection.
-                let _ = answer(&stream, &mut answers, &heard);
+                let _ = answer(&stream, &mut answers, &received);
             }
         });
-        Self { _folder: folder, docker, asked }
+        Self { _dir: dir, docker, requests }
     }
 
     /// The container that the tests' answers name.
@@ -41,15 +41,15 @@ impl Scripted {
         Container::new(&self.docker, "c1", "test")
     }
 
-    pub(super) fn asked(&self) -> Vec<String> {
-        locked(&self.asked).clone()
+    pub(super) fn requests(&self) -> Vec<String> {
+        locked(&self.requests).clone()
     }
 }
 
-fn answer(mut stream: &UnixStream, answers: &mut Vec<Answer>, heard: &Mutex<Vec<String>>) -> std::io::Result<()> {
+fn answer(mut stream: &UnixStream, answers: &mut Vec<ScriptedResponse>, received: &Mutex<Vec<String>>) -> std::io::Result<()> {
     let mut reader = BufReader::new(stream);
-    let (mut asked, mut length) = (String::new(), 0);
-    reader.read_line(&mut asked)?;
+    let (mut request_line, mut length) = (String::new(), 0);
+    reader.read_line(&mut request_line)?;
     loop {
         let mut line = String::new();
         reader.read_line(&mut line)?;
@@ -62,10 +62,10 @@ fn answer(mut stream: &UnixStream, answers: &mut Vec<Answer>, heard: &Mutex<Vec<
     }
     let mut body = vec![0; length];
     reader.read_exact(&mut body)?;
-    locked(heard).push(String::from_utf8_lossy(&body).into_owned());
-    let mut words = asked.split([' ', '?']);
+    locked(received).push(String::from_utf8_lossy(&body).into_owned());
+    let mut words = request_line.split([' ', '?']);
     let (method, path) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-    let fits = |answer: &Answer| answer.0 == method && path.ends_with(answer.1);
+    let fits = |answer: &ScriptedResponse| answer.0 == method && path.ends_with(answer.1);
     let at = answers.iter().position(fits);
     let (status, body) = match at {
         Some(at) if answers[at + 1..].iter().any(fits) => (answers[at].2, answers.remove(at).3),

@@ -17,19 +17,19 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, copy, sink};
 use tokio::process::{ChildStdin, Command};
 use tokio::time::timeout;
 
-use super::failure::{Failed as _, hinted, plain};
-use super::host::Login;
+use super::failure::{ErrorContext as _, hinted, plain};
+use super::host::SshLogin;
 use crate::runtime::{Leftover, Result, RuntimeError, entries};
 
 /// The kind of these leftovers.
 pub const FORWARD: &str = "ssh socket";
-const BEGIN: &str = "replab-ssh.";
+const PREFIX: &str = "replab-ssh.";
 const SOCKET: &str = "engine.sock";
 /// A file next to the socket that exists once ssh has logged in.
 const LOGGED_IN: &str = "logged-in";
 /// The remote side prints this after the log-in, and then only waits.
-const THERE: &str = "replab: there";
-const LIMIT: Duration = Duration::from_secs(30);
+const READY_LINE: &str = "replab: there";
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Strict, without questions, with a connection of its own, given up after 15 s without an answer. The user's ssh configuration may forward a
 /// port that another session has, which is no reason to end. ClearAllForwardings would clear the engine's socket too.
 const OPTIONS: [&str; 9] = [
@@ -66,46 +66,46 @@ rm -rf "$folder""#;
 
 /// The forwarded socket; dropping this ends ssh.
 #[derive(Debug)]
-pub(super) struct Forward {
+pub(super) struct SshForward {
     socket: PathBuf,
     /// Closing this ends ssh.
     _input: Option<ChildStdin>,
 }
 
-impl Forward {
-    pub(super) async fn open(login: &Login) -> Result<Self> {
+impl SshForward {
+    pub(super) async fn open(login: &SshLogin) -> Result<Self> {
         let what = format!("reach the engine at {}", login.to);
-        let folder = folder().failed(&what)?;
-        let mut ssh = command(login, folder.path()).spawn().failed(&what)?;
+        let dir = create_dir().failed(&what)?;
+        let mut ssh = command(login, dir.path()).spawn().failed(&what)?;
         // From now on the shell removes it.
-        let folder = folder.keep();
-        let socket = folder.join(SOCKET);
+        let dir = dir.keep();
+        let socket = dir.join(SOCKET);
         let (input, output, errors) = (ssh.stdin.take(), ssh.stdout.take(), ssh.stderr.take());
         let (output, mut errors) = output.zip(errors).expect("both are pipes");
-        let mut said = BufReader::new(output).lines();
+        let mut text = BufReader::new(output).lines();
         let there = async {
-            while let Ok(Some(line)) = said.next_line().await {
+            while let Ok(Some(line)) = text.next_line().await {
                 // The login's greeting may come first.
-                if line == THERE {
+                if line == READY_LINE {
                     return true;
                 }
             }
             false
         };
-        let logged_in = timeout(LIMIT, there).await;
+        let logged_in = timeout(LOGIN_TIMEOUT, there).await;
         if logged_in == Ok(true) && socket.exists() {
-            fs::write(folder.join(LOGGED_IN), "").failed(&what)?;
+            fs::write(dir.join(LOGGED_IN), "").failed(&what)?;
             // Later output must be read, so that ssh doesn't block; nothing uses it.
             tokio::spawn(async move {
-                let (mut said, mut here, mut there) = (said.into_inner(), sink(), sink());
-                drop(tokio::join!(copy(&mut said, &mut here), copy(&mut errors, &mut there)));
+                let (mut text, mut here, mut there) = (text.into_inner(), sink(), sink());
+                drop(tokio::join!(copy(&mut text, &mut here), copy(&mut errors, &mut there)));
             });
             return Ok(Self { socket, _input: input });
         }
         let mut why = Vec::new();
         drop(timeout(Duration::from_secs(1), errors.read_to_end(&mut why)).await);
-        let (to, why) = (login.words().join(" "), String::from_utf8_lossy(&why));
-        Err(if logged_in.is_err() { late(&what, &to, &why) } else { refusal(&what, &to, &why) })
+        let (to, why) = (login.ssh_args().join(" "), String::from_utf8_lossy(&why));
+        Err(if logged_in.is_err() { login_timed_out(&what, &to, &why) } else { refusal(&what, &to, &why) })
     }
 
     pub(super) fn socket(&self) -> &Path {
@@ -113,36 +113,36 @@ impl Forward {
     }
 }
 
-fn folder() -> io::Result<TempDir> {
-    tempfile::Builder::new().prefix(BEGIN).permissions(Permissions::from_mode(0o700)).tempdir()
+fn create_dir() -> io::Result<TempDir> {
+    tempfile::Builder::new().prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir()
 }
 
-fn command(login: &Login, folder: &Path) -> Command {
+fn command(login: &SshLogin, dir: &Path) -> Command {
     let mut ssh = Command::new("sh");
-    ssh.args(["-c", RUN, "sh"]).arg(folder).args(["ssh", "-T"]).args(OPTIONS.iter().flat_map(|option| ["-o", option]));
-    ssh.arg("-L").arg(format!("{}:{}", folder.join(SOCKET).display(), login.socket.display()));
-    let words = login.words();
+    ssh.args(["-c", RUN, "sh"]).arg(dir).args(["ssh", "-T"]).args(OPTIONS.iter().flat_map(|option| ["-o", option]));
+    ssh.arg("-L").arg(format!("{}:{}", dir.join(SOCKET).display(), login.socket.display()));
+    let words = login.ssh_args();
     let (to, port) = words.split_last().expect("a host");
-    ssh.args(port).args(["--", to, &format!("echo '{THERE}'; exec cat")]);
+    ssh.args(port).args(["--", to, &format!("echo '{READY_LINE}'; exec cat")]);
     ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // Ctrl-C must reach only this program, which then ends ssh.
     ssh.process_group(0);
     ssh
 }
 
-fn late(what: &str, to: &str, said: &str) -> RuntimeError {
-    let said = lines(said).last().map_or(String::new(), |line| format!(" (ssh: {line})"));
-    hinted(what, format!("ssh could not log in within {} s{said}", LIMIT.as_secs()), format!("try ssh {to}"))
+fn login_timed_out(what: &str, to: &str, text: &str) -> RuntimeError {
+    let text = lines(text).last().map_or(String::new(), |line| format!(" (ssh: {line})"));
+    hinted(what, format!("ssh could not log in within {} s{text}", LOGIN_TIMEOUT.as_secs()), format!("try ssh {to}"))
 }
 
-fn lines(said: &str) -> Vec<&str> {
-    said.lines().map(str::trim).filter(|line| !line.is_empty()).collect()
+fn lines(text: &str) -> Vec<&str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty()).collect()
 }
 
-fn refusal(what: &str, to: &str, said: &str) -> RuntimeError {
-    let lines = lines(said);
+fn refusal(what: &str, to: &str, text: &str) -> RuntimeError {
+    let lines = lines(text);
     let why = lines.last().copied().unwrap_or("ssh ended and said nothing");
-    match HINTS.iter().find(|(sign, _)| lines.iter().any(|line| line.contains(sign))) {
+    match HINTS.iter().find(|(pattern, _)| lines.iter().any(|line| line.contains(pattern))) {
         Some((_, hint)) => hinted(what, why, format!("{hint}{to}")),
         None => plain(what, why),
     }
@@ -150,27 +150,27 @@ fn refusal(what: &str, to: &str, said: &str) -> RuntimeError {
 
 /// Directories of this user whose ssh has ended.
 pub fn abandoned_forwards() -> Vec<Leftover> {
-    let abandoned = entries(&std::env::temp_dir()).filter(|folder| is_abandoned(folder));
-    abandoned.map(|folder| Leftover::abandoned(FORWARD, &folder)).collect()
+    let abandoned = entries(&std::env::temp_dir()).filter(|dir| is_abandoned(dir));
+    abandoned.map(|dir| Leftover::abandoned(FORWARD, &dir)).collect()
 }
 
-fn is_abandoned(folder: &Path) -> bool {
-    let named = folder.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(BEGIN));
-    let ours = fs::symlink_metadata(folder)
+fn is_abandoned(dir: &Path) -> bool {
+    let named = dir.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(PREFIX));
+    let ours = fs::symlink_metadata(dir)
         .is_ok_and(|meta| meta.is_dir() && meta.uid() == geteuid().as_raw() && meta.mode().trailing_zeros() >= 6);
     // There is no socket yet during the log-in, which doesn't take long.
-    let socket = folder.join(SOCKET);
-    let age = || fs::metadata(folder).ok()?.modified().ok()?.elapsed().ok();
-    named && ours && if socket.exists() { UnixStream::connect(socket).is_err() } else { age() > Some(2 * LIMIT) }
+    let socket = dir.join(SOCKET);
+    let age = || fs::metadata(dir).ok()?.modified().ok()?.elapsed().ok();
+    named && ours && if socket.exists() { UnixStream::connect(socket).is_err() } else { age() > Some(2 * LOGIN_TIMEOUT) }
 }
 
 /// Removes one after checking it again.
 pub fn remove_forward(left: &Leftover) -> Result<()> {
-    let (folder, what) = (Path::new(&left.id), format!("remove {}", left.name));
-    if !is_abandoned(folder) {
+    let (dir, what) = (Path::new(&left.id), format!("remove {}", left.name));
+    if !is_abandoned(dir) {
         return Err(plain(what, "it isn't an abandoned ssh socket"));
     }
-    fs::remove_dir_all(folder).failed(&what)
+    fs::remove_dir_all(dir).failed(&what)
 }
 
 #[cfg(test)]
@@ -178,29 +178,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_ssh_says_has_its_next_step() {
-        let said = "No ED25519 host key is known for there and you have requested strict checking.\r\nHost key verification failed.\r\n";
-        let err = refusal("x", "me@there", said);
+    fn ssh_errors_have_hints() {
+        let text = "No ED25519 host key is known for there and you have requested strict checking.\r\nHost key verification failed.\r\n";
+        let err = refusal("x", "me@there", text);
         assert_eq!(err.why, "Host key verification failed.");
         assert!(err.hint.is_some_and(|hint| hint.ends_with("ssh me@there")));
         assert!(refusal("x", "y", "").why.contains("said nothing"));
-        assert_eq!(late("x", "y", "Welcome\nand wait\n").why, "ssh could not log in within 30 s (ssh: and wait)");
+        assert_eq!(login_timed_out("x", "y", "Welcome\nand wait\n").why, "ssh could not log in within 30 s (ssh: and wait)");
     }
 
     #[test]
-    fn only_a_socket_that_nobody_has_is_left() {
-        let folder = folder().expect("a directory");
-        assert!(!is_abandoned(folder.path()), "nothing is there yet");
-        let listener = std::os::unix::net::UnixListener::bind(folder.path().join(SOCKET)).expect("bound");
-        assert!(!is_abandoned(folder.path()), "a process is listening");
+    fn only_unused_socket_is_abandoned() {
+        let dir = create_dir().expect("a directory");
+        assert!(!is_abandoned(dir.path()), "nothing is there yet");
+        let listener = std::os::unix::net::UnixListener::bind(dir.path().join(SOCKET)).expect("bound");
+        assert!(!is_abandoned(dir.path()), "a process is listening");
         drop(listener);
-        let left = Leftover::abandoned(FORWARD, folder.path());
+        let left = Leftover::abandoned(FORWARD, dir.path());
         // A program that another test starts just now may have it for a moment longer.
         let end = std::time::Instant::now() + Duration::from_secs(10);
-        while !is_abandoned(folder.path()) && std::time::Instant::now() < end {
+        while !is_abandoned(dir.path()) && std::time::Instant::now() < end {
             std::thread::yield_now();
         }
-        assert!(remove_forward(&left).is_ok() && !folder.path().exists());
+        assert!(remove_forward(&left).is_ok() && !dir.path().exists());
         assert!(remove_forward(&left).is_err(), "what isn't there isn't ours");
     }
 }

@@ -6,23 +6,23 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 
 use super::kept_container::KeptContainer;
-use super::tunnel::Tunnel;
+use super::tunnel::TunnelListener;
 use crate::model::NodeName;
 use crate::runtime::ports::{Ports, until_free};
-use crate::runtime::{NodeFile, Origin, Result, locked};
+use crate::runtime::{NodeFile, DataOrigin, Result, locked};
 
 #[derive(Clone, Debug)]
-pub(super) struct Node {
+pub(super) struct ContainerNode {
     /// The id of its container.
     pub(super) id: String,
     /// The port on 127.0.0.1, the same for the container's whole life.
     pub(super) port: u16,
     /// Listens on that port if the container's own port isn't on this host.
-    pub(super) tunnel: Option<Arc<Tunnel>>,
-    pub(super) origin: Origin,
+    pub(super) tunnel: Option<Arc<TunnelListener>>,
+    pub(super) origin: DataOrigin,
 }
 
-impl Node {
+impl ContainerNode {
     pub(super) fn published(&self) -> Option<u16> {
         self.tunnel.is_none().then_some(self.port)
     }
@@ -35,8 +35,8 @@ impl Node {
 }
 
 #[derive(Debug)]
-pub(super) struct Entry {
-    node: Node,
+pub(super) struct NodeEntry {
+    node: ContainerNode,
     /// The files of a node that was never started.
     first_files: Option<Vec<NodeFile>>,
     pub(super) kept: Option<Arc<KeptContainer>>,
@@ -45,8 +45,8 @@ pub(super) struct Entry {
 }
 
 #[derive(Debug, Default)]
-struct Inner {
-    nodes: HashMap<NodeName, Entry>,
+struct NodeTableState {
+    nodes: HashMap<NodeName, NodeEntry>,
     /// Ports of all nodes, including those that are being created.
     ports: Ports,
     /// Containers that run a job, with the channel that reports its end. If the caller is cancelled, a job
@@ -55,15 +55,15 @@ struct Inner {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Table(Arc<Mutex<Inner>>);
+pub(super) struct NodeTable(Arc<Mutex<NodeTableState>>);
 
-impl Table {
+impl NodeTable {
     /// Reads or changes a node's entry; None if there is no such node.
-    pub(super) fn with<T>(&self, name: &NodeName, change: impl FnOnce(&mut Entry) -> T) -> Option<T> {
+    pub(super) fn with<T>(&self, name: &NodeName, change: impl FnOnce(&mut NodeEntry) -> T) -> Option<T> {
         locked(&self.0).nodes.get_mut(name).map(change)
     }
 
-    pub(super) fn get(&self, name: &NodeName) -> Option<Node> {
+    pub(super) fn get(&self, name: &NodeName) -> Option<ContainerNode> {
         self.with(name, |entry| entry.node.clone())
     }
 
@@ -77,7 +77,7 @@ impl Table {
 
     /// Adds to the first files of a node; false if the node was started already.
     pub(super) fn add_first_files(&self, name: &NodeName, files: &[NodeFile]) -> bool {
-        let add = |entry: &mut Entry| entry.first_files.as_mut().map(|first| first.extend_from_slice(files));
+        let add = |entry: &mut NodeEntry| entry.first_files.as_mut().map(|first| first.extend_from_slice(files));
         self.with(name, add).flatten().is_some()
     }
 
@@ -94,13 +94,13 @@ impl Table {
         self.kept(name).filter(|kept| kept.exit_code().is_some())
     }
 
-    pub(super) fn insert(&self, name: &NodeName, node: Node, first_files: Option<Vec<NodeFile>>) {
+    pub(super) fn insert(&self, name: &NodeName, node: ContainerNode, first_files: Option<Vec<NodeFile>>) {
         let mut inner = locked(&self.0);
         inner.ports.reclaim(node.port);
-        inner.nodes.insert(name.clone(), Entry { node, first_files, kept: None, is_marked: false });
+        inner.nodes.insert(name.clone(), NodeEntry { node, first_files, kept: None, is_marked: false });
     }
 
-    pub(super) fn remove(&self, name: &NodeName) -> Option<Node> {
+    pub(super) fn remove(&self, name: &NodeName) -> Option<ContainerNode> {
         let mut inner = locked(&self.0);
         let node = inner.nodes.remove(name)?.node;
         inner.ports.release(node.port);
@@ -126,7 +126,7 @@ impl Table {
     }
 
     /// Suppresses this container's events until the engine reports the job's end, which the channel signals.
-    pub(super) fn begin_job(&self, id: &str) -> oneshot::Receiver<()> {
+    pub(super) fn start_job(&self, id: &str) -> oneshot::Receiver<()> {
         let (end, ended) = oneshot::channel();
         locked(&self.0).jobs.insert(id.to_owned(), end);
         ended
@@ -164,14 +164,14 @@ impl Table {
 mod tests {
     use super::*;
 
-    fn one() -> (Table, NodeName) {
-        let (nodes, name) = (Table::default(), "p".parse::<NodeName>().expect("a name"));
-        nodes.insert(&name, Node { id: "c1".into(), port: 1, tunnel: None, origin: Origin::Empty }, None);
+    fn one() -> (NodeTable, NodeName) {
+        let (nodes, name) = (NodeTable::default(), "p".parse::<NodeName>().expect("a name"));
+        nodes.insert(&name, ContainerNode { id: "c1".into(), port: 1, tunnel: None, origin: DataOrigin::Empty }, None);
         (nodes, name)
     }
 
     #[test]
-    fn a_container_of_yesterday_is_not_heard() {
+    fn events_of_replaced_container_are_ignored() {
         let (nodes, name) = one();
         assert!(nodes.concerns_server(&name, "c1", "die"));
         assert!(!nodes.concerns_server(&name, "c0", "destroy"));
@@ -180,14 +180,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_job_is_not_the_server() {
+    async fn job_events_are_not_server_events() {
         let (nodes, name) = one();
-        let ended = nodes.begin_job("c1");
+        let ended = nodes.start_job("c1");
         assert!(!nodes.concerns_server(&name, "c1", "start"));
         assert!(!nodes.concerns_server(&name, "c1", "die"));
         ended.await.expect("its end is reported");
         assert!(nodes.concerns_server(&name, "c1", "start"));
-        drop(nodes.begin_job("c1"));
+        drop(nodes.start_job("c1"));
         assert!(!nodes.concerns_server(&name, "c1", "start"));
         nodes.forget_cancelled_jobs();
         assert!(nodes.concerns_server(&name, "c1", "die"));

@@ -7,29 +7,29 @@ use bollard::models::ContainerConfig;
 use bollard::query_parameters::{CommitContainerOptionsBuilder, CreateContainerOptionsBuilder};
 use tokio_util::sync::CancellationToken;
 
-use super::archive::{self, Account, ENTRYPOINT, Pack};
+use super::archive::{self, Account, ENTRYPOINT, TarArchive};
 use super::connection::Engine;
 use super::container::Container;
-use super::failure::{self, Failed as _, plain, unless_missing};
+use super::failure::{self, ErrorContext as _, plain, unless_missing};
 use super::freezer::{self, Freezer};
 use super::image::Image;
-use super::labels::{self, filled};
+use super::labels::{self, non_empty};
 use super::text::{quoted, safe_lines};
 use super::{DockerRuntime, confine, job};
 use crate::runtime::hash::{FNV_BASIS, fnv};
 use crate::runtime::versions::parse_version;
-use crate::runtime::{Owner, Progress, Result, Template, account_ids, owner};
+use crate::runtime::{Owner, ProgressSender, Result, TemplateSpec, account_ids, owner};
 
-const WHAT: &str = "build the template";
+const OPERATION: &str = "build the template";
 const REMOVAL: &str = "remove the template's container";
 /// Bump this when the build changes, so that old ones aren't used any more.
 const RECIPE: u32 = 5;
-const MAKE: &str = include_str!("make.sh");
-const NODE: &str = include_str!("node.sh");
-const MAKE_LIMIT: Duration = Duration::from_mins(3);
-const COMMIT_LIMIT: Duration = Duration::from_mins(5);
+const BUILD_SCRIPT: &str = include_str!("make.sh");
+const NODE_SCRIPT: &str = include_str!("node.sh");
+const BUILD_TIMEOUT: Duration = Duration::from_mins(3);
+const COMMIT_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long to wait for another replab that is building the same template, before treating it as dead.
-const OTHERS_LIMIT: Duration = Duration::from_secs(90);
+const OTHER_BUILD_TIMEOUT: Duration = Duration::from_secs(90);
 
 const UID: &str = "replab.uid";
 const GID: &str = "replab.gid";
@@ -46,8 +46,8 @@ pub(super) struct TemplateImage {
 }
 
 /// Finds or builds the template. Tests whether containers can be frozen if that is unknown.
-pub(super) async fn ensure(runtime: &DockerRuntime, template: &Template, progress: &Progress) -> Result<TemplateImage> {
-    let mut found = find_or_make(runtime, template, progress).await?;
+pub(super) async fn ensure(runtime: &DockerRuntime, template: &TemplateSpec, progress: &ProgressSender) -> Result<TemplateImage> {
+    let mut found = find_or_build(runtime, template, progress).await?;
     if found.freezer == Freezer::Unknown {
         let (engine, base) = (runtime.engine.clone(), runtime.image.clone());
         let tried = runtime.tasks.spawn(async move { freezer::no_freezer(&engine, &base).await });
@@ -62,8 +62,8 @@ pub(super) async fn ensure(runtime: &DockerRuntime, template: &Template, progres
 
 /// The replab that creates the container of that name builds the template; others wait. All of it runs as a
 /// tracked task, so that the container is removed even if the caller is cancelled.
-async fn find_or_make(runtime: &DockerRuntime, template: &Template, progress: &Progress) -> Result<TemplateImage> {
-    let maker = Maker {
+async fn find_or_build(runtime: &DockerRuntime, template: &TemplateSpec, progress: &ProgressSender) -> Result<TemplateImage> {
+    let builder = TemplateBuilder {
         engine: runtime.engine.clone(),
         base: runtime.image.clone(),
         owner: runtime.owner.clone(),
@@ -72,43 +72,43 @@ async fn find_or_make(runtime: &DockerRuntime, template: &Template, progress: &P
         hash: hash(&runtime.image, template),
         cancelled: CancellationToken::new(),
     };
-    let _cancels = maker.cancelled.clone().drop_guard();
+    let _cancels = builder.cancelled.clone().drop_guard();
     loop {
-        if let Some(found) = find(&maker.engine.docker, &maker.hash).await? {
+        if let Some(found) = find(&builder.engine.docker, &builder.hash).await? {
             return Ok(found);
         }
-        if let Some(made) = runtime.tasks.spawn(maker.clone().make_if_first()).await.failed(WHAT)?? {
-            return Ok(made);
+        if let Some(built) = runtime.tasks.spawn(builder.clone().build_if_first()).await.failed(OPERATION)?? {
+            return Ok(built);
         }
     }
 }
 
 #[derive(Clone)]
-struct Maker {
+struct TemplateBuilder {
     engine: Engine,
     base: Image,
     owner: Owner,
-    template: Template,
-    progress: Progress,
+    template: TemplateSpec,
+    progress: ProgressSender,
     hash: String,
     /// Cancelled when the caller is dropped.
     cancelled: CancellationToken,
 }
 
-impl Maker {
+impl TemplateBuilder {
     /// None if another replab was building the template, or if the caller was cancelled.
-    async fn make_if_first(self) -> Result<Option<TemplateImage>> {
+    async fn build_if_first(self) -> Result<Option<TemplateImage>> {
         let (docker, name) = (&self.engine.docker, format!("replab-template-{}", self.hash));
         let options = CreateContainerOptionsBuilder::new().name(&name).build();
         let body = confine::offline(&self.base.id, &self.base.volumes, &ENTRYPOINT, &self.owner);
         let id = match docker.create_container(Some(options), body).await {
             Err(err) if failure::status(&err) == Some(409) => return self.wait_for_other(&name).await.map(|()| None),
-            made => made.failed(WHAT)?.id,
+            built => built.failed(OPERATION)?.id,
         };
-        let container = Container::new(docker, &id, WHAT);
-        let made = self.cancelled.run_until_cancelled(self.make(&container)).await.transpose();
+        let container = Container::new(docker, &id, OPERATION);
+        let built = self.cancelled.run_until_cancelled(self.build(&container)).await.transpose();
         let removed = Container::new(docker, &id, REMOVAL).remove().await;
-        made.and_then(|made| removed.map(|()| made))
+        built.and_then(|built| removed.map(|()| built))
     }
 
     /// Waits until another replab's container of that name is gone. Removes it if that replab is dead, or takes too long.
@@ -116,42 +116,42 @@ impl Maker {
         let (docker, what) = (&self.engine.docker, format!("remove {name}"));
         let theirs = Container::new(docker, name, &what);
         if let Ok(Some((Some(id), labels))) = theirs.find().await
-            && labels::owner_of(&labels).is_some_and(|maker| !owner::alive(&maker))
+            && labels::owner_of(&labels).is_some_and(|builder| !owner::alive(&builder))
         {
             return Container::new(docker, &id, REMOVAL).remove().await;
         }
         self.report("another replab is building it; waiting");
-        if self.cancelled.run_until_cancelled(theirs.is_removed_within(OTHERS_LIMIT)).await != Some(false) {
+        if self.cancelled.run_until_cancelled(theirs.is_removed_within(OTHER_BUILD_TIMEOUT)).await != Some(false) {
             return Ok(());
         }
         let Some((id, labels)) = theirs.find().await? else { return Ok(()) };
-        match id.filter(|_| filled(&labels, labels::MAKER).is_some()) {
+        match id.filter(|_| non_empty(&labels, labels::MAKER).is_some()) {
             Some(id) => Container::new(docker, &id, &what).remove().await,
             None => Err(plain(what, "another container has this name, and it isn't replab's")),
         }
     }
 
-    async fn make(&self, container: &Container) -> Result<TemplateImage> {
+    async fn build(&self, container: &Container) -> Result<TemplateImage> {
         let Container { docker, id, .. } = container;
         let passwd = archive::read(container, "/etc/passwd").await?.unwrap_or_default();
-        let no_account = || plain(WHAT, format!("image {} has no user postgres in /etc/passwd", self.base.name));
+        let no_account = || plain(OPERATION, format!("image {} has no user postgres in /etc/passwd", self.base.name));
         let account = account(&passwd).ok_or_else(no_account)?;
         self.pack(account)?.upload(container).await?;
         self.report("initdb, settings and SQL");
         container.start().await?;
         let freezer = Freezer::to_store(docker, freezer::refusal(docker, id).await?).await;
-        let code = container.stopped_within(MAKE_LIMIT).await?;
+        let code = container.stopped_within(BUILD_TIMEOUT).await?;
         let output = archive::read(container, job::OUTPUT).await?.unwrap_or_default();
         if code != 0 {
-            return Err(plain(WHAT, format!("exit code {code}: {}", last_lines(&output))));
+            return Err(plain(OPERATION, format!("exit code {code}: {}", last_lines(&output))));
         }
         let (version, _) = output.lines().rev().find_map(parse_version).unwrap_or_default();
         self.report("saving it as an image");
         self.commit(id, account, version, &freezer).await
     }
 
-    fn pack(&self, account: Account) -> Result<Pack> {
-        Pack::new(account)
+    fn pack(&self, account: Account) -> Result<TarArchive> {
+        TarArchive::new(account)
             .skeleton()?
             .dir("/replab/make")?
             .file("/replab/make/conf", &format!("\n{}\n", self.template.conf))?
@@ -184,7 +184,7 @@ impl Maker {
             .pause(false)
             .changes(&changes.join("\n"))
             .build();
-        self.engine.with_timeout(COMMIT_LIMIT).commit_container(options, config).await.failed("save the template")?;
+        self.engine.with_timeout(COMMIT_TIMEOUT).commit_container(options, config).await.failed("save the template")?;
         let found = find(&self.engine.docker, &self.hash).await?;
         found.ok_or_else(|| plain("save the template", "it was saved, but isn't here"))
     }
@@ -199,21 +199,21 @@ async fn find(docker: &Docker, hash: &str) -> Result<Option<TemplateImage>> {
     let (what, tag) = ("look for the template", format!("replab/template:{hash}"));
     let Some(found) = unless_missing(docker.inspect_image(&tag).await, what)? else { return Ok(None) };
     let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
-    let number = |key| filled(&labels, key).and_then(|value| value.parse().ok());
-    let known = filled(&labels, labels::TEMPLATE) == Some(hash);
+    let number = |key| non_empty(&labels, key).and_then(|value| value.parse().ok());
+    let known = non_empty(&labels, labels::TEMPLATE) == Some(hash);
     let (Some(id), Some(uid), Some(gid)) = (found.id.filter(|_| known), number(UID), number(GID)) else {
         return Err(plain(what, format!("image {tag} isn't replab's")));
     };
-    let version = filled(&labels, VERSION).unwrap_or_default().to_owned();
-    let freezer = Freezer::of_label(filled(&labels, NO_FREEZER));
+    let version = non_empty(&labels, VERSION).unwrap_or_default().to_owned();
+    let freezer = Freezer::of_label(non_empty(&labels, NO_FREEZER));
     Ok(Some(TemplateImage { id, account: Account { uid, gid }, version, freezer }))
 }
 
 /// The job that creates the cluster. initdb sets trust, and the template's own `pg_hba.conf` replaces it before any server listens on a network.
-fn script(template: &Template) -> String {
+fn script(template: &TemplateSpec) -> String {
     let call = "initdb -D /replab/data -U postgres -k -E UTF8 --locale=C --no-sync -A trust";
     let args: String = template.initdb.iter().map(|arg| format!(" {}", quoted(arg))).collect();
-    format!("set -eu\n{call}{args} </dev/null\n{MAKE}")
+    format!("set -eu\n{call}{args} </dev/null\n{BUILD_SCRIPT}")
 }
 
 fn last_lines(output: &str) -> String {
@@ -227,9 +227,9 @@ fn account(passwd: &str) -> Option<Account> {
 
 /// The template's name: it changes with the base image, the settings and the recipe. Each part's length goes before it. A weak hash
 /// is enough: a user who can create images controls the engine anyway.
-fn hash(base: &Image, template: &Template) -> String {
+fn hash(base: &Image, template: &TemplateSpec) -> String {
     let recipe = RECIPE.to_string();
-    let mut parts = vec![recipe.as_str(), &base.id, MAKE, NODE, &template.conf, &template.hba, &template.sql];
+    let mut parts = vec![recipe.as_str(), &base.id, BUILD_SCRIPT, NODE_SCRIPT, &template.conf, &template.hba, &template.sql];
     parts.extend(template.initdb.iter().map(String::as_str));
     let add = |sum: u64, part: &&str| fnv(fnv(sum, &(part.len() as u64).to_le_bytes()), part.as_bytes());
     format!("{:016x}{:016x}", parts.iter().fold(FNV_BASIS, add), parts.iter().fold(0x9e37_79b9_7f4a_7c15, add))
@@ -249,9 +249,9 @@ mod tests {
         }
     }
 
-    fn template(initdb: &[&str], conf: &str, hba: &str) -> Template {
+    fn template(initdb: &[&str], conf: &str, hba: &str) -> TemplateSpec {
         let initdb = initdb.iter().map(|arg| (*arg).to_owned()).collect();
-        Template { initdb, conf: conf.into(), hba: hba.into(), sql: String::new() }
+        TemplateSpec { initdb, conf: conf.into(), hba: hba.into(), sql: String::new() }
     }
 
     #[test]
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_can_do_no_harm() {
+    fn initdb_arguments_are_quoted() {
         assert!(script(&template(&["a b'; rm"], "", "")).contains(r"'a b'\''; rm'"));
     }
 }

@@ -6,21 +6,21 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use tokio::sync::watch;
 
 use super::confine::PORT;
-use crate::relay::helper::Helper;
-use crate::relay::{Dialled, Door, Relay};
+use crate::relay::helper::RelayHelper;
+use crate::relay::{DialTarget, ListenAddress, Relay};
 
 /// A port of 127.0.0.1, the same for the node's whole life. It accepts no connection while the node is down.
 #[derive(Debug)]
-pub(super) struct Tunnel {
-    helper: Helper,
+pub(super) struct TunnelListener {
+    helper: RelayHelper,
     relay: Relay,
-    target: watch::Sender<Option<Dialled>>,
+    target: watch::Sender<Option<DialTarget>>,
 }
 
-impl Tunnel {
-    pub(super) fn new(helper: Helper) -> io::Result<Self> {
-        let (target, targets) = watch::channel(Some(Dialled::Nowhere));
-        let relay = Relay::at(Door::at(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).shutting(), targets)?;
+impl TunnelListener {
+    pub(super) fn new(helper: RelayHelper) -> io::Result<Self> {
+        let (target, targets) = watch::channel(Some(DialTarget::Down));
+        let relay = Relay::at(ListenAddress::at(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).close_when_down(), targets)?;
         Ok(Self { helper, relay, target })
     }
 
@@ -30,8 +30,8 @@ impl Tunnel {
 
     /// Sets the node's address; None if it is down, because another container may get its address.
     pub(super) fn point_to(&self, node: Option<IpAddr>) {
-        let at = |ip| self.helper.reaches(SocketAddr::new(ip, PORT));
-        let to = Some(node.map_or(Dialled::Nowhere, at));
+        let at = |ip| self.helper.dial_target(SocketAddr::new(ip, PORT));
+        let to = Some(node.map_or(DialTarget::Down, at));
         self.target.send_if_modified(|target| std::mem::replace(target, to) != *target);
     }
 }

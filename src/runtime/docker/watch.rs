@@ -12,47 +12,47 @@ use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 use super::confine::SERVER_LIMITS;
 use super::container::Container;
-use super::logs::Follower;
-use super::table::Table;
+use super::logs::LogFollower;
+use super::table::NodeTable;
 use super::text::safe_text;
 use super::{failure, labels, listing};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeState;
 use crate::runtime::RuntimeEvent;
-use crate::runtime::events::Events;
+use crate::runtime::events::EventSender;
 
 const PING_EVERY: Duration = Duration::from_millis(700);
 /// Time for an answer to a ping. With `PING_EVERY` this means that a hanging engine is reported and shown within two seconds.
-const PING_LIMIT: Duration = Duration::from_millis(900);
-const RETRY_EVERY: Duration = Duration::from_millis(250);
+const PING_TIMEOUT: Duration = Duration::from_millis(900);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the containers are listed in addition to the events: Podman may report much later that a container has exited on its own.
-const COUNT_EVERY: Duration = Duration::from_secs(1);
-const LIST_LIMIT: Duration = Duration::from_secs(5);
+const LIST_INTERVAL: Duration = Duration::from_secs(1);
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Actions requested from the event stream; exec and health checks would flood it. Podman says "remove" for Docker's "destroy".
 const ACTIONS: [&str; 7] = ["start", "die", "oom", "pause", "unpause", "destroy", "remove"];
 
 #[derive(Debug)]
-pub(super) struct Watch {
+pub(super) struct EngineWatch {
     docker: Docker,
     /// The label of the lab's containers, with its value.
     label: String,
-    nodes: Table,
-    events: Events,
-    followers: HashMap<String, Follower>,
+    nodes: NodeTable,
+    events: EventSender,
+    followers: HashMap<String, LogFollower>,
     /// The containers that were last reported as running.
     up: HashSet<String>,
     /// Those of them that a list showed as ended, without an event so far.
     missed: HashSet<String>,
 }
 
-struct Broken {
+struct StreamFailure {
     why: String,
     /// The engine doesn't answer; else only its event stream has ended.
     is_lost: bool,
 }
 
-impl Watch {
-    pub(super) fn new(docker: Docker, lab: &str, nodes: Table, events: Events) -> Self {
+impl EngineWatch {
+    pub(super) fn new(docker: Docker, lab: &str, nodes: NodeTable, events: EventSender) -> Self {
         let label = labels::with_lab(lab);
         Self { docker, label, nodes, events, followers: HashMap::new(), up: HashSet::new(), missed: HashSet::new() }
     }
@@ -60,7 +60,7 @@ impl Watch {
     pub(super) async fn run(mut self) {
         // The engine's clock may differ from this one, but there are no older events of this lab.
         let mut since = Timestamp::now();
-        let mut retry = every(RETRY_EVERY);
+        let mut retry = every(RETRY_INTERVAL);
         loop {
             let broken = self.listen(since).await;
             self.nodes.forget_cancelled_jobs();
@@ -92,7 +92,7 @@ impl Watch {
         }
     }
 
-    async fn listen(&mut self, since: Timestamp) -> Broken {
+    async fn listen(&mut self, since: Timestamp) -> StreamFailure {
         let mut filters = labels::filter(&self.label);
         filters.insert("type".to_owned(), vec!["container".to_owned()]);
         filters.insert("event".to_owned(), ACTIONS.map(str::to_owned).to_vec());
@@ -101,15 +101,15 @@ impl Watch {
         let docker = self.docker.clone();
         let mut events = Box::pin(docker.events(Some(options)));
         let mut pings = Box::pin(ping_until_lost(docker.clone()));
-        let mut counts = every(COUNT_EVERY);
+        let mut counts = every(LIST_INTERVAL);
         loop {
             tokio::select! {
                 biased;
-                why = &mut pings => return Broken { why, is_lost: true },
+                why = &mut pings => return StreamFailure { why, is_lost: true },
                 event = events.next() => match event {
                     Some(Ok(event)) => self.handle_event(event).await,
-                    Some(Err(err)) => return Broken { why: safe_text(&failure::reason(&err)), is_lost: false },
-                    None => return Broken { why: "the engine ended its stream of events".to_owned(), is_lost: false },
+                    Some(Err(err)) => return StreamFailure { why: safe_text(&failure::reason(&err)), is_lost: false },
+                    None => return StreamFailure { why: "the engine ended its stream of events".to_owned(), is_lost: false },
                 },
                 _ = counts.tick() => self.report_missed_ends().await,
             }
@@ -119,7 +119,7 @@ impl Watch {
     /// Reports containers that ended without an event. Two lists in a row must show it, because the event may just be late.
     async fn report_missed_ends(&mut self) {
         // The ping reports an engine that doesn't answer.
-        let Ok(Ok(states)) = timeout(PING_LIMIT, self.node_states()).await else { return };
+        let Ok(Ok(states)) = timeout(PING_TIMEOUT, self.node_states()).await else { return };
         let ended = |(_, id, state): &(_, String, _)| matches!(state, NodeState::Exited(_)) && self.up.contains(id);
         let ended: Vec<_> = states.into_iter().filter(ended).collect();
         let before = std::mem::take(&mut self.missed);
@@ -153,7 +153,7 @@ impl Watch {
         let container = || Container::new(&self.docker, id, "watch a node");
         self.missed.remove(id);
         if matches!(state, NodeState::Running | NodeState::Frozen) {
-            let follower = || Follower::new(container(), name.clone(), self.events.clone());
+            let follower = || LogFollower::new(container(), name.clone(), self.events.clone());
             self.followers.entry(id.to_owned()).or_insert_with(follower).resume();
             self.up.insert(id.to_owned());
         } else {
@@ -163,7 +163,7 @@ impl Watch {
         match (self.nodes.get(name).and_then(|node| node.tunnel), &state) {
             // The ping reports an engine that doesn't answer.
             (Some(tunnel), NodeState::Running) => {
-                if let Ok(Ok(address)) = timeout(PING_LIMIT, container().address(None)).await {
+                if let Ok(Ok(address)) = timeout(PING_TIMEOUT, container().address(None)).await {
                     tunnel.point_to(Some(address));
                 }
             }
@@ -176,18 +176,18 @@ impl Watch {
     /// The time on the engine's clock and the states of all nodes, after the event stream broke.
     async fn timed_node_states(&self) -> Result<(Timestamp, Vec<(NodeName, String, NodeState)>), String> {
         ping(&self.docker).await?;
-        let began = engine_time(&self.docker).await;
-        Ok((began, self.node_states().await?))
+        let started = engine_time(&self.docker).await;
+        Ok((started, self.node_states().await?))
     }
 
     /// The current states of all nodes. The ping before notices a lost engine faster than the list, which may take long.
     async fn node_states(&self) -> Result<Vec<(NodeName, String, NodeState)>, String> {
         ping(&self.docker).await?;
-        let listed = timeout(LIST_LIMIT, listing::containers(&self.docker, &self.label)).await;
+        let listed = timeout(LIST_TIMEOUT, listing::containers(&self.docker, &self.label)).await;
         let listed = listed.map_err(|_| "the engine doesn't list its containers in time".to_owned())?;
         let listed = listed.map_err(|err| failure::reason(&err))?;
         // The state of a kept container says nothing about its server.
-        let worked_on = |name: &NodeName| self.nodes.kept(name).is_some_and(|kept| !kept.serves());
+        let worked_on = |name: &NodeName| self.nodes.kept(name).is_some_and(|kept| !kept.is_serving());
         let known = listed.into_iter().filter_map(read_summary).filter(|(name, ..)| !worked_on(name));
         Ok(known.filter(|(name, id, _)| self.nodes.concerns_server(name, id, "look")).collect())
     }
@@ -207,7 +207,7 @@ fn every(period: Duration) -> Interval {
 
 /// The time on the engine's clock, which its events use; another machine's clock may differ.
 async fn engine_time(docker: &Docker) -> Timestamp {
-    let info = timeout(LIST_LIMIT, docker.info()).await.ok().and_then(Result::ok).unwrap_or_default();
+    let info = timeout(LIST_TIMEOUT, docker.info()).await.ok().and_then(Result::ok).unwrap_or_default();
     info.system_time.and_then(|time| time.parse().ok()).unwrap_or_else(Timestamp::now)
 }
 
@@ -222,7 +222,7 @@ async fn ping_until_lost(docker: Docker) -> String {
 }
 
 async fn ping(docker: &Docker) -> Result<(), String> {
-    match timeout(PING_LIMIT, docker.ping()).await {
+    match timeout(PING_TIMEOUT, docker.ping()).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(err)) => Err(safe_text(&failure::reason(&err))),
         Err(_) => Err("the engine doesn't answer".to_owned()),
@@ -257,7 +257,7 @@ fn exit_code(status: &str) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::scripted::Scripted;
+    use super::super::scripted::ScriptedEngine;
     use super::*;
 
     #[test]
@@ -270,14 +270,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_time_is_the_engines() {
+    async fn time_comes_from_engine_clock() {
         let info = br#"{"SystemTime":"2001-02-03T05:05:06.789+01:00"}"#.to_vec();
-        let engine = Scripted::new(vec![("GET", "/info", 200, info)]);
+        let engine = ScriptedEngine::new(vec![("GET", "/info", 200, info)]);
         assert_eq!(engine_time(&engine.docker).await.to_string(), "2001-02-03T04:05:06.789Z");
     }
 
     #[test]
-    fn a_list_tells_states_too() {
+    fn listing_yields_node_states() {
         let found = |state, status: &str| ContainerSummary {
             id: Some("c1".into()),
             labels: Some(HashMap::from([(labels::NODE.to_owned(), "p".to_owned())])),
@@ -285,9 +285,9 @@ mod tests {
             status: Some(status.into()),
             ..ContainerSummary::default()
         };
-        let told = |state, status| read_summary(found(state, status)).map(|(_, _, state)| state);
-        assert_eq!(told(ContainerSummaryStateEnum::PAUSED, "Up 3 seconds (Paused)"), Some(NodeState::Frozen));
-        let exited = told(ContainerSummaryStateEnum::EXITED, "Exited (137) 3 seconds ago");
+        let state_of = |state, status| read_summary(found(state, status)).map(|(_, _, state)| state);
+        assert_eq!(state_of(ContainerSummaryStateEnum::PAUSED, "Up 3 seconds (Paused)"), Some(NodeState::Frozen));
+        let exited = state_of(ContainerSummaryStateEnum::EXITED, "Exited (137) 3 seconds ago");
         assert_eq!(exited, Some(NodeState::Exited(Some(137))));
     }
 }

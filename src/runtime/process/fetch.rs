@@ -15,118 +15,119 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::copy::size_of;
-use super::folders::{self, LAB_FILE, LabFile};
-use super::os_user::Account;
-use super::{Failed, Programs, failed};
-use crate::runtime::versions::Wanted;
-use crate::runtime::{Dirs, Leftover, Owner, Progress, Result, entries, free_bytes};
+use super::directories::{self, LAB_FILE, LabFile};
+use super::os_user::OsUser;
+use super::{ProcessErrorContext, Programs, failed};
+use crate::runtime::versions::VersionRequirement;
+use crate::runtime::{Dirs, Leftover, Owner, ProgressSender, Result, entries, free_bytes};
 
 mod clients;
 
-pub use clients::Client;
+pub use clients::PackageClient;
 
-const WHAT: &str = "fetch PostgreSQL";
+const OPERATION: &str = "fetch PostgreSQL";
 const PROGRAMS_FILE: &str = "programs.json";
 /// The kind of an installation in the list of `clean`.
 pub const PROGRAMS: &str = "programs";
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-const REPORT_EVERY: Duration = Duration::from_secs(5);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Disk space needed for the packages and their contents.
-const ROOM: u64 = 400 * 1024 * 1024;
+const REQUIRED_BYTES: u64 = 400 * 1024 * 1024;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct ProgramsFile {
     /// The directory with the programs, relative to the installation's directory.
-    folder: PathBuf,
+    #[serde(rename = "folder")]
+dir: PathBuf,
     name: String,
 }
 
 /// The newest programs with an accepted version that were fetched earlier.
-pub fn fetched(dirs: &Dirs, wanted: Wanted) -> Option<Programs> {
-    let folders = folders::candidates(dirs).into_iter().flat_map(|dirs| subfolders(&installations(&dirs)));
-    let found = folders.filter_map(|folder| Programs::find(Some(&folder.join(read(&folder)?.folder)), wanted).ok());
+pub fn fetched(dirs: &Dirs, wanted: VersionRequirement) -> Option<Programs> {
+    let directories = directories::candidates(dirs).into_iter().flat_map(|dirs| subdirs(&installations(&dirs)));
+    let found = directories.filter_map(|dir| Programs::find(Some(&dir.join(read(&dir)?.dir)), wanted).ok());
     found.max_by_key(Programs::major)
 }
 
 /// Lets the client fetch PostgreSQL. If several replabs need it, one fetches and the others wait.
 pub async fn fetch(
-    client: &Client,
+    client: &PackageClient,
     dirs: &Dirs,
     owner: &Owner,
-    wanted: Wanted,
-    progress: &Progress,
+    wanted: VersionRequirement,
+    progress: &ProgressSender,
 ) -> Result<Programs> {
     if client.changes_system() {
         drop(progress.send(format!("{} installs PostgreSQL", client.name)));
         return client.install(wanted).await;
     }
-    let account = Account::pick()?;
-    let (above, mode) = (installations(&folders::choose(dirs, &account)?), account.open_mode());
-    folders::make_folders(&above, mode).failed(format!("create {}", above.display()))?;
-    let held_lock = wait_for_lock(&above, progress).await?;
-    remove_unfinished(&above)?;
+    let account = OsUser::pick()?;
+    let (parent, mode) = (installations(&directories::choose(dirs, &account)?), account.open_mode());
+    directories::create_dirs(&parent, mode).failed(format!("create {}", parent.display()))?;
+    let held_lock = wait_for_lock(&parent, progress).await?;
+    remove_unfinished(&parent)?;
     if let Some(found) = fetched(dirs, wanted) {
         return Ok(found);
     }
-    if free_bytes(&above).is_ok_and(|free| free < ROOM) {
-        let why = format!("less than {} MB are free at {}", ROOM / 1_000_000, above.display());
-        return Err(failed(WHAT, why).hinted("free some disk space, or choose another directory: XDG_CACHE_HOME=DIR"));
+    if free_bytes(&parent).is_ok_and(|free| free < REQUIRED_BYTES) {
+        let why = format!("less than {} MB are free at {}", REQUIRED_BYTES / 1_000_000, parent.display());
+        return Err(failed(OPERATION, why).with_hint("free some disk space, or choose another directory: XDG_CACHE_HOME=DIR"));
     }
-    refuse_noexec(&above)?;
-    let folder = above.join(format!("{}-{:08x}", client.name, fastrand::u32(..)));
-    folders::make_folder(&folder, mode).failed(WHAT)?;
-    let mut making = Making { folder, is_whole: false };
-    LabFile::write(owner, &making.folder)?;
-    let bin = report_size(&making.folder, progress, client.fetch(&held_lock, &making.folder, wanted)).await?;
-    making.finish(client, &bin, wanted)
+    refuse_noexec(&parent)?;
+    let dir = parent.join(format!("{}-{:08x}", client.name, fastrand::u32(..)));
+    directories::create_dir(&dir, mode).failed(OPERATION)?;
+    let mut pending = PendingInstallation { dir, is_complete: false };
+    LabFile::write(owner, &pending.dir)?;
+    let bin = report_size(&pending.dir, progress, client.fetch(&held_lock, &pending.dir, wanted)).await?;
+    pending.finish(client, &bin, wanted)
 }
 
 /// Waits for the client, and reports meanwhile how much is on the disk.
-async fn report_size<T>(folder: &Path, progress: &Progress, work: impl Future<Output = T>) -> T {
+async fn report_size<T>(dir: &Path, progress: &ProgressSender, work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     loop {
-        if let Ok(done) = timeout(REPORT_EVERY, &mut work).await {
+        if let Ok(done) = timeout(REPORT_INTERVAL, &mut work).await {
             return done;
         }
         // Fails now and then, because files come and go while they are counted.
-        if let Ok(size) = size_of(folder) {
+        if let Ok(size) = size_of(dir) {
             drop(progress.send(format!("fetching PostgreSQL: {} MB are on the disk", size.bytes / 1_000_000)));
         }
     }
 }
 
 /// An unfinished installation; dropping it removes it.
-struct Making {
-    folder: PathBuf,
-    is_whole: bool,
+struct PendingInstallation {
+    dir: PathBuf,
+    is_complete: bool,
 }
 
-impl Making {
-    fn finish(&mut self, client: &Client, bin: &Path, wanted: Wanted) -> Result<Programs> {
-        let folder = self.folder.join(bin);
-        let programs = Programs::find(Some(&folder), wanted)
-            .map_err(|why| failed(WHAT, format!("{} fetched an unusable installation: {}", client.name, why.why)))?;
+impl PendingInstallation {
+    fn finish(&mut self, client: &PackageClient, bin: &Path, wanted: VersionRequirement) -> Result<Programs> {
+        let dir = self.dir.join(bin);
+        let programs = Programs::find(Some(&dir), wanted)
+            .map_err(|why| failed(OPERATION, format!("{} fetched an unusable installation: {}", client.name, why.why)))?;
         for program in ["initdb", "psql"] {
             let tried = Command::new(programs.path(program)).arg("--version").envs(programs.environment()).output();
-            let tried = tried.failed(WHAT)?;
+            let tried = tried.failed(OPERATION)?;
             if !tried.status.success() {
                 let why = format!("{program} doesn't start: {}", String::from_utf8_lossy(&tried.stderr).trim());
-                return Err(failed(WHAT, why));
+                return Err(failed(OPERATION, why));
             }
         }
         let name = format!("PostgreSQL {}, by {}", programs.version(), client.name);
-        let text = serde_json::to_string(&ProgramsFile { folder: bin.to_owned(), name }).failed(WHAT)?;
-        folders::write_whole(&self.folder.join(PROGRAMS_FILE), text.as_bytes(), 0o644, None).failed(WHAT)?;
-        self.is_whole = true;
-        fs::remove_file(self.folder.join(LAB_FILE)).failed(WHAT)?;
+        let text = serde_json::to_string(&ProgramsFile { dir: bin.to_owned(), name }).failed(OPERATION)?;
+        directories::write_atomic(&self.dir.join(PROGRAMS_FILE), text.as_bytes(), 0o644, None).failed(OPERATION)?;
+        self.is_complete = true;
+        fs::remove_file(self.dir.join(LAB_FILE)).failed(OPERATION)?;
         Ok(programs)
     }
 }
 
-impl Drop for Making {
+impl Drop for PendingInstallation {
     fn drop(&mut self) {
-        if !self.is_whole
-            && let Err(error) = folders::remove_busy_lab(&self.folder)
+        if !self.is_complete
+            && let Err(error) = directories::remove_busy_lab(&self.dir)
         {
             tracing::warn!(%error, "replab clean removes what is left of the fetched programs");
         }
@@ -137,72 +138,72 @@ fn installations(dirs: &Dirs) -> PathBuf {
     dirs.cache.join("programs")
 }
 
-fn subfolders(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    entries(folder).filter(|path| path.is_dir())
+fn subdirs(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    entries(dir).filter(|path| path.is_dir())
 }
 
-fn read(folder: &Path) -> Option<ProgramsFile> {
-    folders::read_marker(folder, PROGRAMS_FILE)
+fn read(dir: &Path) -> Option<ProgramsFile> {
+    directories::read_marker(dir, PROGRAMS_FILE)
 }
 
 /// Only one replab at a time fetches. The client inherits the lock as its standard input: a free lock
 /// means that no process works there, even after `kill -9`.
-async fn wait_for_lock(above: &Path, progress: &Progress) -> Result<File> {
-    let lock = above.join("lock");
-    let file = File::options().read(true).write(true).create(true).truncate(false).open(lock).failed(WHAT)?;
+async fn wait_for_lock(parent: &Path, progress: &ProgressSender) -> Result<File> {
+    let lock = parent.join("lock");
+    let file = File::options().read(true).write(true).create(true).truncate(false).open(lock).failed(OPERATION)?;
     let mut is_reported = false;
     loop {
         match file.try_lock() {
             Ok(()) => return Ok(file),
             Err(TryLockError::WouldBlock) => {}
-            Err(TryLockError::Error(why)) => return Err(failed(WHAT, why)),
+            Err(TryLockError::Error(why)) => return Err(failed(OPERATION, why)),
         }
         if !std::mem::replace(&mut is_reported, true) {
             drop(progress.send("another replab is fetching PostgreSQL: waiting for it".to_owned()));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(LOCK_POLL_INTERVAL).await;
     }
 }
 
 /// Refuses a file system without the right to run programs, before anything is fetched.
-fn refuse_noexec(above: &Path) -> Result<()> {
-    let tried = above.join("tried");
-    folders::write_whole(&tried, b"#!/bin/sh\n", 0o700, None).failed(WHAT)?;
+fn refuse_noexec(parent: &Path) -> Result<()> {
+    let tried = parent.join("tried");
+    directories::write_atomic(&tried, b"#!/bin/sh\n", 0o700, None).failed(OPERATION)?;
     let ran = Command::new(&tried).output();
-    fs::remove_file(&tried).failed(WHAT)?;
+    fs::remove_file(&tried).failed(OPERATION)?;
     match ran {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            let why = format!("nothing may be run in {} (a file system mounted noexec)", above.display());
-            Err(failed(WHAT, why).hinted("name another directory: XDG_CACHE_HOME=DIR"))
+            let why = format!("nothing may be run in {} (a file system mounted noexec)", parent.display());
+            Err(failed(OPERATION, why).with_hint("name another directory: XDG_CACHE_HOME=DIR"))
         }
         _ => Ok(()),
     }
 }
 
 /// Whether a client still works in an unfinished installation: its replab may have been killed.
-pub(super) fn is_being_made(folder: &Path) -> bool {
-    let lock = folder.parent().filter(|above| above.ends_with("programs")).map(|above| File::open(above.join("lock")));
+pub(super) fn is_in_progress(dir: &Path) -> bool {
+    let lock = dir.parent().filter(|parent| parent.ends_with("programs")).map(|parent| File::open(parent.join("lock")));
     matches!(lock, Some(Ok(lock)) if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)))
 }
 
 /// Removes what killed replabs left. No process works there, because this replab has the lock.
-fn remove_unfinished(above: &Path) -> Result<()> {
-    let mut unfinished = subfolders(above).filter(|folder| LabFile::read(folder).is_some() && read(folder).is_none());
-    unfinished.try_for_each(|folder| folders::remove_busy_lab(&folder)).failed("remove an unfinished installation")
+fn remove_unfinished(parent: &Path) -> Result<()> {
+    let mut unfinished = subdirs(parent).filter(|dir| LabFile::read(dir).is_some() && read(dir).is_none());
+    unfinished.try_for_each(|dir| directories::remove_busy_lab(&dir)).failed("remove an unfinished installation")
 }
 
 pub(super) fn leftovers(dirs: &Dirs) -> Vec<Leftover> {
-    let leftover = |folder: PathBuf| match read(&folder) {
-        Some(file) => Some(Leftover::cached(PROGRAMS, folder.to_string_lossy().into_owned(), file.name)),
-        None => Some(LabFile::read(&folder)?.into_leftover("folder", "unfinished PostgreSQL installation".to_owned())),
+    let leftover = |dir: PathBuf| match read(&dir) {
+        Some(file) => Some(Leftover::cached(PROGRAMS, dir.to_string_lossy().into_owned(), file.name)),
+        None => Some(LabFile::read(&dir)?.into_leftover("folder", "unfinished PostgreSQL installation".to_owned())),
     };
-    subfolders(&installations(dirs)).filter_map(leftover).collect()
+    subdirs(&installations(dirs)).filter_map(leftover).collect()
 }
 
-pub(super) fn remove_installation(folder: &Path) -> Result<()> {
-    let what = format!("remove {}", folder.display());
-    if read(folder).is_none() {
+pub(super) fn remove_installation(dir: &Path) -> Result<()> {
+    let what = format!("remove {}", dir.display());
+    if read(dir).is_none() {
         return Err(failed(what, "it isn't a replab installation, or belongs to another user"));
     }
-    folders::remove_cached(folder, PROGRAMS_FILE).failed(what)
+    directories::remove_cached(dir, PROGRAMS_FILE).failed(what)
 }

@@ -8,33 +8,33 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 
-use super::folders::write_whole;
-use super::node::Node;
-use super::{Failed, blocking, failed};
+use super::directories::write_atomic;
+use super::node::ProcessNode;
+use super::{ProcessErrorContext, blocking, failed};
 use crate::runtime::{NodeFile, NodePath, Result};
 
 /// Larger files are cut.
-const READ_BYTES: u64 = 4 * 1024 * 1024;
+const MAX_READ_BYTES: u64 = 4 * 1024 * 1024;
 
-impl Node {
+impl ProcessNode {
     /// Writes these files, each atomically.
     pub async fn put(&self, files: &[NodeFile]) -> Result<()> {
         if files.is_empty() {
             return Ok(());
         }
-        let with_paths = files.iter().map(|file| Ok((self.path(&file.place)?, file.text.clone())));
+        let with_paths = files.iter().map(|file| Ok((self.path(&file.path)?, file.text.clone())));
         let (files, account) = (with_paths.collect::<Result<Vec<_>>>()?, self.machine.account);
         let write = move |(path, text): (PathBuf, String)| {
             let what = format!("write {}", path.display());
-            refuse_linked_folder(&path).failed(&what)?;
-            write_whole(&path, text.as_bytes(), 0o600, Some(&account)).failed(what)
+            refuse_linked_dir(&path).failed(&what)?;
+            write_atomic(&path, text.as_bytes(), 0o600, Some(&account)).failed(what)
         };
         blocking(&format!("write files of {}", self.name), move || files.into_iter().try_for_each(write)).await?
     }
 
     /// Reads a file; None if it doesn't exist.
-    pub async fn read(&self, place: &NodePath) -> Result<Option<String>> {
-        let path = self.path(place)?;
+    pub async fn read(&self, node_path: &NodePath) -> Result<Option<String>> {
+        let path = self.path(node_path)?;
         let what = format!("read {}", path.display());
         match blocking(&format!("read a file of {}", self.name), move || read_plain(&path)).await? {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -42,26 +42,26 @@ impl Node {
         }
     }
 
-    fn path(&self, place: &NodePath) -> Result<PathBuf> {
-        let outside = || failed(format!("find {place:?} of {}", self.name), "not a name inside it");
-        self.folders.place(place).ok_or_else(outside)
+    fn path(&self, node_path: &NodePath) -> Result<PathBuf> {
+        let outside = || failed(format!("find {node_path:?} of {}", self.name), "not a name inside it");
+        self.dirs.resolve(node_path).ok_or_else(outside)
     }
 }
 
 fn read_plain(path: &Path) -> io::Result<String> {
-    refuse_linked_folder(path)?;
+    refuse_linked_dir(path)?;
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
     let file = OpenOptions::new().read(true).custom_flags(flags).open(path)?;
     if !file.metadata()?.is_file() {
         return Err(io::Error::other("not a plain file"));
     }
     let mut bytes = Vec::new();
-    file.take(READ_BYTES).read_to_end(&mut bytes)?;
+    file.take(MAX_READ_BYTES).read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// No directory between the data directory and the file may be a link either.
-fn refuse_linked_folder(path: &Path) -> io::Result<()> {
+fn refuse_linked_dir(path: &Path) -> io::Result<()> {
     let real = path.parent().map(Path::canonicalize).transpose()?;
     if real.as_deref() == path.parent() { Ok(()) } else { Err(io::Error::other("a link is in the way")) }
 }

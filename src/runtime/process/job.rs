@@ -13,28 +13,28 @@ use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use super::{Failed, Machine, blocking, failed, tree};
+use super::{ProcessErrorContext, Machine, blocking, failed, tree};
 use crate::model::basics::text::safe_lines;
-use crate::runtime::{Job, JobOutput, Result};
+use crate::runtime::{NodeJob, JobOutput, Result};
 
 /// Only the end of a longer output is kept.
 const OUTPUT_BYTES: usize = 64 * 1024;
 /// Time for the rest of the output after the program's end: a child of it may hold the pipe open.
-const REST: Duration = Duration::from_millis(500);
-const KILL_LIMIT: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the job's program as the servers' user; its placeholders must be replaced already. An exit code other than 0 is not an error here.
 /// It runs in the given data directory, by which `tree` finds it.
-pub async fn run(machine: &Machine, job: Job, folder: &Path) -> Result<JobOutput> {
+pub async fn run(machine: &Machine, job: NodeJob, dir: &Path) -> Result<JobOutput> {
     let what = format!("run {}", job.program);
     if job.program.is_empty() || job.program.contains('/') {
         return Err(failed(what, "a program is named without its directory"));
     }
-    let mut command = machine.account.command(&machine.programs.path(&job.program), folder);
+    let mut command = machine.account.command(&machine.programs.path(&job.program), dir);
     command.args(job.args).envs(job.env);
     let (reader, writer) = io::pipe().failed(&what)?;
     command.stdout(writer.try_clone().failed(&what)?).stderr(writer);
-    let mut group = Group(Command::from(command).kill_on_drop(true).spawn().failed(&what)?);
+    let mut group = ChildGroup(Command::from(command).kill_on_drop(true).spawn().failed(&what)?);
     let mut pipe = pipe::Receiver::from_owned_fd(reader.into()).failed(&what)?;
     let mut kept = VecDeque::new();
     let end = tokio::select! {
@@ -43,15 +43,15 @@ pub async fn run(machine: &Machine, job: Job, folder: &Path) -> Result<JobOutput
     };
     let Ok(end) = end else {
         group.kill();
-        let folder = folder.to_owned();
+        let dir = dir.to_owned();
         // It may have started a server itself (pg_rewind does): no process may be left in the directory when this returns.
-        blocking(&what, move || tree::kill(&folder, KILL_LIMIT)).await?;
+        blocking(&what, move || tree::kill(&dir, KILL_TIMEOUT)).await?;
         let output = text(&kept);
         return Err(failed(what, format!("not done after {} s; it was killed. {output}", job.limit.as_secs_f32())));
     };
     let status = end.failed(&what)?;
     // An empty pipe doesn't mean the end of the output, so this waits for the end, but not for long.
-    let rest = timeout(REST, collect(&mut pipe, &mut kept)).await;
+    let rest = timeout(DRAIN_TIMEOUT, collect(&mut pipe, &mut kept)).await;
     tracing::debug!(program = job.program, ?status, complete = rest.is_ok(), "program ended");
     Ok(JobOutput { code: status.code().map(i64::from), output: text(&kept) })
 }
@@ -77,9 +77,9 @@ pub fn exit_code(status: ExitStatus) -> Option<i64> {
 }
 
 /// A child and its process group; dropping this before the child's end kills both.
-struct Group(Child);
+struct ChildGroup(Child);
 
-impl Group {
+impl ChildGroup {
     /// The id can't be reused before the child was waited for.
     fn kill(&self) {
         if let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed()))
@@ -90,7 +90,7 @@ impl Group {
     }
 }
 
-impl Drop for Group {
+impl Drop for ChildGroup {
     fn drop(&mut self) {
         self.kill();
     }

@@ -19,9 +19,9 @@ impl LineSplitter {
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             let ended = part.ends_with(b"\n");
             let text = if ended { &part[..part.len() - 1] } else { part };
-            let room = LINE_BYTES.saturating_sub(self.rest.len());
-            self.too_long |= text.len() > room;
-            self.rest.extend_from_slice(&text[..text.len().min(room)]);
+            let remaining = LINE_BYTES.saturating_sub(self.rest.len());
+            self.too_long |= text.len() > remaining;
+            self.rest.extend_from_slice(&text[..text.len().min(remaining)]);
             if ended {
                 lines.push(self.take());
             }
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_join_and_long_lines_are_cut() {
+    fn chunks_are_joined_and_long_lines_truncated() {
         let mut splitter = LineSplitter::default();
         assert_eq!(splitter.push(b"LOG:  one\nLOG:  tw").len(), 1);
         assert_eq!(splitter.push(b"o\n")[0].text, "two");

@@ -15,21 +15,21 @@ use tokio::process::{Child, ChildStderr, Command};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::folders::{NodeFolders, make_private_folder, remove_tree, take_place};
+use super::directories::{NodeDirs, create_private_dir, remove_tree, replace_dir};
 use super::job;
 use super::log::LineSplitter;
 use super::tree::{self, Process};
-use super::{Failed, Machine, ProcessRuntime, blocking, failed};
+use super::{ProcessErrorContext, Machine, ProcessRuntime, blocking, failed};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeState;
-use crate::runtime::events::Events;
-use crate::runtime::{Job, JobOutput, Result, RuntimeEvent, locked, ports};
+use crate::runtime::events::EventSender;
+use crate::runtime::{NodeJob, JobOutput, Result, RuntimeEvent, locked, ports};
 
 /// Time for SIGKILL, SIGSTOP and SIGCONT to take effect on a busy machine.
-const SIGNAL_LIMIT: Duration = Duration::from_secs(10);
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
 const PORT_TRIES: usize = 3;
 /// A server usually listens a few hundredths of a second after its start. One that doesn't by this limit (on a busy machine) counts as started.
-const LISTEN_LIMIT: Duration = Duration::from_secs(2);
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(2);
 const LISTEN_POLL: Duration = Duration::from_millis(3);
 /// The server's log file doesn't grow beyond this; log events continue.
 const LOG_FILE_BYTES: u64 = 16 * 1024 * 1024;
@@ -37,14 +37,14 @@ const LOG_FILE_BYTES: u64 = 16 * 1024 * 1024;
 pub const SOCKET_PATH_BYTES: usize = 103;
 
 #[derive(Debug)]
-pub struct Node {
+pub struct ProcessNode {
     pub name: NodeName,
-    pub folders: NodeFolders,
+    pub dirs: NodeDirs,
     pub(super) machine: Arc<Machine>,
-    events: Events,
+    events: EventSender,
     port: AtomicU16,
     frozen: AtomicBool,
-    server: Mutex<Option<Server>>,
+    server: Mutex<Option<Postmaster>>,
     /// Locked by what needs the node without a server: start, run, destroy.
     gate: tokio::sync::Mutex<()>,
     /// Locked while the node is being killed; whether the last kill succeeded.
@@ -53,23 +53,23 @@ pub struct Node {
 
 /// A postmaster that was started. `state` is `Exited` once its end was noticed and reported.
 #[derive(Clone, Debug)]
-struct Server {
+struct Postmaster {
     process: Process,
     state: watch::Receiver<NodeState>,
 }
 
-impl Server {
+impl Postmaster {
     async fn ends_within(mut self, limit: Duration) -> bool {
         matches!(timeout(limit, self.state.wait_for(|state| *state != NodeState::Running)).await, Ok(Ok(_)))
     }
 }
 
-impl Node {
+impl ProcessNode {
     /// A node without a server.
     pub fn new(runtime: &ProcessRuntime, name: &NodeName, port: u16) -> Self {
         Self {
             name: name.clone(),
-            folders: NodeFolders::below(&runtime.lab, name),
+            dirs: NodeDirs::below(&runtime.lab, name),
             machine: Arc::clone(&runtime.machine),
             events: runtime.events.clone(),
             port: AtomicU16::new(port),
@@ -87,11 +87,11 @@ impl Node {
 
     /// The socket file of its server; None if the path would be too long for a socket.
     pub fn socket(&self) -> Option<PathBuf> {
-        let file = self.folders.private.join(format!(".s.PGSQL.{}", self.address().port()));
+        let file = self.dirs.private.join(format!(".s.PGSQL.{}", self.address().port()));
         (file.as_os_str().len() < SOCKET_PATH_BYTES).then_some(file)
     }
 
-    fn server(&self) -> Option<Server> {
+    fn server(&self) -> Option<Postmaster> {
         locked(&self.server).clone().filter(|server| *server.state.borrow() == NodeState::Running)
     }
 
@@ -112,15 +112,15 @@ impl Node {
         if self.is_up() {
             return Ok(());
         }
-        self.clear_remains().await?;
+        self.clear_leftovers().await?;
         let what = format!("start {}", self.name);
         let (mut child, process) = self.launch(&what).await?;
         let (state_sender, state) = watch::channel(NodeState::Running);
-        *locked(&self.server) = Some(Server { process, state });
+        *locked(&self.server) = Some(Postmaster { process, state });
         self.frozen.store(false, Ordering::Relaxed);
         self.events.state(&self.name, NodeState::Running).await;
         if let Some(stderr) = child.stderr.take() {
-            let log = File::create(self.folders.root.join("log")).failed(&what)?;
+            let log = File::create(self.dirs.root.join("log")).failed(&what)?;
             tokio::spawn(read_log(stderr, log, self.name.clone(), self.events.clone()));
         }
         tokio::spawn(wait_for_end(child, state_sender, self.name.clone(), self.events.clone()));
@@ -145,9 +145,9 @@ impl Node {
 
     /// Waits until the server listens or has ended; false if it has ended.
     async fn wait_until_listening(&self, child: &mut Child) -> bool {
-        let began = Instant::now();
-        while began.elapsed() < LISTEN_LIMIT {
-            if tree::lock_file(&self.folders.data).is_some_and(|lock| lock.listens) {
+        let started = Instant::now();
+        while started.elapsed() < LISTEN_TIMEOUT {
+            if tree::lock_file(&self.dirs.data).is_some_and(|lock| lock.listens) {
                 return true;
             }
             if !matches!(child.try_wait(), Ok(None)) {
@@ -159,9 +159,9 @@ impl Node {
     }
 
     /// A server whose postmaster was killed from outside may have left child processes, and a lock file that blocks the next start.
-    async fn clear_remains(&self) -> Result<()> {
+    async fn clear_leftovers(&self) -> Result<()> {
         let clear = |data: &Path| {
-            let gone = tree::kill(data, SIGNAL_LIMIT);
+            let gone = tree::kill(data, SIGNAL_TIMEOUT);
             if gone {
                 tree::clear_stale_lock(data);
             }
@@ -175,7 +175,7 @@ impl Node {
 
     /// Runs blocking work on the data directory.
     async fn in_data<T: Send + 'static>(&self, what: &str, work: fn(&Path) -> T) -> Result<T> {
-        let data = self.folders.data.clone();
+        let data = self.dirs.data.clone();
         blocking(what, move || work(&data)).await
     }
 
@@ -193,10 +193,10 @@ impl Node {
     }
 
     fn spawn(&self) -> std::io::Result<Child> {
-        let sockets = self.socket().map(|_| quoted(&self.folders.private)).unwrap_or_default();
+        let sockets = self.socket().map(|_| quoted(&self.dirs.private)).unwrap_or_default();
         let port = format!("port={}", self.address().port());
         let sockets = format!("unix_socket_directories={sockets}");
-        let mut command = self.machine.server(&self.folders.data, &[&port, "listen_addresses=127.0.0.1", &sockets]);
+        let mut command = self.machine.server(&self.dirs.data, &[&port, "listen_addresses=127.0.0.1", &sockets]);
         command.stdout(Stdio::null()).stderr(Stdio::piped());
         // Dropping the handle doesn't kill the server: the runtime's `Drop` decides, and a kept lab keeps running.
         Command::from(command).kill_on_drop(false).spawn()
@@ -208,14 +208,14 @@ impl Node {
         let what = format!("stop {}", self.name);
         if self.frozen.load(Ordering::Relaxed) {
             let error = failed(what, "it is frozen, and a frozen server can't stop");
-            return Err(error.hinted(format!("thaw {name} first, or kill {name}", name = self.name)));
+            return Err(error.with_hint(format!("thaw {name} first, or kill {name}", name = self.name)));
         }
         server.process.signal(Signal::INT);
         if server.ends_within(limit).await {
             return Ok(());
         }
         let why = format!("not stopped after {} s (it may still be stopping)", limit.as_secs_f32());
-        Err(failed(what, why).hinted(format!("kill {}", self.name)))
+        Err(failed(what, why).with_hint(format!("kill {}", self.name)))
     }
 
     /// Kills the server or job in the data directory. A second call during the first only waits for it: a
@@ -230,9 +230,9 @@ impl Node {
         }
         *killed = false;
         let (server, what) = (self.server(), format!("kill {}", self.name));
-        let gone = self.in_data(&what, |data| tree::kill(data, SIGNAL_LIMIT)).await?;
+        let gone = self.in_data(&what, |data| tree::kill(data, SIGNAL_TIMEOUT)).await?;
         let noticed = match server {
-            Some(server) => server.ends_within(SIGNAL_LIMIT).await,
+            Some(server) => server.ends_within(SIGNAL_TIMEOUT).await,
             None => true,
         };
         self.frozen.store(false, Ordering::Relaxed);
@@ -244,10 +244,10 @@ impl Node {
     pub async fn freeze(&self) -> Result<()> {
         let what = format!("freeze {}", self.name);
         self.refuse_if_down(&what)?;
-        let frozen = self.in_data(&what, |data| tree::freeze(data, SIGNAL_LIMIT)).await?;
+        let frozen = self.in_data(&what, |data| tree::freeze(data, SIGNAL_TIMEOUT)).await?;
         self.frozen.store(true, Ordering::Relaxed);
         if !frozen {
-            return Err(failed(what, "not every process stopped").hinted(format!("thaw {}", self.name)));
+            return Err(failed(what, "not every process stopped").with_hint(format!("thaw {}", self.name)));
         }
         self.events.state(&self.name, NodeState::Frozen).await;
         Ok(())
@@ -257,7 +257,7 @@ impl Node {
     pub async fn thaw(&self) -> Result<()> {
         let what = format!("thaw {}", self.name);
         self.refuse_if_down(&what)?;
-        if !self.in_data(&what, |data| tree::thaw(data, SIGNAL_LIMIT)).await? {
+        if !self.in_data(&what, |data| tree::thaw(data, SIGNAL_TIMEOUT)).await? {
             return Err(failed(what, "some processes stay stopped"));
         }
         if self.frozen.swap(false, Ordering::Relaxed) {
@@ -269,51 +269,51 @@ impl Node {
     fn refuse_if_down(&self, what: &str) -> Result<()> {
         self.is_up()
             .then_some(())
-            .ok_or_else(|| failed(what, "it isn't running").hinted(format!("start {}", self.name)))
+            .ok_or_else(|| failed(what, "it isn't running").with_hint(format!("start {}", self.name)))
     }
 
     /// Runs a program while no server runs.
-    pub async fn run(&self, job: &Job) -> Result<JobOutput> {
+    pub async fn run(&self, job: &NodeJob) -> Result<JobOutput> {
         let _idle = self.gate.lock().await;
         if self.is_up() {
             let error = failed(format!("run {} on {}", job.program, self.name), "the server is running");
-            return Err(error.hinted(format!("stop {}", self.name)));
+            return Err(error.with_hint(format!("stop {}", self.name)));
         }
-        self.clear_remains().await?;
-        let mut target = self.folders.clone();
-        if job.anew {
-            target.data = self.make_new_data().await?;
+        self.clear_leftovers().await?;
+        let mut target = self.dirs.clone();
+        if job.replaces_data {
+            target.data = self.create_new_data().await?;
         }
         let args = job.args.iter().map(|arg| target.fill_in(arg)).collect();
         let env = job.env.iter().map(|(key, value)| (key.clone(), target.fill_in(value))).collect();
-        let done = job::run(&self.machine, Job { args, env, ..job.clone() }, &self.folders.data).await;
-        if job.anew {
+        let done = job::run(&self.machine, NodeJob { args, env, ..job.clone() }, &self.dirs.data).await;
+        if job.replaces_data {
             self.replace_data(target.data, done.as_ref().is_ok_and(|done| done.code == Some(0))).await?;
         }
         done
     }
 
     /// Creates a new, empty data directory next to the node's own.
-    async fn make_new_data(&self) -> Result<PathBuf> {
+    async fn create_new_data(&self) -> Result<PathBuf> {
         let what = format!("create a data directory for {}", self.name);
-        let (new, account) = (self.folders.root.join("data.new"), self.machine.account);
-        let make = move || {
+        let (new, account) = (self.dirs.root.join("data.new"), self.machine.account);
+        let create = move || {
             remove_tree(&new)?;
-            make_private_folder(&new, &account).map(|()| new)
+            create_private_dir(&new, &account).map(|()| new)
         };
-        blocking(&what, make).await?.failed(what)
+        blocking(&what, create).await?.failed(what)
     }
 
     /// Puts the new data directory in place of the node's, or removes it if the job failed.
     async fn replace_data(&self, new: PathBuf, succeeded: bool) -> Result<()> {
         let what = format!("replace the data of {}", self.name);
-        let (data, old) = (self.folders.data.clone(), self.folders.root.join("data.old"));
+        let (data, old) = (self.dirs.data.clone(), self.dirs.root.join("data.old"));
         let replace = move || {
             if !succeeded {
                 return remove_tree(&new);
             }
             remove_tree(&old)?;
-            take_place(&new, &data, &old)?;
+            replace_dir(&new, &data, &old)?;
             remove_tree(&old)
         };
         blocking(&what, replace).await?.failed(what)
@@ -330,18 +330,18 @@ impl Node {
 }
 
 /// Quotes a directory as an item of `unix_socket_directories`, whatever characters its name has.
-pub(super) fn quoted(folder: &Path) -> String {
-    format!("\"{}\"", folder.display().to_string().replace('"', "\"\""))
+pub(super) fn quoted(dir: &Path) -> String {
+    format!("\"{}\"", dir.display().to_string().replace('"', "\"\""))
 }
 
-async fn wait_for_end(mut child: Child, state: watch::Sender<NodeState>, name: NodeName, events: Events) {
+async fn wait_for_end(mut child: Child, state: watch::Sender<NodeState>, name: NodeName, events: EventSender) {
     let code = child.wait().await.ok().and_then(job::exit_code);
     events.state(&name, NodeState::Exited(code)).await;
     state.send_replace(NodeState::Exited(code));
 }
 
 /// Reads the log as fast as the server writes it, so that the server never waits for this program.
-async fn read_log(mut stderr: ChildStderr, mut file: File, name: NodeName, events: Events) {
+async fn read_log(mut stderr: ChildStderr, mut file: File, name: NodeName, events: EventSender) {
     let (mut splitter, mut chunk, mut written) = (LineSplitter::default(), vec![0; 64 * 1024], 0);
     let mut thinned = 0;
     while let Ok(count @ 1..) = stderr.read(&mut chunk).await {

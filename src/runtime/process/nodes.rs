@@ -4,10 +4,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use tokio::sync::mpsc;
 
-use super::folders::NodeFolders;
+use super::directories::NodeDirs;
 use super::{ProcessRuntime, failed};
 use crate::model::NodeName;
-use crate::relay::{Dialled, Door, Site};
+use crate::relay::{DialTarget, ListenAddress, RelaySite};
 use crate::runtime::{NodePath, Nodes, Result, RuntimeEvent, free_bytes, locked};
 
 impl Nodes for ProcessRuntime {
@@ -23,13 +23,13 @@ impl Nodes for ProcessRuntime {
         Ok(self.node(node)?.address())
     }
 
-    async fn peer_address(&self, node: &NodeName) -> Result<Dialled> {
+    async fn peer_address(&self, node: &NodeName) -> Result<DialTarget> {
         let (what, node) = (format!("find {node}'s address"), self.node(node)?);
         // Another program may have taken its port.
         if !node.is_up() {
             return Err(failed(what, "it is down"));
         }
-        Ok(node.socket().map_or_else(|| node.address().into(), Dialled::File))
+        Ok(node.socket().map_or_else(|| node.address().into(), DialTarget::Unix))
     }
 
     async fn direct_address(&self, node: &NodeName) -> Result<(String, u16)> {
@@ -37,13 +37,13 @@ impl Nodes for ProcessRuntime {
         Ok((address.ip().to_string(), address.port()))
     }
 
-    async fn relay_host(&self) -> Result<(Site, String)> {
-        Ok((Door::at((Ipv4Addr::LOCALHOST, 0).into()).into(), Ipv4Addr::LOCALHOST.to_string()))
+    async fn relay_host(&self) -> Result<(RelaySite, String)> {
+        Ok((ListenAddress::at((Ipv4Addr::LOCALHOST, 0).into()).into(), Ipv4Addr::LOCALHOST.to_string()))
     }
 
-    fn path(&self, node: &NodeName, place: &NodePath) -> String {
-        let folders = NodeFolders::below(&self.lab, node);
-        folders.place(place).unwrap_or(folders.root).to_string_lossy().into_owned()
+    fn path(&self, node: &NodeName, node_path: &NodePath) -> String {
+        let dirs = NodeDirs::below(&self.lab, node);
+        dirs.resolve(node_path).unwrap_or(dirs.root).to_string_lossy().into_owned()
     }
 
     async fn free_bytes(&self) -> Option<u64> {

@@ -15,56 +15,56 @@ use super::programs;
 use crate::runtime::{Result, RuntimeError, account_ids};
 
 /// The variables that programs inherit. PG* variables are left out, because they would change what the programs do.
-const PASSED_ON: [&str; 5] = ["PATH", "TZ", "LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH", "TMPDIR"];
+const INHERITED_VARS: [&str; 5] = ["PATH", "TZ", "LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH", "TMPDIR"];
 
 /// The user that servers run as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Account {
+pub struct OsUser {
     uid: u32,
     gid: u32,
-    steps_down: bool,
+    drops_privileges: bool,
 }
 
-impl Account {
+impl OsUser {
     /// The current user, or one without rights if that is root.
     pub fn pick() -> Result<Self> {
         let uid = geteuid().as_raw();
         if uid != 0 {
-            return Ok(Self { uid, gid: getegid().as_raw(), steps_down: false });
+            return Ok(Self { uid, gid: getegid().as_raw(), drops_privileges: false });
         }
         let passwd = fs::read_to_string("/etc/passwd").unwrap_or_default();
         let found = ["postgres", "nobody"].into_iter().find_map(|name| entry(&passwd, name));
         let Some((uid, gid)) = found else {
             let why = "PostgreSQL refuses to run as root, and /etc/passwd has neither `postgres` nor `nobody`";
             let hint = "run replab as an ordinary user, or: useradd --system postgres";
-            return Err(RuntimeError::new("choose a user for the servers", why).hinted(hint));
+            return Err(RuntimeError::new("choose a user for the servers", why).with_hint(hint));
         };
-        Ok(Self { uid, gid, steps_down: true })
+        Ok(Self { uid, gid, drops_privileges: true })
     }
 
     /// Whether servers run as another user than this process.
-    pub fn steps_down(&self) -> bool {
-        self.steps_down
+    pub fn drops_privileges(&self) -> bool {
+        self.drops_privileges
     }
 
     /// Mode of the directories above the data: the account must be able to pass through them.
     pub fn open_mode(&self) -> u32 {
-        if self.steps_down { 0o711 } else { 0o700 }
+        if self.drops_privileges { 0o711 } else { 0o700 }
     }
 
     /// Makes the account the owner of an open file.
-    pub fn take(&self, file: &File) -> io::Result<()> {
-        if self.steps_down { fchown(file, Some(self.uid), Some(self.gid)) } else { Ok(()) }
+    pub fn chown(&self, file: &File) -> io::Result<()> {
+        if self.drops_privileges { fchown(file, Some(self.uid), Some(self.gid)) } else { Ok(()) }
     }
 
     /// Makes the account the owner of a directory; never follows a link.
-    pub fn take_folder(&self, folder: &Path) -> io::Result<()> {
-        if self.steps_down { std::os::unix::fs::lchown(folder, Some(self.uid), Some(self.gid)) } else { Ok(()) }
+    pub fn chown_dir(&self, dir: &Path) -> io::Result<()> {
+        if self.drops_privileges { std::os::unix::fs::lchown(dir, Some(self.uid), Some(self.gid)) } else { Ok(()) }
     }
 
     /// Whether the mode bits let the account enter this directory.
-    pub fn may_enter(&self, folder: &Path) -> io::Result<bool> {
-        let meta = fs::metadata(folder)?;
+    pub fn may_enter(&self, dir: &Path) -> io::Result<bool> {
+        let meta = fs::metadata(dir)?;
         let bit = if meta.uid() == self.uid {
             0o100
         } else if meta.gid() == self.gid {
@@ -76,13 +76,13 @@ impl Account {
     }
 
     /// A command that runs as the account, in its own process group, with a plain environment and no input.
-    pub fn command(&self, program: &Path, work_folder: &Path) -> Command {
+    pub fn command(&self, program: &Path, work_dir: &Path) -> Command {
         let mut command = Command::new(program);
-        command.env_clear().env("LC_ALL", "C").env("HOME", work_folder);
-        command.envs(PASSED_ON.into_iter().filter_map(|name| Some((name, env::var_os(name)?))));
+        command.env_clear().env("LC_ALL", "C").env("HOME", work_dir);
+        command.envs(INHERITED_VARS.into_iter().filter_map(|name| Some((name, env::var_os(name)?))));
         command.envs(program.parent().map(programs::environment).unwrap_or_default());
-        command.current_dir(work_folder).stdin(Stdio::null()).process_group(0);
-        if self.steps_down {
+        command.current_dir(work_dir).stdin(Stdio::null()).process_group(0);
+        if self.drops_privileges {
             command.gid(self.gid).uid(self.uid);
         }
         command
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passwd_is_read_and_root_is_never_taken() {
+    fn passwd_lookup_never_returns_root() {
         let passwd = "root:x:0:0::/:/bin/sh\nnobody:x:65534:65533::/:/bin/false\npostgres:x:0:0::/:/bin/sh\n";
         assert_eq!(entry(passwd, "nobody"), Some((65534, 65533)));
         assert_eq!(entry(passwd, "postgres"), None);

@@ -5,14 +5,14 @@ use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::runtime::versions::{self, Wanted, parse_version};
+use crate::runtime::versions::{self, VersionRequirement, parse_version};
 use crate::runtime::{Result, RuntimeError, entries, install};
 
 /// The programs that a lab needs, all in one directory.
 const NEEDED: [&str; 6] = ["postgres", "initdb", "pg_basebackup", "pg_rewind", "pg_controldata", "psql"];
 
 /// Where distributions install PostgreSQL: the parent directory, the prefix of each version's directory, and the subdirectory with the programs.
-const USUAL: [(&str, &str, &str); 10] = [
+const STANDARD_LOCATIONS: [(&str, &str, &str); 10] = [
     ("/usr/lib/postgresql", "", "bin"),
     ("/usr", "pgsql-", "bin"),
     ("/usr/local", "pgsql", "bin"),
@@ -28,7 +28,7 @@ const USUAL: [(&str, &str, &str); 10] = [
 /// One PostgreSQL installation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Programs {
-    folder: PathBuf,
+    dir: PathBuf,
     version: String,
     major: u32,
     warning: Option<String>,
@@ -36,42 +36,42 @@ pub struct Programs {
 
 impl Programs {
     /// Finds an accepted version: in `pg_bin` alone if it is given, else in PATH, else where distributions install it, newest first.
-    pub fn find(pg_bin: Option<&Path>, wanted: impl Into<Wanted>) -> Result<Self> {
+    pub fn find(pg_bin: Option<&Path>, wanted: impl Into<VersionRequirement>) -> Result<Self> {
         let (mut seen, wanted) = (Vec::new(), wanted.into());
-        let fits = |found: &Self| wanted.fits(found.major);
-        if let Some(folder) = pg_bin {
+        let fits = |found: &Self| wanted.accepts(found.major);
+        if let Some(dir) = pg_bin {
             // Programs run with other working directories than this one, so the path must be absolute.
-            let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
-            return look(&folder, &mut seen).filter(fits).ok_or_else(|| not_found(wanted, &seen, true));
+            let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+            return inspect_dir(&dir, &mut seen).filter(fits).ok_or_else(|| not_found(wanted, &seen, true));
         }
-        for folder in env::split_paths(&env::var_os("PATH").unwrap_or_default()) {
-            if folder.is_absolute()
-                && folder.join("postgres").is_file()
-                && let Some(found) = look(&folder, &mut seen).filter(fits)
+        for dir in env::split_paths(&env::var_os("PATH").unwrap_or_default()) {
+            if dir.is_absolute()
+                && dir.join("postgres").is_file()
+                && let Some(found) = inspect_dir(&dir, &mut seen).filter(fits)
             {
                 return Ok(found);
             }
         }
-        let usual = usual_folders();
-        let found = usual.iter().filter_map(|folder| look(folder, &mut seen)).filter(fits);
+        let usual = standard_dirs();
+        let found = usual.iter().filter_map(|dir| inspect_dir(dir, &mut seen)).filter(fits);
         let newest = found.max_by_key(|found| (found.major, minor(&found.version)));
         newest.ok_or_else(|| not_found(wanted, &seen, false))
     }
 
     /// The path of one program.
     pub fn path(&self, program: &str) -> PathBuf {
-        self.folder.join(program)
+        self.dir.join(program)
     }
 
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// Additional environment variables that the programs need.
     pub fn environment(&self) -> Vec<(&'static str, OsString)> {
         // conda-forge's psql looks for terminal descriptions in its own directory only.
         let terminals = ("TERMINFO_DIRS", "/etc/terminfo:/lib/terminfo:/usr/share/terminfo".into());
-        environment(&self.folder).into_iter().chain([terminals]).collect()
+        environment(&self.dir).into_iter().chain([terminals]).collect()
     }
 
     /// The full version, "15.18".
@@ -91,30 +91,30 @@ impl Programs {
 }
 
 /// Checks one directory, and adds what was found there, or what is wrong with it, to `seen`.
-fn look(folder: &Path, seen: &mut Vec<String>) -> Option<Programs> {
-    let found = programs_in(folder);
-    seen.push(format!("{}: {}", folder.display(), found.as_ref().map_or_else(|why| why, |found| &found.version)));
+fn inspect_dir(dir: &Path, seen: &mut Vec<String>) -> Option<Programs> {
+    let found = programs_in(dir);
+    seen.push(format!("{}: {}", dir.display(), found.as_ref().map_or_else(|why| why, |found| &found.version)));
     found.ok()
 }
 
 /// An error says that a program is missing, or that the version is too old.
-fn programs_in(folder: &Path) -> std::result::Result<Programs, String> {
-    let missing: Vec<&str> = NEEDED.into_iter().filter(|name| !folder.join(name).is_file()).collect();
+fn programs_in(dir: &Path) -> std::result::Result<Programs, String> {
+    let missing: Vec<&str> = NEEDED.into_iter().filter(|name| !dir.join(name).is_file()).collect();
     if missing.len() == NEEDED.len() {
         return Err("nothing there".to_owned());
     }
     if !missing.is_empty() {
         return Err(format!("no {}", missing.join(", ")));
     }
-    let output = Command::new(folder.join("postgres")).arg("--version").envs(environment(folder)).output();
+    let output = Command::new(dir.join("postgres")).arg("--version").envs(environment(dir)).output();
     let text = output.map(|out| String::from_utf8_lossy(&out.stdout).into_owned()).unwrap_or_default();
     let (version, major) = parse_version(&text).ok_or("`postgres --version` says nothing useful")?;
-    Ok(Programs { folder: folder.to_owned(), version: version.to_owned(), major, warning: versions::judge(major)? })
+    Ok(Programs { dir: dir.to_owned(), version: version.to_owned(), major, warning: versions::validate(major)? })
 }
 
 /// Environment of fetched programs: the library path, if they are packages unpacked into a directory (`DIR/usr/lib/postgresql/15/bin`).
-pub fn environment(folder: &Path) -> Vec<(&'static str, OsString)> {
-    let usr = folder.ancestors().nth(4).filter(|usr| usr.ends_with("usr") && *usr != Path::new("/usr"));
+pub fn environment(dir: &Path) -> Vec<(&'static str, OsString)> {
+    let usr = dir.ancestors().nth(4).filter(|usr| usr.ends_with("usr") && *usr != Path::new("/usr"));
     let Some(root) = usr.and_then(Path::parent) else { return Vec::new() };
     let libraries = ["lib", "usr/lib"].into_iter().flat_map(|part| entries(&root.join(part)));
     let of_machine = |path: &PathBuf| path.to_string_lossy().contains("-linux-");
@@ -126,36 +126,36 @@ fn minor(version: &str) -> u32 {
     version.split('.').nth(1).and_then(|minor| minor.parse().ok()).unwrap_or(0)
 }
 
-fn usual_folders() -> Vec<PathBuf> {
+fn standard_dirs() -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for (above, prefix, below) in USUAL {
+    for (above, prefix, below) in STANDARD_LOCATIONS {
         let fits =
             |path: &PathBuf| path.file_name().and_then(OsStr::to_str).is_some_and(|name| name.starts_with(prefix));
         let versions = entries(Path::new(above)).filter(fits);
-        found.extend(versions.map(|version| version.join(below)).filter(|folder| folder.is_dir()));
+        found.extend(versions.map(|version| version.join(below)).filter(|dir| dir.is_dir()));
     }
     found.sort();
     found
 }
 
-fn not_found(wanted: Wanted, seen: &[String], named: bool) -> RuntimeError {
+fn not_found(wanted: VersionRequirement, seen: &[String], named: bool) -> RuntimeError {
     let version = match wanted {
-        Wanted { exact: Some(major), .. } => format!(" {major}"),
-        Wanted { least: Some(major), .. } => format!(" {major} or newer"),
-        Wanted { .. } => String::new(),
+        VersionRequirement { exact: Some(major), .. } => format!(" {major}"),
+        VersionRequirement { minimum: Some(major), .. } => format!(" {major} or newer"),
+        VersionRequirement { .. } => String::new(),
     };
-    let places = if seen.is_empty() {
+    let searched = if seen.is_empty() {
         "PATH and the usual directories of distributions hold none".to_owned()
     } else {
         format!("looked at {}", seen.join("; "))
     };
     let hint = "name the directory that holds `postgres` and `initdb`, e.g. --pg-bin /usr/lib/postgresql/17/bin";
-    RuntimeError { what: format!("find PostgreSQL{version}"), why: places, hint: named.then(|| hint.to_owned()) }
+    RuntimeError { what: format!("find PostgreSQL{version}"), why: searched, hint: named.then(|| hint.to_owned()) }
 }
 
 /// The command that installs PostgreSQL here, or another way to get it. Asks the package manager, which is slow.
-pub fn how_to_install(wanted: Wanted) -> String {
-    if let Some(command) = install::postgres(wanted.exact.or(wanted.least)) {
+pub fn how_to_install(wanted: VersionRequirement) -> String {
+    if let Some(command) = install::postgres(wanted.exact.or(wanted.minimum)) {
         command
     } else if wanted.is_known() {
         "install micromamba: replab lets it fetch PostgreSQL".to_owned()
@@ -177,10 +177,10 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_folder_is_named_with_what_mends_it() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let error = Programs::find(Some(folder.path()), Some(15)).expect_err("nothing there");
-        assert!(error.why.contains(&folder.path().display().to_string()), "{error}");
+    fn empty_directory_error_has_path_and_hint() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let error = Programs::find(Some(dir.path()), Some(15)).expect_err("nothing there");
+        assert!(error.why.contains(&dir.path().display().to_string()), "{error}");
         assert!(error.hint.is_some_and(|hint| hint.contains("--pg-bin")));
     }
 }

@@ -5,20 +5,20 @@ use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 
-use super::folders::{self, make_folder, make_private_folder};
-use super::node::Node;
-use super::{Failed, ProcessRuntime, blocking, clean, copy, failed, template};
+use super::directories::{self, create_dir, create_private_dir};
+use super::node::ProcessNode;
+use super::{ProcessErrorContext, ProcessRuntime, blocking, clean, copy, failed, template};
 use crate::model::NodeName;
 use crate::runtime::provision::is_own_failure;
 use crate::runtime::{
-    Job, JobOutput, NodeFile, NodePath, Origin, Power, Progress, Provision, Result, Template, locked,
+    NodeJob, JobOutput, NodeFile, NodePath, DataOrigin, Power, ProgressSender, Provision, Result, TemplateSpec, locked,
 };
 
 /// This many destroyed nodes stay until the end of the lab, because deleting files slows down creating new ones for minutes.
 const TRASH_COUNT: usize = 10;
 
 impl Provision for ProcessRuntime {
-    async fn prepare(&self, templates: &[Template], progress: &Progress) -> Result<()> {
+    async fn prepare(&self, templates: &[TemplateSpec], progress: &ProgressSender) -> Result<()> {
         let mut ready = Vec::new();
         for template in templates {
             ready.push(template::prepare(&self.machine, template, progress).await?);
@@ -27,9 +27,9 @@ impl Provision for ProcessRuntime {
         Ok(())
     }
 
-    async fn create(&self, node: &NodeName, origin: Origin, files: &[NodeFile]) -> Result<()> {
+    async fn create(&self, node: &NodeName, origin: DataOrigin, files: &[NodeFile]) -> Result<()> {
         let new = self.add_node(node)?;
-        let filled = self.fill_folders(&new, origin, files).await;
+        let filled = self.fill_dirs(&new, origin, files).await;
         if filled.is_err() {
             self.forget_node(node);
             if let Err(error) = self.move_to_trash(&new) {
@@ -43,11 +43,11 @@ impl Provision for ProcessRuntime {
         self.node(node)?.put(files).await
     }
 
-    async fn read(&self, node: &NodeName, place: &NodePath) -> Result<Option<String>> {
-        self.node(node)?.read(place).await
+    async fn read(&self, node: &NodeName, node_path: &NodePath) -> Result<Option<String>> {
+        self.node(node)?.read(node_path).await
     }
 
-    async fn run(&self, node: &NodeName, job: &Job) -> Result<JobOutput> {
+    async fn run(&self, node: &NodeName, job: &NodeJob) -> Result<JobOutput> {
         let node = self.node(node)?;
         node.put(&job.before).await?;
         let done = node.run(job).await?;
@@ -62,7 +62,7 @@ impl Provision for ProcessRuntime {
         self.start(node).await
     }
 
-    async fn gave_up(&self, node: &NodeName) -> Result<bool> {
+    async fn has_failed(&self, node: &NodeName) -> Result<bool> {
         Ok(self.node(node)?.exit_code().is_some_and(is_own_failure))
     }
 
@@ -75,13 +75,13 @@ impl Provision for ProcessRuntime {
     }
 
     async fn destroy_all(&self) -> Result<()> {
-        let nodes: Vec<Arc<Node>> = locked(&self.nodes).values().cloned().collect();
+        let nodes: Vec<Arc<ProcessNode>> = locked(&self.nodes).values().cloned().collect();
         let killed: Result<Vec<_>> =
             join_all(nodes.iter().map(|node| node.kill_and_lock())).await.into_iter().collect();
         let _idle = killed?;
         locked(&self.nodes).clear();
         let lab = self.lab.clone();
-        blocking("remove the lab's directory", move || clean::remove_lab_folder(&lab)).await?
+        blocking("remove the lab's directory", move || clean::remove_lab_dir(&lab)).await?
     }
 
     fn keep_running(&self) {
@@ -91,58 +91,58 @@ impl Provision for ProcessRuntime {
 
 impl ProcessRuntime {
     /// Registers a new node with a port of its own.
-    fn add_node(&self, name: &NodeName) -> Result<Arc<Node>> {
+    fn add_node(&self, name: &NodeName) -> Result<Arc<ProcessNode>> {
         let mut nodes = locked(&self.nodes);
         if nodes.contains_key(name) {
             return Err(failed(format!("create {name}"), "there is a node of that name already"));
         }
         let port = locked(&self.machine.ports).claim()?;
-        let node = Arc::new(Node::new(self, name, port));
+        let node = Arc::new(ProcessNode::new(self, name, port));
         nodes.insert(name.clone(), Arc::clone(&node));
         Ok(node)
     }
 
-    async fn fill_folders(&self, node: &Node, origin: Origin, files: &[NodeFile]) -> Result<()> {
+    async fn fill_dirs(&self, node: &ProcessNode, origin: DataOrigin, files: &[NodeFile]) -> Result<()> {
         let what = format!("create {}", node.name);
         let template = match origin {
-            Origin::Empty => None,
-            Origin::Template(number) => {
+            DataOrigin::Empty => None,
+            DataOrigin::Template(number) => {
                 let template = locked(&self.templates).get(number).cloned();
                 Some(template.ok_or_else(|| failed(&what, "no template was prepared"))?)
             }
         };
-        let (folders, account) = (node.folders.clone(), self.machine.account);
+        let (dirs, account) = (node.dirs.clone(), self.machine.account);
         // Whether the data directory is complete.
         let fill = move || {
-            make_folder(&folders.root, account.open_mode())?;
-            make_private_folder(&folders.private, &account)?;
+            create_dir(&dirs.root, account.open_mode())?;
+            create_private_dir(&dirs.private, &account)?;
             match template {
                 Some(template) => {
-                    copy::copy_tree(&template.data, &folders.data, &account).map(|size| size == template.size)
+                    copy::copy_tree(&template.data, &dirs.data, &account).map(|size| size == template.size)
                 }
-                None => make_private_folder(&folders.data, &account).map(|()| true),
+                None => create_private_dir(&dirs.data, &account).map(|()| true),
             }
         };
         if !blocking(&what, fill).await?.failed(&what)? {
-            return Err(failed(what, "the template changed while it was copied").hinted("try again"));
+            return Err(failed(what, "the template changed while it was copied").with_hint("try again"));
         }
         node.put(files).await
     }
 
     /// Moves a node's directory to the trash, which is deleted at the end of the lab, or from the oldest on when it holds too many.
-    fn move_to_trash(&self, node: &Node) -> Result<()> {
-        if !node.folders.root.exists() {
+    fn move_to_trash(&self, node: &ProcessNode) -> Result<()> {
+        if !node.dirs.root.exists() {
             return Ok(());
         }
         let trash = self.lab.join("trash").join(format!("{}-{:08x}", node.name, fastrand::u32(..)));
-        std::fs::rename(&node.folders.root, &trash).failed(format!("destroy {}", node.name))?;
+        std::fs::rename(&node.dirs.root, &trash).failed(format!("destroy {}", node.name))?;
         let mut waiting = locked(&self.trash);
         waiting.push_back(trash);
         if waiting.len() > TRASH_COUNT
             && let Some(oldest) = waiting.pop_front()
         {
             tokio::task::spawn_blocking(move || {
-                if let Err(error) = folders::remove_tree(&oldest) {
+                if let Err(error) = directories::remove_tree(&oldest) {
                     tracing::debug!(%error, "left for the end of the lab");
                 }
             });

@@ -13,17 +13,17 @@ use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::copy::{Size, size_of};
-use super::folders::{self, LabFile, MAKING, TEMPLATE_FILE, make_folder, make_private_folder, write_whole};
-use super::os_user::Account;
-use super::{Failed, Machine, blocking, failed, job, node, tree};
+use super::copy::{DirSize, size_of};
+use super::directories::{self, LabFile, UNFINISHED_PREFIX, TEMPLATE_FILE, create_dir, create_private_dir, write_atomic};
+use super::os_user::OsUser;
+use super::{ProcessErrorContext, Machine, blocking, failed, job, node, tree};
 use crate::runtime::hash::{FNV_BASIS, fnv};
-use crate::runtime::{Job, Progress, Result, RuntimeError, Template, owner};
+use crate::runtime::{NodeJob, ProgressSender, Result, RuntimeError, TemplateSpec, owner};
 
 /// Bump this when the build changes, so that old ones aren't used any more.
 const EDITION: u32 = 3;
-const LIMIT: Duration = Duration::from_mins(2);
-const KILL_LIMIT: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_mins(2);
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(5);
 
 /// What the template is made from. `template.json` stores it, and a template with another recipe isn't used, whatever its directory's name is.
@@ -32,46 +32,46 @@ struct Recipe {
     edition: u32,
     version: String,
     #[serde(flatten)]
-    template: Template,
+    template: TemplateSpec,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct TemplateFile {
     recipe: Recipe,
     boot_id: String,
-    size: Size,
+    size: DirSize,
 }
 
 /// A template that nodes can be copied from.
 #[derive(Clone, Debug)]
-pub struct Ready {
+pub struct CachedTemplate {
     pub data: PathBuf,
     /// The size of a complete copy.
-    pub size: Size,
+    pub size: DirSize,
 }
 
 /// Finds the template in the cache, or builds it.
-pub async fn prepare(machine: &Machine, template: &Template, progress: &Progress) -> Result<Ready> {
+pub async fn prepare(machine: &Machine, template: &TemplateSpec, progress: &ProgressSender) -> Result<CachedTemplate> {
     let recipe =
         Recipe { edition: EDITION, version: machine.programs.version().to_owned(), template: template.clone() };
     let text = serde_json::to_string(&recipe).failed("describe the template")?;
-    let place = folders::templates(&machine.dirs).join(format!("{:016x}", fnv(FNV_BASIS, text.as_bytes())));
-    let (there, wanted) = (place.clone(), recipe.clone());
+    let cache_path = directories::templates(&machine.dirs).join(format!("{:016x}", fnv(FNV_BASIS, text.as_bytes())));
+    let (there, wanted) = (cache_path.clone(), recipe.clone());
     if let Some(ready) = blocking("look for the template", move || find(&there, &wanted)).await? {
         return Ok(ready);
     }
-    let making = Making::begin(machine)?;
+    let pending = PendingTemplate::create(machine)?;
     let report = |step: &str| drop(progress.send(format!("building the template: {step}")));
     report("initdb");
-    making.initdb(template).await?;
+    pending.initdb(template).await?;
     let conf = format!("{}{}", few_workers(machine.programs.major()), template.conf);
-    append_conf(&making.data.join("postgresql.conf"), &conf).failed("write the template's postgresql.conf")?;
+    append_conf(&pending.data.join("postgresql.conf"), &conf).failed("write the template's postgresql.conf")?;
     if !template.sql.trim().is_empty() {
         report("roles and tables");
-        making.run_sql(&template.sql).await?;
+        pending.run_sql(&template.sql).await?;
     }
     report("putting it into the cache");
-    making.finish(place, recipe).await
+    pending.finish(cache_path, recipe).await
 }
 
 /// From PostgreSQL 18 on, separate I/O workers read and write: three by default (19: two, and more on demand) for each of many small servers.
@@ -83,15 +83,15 @@ fn few_workers(major: u32) -> &'static str {
     }
 }
 
-fn find(place: &Path, wanted: &Recipe) -> Option<Ready> {
-    let TemplateFile { recipe, boot_id, size } = folders::read_marker(place, TEMPLATE_FILE)?;
-    let data = place.join("data");
-    (recipe == *wanted && boot_id == owner::boot_id() && size_of(&data).ok()? == size).then_some(Ready { data, size })
+fn find(cache_path: &Path, wanted: &Recipe) -> Option<CachedTemplate> {
+    let TemplateFile { recipe, boot_id, size } = directories::read_marker(cache_path, TEMPLATE_FILE)?;
+    let data = cache_path.join("data");
+    (recipe == *wanted && boot_id == owner::boot_id() && size_of(&data).ok()? == size).then_some(CachedTemplate { data, size })
 }
 
 /// "template for PostgreSQL 15.18", if this directory is a template of replab.
-pub fn name_of(place: &Path) -> Option<String> {
-    let file: TemplateFile = folders::read_marker(place, TEMPLATE_FILE)?;
+pub fn name_of(cache_path: &Path) -> Option<String> {
+    let file: TemplateFile = directories::read_marker(cache_path, TEMPLATE_FILE)?;
     Some(format!("template for PostgreSQL {}", file.recipe.version))
 }
 
@@ -100,8 +100,8 @@ pub fn name_of(place: &Path) -> Option<String> {
 /// and what every start discards: the relation cache, and the statistics from the build.
 fn remove_hints(data: &Path) -> io::Result<()> {
     let databases = fs::read_dir(data.join("base"))?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-    for folder in databases.into_iter().chain([data.join("global")]) {
-        for entry in fs::read_dir(folder)? {
+    for dir in databases.into_iter().chain([data.join("global")]) {
+        for entry in fs::read_dir(dir)? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if name.ends_with("_fsm") || name.ends_with("_vm") || name == "pg_internal.init" {
@@ -109,7 +109,7 @@ fn remove_hints(data: &Path) -> io::Result<()> {
             }
         }
     }
-    folders::gone_is_fine(fs::remove_file(data.join("pg_stat/pgstat.stat")))
+    directories::ignore_not_found(fs::remove_file(data.join("pg_stat/pgstat.stat")))
 }
 
 fn append_conf(path: &Path, lines: &str) -> io::Result<()> {
@@ -117,30 +117,30 @@ fn append_conf(path: &Path, lines: &str) -> io::Result<()> {
 }
 
 /// An unfinished template; dropping it leaves no process and no directory.
-struct Making<'a> {
+struct PendingTemplate<'a> {
     machine: &'a Machine,
-    folder: PathBuf,
+    dir: PathBuf,
     data: PathBuf,
     sockets: PathBuf,
 }
 
-impl<'a> Making<'a> {
-    fn begin(machine: &'a Machine) -> Result<Self> {
+impl<'a> PendingTemplate<'a> {
+    fn create(machine: &'a Machine) -> Result<Self> {
         let what = "create a directory for the template";
-        let name = format!("{MAKING}{}-{:08x}", machine.owner.lab, fastrand::u32(..));
-        let folder = folders::templates(&machine.dirs).join(name);
-        make_folder(&folder, machine.account.open_mode()).failed(what)?;
-        LabFile::write(&machine.owner, &folder)?;
-        let making = Self { machine, data: folder.join("data"), sockets: folder.join("s"), folder };
-        for path in [&making.data, &making.sockets] {
-            make_private_folder(path, &machine.account).failed(what)?;
+        let name = format!("{UNFINISHED_PREFIX}{}-{:08x}", machine.owner.lab, fastrand::u32(..));
+        let dir = directories::templates(&machine.dirs).join(name);
+        create_dir(&dir, machine.account.open_mode()).failed(what)?;
+        LabFile::write(&machine.owner, &dir)?;
+        let pending = Self { machine, data: dir.join("data"), sockets: dir.join("s"), dir };
+        for path in [&pending.data, &pending.sockets] {
+            create_private_dir(path, &machine.account).failed(what)?;
         }
-        Ok(making)
+        Ok(pending)
     }
 
     async fn call(&self, program: &str, args: &[&str]) -> Result<()> {
         let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let job = Job { program: program.to_owned(), args, limit: LIMIT, ..Job::default() };
+        let job = NodeJob { program: program.to_owned(), args, limit: TIMEOUT, ..NodeJob::default() };
         let output = job::run(self.machine, job, &self.data).await?;
         if output.code == Some(0) {
             return Ok(());
@@ -148,7 +148,7 @@ impl<'a> Making<'a> {
         Err(failed(format!("build the template with {program}"), output.output))
     }
 
-    async fn initdb(&self, template: &Template) -> Result<()> {
+    async fn initdb(&self, template: &TemplateSpec) -> Result<()> {
         let data = self.data.to_string_lossy().into_owned();
         let mut args = vec!["-D", &data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C"];
         args.extend(["--no-sync", "--no-instructions"]);
@@ -170,13 +170,13 @@ impl<'a> Making<'a> {
             &self.sockets
         } else {
             short = tempfile::Builder::new().prefix("replab-").tempdir().failed(what)?;
-            self.machine.account.take_folder(short.path()).failed(what)?;
+            self.machine.account.chown_dir(short.path()).failed(what)?;
             short.path()
         };
         let script = self.sockets.join("template.sql");
-        write_whole(&script, sql.as_bytes(), 0o600, Some(&self.machine.account)).failed(what)?;
+        write_atomic(&script, sql.as_bytes(), 0o600, Some(&self.machine.account)).failed(what)?;
         let child = self.start(sockets).failed("start the template's server")?;
-        let mut server = Temporary { child, data: &self.data };
+        let mut server = TemporaryServer { child, data: &self.data };
         self.wait_until_ready(&mut server).await?;
         let (script, sockets) = (script.to_string_lossy(), sockets.to_string_lossy());
         let options = ["-X", "-q", "-v", "ON_ERROR_STOP=1", "-U", "postgres", "-d", "postgres", "-p", "5432"];
@@ -188,14 +188,14 @@ impl<'a> Making<'a> {
         let sockets = format!("unix_socket_directories={}", node::quoted(sockets));
         let alone = ["listen_addresses=", "port=5432", "fsync=off", "synchronous_standby_names=", "archive_mode=off"];
         let mut command = self.machine.server(&self.data, &[&alone[..], &[&sockets]].concat());
-        let log = fs::File::create(self.folder.join("log"))?;
+        let log = fs::File::create(self.dir.join("log"))?;
         command.stdout(log.try_clone()?).stderr(log).spawn()
     }
 
     /// Line 8 of `postmaster.pid` has the server's state; `pg_ctl` waits for it in the same way.
-    async fn wait_until_ready(&self, server: &mut Temporary<'_>) -> Result<()> {
+    async fn wait_until_ready(&self, server: &mut TemporaryServer<'_>) -> Result<()> {
         let what = "start the template's server";
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + TIMEOUT;
         while tree::lock_file(&self.data).is_none_or(|lock| lock.status != "ready") {
             if server.child.try_wait().failed(what)?.is_some() || Instant::now() >= deadline {
                 return Err(self.error_with_log(what));
@@ -205,10 +205,10 @@ impl<'a> Making<'a> {
         Ok(())
     }
 
-    async fn stop(&self, server: &mut Temporary<'_>) -> Result<()> {
+    async fn stop(&self, server: &mut TemporaryServer<'_>) -> Result<()> {
         let what = "stop the template's server";
         let asked = tree::Process::with_id(server.child.id().cast_signed()).is_some_and(|one| one.signal(Signal::INT));
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match server.child.try_wait().failed(what)? {
                 Some(status) if status.success() && asked => return Ok(()),
@@ -219,58 +219,58 @@ impl<'a> Making<'a> {
     }
 
     fn error_with_log(&self, what: &str) -> RuntimeError {
-        let log = fs::read_to_string(self.folder.join("log")).unwrap_or_default();
+        let log = fs::read_to_string(self.dir.join("log")).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         failed(what, lines[lines.len().saturating_sub(8)..].join("\n"))
     }
 
-    async fn finish(&self, place: PathBuf, recipe: Recipe) -> Result<Ready> {
+    async fn finish(&self, cache_path: PathBuf, recipe: Recipe) -> Result<CachedTemplate> {
         let what = "put the template into the cache";
-        let (folder, account) = (self.folder.clone(), self.machine.account);
-        blocking(what, move || move_into_cache(&folder, &place, recipe, &account)).await?.failed(what)
+        let (dir, account) = (self.dir.clone(), self.machine.account);
+        blocking(what, move || move_into_cache(&dir, &cache_path, recipe, &account)).await?.failed(what)
     }
 }
 
 /// Writes the remaining files and moves the template into the cache. If another lab has put the same one there meanwhile, that is used.
-fn move_into_cache(folder: &Path, place: &Path, recipe: Recipe, account: &Account) -> io::Result<Ready> {
-    let (data, made) = (folder.join("data"), folder.join("made"));
-    write_whole(&data.join("pg_hba.conf"), recipe.template.hba.as_bytes(), 0o600, Some(account))?;
+fn move_into_cache(dir: &Path, cache_path: &Path, recipe: Recipe, account: &OsUser) -> io::Result<CachedTemplate> {
+    let (data, staged) = (dir.join("data"), dir.join("made"));
+    write_atomic(&data.join("pg_hba.conf"), recipe.template.hba.as_bytes(), 0o600, Some(account))?;
     drop(fs::remove_file(data.join("postmaster.opts")));
     remove_hints(&data)?;
-    make_folder(&made, account.open_mode())?;
+    create_dir(&staged, account.open_mode())?;
     let file = TemplateFile { size: size_of(&data)?, boot_id: owner::boot_id(), recipe };
-    write_whole(&made.join(TEMPLATE_FILE), &serde_json::to_vec_pretty(&file)?, 0o600, None)?;
-    fs::rename(&data, made.join("data"))?;
-    if fs::rename(&made, place).is_err() {
-        if let Some(theirs) = find(place, &file.recipe) {
+    write_atomic(&staged.join(TEMPLATE_FILE), &serde_json::to_vec_pretty(&file)?, 0o600, None)?;
+    fs::rename(&data, staged.join("data"))?;
+    if fs::rename(&staged, cache_path).is_err() {
+        if let Some(theirs) = find(cache_path, &file.recipe) {
             return Ok(theirs);
         }
         // The existing one is damaged or from another boot: replace it.
-        fs::rename(place, folder.join("old"))?;
-        fs::rename(&made, place)?;
+        fs::rename(cache_path, dir.join("old"))?;
+        fs::rename(&staged, cache_path)?;
     }
-    Ok(Ready { data: place.join("data"), size: file.size })
+    Ok(CachedTemplate { data: cache_path.join("data"), size: file.size })
 }
 
-impl Drop for Making<'_> {
+impl Drop for PendingTemplate<'_> {
     fn drop(&mut self) {
-        tree::kill(&self.data, KILL_LIMIT);
+        tree::kill(&self.data, KILL_TIMEOUT);
         tree::release_shared_memory(&self.data);
-        if let Err(error) = folders::remove_lab(&self.folder) {
-            tracing::warn!(%error, folder = %self.folder.display(), "the template's temporary directory stays");
+        if let Err(error) = directories::remove_lab(&self.dir) {
+            tracing::warn!(%error, folder = %self.dir.display(), "the template's temporary directory stays");
         }
     }
 }
 
 /// The temporary server. It is waited for at the end, so that no zombie stays.
-struct Temporary<'a> {
+struct TemporaryServer<'a> {
     child: Child,
     data: &'a Path,
 }
 
-impl Drop for Temporary<'_> {
+impl Drop for TemporaryServer<'_> {
     fn drop(&mut self) {
-        if matches!(self.child.try_wait(), Ok(None)) && tree::kill(self.data, KILL_LIMIT) {
+        if matches!(self.child.try_wait(), Ok(None)) && tree::kill(self.data, KILL_TIMEOUT) {
             drop(self.child.wait());
         }
     }

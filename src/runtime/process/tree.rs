@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::runtime::entries;
-use crate::runtime::owner::Stat;
+use crate::runtime::owner::ProcStat;
 
 const POLL: Duration = Duration::from_millis(1);
 
@@ -24,7 +24,7 @@ const POLL: Duration = Duration::from_millis(1);
 pub struct Process {
     pid: i32,
     /// Its start time is 0 if the system doesn't report it.
-    stat: Stat,
+    stat: ProcStat,
 }
 
 impl Process {
@@ -65,17 +65,17 @@ fn send(pid: Pid, _process: &Process, signal: Signal) -> bool {
 
 /// All processes in this data directory and their descendants, the postmaster first.
 pub fn of(data: &Path) -> Vec<Process> {
-    let everyone = if cfg!(target_os = "linux") { all_in_proc() } else { from_ps() };
-    let mut inside: BTreeSet<i32> = everyone
+    let all = if cfg!(target_os = "linux") { all_in_proc() } else { from_ps() };
+    let mut inside: BTreeSet<i32> = all
         .iter()
         .filter(|one| is_program(&one.stat.name) && works_in(one.pid, data))
         .map(|one| one.pid)
         .collect();
-    while let Some(child) = everyone.iter().find(|one| inside.contains(&one.stat.parent) && !inside.contains(&one.pid))
+    while let Some(child) = all.iter().find(|one| inside.contains(&one.stat.parent) && !inside.contains(&one.pid))
     {
         inside.insert(child.pid);
     }
-    let mut tree: Vec<Process> = everyone.into_iter().filter(|one| inside.contains(&one.pid)).collect();
+    let mut tree: Vec<Process> = all.into_iter().filter(|one| inside.contains(&one.pid)).collect();
     tree.sort_by_key(|one| (inside.contains(&one.stat.parent), one.pid));
     tree
 }
@@ -100,7 +100,7 @@ fn all_in_proc() -> Vec<Process> {
 }
 
 fn from_proc(pid: i32) -> Option<Process> {
-    Stat::of_living(pid).map(|stat| Process { pid, stat })
+    ProcStat::of_living(pid).map(|stat| Process { pid, stat })
 }
 
 /// For systems without /proc: `ps`, which reports no start time that could be compared.
@@ -112,7 +112,7 @@ fn from_ps() -> Vec<Process> {
         let (pid, parent) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
         let state = fields.next()?.chars().next()?;
         let name = fields.collect::<Vec<_>>().join(" ");
-        (state != 'Z').then(|| Process { pid, stat: Stat { name, state, parent, ..Stat::default() } })
+        (state != 'Z').then(|| Process { pid, stat: ProcStat { name, state, parent, ..ProcStat::default() } })
     };
     text.lines().filter_map(read).collect()
 }
@@ -253,27 +253,27 @@ mod tests {
         for (name, counts) in [("postgres", true), ("pg_basebackup", true), ("bash", false), ("vim", false)] {
             assert_eq!(is_program(name), counts, "{name}");
         }
-        let folder = tempfile::tempdir().expect("a directory");
-        assert!(of(folder.path()).is_empty());
-        assert!(kill(folder.path(), Duration::ZERO));
-        assert!(!freeze(folder.path(), Duration::ZERO));
+        let dir = tempfile::tempdir().expect("a directory");
+        assert!(of(dir.path()).is_empty());
+        assert!(kill(dir.path(), Duration::ZERO));
+        assert!(!freeze(dir.path(), Duration::ZERO));
     }
 
     #[test]
     fn a_lock_file_is_read() {
-        let folder = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a directory");
         let text = "123\n/data\n1763906400\n5432\n/sock\n127.0.0.1\n  5432001    98304\nready   \n";
-        fs::write(folder.path().join("postmaster.pid"), text).expect("written");
-        let lock = lock_file(folder.path()).expect("read");
+        fs::write(dir.path().join("postmaster.pid"), text).expect("written");
+        let lock = lock_file(dir.path()).expect("read");
         assert_eq!((lock.pid, lock.status.as_str()), (123, "ready"));
         assert_eq!(lock.shared_memory, Some(("5432001".to_owned(), "98304".to_owned())));
     }
 
     #[test]
-    fn a_signal_does_not_go_to_a_later_process() {
+    fn reused_pid_is_not_signalled() {
         let me = Process::with_id(std::process::id().cast_signed()).expect("this process");
         if cfg!(target_os = "linux") {
-            assert!(!Process { stat: Stat { start: me.stat.start + 1, ..me.stat }, ..me }.signal(Signal::CONT));
+            assert!(!Process { stat: ProcStat { start: me.stat.start + 1, ..me.stat }, ..me }.signal(Signal::CONT));
         }
     }
 }

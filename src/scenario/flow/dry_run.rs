@@ -3,16 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::commands::act::Act;
-use crate::model::commands::{Command, Facts, Fate, NodeScope, Part, Power, Sql};
-use crate::model::failover::lineage::{Rejoined, Road};
+use crate::model::commands::action::Action;
+use crate::model::commands::{Command, CommandFacts, ProcessEffect, NodeScope, PrimaryEffect, PowerAction, Sql};
+use crate::model::failover::lineage::{Rejoined, RejoinedBy};
 use crate::model::lab::journal::Journal;
-use crate::model::lab::messages::{Effect, Happened, Msg, Opening, Outcome, Platform, Reached, Taken};
+use crate::model::lab::messages::{Effect, OpOutput, Msg, LabConfig, OpOutcome, Platform, Milestone, HandoverResult};
 use crate::model::lab::routing;
 use crate::model::lessons::condition::Condition;
 use crate::model::nodes::sample::{NodeState, Role, Sample};
 use crate::model::nodes::topology::Topology;
-use crate::model::work::ledger::Ids;
+use crate::model::work::ledger::WriteIds;
 use crate::model::{Fault, Group, Lab, Node, NodeName, OpId, Stamp, update};
 
 /// A lab without servers, and what is unknown of it.
@@ -20,7 +20,7 @@ use crate::model::{Fault, Group, Lab, Node, NodeName, OpId, Stamp, update};
 pub struct DryRun {
     pub lab: Lab,
     /// Every node so far: a condition may name one that was removed.
-    pub ever: BTreeSet<NodeName>,
+    pub all_nodes: BTreeSet<NodeName>,
     /// Only these may be frozen while their state is unknown.
     pub ever_frozen: BTreeSet<NodeName>,
     /// Nodes whose replay may be paused or not.
@@ -38,9 +38,9 @@ pub struct DryRun {
 impl DryRun {
     /// The lab at the beginning of a lesson.
     pub fn new(topology: &Topology) -> Self {
-        let ever = topology.nodes.iter().map(|plan| plan.name.clone()).collect();
-        let mut run = Self { ever, ..Self::default() };
-        let opening = Opening { topology: topology.clone(), ..Opening::default() };
+        let all_nodes = topology.nodes.iter().map(|plan| plan.name.clone()).collect();
+        let mut run = Self { all_nodes, ..Self::default() };
+        let opening = LabConfig { topology: topology.clone(), ..LabConfig::default() };
         run.send(Msg::Open(Box::new(opening)));
         run.nodes_mut().for_each(|node| node.state = NodeState::Running);
         run.sample_nodes();
@@ -58,46 +58,46 @@ impl DryRun {
     }
 
     /// Whether `heal` certainly has nothing to do.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_fault_free(&self) -> bool {
         self.knows_links && !self.may_be_broken && self.lab.iter().all(|model| model.faults().is_empty())
     }
 
     /// Plays a command, whatever the lab would say to it. If it `may_fail`, its effect is unknown afterwards.
     pub fn play(&mut self, command: &Command, may_fail: bool) {
-        if let Some(parts) = command.in_parts(&self.lab.shared.places) {
+        if let Some(parts) = command.expand(&self.lab.shared.regions) {
             return parts.iter().for_each(|part| self.play(part, may_fail));
         }
         if let Some(sql) = command.sql() {
             return self.run_sql(sql);
         }
-        let (facts, was_watched, links) = (command.facts(), self.is_watched(), self.lab.shared.links.clone());
+        let (facts, was_watched, links) = (command.facts(), self.has_auto_failover(), self.lab.shared.links.clone());
         if *command == Command::HEAL {
             self.before_heal();
         }
-        self.ever.extend(facts.makes.clone());
+        self.all_nodes.extend(facts.creates.clone());
         if facts.keeps_running_primary {
             self.before_choice_of_primary(&facts);
         }
-        if !(may_fail && matches!(facts.fate, Some((Fate::IsTakenAway, _)))) {
-            let effects = routing::assume(&mut self.lab, command);
+        if !(may_fail && matches!(facts.process_effect, Some((ProcessEffect::IsRemoved, _)))) {
+            let effects = routing::start_unchecked(&mut self.lab, command);
             self.answer_all(effects);
         }
         self.sample_nodes();
-        if facts.shows_on == NodeScope::Everybody && (facts.repoints || facts.part == Part::Moves) {
+        if facts.observed_on == NodeScope::AllNodes && (facts.repoints || facts.primary_effect == PrimaryEffect::Changes) {
             // A standby that is unreachable keeps its upstream for a while.
             self.nodes_mut().for_each(|node| node.upstream = None);
         }
         let changed_links = links != self.lab.shared.links;
         // Automatic failover kills and promotes nodes on its own.
         let is_fault = facts.victim().is_some() || (changed_links && !self.lab.shared.links.is_healthy());
-        let may_fail_over = self.is_watched() && (is_fault || !was_watched);
+        let may_fail_over = self.has_auto_failover() && (is_fault || !was_watched);
         let is_open = facts.names.is_empty() || (may_fail && command.promotes().is_none());
-        if may_fail_over || (facts.part == Part::Moves && is_open) {
+        if may_fail_over || (facts.primary_effect == PrimaryEffect::Changes && is_open) {
             self.forget_primary();
         }
         if may_fail {
-            self.knows_primary &= facts.part != Part::Moves;
-            facts.names.iter().chain(&facts.makes).for_each(|name| self.forget_node(name));
+            self.knows_primary &= facts.primary_effect != PrimaryEffect::Changes;
+            facts.names.iter().chain(&facts.creates).for_each(|name| self.forget_node(name));
             self.knows_links &= !changed_links;
         }
         let is_of_server = |fault: &Fault| matches!(fault, Fault::Down(_) | Fault::ReplayPaused(_) | Fault::Rival(_));
@@ -118,7 +118,7 @@ impl DryRun {
 
     /// A condition that a lesson waits for or expects holds from then on: the learner may have made it true.
     pub fn learn(&mut self, condition: &Condition) {
-        let word = condition.is();
+        let word = condition.expected_word();
         self.has_waited = true;
         match (condition.quantity(), condition.node(), word) {
             ("state", Some(n), Some("frozen")) => self.change(n, |node| node.state = NodeState::Frozen),
@@ -135,7 +135,7 @@ impl DryRun {
                 if !self.knows_primary || named.is_none() || self.lab.groups[0].primary != named {
                     self.forget_primary();
                 }
-                if let Some((group, name)) = named.and_then(|name| Some((self.lab.home(&name)?, name))) {
+                if let Some((group, name)) = named.and_then(|name| Some((self.lab.group_of_node(&name)?, name))) {
                     (self.lab.groups[group].primary, self.knows_primary) = (Some(name), true);
                     self.sample_nodes();
                 }
@@ -143,7 +143,7 @@ impl DryRun {
             ("primaries" | "handover" | "waits_for", ..) => self.forget_primary(),
             ("faults" | "streaming" | "lagging", ..) => {
                 self.forget_states(|node| !node.runs());
-                (self.unknown_replay, self.knows_links) = (self.ever.clone(), false);
+                (self.unknown_replay, self.knows_links) = (self.all_nodes.clone(), false);
                 // A former primary may have rejoined. The lab's own gets its sample back.
                 self.nodes_mut().filter(|node| node.is_primary()).for_each(|node| node.sample = None);
                 self.sample_nodes();
@@ -159,9 +159,9 @@ impl DryRun {
 
     fn answer_all(&mut self, effects: Vec<Effect>) {
         for effect in effects {
-            if let Effect::Run(id, act) = effect {
-                let result = Ok(self.answer(id, act));
-                self.send(Msg::Done(id, Outcome { result, steps: Vec::new() }));
+            if let Effect::Run(id, action) = effect {
+                let result = Ok(self.answer(id, action));
+                self.send(Msg::Done(id, OpOutcome { result, steps: Vec::new() }));
             } else if let Effect::Exam(..) = effect {
                 // A trial breaks the cluster, and may leave it with another primary.
                 self.lab.shared.exam = None;
@@ -172,41 +172,41 @@ impl DryRun {
 
     /// What ideal servers answer. They elect no node at a failover: who wins is unknown anyway.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the model itself knows what other actions change")]
-    fn answer(&mut self, id: OpId, act: Act) -> Happened {
-        match act {
-            Act::BringUp(_) | Act::Reset(_) => {
+    fn answer(&mut self, id: OpId, action: Action) -> OpOutput {
+        match action {
+            Action::BringUp(_) | Action::Reset(_) => {
                 (self.knows_primary, self.knows_links, self.may_be_broken) = (true, true, false);
                 self.has_waited = false;
                 self.unknown_replay.clear();
                 let (postgres, platform) = (String::new(), Platform::default());
-                return Happened::BroughtUp { ms: 0, postgres, system_identifier: 0, others: Vec::new(), platform };
+                return OpOutput::BroughtUp { ms: 0, postgres, system_identifier: 0, others: Vec::new(), platform };
             }
-            Act::Switchover { old, node, .. } => {
+            Action::Switchover { old, node, .. } => {
                 let followed = Vec::from_iter(std::mem::replace(&mut self.knows_primary, true).then_some(old));
                 let may_step_down = |node: &&mut Node| followed.is_empty() && node.is_primary();
                 self.nodes_mut().filter(may_step_down).for_each(|node| node.sample = None);
-                self.send(Msg::Reached(id, Reached::Open(node)));
+                self.send(Msg::Reached(id, Milestone::Open(node)));
                 let names = String::new();
-                return Happened::HandedOver(Taken { timeline: 1, fork: None, names, missed: Vec::new(), followed });
+                return OpOutput::HandedOver(HandoverResult { timeline: 1, fork: None, names, missed: Vec::new(), followed });
             }
-            Act::Rejoin { node, source, .. } => {
+            Action::Rejoin { node, source, .. } => {
                 self.set_replay(&node, false);
-                let (road, only) = (Road::Straight, Ok(Ids::default()));
-                return Happened::Rejoined(Rejoined { source, road, only, detour: None, fork: None, end: None });
+                let (method, only) = (RejoinedBy::Straight, Ok(WriteIds::default()));
+                return OpOutput::Rejoined(Rejoined { source, method, only, fallback_reason: None, fork: None, end: None });
             }
-            Act::Promote(node) => {
+            Action::Promote(node) => {
                 self.knows_primary = true;
                 self.set_replay(&node, false);
             }
-            Act::Power(Power::Start | Power::Restart, node) | Act::Raise { node, .. } => self.set_replay(&node, false),
-            Act::File { node, file: "standby.signal", .. } => {
+            Action::Power(PowerAction::Start | PowerAction::Restart, node) | Action::Raise { node, .. } => self.set_replay(&node, false),
+            Action::File { node, file: "standby.signal", .. } => {
                 self.knows_primary &= self.lab.groups.iter().all(|group| group.primary.as_ref() != Some(&node));
                 self.change(&node, |node| node.sample = None);
             }
-            Act::Replay { node, pause } => self.set_replay(&node, pause),
+            Action::Replay { node, pause } => self.set_replay(&node, pause),
             _ => {}
         }
-        Happened::Plain
+        OpOutput::Plain
     }
 
     /// Gives a sample to each node whose role the model knows.
@@ -224,7 +224,7 @@ impl DryRun {
                 // The lab followed a guess.
                 node.upstream.take_if(|upstream| !self.knows_primary && group.primary.as_ref() == Some(upstream));
                 // How far a standby has come on a new timeline is unknown.
-                (node.acted, node.history) = (None, None);
+                (node.last_action_at, node.history) = (None, None);
             }
             group.fault_log.clear();
             group.handovers.clear();
@@ -242,7 +242,7 @@ impl DryRun {
     }
 
     /// Which primary runs is unknown if a node is. If the lab's primary goes and no other is known, a learner has promoted one.
-    fn before_choice_of_primary(&mut self, facts: &Facts) {
+    fn before_choice_of_primary(&mut self, facts: &CommandFacts) {
         let model = self.lab.first();
         let goes = |node: &Node| facts.names.contains(&node.name) || node.is_down();
         if self.knows_primary && model.primary_node().is_some_and(goes) && model.rivals().next().is_none() {
@@ -251,7 +251,7 @@ impl DryRun {
         self.knows_primary &= model.nodes.iter().all(|node| node.state != NodeState::Unknown && node.role().is_some());
     }
 
-    fn is_watched(&self) -> bool {
+    fn has_auto_failover(&self) -> bool {
         self.lab.groups.iter().any(|group| group.detector.auto.is_some())
     }
 
@@ -276,7 +276,7 @@ impl DryRun {
         let may_be_fenced = |node: &Node| !node.is_standby() || node.is_frozen();
         self.forget_states(|node| !node.is_down() && may_be_fenced(node));
         self.nodes_mut().for_each(|node| (node.sample, node.upstream) = (None, None));
-        (self.unknown_replay, self.knows_primary, self.may_be_broken) = (self.ever.clone(), false, true);
+        (self.unknown_replay, self.knows_primary, self.may_be_broken) = (self.all_nodes.clone(), false, true);
     }
 
     fn forget_node(&mut self, name: &NodeName) {
@@ -303,7 +303,7 @@ impl DryRun {
 
 /// Gives the node a sample with this role.
 pub fn set_role(node: &mut Node, role: Role) {
-    let replay_paused = node.paused_by_hand;
+    let replay_paused = node.paused_by_user;
     node.sample = Some(Sample { role, timeline: 1, replay_paused, ..Sample::default() });
     node.seen = Some(Stamp(0));
     node.upstream.take_if(|_| role == Role::Primary);
@@ -311,6 +311,6 @@ pub fn set_role(node: &mut Node, role: Role) {
 
 /// Pauses or resumes the node's replay, as a user does.
 pub fn set_replay_paused(node: &mut Node, paused: bool) {
-    node.paused_by_hand = paused;
+    node.paused_by_user = paused;
     node.sample.iter_mut().for_each(|sample| sample.replay_paused = paused);
 }

@@ -2,8 +2,8 @@
 
 use super::dry_run::{DryRun, set_replay_paused, set_role};
 use crate::model::commands::admit::admit;
-use crate::model::commands::{Command, Facts, NodeScope};
-use crate::model::network::links::{End, Harm, Links, Which};
+use crate::model::commands::{Command, CommandFacts, NodeScope};
+use crate::model::network::links::{LinkEnd, LinkFaultKind, Links, LinkSelector};
 use crate::model::nodes::sample::{NodeState, Role, SenderRow};
 use crate::model::nodes::standby_settings::Shortfall;
 use crate::model::{Lab, Node, NodeName};
@@ -16,21 +16,21 @@ struct Guess<'a> {
     /// Of the nodes whose role is unknown.
     role: Role,
     /// Whether all else went well: upstreams, links, streaming, replay and settings.
-    is_well: bool,
+    is_healthy: bool,
 }
 
 /// Why the lab refuses the command, if no guess makes the lab admit it.
 pub fn certain_refusal(run: &DryRun, command: &Command) -> Option<String> {
     // Commands across groups are validated against subscription status, which only servers know. `flow` itself checks sessions.
-    if run.lab.count() > 1 || command.sql().is_some() || command.in_parts(&run.lab.shared.places).is_some() {
+    if run.lab.count() > 1 || command.sql().is_some() || command.expand(&run.lab.shared.regions).is_some() {
         return None;
     }
     let facts = command.facts();
     let mut first = None;
     for primary in possible_primaries(run, &facts) {
         for state in [NodeState::Running, NodeState::Frozen, NodeState::Exited(None)] {
-            for (role, is_well) in [Role::Standby, Role::Primary].into_iter().flat_map(|r| [(r, true), (r, false)]) {
-                let lab = guessed(run, &facts, &Guess { primary, state: state.clone(), role, is_well });
+            for (role, is_healthy) in [Role::Standby, Role::Primary].into_iter().flat_map(|r| [(r, true), (r, false)]) {
+                let lab = guessed(run, &facts, &Guess { primary, state: state.clone(), role, is_healthy });
                 first.get_or_insert(admit(lab.first(), command).err()?);
             }
         }
@@ -39,7 +39,7 @@ pub fn certain_refusal(run: &DryRun, command: &Command) -> Option<String> {
 }
 
 /// The nodes that may be the lab's primary, the model's own first.
-fn possible_primaries<'a>(run: &'a DryRun, facts: &Facts) -> Vec<&'a NodeName> {
+fn possible_primaries<'a>(run: &'a DryRun, facts: &CommandFacts) -> Vec<&'a NodeName> {
     let group = &run.lab.groups[0];
     // While the lesson waited, the learner may have promoted a standby.
     let may_have_promoted = run.has_waited && facts.keeps_running_primary;
@@ -54,8 +54,8 @@ fn possible_primaries<'a>(run: &'a DryRun, facts: &Facts) -> Vec<&'a NodeName> {
 
 /// The lab as it is if the guess is right. No file says whether a standby has lost its slot, or has too low a setting: only a fault-free
 /// cluster, for a command that names no node, is assumed healthy.
-fn guessed(run: &DryRun, facts: &Facts, guess: &Guess<'_>) -> Lab {
-    let is_well = guess.is_well || (facts.names.is_empty() && run.is_whole());
+fn guessed(run: &DryRun, facts: &CommandFacts, guess: &Guess<'_>) -> Lab {
+    let is_healthy = guess.is_healthy || (facts.names.is_empty() && run.is_fault_free());
     let mut lab = run.lab.clone();
     let group = &mut lab.groups[0];
     group.primary = Some(guess.primary.clone());
@@ -70,12 +70,12 @@ fn guessed(run: &DryRun, facts: &Facts, guess: &Guess<'_>) -> Lab {
         let is_primary = *guess.primary == node.name;
         set_role(node, if is_primary { Role::Primary } else { node.role().unwrap_or(guess.role) });
         if run.unknown_replay.contains(&node.name) {
-            set_replay_paused(node, !is_well);
+            set_replay_paused(node, !is_healthy);
         }
         // While the lesson waited, the learner may have repointed a standby.
-        node.upstream.take_if(|_| run.has_waited && facts.shows_on == NodeScope::Everybody);
-        node.shortfall = (!is_well && facts.brings(&node.name)).then(Shortfall::default);
-        if is_well && node.role() == Some(Role::Standby) {
+        node.upstream.take_if(|_| run.has_waited && facts.observed_on == NodeScope::AllNodes);
+        node.shortfall = (!is_healthy && facts.starts(&node.name)).then(Shortfall::default);
+        if is_healthy && node.role() == Some(Role::Standby) {
             let upstream = node.upstream.get_or_insert_with(|| guess.primary.clone()).clone();
             streams.extend((node.state == NodeState::Running).then(|| (upstream, node.name.to_string())));
         }
@@ -87,11 +87,11 @@ fn guessed(run: &DryRun, facts: &Facts, guess: &Guess<'_>) -> Lab {
         }
     }
     // Only commands about links are validated against their faults: a learner heals them in passing.
-    if !(run.knows_links && facts.crosses) {
+    if !(run.knows_links && facts.crosses_groups) {
         lab.shared.links = Links::default();
         // Any fault lets `heal` run, and this one hinders no other command.
-        for name in group.names().filter(|_| !is_well) {
-            lab.shared.links.harm(Which::Of(End::Node(name.clone())).pairs(group.names()), Harm::Refuse);
+        for name in group.names().filter(|_| !is_healthy) {
+            lab.shared.links.inject(LinkSelector::Of(LinkEnd::Node(name.clone())).pairs(group.names()), LinkFaultKind::Refuse);
         }
     }
     lab

@@ -5,20 +5,20 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use crate::model::commands::admit::admit;
-use crate::model::lessons::script::{Progress, Script, StepKind};
+use crate::model::lessons::script::{StepProgress, Script, StepKind};
 use crate::model::{Model, Stamp};
-use crate::ui::bindings::how::{how_to_give, row_of};
-use crate::ui::bindings::row::Group;
+use crate::ui::bindings::instructions::{instructions_for, binding_by_label};
+use crate::ui::bindings::binding::KeyCategory;
 use crate::ui::theme::Theme;
 use crate::ui::view::{Medium, View};
 use crate::ui::widgets::{self, spinner};
-use crate::ui::{figures, prose};
+use crate::ui::{metrics, prose};
 
 /// The panel's last lines.
 pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let waits_for_keys = script.reread.is_some()
-        || matches!(script.progress, Progress::Reading(_) | Progress::Asking(_) | Progress::Yours(_));
+        || matches!(script.progress, StepProgress::Reading(_) | StepProgress::Asking(_) | StepProgress::AwaitingLearner(_));
     if view.medium != Medium::Terminal && waits_for_keys {
         return Vec::new();
     }
@@ -26,14 +26,14 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
         return vec![Line::styled("past state: the keys below seek in time, not in the lesson", theme.dim)];
     }
     if script.reread.is_none() {
-        if let Some(command) = script.stands_by(model.shared.now) {
+        if let Some(command) = script.suspended_by(model.shared.now) {
             let text = format!(" resets the lab for the lesson: you ran `{command}`");
             return words(widgets::badge("Space", theme.badge_good), &text, width, theme);
         }
-        if let Some(wanted) = script.wanted() {
-            let how = how_to_give(wanted, model, view);
-            let why_not = || admit(model, wanted).err().filter(|_| !wanted.is_for_another(model));
-            let text = match &script.meddled {
+        if let Some(wanted) = script.expected_command() {
+            let how = instructions_for(wanted, model, view);
+            let why_not = || admit(model, wanted).err().filter(|_| !wanted.targets_other_group(model));
+            let text = match &script.interfering_command {
                 Some(own) => {
                     format!(" {}. Or `Space` resets the lab to before `{own}`", why_not().unwrap_or(how))
                 }
@@ -42,10 +42,10 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
             return words(widgets::badge("Your turn", theme.badge_good), &text, width, theme);
         }
     }
-    let tool = script.text_step().and_then(|step| row_of(step.tool.as_ref()?));
-    let tool = tool.filter(|_| matches!(script.progress, Progress::Reading(_)) && script.reread.is_none());
+    let tool = script.text_step().and_then(|step| binding_by_label(step.tool.as_ref()?));
+    let tool = tool.filter(|_| matches!(script.progress, StepProgress::Reading(_)) && script.reread.is_none());
     let mut lines = tool.map_or_else(Vec::new, |row| {
-        let on = if row.group == Group::Node { " on the selected server" } else { "" };
+        let on = if row.group == KeyCategory::Node { " on the selected server" } else { "" };
         words(Span::styled("Try ", theme.strong), &format!("`{}`{on}: {}", row.keys[0], row.help), width, theme)
     });
     lines.push(progress_line(script, model, width, view));
@@ -69,30 +69,30 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
         let text = format!("{spin} rebuilding the cluster up to step {}", jump.to + 1);
         return prose::clipped(&text, theme.info, width);
     }
-    let age = |since: &Stamp| figures::lasted(model.shared.now.ms_since(*since));
+    let age = |since: &Stamp| metrics::elapsed(model.shared.now.ms_since(*since));
     let text = match (script.step().map(|s| &s.kind), &script.progress) {
-        (Some(StepKind::Ask(question)), Progress::Asking(_)) => {
+        (Some(StepKind::Ask(question)), StepProgress::Asking(_)) => {
             let text = if hints_left(script) { " answers, H gives a hint" } else { " answers" };
             return prompt(&format!("1 to {}", question.choices.len()), text, "", theme);
         }
-        (Some(_), Progress::Reading(_)) if script.by_hand => return reading(script, model, width, theme),
-        (Some(StepKind::Do(commands)), Progress::Doing { index, since, .. }) => {
+        (Some(_), StepProgress::Reading(_)) if script.interactive => return reading(script, model, width, theme),
+        (Some(StepKind::Do(commands)), StepProgress::Running { index, since, .. }) => {
             format!("{}  {}", commands.get(*index).map(ToString::to_string).unwrap_or_default(), age(since))
         }
-        (Some(StepKind::Together(commands)), Progress::Doing { since, .. }) => {
+        (Some(StepKind::Together(commands)), StepProgress::Running { since, .. }) => {
             format!("{}  {}", commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "), age(since))
         }
-        (Some(StepKind::Sql(query)), Progress::Doing { since, .. }) => format!("{}  {}", query.sql, age(since)),
-        (Some(StepKind::Wait { condition, within_ms }), Progress::Watching { since, .. }) => {
-            format!("until {}  {} of {}", view.goal(condition, model), age(since), figures::setting(*within_ms))
+        (Some(StepKind::Sql(query)), StepProgress::Running { since, .. }) => format!("{}  {}", query.sql, age(since)),
+        (Some(StepKind::Wait { condition, within_ms }), StepProgress::Watching { since, .. }) => {
+            format!("until {}  {} of {}", view.goal(condition, model), age(since), metrics::setting(*within_ms))
         }
-        (Some(StepKind::Expect { condition, .. }), Progress::Watching { since, .. }) => {
+        (Some(StepKind::Expect { condition, .. }), StepProgress::Watching { since, .. }) => {
             format!("until {}  {}", view.goal(condition, model), age(since))
         }
-        (Some(StepKind::Pause(ms)), Progress::Watching { since, .. }) => {
-            format!("pauses  {} of {}", age(since), figures::setting(*ms))
+        (Some(StepKind::Pause(ms)), StepProgress::Watching { since, .. }) => {
+            format!("pauses  {} of {}", age(since), metrics::setting(*ms))
         }
-        (Some(StepKind::Goal { .. }), _) if script.by_hand && !script.shows_way => {
+        (Some(StepKind::Goal { .. }), _) if script.interactive && !script.showing_solution => {
             return open_goal(script, width, theme);
         }
         _ => "continues automatically".to_owned(),
@@ -101,7 +101,7 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
 }
 
 fn open_goal(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
-    let solution = if script.can_show_way() { "   H: a solution" } else { "" };
+    let solution = if script.can_show_solution() { "   H: a solution" } else { "" };
     let text = if width >= 60 { " until the goal is reached   : types a command" } else { "" };
     prompt("Your turn", text, if hints_left(script) { "   H: a hint" } else { solution }, theme)
 }
@@ -111,7 +111,7 @@ fn hints_left(script: &Script) -> bool {
 }
 
 fn reading(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'static> {
-    let left = script.goes_on_in(model.shared.now).map(|(left, _)| left.div_ceil(1_000));
+    let left = script.autoplay_countdown(model.shared.now).map(|(left, _)| left.div_ceil(1_000));
     let (badge, text, more) = match left {
         Some(left) => ("auto", format!(" continues in {left} s"), "   Space: now   A: autoplay off"),
         None => ("Space", " continues".to_owned(), "   A: autoplay   C: all steps"),

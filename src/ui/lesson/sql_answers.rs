@@ -3,20 +3,20 @@
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
 
-use crate::model::lessons::script::{Script, in_a_line};
+use crate::model::lessons::script::{Script, summarize_result};
 use crate::model::{Model, NodeName};
 use crate::ui::prose::{self, in_one_line};
 use crate::ui::theme::Theme;
 
 /// A statement, and its answer from each server that was asked.
 #[derive(PartialEq)]
-struct Row<'a> {
+struct StatementRow<'a> {
     statement: &'a str,
-    answers: Vec<Answer<'a>>,
+    answers: Vec<NodeResult<'a>>,
 }
 
 #[derive(PartialEq)]
-struct Answer<'a> {
+struct NodeResult<'a> {
     node: &'a NodeName,
     text: String,
     is_error: bool,
@@ -26,42 +26,42 @@ struct Answer<'a> {
 
 /// SQL that ran for a text, for readers elsewhere than on the screen.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ran {
+pub struct ExecutedSql {
     /// The statement.
     pub statement: String,
     /// Who answered, with what, and whether it is an error.
     pub answers: Vec<(String, String, bool)>,
 }
 
-pub(super) fn ran(script: &Script, model: Model) -> Vec<Ran> {
-    let answer = |answer: &Answer<'_>| (answer.node.to_string(), answer.text.clone(), answer.is_error);
+pub(super) fn executed(script: &Script, model: Model) -> Vec<ExecutedSql> {
+    let answer = |answer: &NodeResult<'_>| (answer.node.to_string(), answer.text.clone(), answer.is_error);
     let ran =
-        |row: Row| Ran { statement: row.statement.trim().into(), answers: row.answers.iter().map(answer).collect() };
+        |row: StatementRow| ExecutedSql { statement: row.statement.trim().into(), answers: row.answers.iter().map(answer).collect() };
     rows(script, model).into_iter().map(ran).collect()
 }
 
 /// The same statement on several servers is one row, and so is one that got the same answer twice. Answers that a reset has dropped are
 /// left out.
-fn rows<'a>(script: &'a Script, model: Model) -> Vec<Row<'a>> {
-    let mut rows: Vec<Row<'a>> = Vec::new();
+fn rows<'a>(script: &'a Script, model: Model) -> Vec<StatementRow<'a>> {
+    let mut rows: Vec<StatementRow<'a>> = Vec::new();
     for one in script.statements_of_text() {
         let (node, statement) = (&one.sql.node, one.sql.text.as_str());
-        let answer = match model.shared.answers.get(&one.op) {
+        let answer = match model.shared.sql_results.get(&one.op) {
             Some(got) => {
                 let is_empty = got.error.is_none() && !got.columns.is_empty() && got.rows.is_empty();
-                let text = if is_empty { "no rows".to_owned() } else { in_one_line(&in_a_line(got)) };
-                Answer { node, text, is_error: got.error.is_some(), has_rows: !got.columns.is_empty() }
+                let text = if is_empty { "no rows".to_owned() } else { in_one_line(&summarize_result(got)) };
+                NodeResult { node, text, is_error: got.error.is_some(), has_rows: !got.columns.is_empty() }
             }
             None if model.shared.ops.contains_key(&one.op) => {
-                Answer { node, text: "no answer yet".to_owned(), is_error: false, has_rows: true }
+                NodeResult { node, text: "no answer yet".to_owned(), is_error: false, has_rows: true }
             }
             None => continue,
         };
-        let same = |row: &&mut Row<'_>| row.statement == statement && row.answers.iter().all(|a| a.node != node);
+        let same = |row: &&mut StatementRow<'_>| row.statement == statement && row.answers.iter().all(|a| a.node != node);
         match rows.last_mut().filter(same) {
             Some(row) => row.answers.push(answer),
             None => {
-                let row = Row { statement, answers: vec![answer] };
+                let row = StatementRow { statement, answers: vec![answer] };
                 rows.retain(|before| *before != row);
                 rows.push(row);
             }
@@ -85,10 +85,10 @@ pub(super) fn lines(script: &Script, model: Model, (width, most): (usize, usize)
     rows.iter().map(|row| row.short(width, theme)).collect()
 }
 
-impl Row<'_> {
+impl StatementRow<'_> {
     /// One server's name stands before its statement, those of several before their answers.
     fn spans(&self, theme: &Theme) -> (Vec<Span<'static>>, Vec<Span<'static>>) {
-        let name = |answer: &Answer<'_>| span!(theme.key; "{}: ", answer.node);
+        let name = |answer: &NodeResult<'_>| span!(theme.key; "{}: ", answer.node);
         let is_one = self.answers.len() == 1;
         let before = self.answers.iter().filter(|_| is_one).map(name).collect();
         let mut after = vec![Span::styled("→ ", theme.dim)];
@@ -134,7 +134,7 @@ impl Row<'_> {
 /// The statements to be copied, each with its servers in a comment; None where the lesson shows none.
 pub(in crate::ui) fn to_copy(model: Model) -> Option<String> {
     let rows = rows(model.shared.script.as_ref()?, model);
-    let one = |row: &Row<'_>| {
+    let one = |row: &StatementRow<'_>| {
         let nodes: Vec<&str> = row.answers.iter().map(|answer| answer.node.as_str()).collect();
         format!("-- on {}\n{};", nodes.join(", "), row.statement.trim_end_matches([';', ' ', '\n']))
     };

@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 
 use crate::model::Model;
-use crate::model::lessons::script::{Question, Script, StepKind, without_outlook};
+use crate::model::lessons::script::{QuizQuestion, Script, StepKind, without_predictions};
 
 /// A sentence of the lab. While the lesson asks a question, it doesn't say what will happen next.
 pub(in crate::ui) fn without_answer<'a>(model: Model, text: &'a str) -> Cow<'a, str> {
-    if model.shared.script.as_ref().is_some_and(Script::asks) { without_outlook(text).into() } else { text.into() }
+    if model.shared.script.as_ref().is_some_and(Script::asks) { without_predictions(text).into() } else { text.into() }
 }
 
 /// The choices of the present text, if it is a question, each with its digit.
@@ -16,7 +16,7 @@ pub(in crate::ui) fn choices(script: &Script) -> impl Iterator<Item = (usize, &S
 }
 
 /// The present text, if it is a question.
-pub(super) fn question(script: &Script) -> Option<&Question> {
+pub(super) fn question(script: &Script) -> Option<&QuizQuestion> {
     script.question(script.text_at()?)
 }
 
@@ -38,11 +38,11 @@ pub(super) fn narration(script: &Script) -> String {
 
 fn in_markdown(script: &Script, kind: &StepKind) -> String {
     match kind {
-        StepKind::Say(text) | StepKind::Look(text) | StepKind::Task(text) => text.clone(),
+        StepKind::Say(text) | StepKind::Highlight(text) | StepKind::Task(text) => text.clone(),
         StepKind::Ask(question) => question.text.clone(),
         StepKind::Reveal(of) => {
             let Some(question) = script.question(*of) else { return String::new() };
-            let right = question.right();
+            let right = question.correct_choice();
             let verdict = match script.answers.get(of) {
                 Some(n) if *n == question.answer => format!("✔ Right: **{right}**"),
                 Some(_) => format!("✖ Not quite. The answer is: **{right}**"),

@@ -8,7 +8,7 @@ use ratatui::widgets::Widget;
 use crate::model::Stamp;
 use crate::ui::prose;
 use crate::ui::theme::Theme;
-use crate::ui::topology::{Card, Flow, Tree, fork_of};
+use crate::ui::topology::{NodeCard, StreamState, NodeTree, fork_of};
 use crate::ui::view::View;
 use crate::ui::widgets::{self, put};
 
@@ -19,10 +19,10 @@ const WIDTHS: (u16, u16) = (17, 26);
 pub(super) const PAIR: u16 = 2 * (WIDTHS.0 + 1);
 
 /// From this width on boxes may be larger.
-const ROOMY: u16 = 70;
+const WIDE: u16 = 70;
 
 /// Where each branch's box goes; None when they don't all fit.
-pub(super) fn place(tree: &Tree, area: Rect) -> Option<Vec<Rect>> {
+pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
     let levels = tree.branches.iter().map(|b| b.depth + 1).max()? as u16;
     let leaves = tree.leaves();
     let slot = area.width / leaves;
@@ -32,7 +32,7 @@ pub(super) fn place(tree: &Tree, area: Rect) -> Option<Vec<Rect>> {
     if !fits {
         return None;
     }
-    let widest = if area.width >= ROOMY { WIDTHS.1 + 8 } else { WIDTHS.1 };
+    let widest = if area.width >= WIDE { WIDTHS.1 + 8 } else { WIDTHS.1 };
     let (width, gap) = ((slot - 1).min(widest), links(height).min(4));
     let slot = slot.min(width + 10);
     let all = widgets::middle(area, (slot * leaves, levels * height + (levels - 1) * gap));
@@ -48,7 +48,7 @@ pub(super) fn place(tree: &Tree, area: Rect) -> Option<Vec<Rect>> {
 }
 
 /// Leaves side by side, each parent over the middle of its children.
-fn spread(tree: &Tree, at: usize, slot: u16, next: &mut u16, middles: &mut [u16]) -> u16 {
+fn spread(tree: &NodeTree, at: usize, slot: u16, next: &mut u16, middles: &mut [u16]) -> u16 {
     let found: Vec<u16> = tree.children(at).map(|child| spread(tree, child, slot, next, middles)).collect();
     middles[at] = if let (Some(first), Some(last)) = (found.first(), found.last()) {
         u16::midpoint(*first, *last)
@@ -59,13 +59,13 @@ fn spread(tree: &Tree, at: usize, slot: u16, next: &mut u16, middles: &mut [u16]
     middles[at]
 }
 
-pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], view: &View, header: &str) {
+pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], view: &View, header: &str) {
     let theme = &view.theme;
     for at in 0..boxes.len() {
         links(buf, area, tree, boxes, at, theme);
     }
     for (at, rect) in boxes.iter().enumerate() {
-        draw_box(buf, *rect, &Card::of(tree, at, theme), tree.is_selected(at, view), theme);
+        draw_box(buf, *rect, &NodeCard::of(tree, at, theme), tree.is_selected(at, view), theme);
         clients(buf, area, tree, boxes, at, theme);
         if let Some(fork) = fork_of(tree.model, tree.node(at), header) {
             on_border(buf, *rect, rect.bottom() - 1, &fork, theme.dim);
@@ -75,7 +75,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], 
 }
 
 /// Marks the cut between nodes without an upstream, as after a promotion on one side of it.
-fn partition(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], theme: &Theme) {
+fn partition(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], theme: &Theme) {
     for (one, next) in tree.roots().zip(tree.roots().skip(1)) {
         let left = boxes[one];
         let gap = boxes[next].x.saturating_sub(left.right());
@@ -92,39 +92,39 @@ fn partition(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], theme: &
     }
 }
 
-fn draw_box(buf: &mut Buffer, rect: Rect, card: &Card, selected: bool, theme: &Theme) {
+fn draw_box(buf: &mut Buffer, rect: Rect, card: &NodeCard, selected: bool, theme: &Theme) {
     widgets::frame(selected, theme).render(rect, buf);
     let inner = widgets::inside(rect);
-    let room = usize::from(inner.width).saturating_sub(2);
+    let available = usize::from(inner.width).saturating_sub(2);
     let (x, right) = (inner.x + 1, inner.right().saturating_sub(1));
     let at_right = |text: &str| right.saturating_sub(prose::width(text) as u16);
     // The state matters more than the end of a long name.
-    let head = format!("{} {}", card.face.glyph, card.name);
-    let left = room.saturating_sub(prose::width(card.face.word) + 1);
+    let head = format!("{} {}", card.badge.glyph, card.name);
+    let left = available.saturating_sub(prose::width(card.badge.word) + 1);
     // The region is shown whole or not at all.
     let head = if prose::width(&head) > left { head.split(" (").next().unwrap_or_default() } else { &head };
     let head = prose::clip(head, left);
-    put(buf, inner, x, inner.y, &head, card.face.style);
-    put(buf, inner, at_right(card.face.word), inner.y, card.face.word, card.face.style);
+    put(buf, inner, x, inner.y, &head, card.badge.style);
+    put(buf, inner, at_right(card.badge.word), inner.y, card.badge.word, card.badge.style);
     let full = format!("{}{}", card.timeline, card.began_by);
-    let fits = prose::width(&card.lsn) + 1 + prose::width(&full) <= room;
+    let fits = prose::width(&card.lsn) + 1 + prose::width(&full) <= available;
     let timeline = if fits { &full } else { &card.timeline };
     // Clipped without a mark, a position would read as another one.
-    let lsn = prose::clip(&card.lsn, room.saturating_sub(prose::width(timeline) + 1));
+    let lsn = prose::clip(&card.lsn, available.saturating_sub(prose::width(timeline) + 1));
     put(buf, inner, x, inner.y + 1, &lsn, card.value);
     put(buf, inner, at_right(timeline), inner.y + 1, timeline, theme.dim);
-    put(buf, inner, x, inner.y + 2, &prose::clip(&card.note, room), card.warning.unwrap_or_default());
+    put(buf, inner, x, inner.y + 2, &prose::clip(&card.note, available), card.warning.unwrap_or_default());
 }
 
 /// The clients, where they write or their route has a fault: an arrow over a root, else on the box's border, as its own link is above.
-fn clients(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], at: usize, theme: &Theme) {
+fn clients(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], at: usize, theme: &Theme) {
     let rect = boxes[at];
     let over = tree.branches[at].parent.is_none() && rect.y > area.y;
-    let room = if over { to_next_box(boxes, at) } else { usize::from(rect.width).saturating_sub(2) };
-    let room = room.saturating_sub(prose::width("▼ clients "));
-    let remark = tree.clients_remark(at, room);
+    let available = if over { to_next_box(boxes, at) } else { usize::from(rect.width).saturating_sub(2) };
+    let available = available.saturating_sub(prose::width("▼ clients "));
+    let remark = tree.clients_remark(at, available);
     let Some((sign, style)) = tree.clients_sign(at, '▼', remark.is_some(), theme) else { return };
-    let text = format!("{sign} clients {}", prose::clip(&remark.unwrap_or_default(), room));
+    let text = format!("{sign} clients {}", prose::clip(&remark.unwrap_or_default(), available));
     if over {
         put(buf, area, middle(rect), rect.y - 1, text.trim_end(), style);
     } else {
@@ -134,14 +134,14 @@ fn clients(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], at: usize,
 
 /// Words on a box's border, if they fit: the lines inside are for what is always shown.
 fn on_border(buf: &mut Buffer, rect: Rect, y: u16, text: &str, style: Style) {
-    let room = usize::from(rect.width).saturating_sub(2);
-    if let Some(text) = prose::first_fitting([&format!(" {text} "), text], room) {
+    let available = usize::from(rect.width).saturating_sub(2);
+    if let Some(text) = prose::first_fitting([&format!(" {text} "), text], available) {
         put(buf, rect, rect.x + 1, y, text, style);
     }
 }
 
 /// From a node to each of its standbys.
-fn links(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], parent: usize, theme: &Theme) {
+fn links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], parent: usize, theme: &Theme) {
     let Some(first) = tree.children(parent).next() else { return };
     let (from, y, end) = (middle(boxes[parent]), boxes[parent].bottom(), boxes[first].y);
     let bus = if end - y >= 3 { y + 1 } else { y };
@@ -153,11 +153,11 @@ fn links(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], parent: usiz
             put(buf, area, x, row, stem(subscription, row + 1 == end), subscription.style(theme));
         }
         // Up to the next box's stem. A fault is worth a warning even where bytes still flow.
-        let room = to_next_box(boxes, child).saturating_sub(4);
-        let remark = tree.link_remark(child, room);
-        let style = if remark.is_none() || subscription == Flow::Cut { subscription.style(theme) } else { theme.warn };
-        put(buf, area, x + 2, end - 1, &prose::clip(remark.as_deref().unwrap_or(subscription.word()), room), style);
-        if subscription == Flow::Live(true) {
+        let available = to_next_box(boxes, child).saturating_sub(4);
+        let remark = tree.link_remark(child, available);
+        let style = if remark.is_none() || subscription == StreamState::Cut { subscription.style(theme) } else { theme.warn };
+        put(buf, area, x + 2, end - 1, &prose::clip(remark.as_deref().unwrap_or(subscription.word()), available), style);
+        if subscription == StreamState::Live(true) {
             let down = (y..bus).map(|row| (from, row));
             let along = from_to(from, x).map(|x| (x, bus));
             let path: Vec<_> = down.chain(along).chain((bus + 1..end - 1).map(|row| (x, row))).collect();
@@ -177,14 +177,14 @@ fn middle(rect: Rect) -> u16 {
     rect.x + rect.width / 2
 }
 
-fn stem(subscription: Flow, last: bool) -> &'static str {
+fn stem(subscription: StreamState, last: bool) -> &'static str {
     match (subscription, last) {
-        (Flow::Live(_), true) => "▼",
-        (Flow::Live(_) | Flow::Cut, false) => "┃",
-        (Flow::Silent, true) => "▽",
-        (Flow::Silent, false) => "╏",
-        (Flow::Cut, true) => "╳",
-        (Flow::Gone, _) => "┊",
+        (StreamState::Live(_), true) => "▼",
+        (StreamState::Live(_) | StreamState::Cut, false) => "┃",
+        (StreamState::Silent, true) => "▽",
+        (StreamState::Silent, false) => "╏",
+        (StreamState::Cut, true) => "╳",
+        (StreamState::Gone, _) => "┊",
     }
 }
 

@@ -9,9 +9,9 @@ use ratatui::text::{Line, Span};
 use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::{Lab, Model};
 use crate::ui::prose;
-use crate::ui::subscriptions::Arrow;
+use crate::ui::subscriptions::SubscriptionArrow;
 use crate::ui::theme::Theme;
-use crate::ui::topology::{Tree, graph, list, ring};
+use crate::ui::topology::{NodeTree, graph, list, ring};
 use crate::ui::view::View;
 use crate::ui::widgets::{self, put};
 
@@ -23,18 +23,18 @@ const COLUMN: u16 = 18;
 const NAMED: u16 = 14;
 
 /// A group's area in the panel.
-pub(super) struct Part {
+pub(super) struct GroupArea {
     /// The area of its nodes.
     pub area: Rect,
     /// Its boxes; none where it is a list.
     pub boxes: Vec<Rect>,
     /// Where its subscriptions are named; empty where arrows show them.
-    gets: Rect,
+    incoming: Rect,
 }
 
 /// An area for each group; below them, why changes can't be applied.
-pub(super) fn parts(inner: Rect, lab: &Lab, view: &View) -> (Vec<Part>, Rect) {
-    let why = (troubles(lab, usize::from(inner.width), &view.theme).len() as u16).min(inner.height / 3);
+pub(super) fn parts(inner: Rect, lab: &Lab, view: &View) -> (Vec<GroupArea>, Rect) {
+    let why = (apply_errors(lab, usize::from(inner.width), &view.theme).len() as u16).min(inner.height / 3);
     // An arrow shows what fails, too: the reasons give way to the drawing.
     let hides_ring = ring(widgets::top(inner, inner.height - why), lab).is_none() && ring(inner, lab).is_some();
     let above = if hides_ring { inner } else { widgets::top(inner, inner.height - why) };
@@ -42,19 +42,19 @@ pub(super) fn parts(inner: Rect, lab: &Lab, view: &View) -> (Vec<Part>, Rect) {
     (drawn.unwrap_or_else(|| rows(above, lab, view)), widgets::below(inner, above.height))
 }
 
-fn ring(area: Rect, lab: &Lab) -> Option<Vec<Part>> {
-    let part = |(area, model)| Part { area, boxes: ring::nodes(area, model), gets: Rect::default() };
-    Some(ring::place(area, lab)?.into_iter().zip(lab.iter()).map(part).collect())
+fn ring(area: Rect, lab: &Lab) -> Option<Vec<GroupArea>> {
+    let part = |(area, model)| GroupArea { area, boxes: ring::nodes(area, model), incoming: Rect::default() };
+    Some(ring::layout(area, lab)?.into_iter().zip(lab.iter()).map(part).collect())
 }
 
 /// Side by side, each as wide as its nodes need; `between` is kept free for arrows, which only two groups have.
-fn columns(area: Rect, lab: &Lab, between: u16) -> Option<Vec<Part>> {
-    let trees: Vec<Tree> = lab.iter().map(Tree::of).collect();
+fn columns(area: Rect, lab: &Lab, between: u16) -> Option<Vec<GroupArea>> {
+    let trees: Vec<NodeTree> = lab.iter().map(NodeTree::of).collect();
     let is_pair = trees.len() == 2 && trees.iter().all(|tree| tree.roots().count() == 1);
     if between > 0 && (!is_pair || lab.shared.subscription_status.is_empty()) {
         return None;
     }
-    let leaves: u16 = trees.iter().map(Tree::leaves).sum();
+    let leaves: u16 = trees.iter().map(NodeTree::leaves).sum();
     let each = (area.width.checked_sub(between)? / leaves.max(1)).min(2 * COLUMN);
     let most = if between > 0 { 0 } else { lab.iter().map(|model| model.incoming().count()).max()? as u16 };
     let height = area.height.checked_sub(most)?;
@@ -63,7 +63,7 @@ fn columns(area: Rect, lab: &Lab, between: u16) -> Option<Vec<Part>> {
     for tree in &trees {
         let column = Rect { x, y: area.y, width: each * tree.leaves(), height };
         x = column.right() + between;
-        parts.push(Part { area: column, boxes: graph::place(tree, column)?, gets: Rect::default() });
+        parts.push(GroupArea { area: column, boxes: graph::layout(tree, column)?, incoming: Rect::default() });
     }
     // The primaries stand side by side, however deep the trees below them are.
     let top = parts.iter().map(|part| part.boxes[0].y).min()?;
@@ -73,13 +73,13 @@ fn columns(area: Rect, lab: &Lab, between: u16) -> Option<Vec<Part>> {
     }
     let bottom = parts.iter().flat_map(|part| &part.boxes).map(|rect| rect.bottom()).max()?;
     for part in &mut parts {
-        part.gets = Rect { y: bottom, height: most, ..part.area };
+        part.incoming = Rect { y: bottom, height: most, ..part.area };
     }
     Some(parts)
 }
 
 /// One below the other. Where not all nodes have a line, the group shown has all of its own, and the others their primary's.
-fn rows(area: Rect, lab: &Lab, view: &View) -> Vec<Part> {
+fn rows(area: Rect, lab: &Lab, view: &View) -> Vec<GroupArea> {
     let all: Vec<u16> = lab.iter().map(|model| model.nodes.len() as u16).collect();
     let (nodes, groups) = (all.iter().sum::<u16>(), all.len() as u16);
     let own_lines = nodes + groups <= area.height;
@@ -99,14 +99,14 @@ fn rows(area: Rect, lab: &Lab, view: &View) -> Vec<Part> {
             (whole, Rect { y: y + lines, height: 1, ..area })
         } else {
             // Beside the name and role of its primary.
-            let room = area.width.saturating_sub(NAMED);
+            let available = area.width.saturating_sub(NAMED);
             let taken =
-                incoming_in_words(model, room, &view.theme).map_or(0, |(text, _)| prose::width(&text) as u16 + 1);
+                incoming_in_words(model, available, &view.theme).map_or(0, |(text, _)| prose::width(&text) as u16 + 1);
             let free = area.width - taken;
             (Rect { width: free, ..whole }, Rect { x: area.x + free, width: taken, height: lines.min(1), y })
         };
         y = whole.bottom() + u16::from(own_lines);
-        parts.push(Part { area, boxes: Vec::new(), gets });
+        parts.push(GroupArea { area, boxes: Vec::new(), incoming: gets });
     }
     parts
 }
@@ -116,7 +116,7 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, lab: &Lab, view: &View) -> b
     let (parts, foot) = parts(inner, lab, view);
     let area = Rect { height: inner.height - foot.height, ..inner };
     let boxes: Vec<Rect> = parts.iter().map(|part| part.area).collect();
-    if ring::place(area, lab).is_some_and(|places| places == boxes) {
+    if ring::layout(area, lab).is_some_and(|places| places == boxes) {
         ring::render(buf, area, &boxes, lab, view);
     } else {
         for (model, part) in lab.iter().zip(&parts) {
@@ -129,30 +129,30 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, lab: &Lab, view: &View) -> b
             arrows(buf, inner, lab, [*left, *right], &view.theme);
         }
     }
-    widgets::lines(buf, foot, troubles(lab, usize::from(inner.width), &view.theme));
+    widgets::lines(buf, foot, apply_errors(lab, usize::from(inner.width), &view.theme));
     parts.iter().all(|part| !part.boxes.is_empty())
 }
 
 /// The nodes of a group, and its subscriptions by name.
-fn group(buf: &mut Buffer, part: &Part, model: Model, view: &View) {
-    let (tree, theme) = (Tree::of(model), &view.theme);
+fn group(buf: &mut Buffer, part: &GroupArea, model: Model, view: &View) {
+    let (tree, theme) = (NodeTree::of(model), &view.theme);
     if !part.boxes.is_empty() {
-        let area = Rect { height: part.gets.y.saturating_sub(part.area.y), ..part.area };
+        let area = Rect { height: part.incoming.y.saturating_sub(part.area.y), ..part.area };
         graph::render(buf, area, &tree, &part.boxes, view, "");
-        widgets::lines(buf, part.gets, model.incoming().map(|subscription| inflow(model, subscription, theme)));
+        widgets::lines(buf, part.incoming, model.incoming().map(|subscription| inflow(model, subscription, theme)));
         return;
     }
     list::render(buf, part.area, &tree, view, "");
     // Indented like the second line of a node, where it has a line of its own.
-    let indent = if part.gets.x == part.area.x { "   " } else { " " };
-    if let Some((text, style)) = incoming_in_words(model, part.gets.width.saturating_sub(indent.len() as u16), theme) {
-        widgets::line(buf, part.gets, Line::styled(format!("{indent}{text}"), style));
+    let indent = if part.incoming.x == part.area.x { "   " } else { " " };
+    if let Some((text, style)) = incoming_in_words(model, part.incoming.width.saturating_sub(indent.len() as u16), theme) {
+        widgets::line(buf, part.incoming, Line::styled(format!("{indent}{text}"), style));
     }
 }
 
 /// "◀ b streaming"
 fn inflow(model: Model, subscription: &SubscriptionStatus, theme: &Theme) -> Line<'static> {
-    let arrow = Arrow::of(model.shared, subscription, theme);
+    let arrow = SubscriptionArrow::of(model.shared, subscription, theme);
     line![
         span!(arrow.style; " {} ", arrow.ends[1]),
         format!("{} ", subscription.from),
@@ -161,18 +161,18 @@ fn inflow(model: Model, subscription: &SubscriptionStatus, theme: &Theme) -> Lin
 }
 
 /// What a group gets: "gets b, c · misses d (cut)"; where that is too long, only what it misses.
-fn incoming_in_words(model: Model, room: u16, theme: &Theme) -> Option<(String, Style)> {
+fn incoming_in_words(model: Model, available: u16, theme: &Theme) -> Option<(String, Style)> {
     let arrows =
-        model.incoming().map(|subscription| (subscription.from.as_str(), Arrow::of(model.shared, subscription, theme)));
-    let (well, ill): (Vec<_>, Vec<_>) = arrows.partition(|(_, arrow)| arrow.is_well);
-    let names: Vec<&str> = well.iter().map(|(from, _)| *from).collect();
+        model.incoming().map(|subscription| (subscription.from.as_str(), SubscriptionArrow::of(model.shared, subscription, theme)));
+    let (healthy, unhealthy): (Vec<_>, Vec<_>) = arrows.partition(|(_, arrow)| arrow.is_healthy);
+    let names: Vec<&str> = healthy.iter().map(|(from, _)| *from).collect();
     let gets = (!names.is_empty()).then(|| format!("gets {}", names.join(", ")));
-    let each: Vec<String> = ill.iter().map(|(from, arrow)| format!("{from} ({})", arrow.word)).collect();
-    let misses = (!ill.is_empty()).then(|| format!("misses {}", each.join(", ")));
+    let each: Vec<String> = unhealthy.iter().map(|(from, arrow)| format!("{from} ({})", arrow.word)).collect();
+    let misses = (!unhealthy.is_empty()).then(|| format!("misses {}", each.join(", ")));
     let all = gets.iter().chain(&misses).cloned().collect::<Vec<_>>().join(" · ");
-    let shown = if prose::width(&all) <= usize::from(room) { all } else { misses.or(gets)? };
+    let shown = if prose::width(&all) <= usize::from(available) { all } else { misses.or(gets)? };
     (!shown.is_empty())
-        .then(|| (prose::clip(&shown, usize::from(room)), if ill.is_empty() { theme.dim } else { theme.bad }))
+        .then(|| (prose::clip(&shown, usize::from(available)), if unhealthy.is_empty() { theme.dim } else { theme.bad }))
 }
 
 /// The subscriptions of two groups, between the boxes of their primaries.
@@ -181,9 +181,9 @@ fn arrows(buf: &mut Buffer, area: Rect, lab: &Lab, [left, right]: [Rect; 2], the
     // The word is over the upper line, and under the lower one.
     let rows = [(false, left.y, left.y + 1), (true, left.bottom() - 1, left.bottom() - 2)];
     for (source, (back, word_at, line_at)) in lab.iter().zip(rows) {
-        let is_outflow = |subscription: &&SubscriptionStatus| Some(&subscription.from) == source.called.as_ref();
+        let is_outflow = |subscription: &&SubscriptionStatus| Some(&subscription.from) == source.group_name.as_ref();
         let Some(subscription) = lab.shared.subscription_status.iter().find(is_outflow) else { continue };
-        let arrow = Arrow::of(&lab.shared, subscription, theme);
+        let arrow = SubscriptionArrow::of(&lab.shared, subscription, theme);
         let word = prose::clip(&arrow.word, usize::from(width));
         put(buf, area, x + (width - prose::width(&word) as u16) / 2, word_at, &word, arrow.style);
         let mut path: Vec<(u16, u16)> = (x..x + width).map(|at| (at, line_at)).collect();
@@ -195,15 +195,15 @@ fn arrows(buf: &mut Buffer, area: Rect, lab: &Lab, [left, right]: [Rect; 2], the
             put(buf, area, *x, *y, arrow.line, arrow.style);
         }
         put(buf, area, end.0, end.1, arrow.ends[usize::from(back)], arrow.style);
-        if arrow.is_well && source.writer.pulse.commits > 0 {
+        if arrow.is_healthy && source.writer.pulse.commits > 0 {
             graph::pulse(buf, area, stem, lab.shared.now, theme);
         }
     }
 }
 
-fn troubles(lab: &Lab, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn apply_errors(lab: &Lab, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let trouble = |subscription: &SubscriptionStatus| {
-        let why = subscription.trouble.as_deref()?;
+        let why = subscription.last_error.as_deref()?;
         Some(prose::wrap(
             &format!("{} can't apply what {} wrote: {why}", subscription.to, subscription.from),
             theme.bad,

@@ -6,9 +6,9 @@ use ratatui::layout::Rect;
 
 use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::{Lab, Model};
-use crate::ui::subscriptions::Arrow;
+use crate::ui::subscriptions::SubscriptionArrow;
 use crate::ui::theme::Theme;
-use crate::ui::topology::{Flow, Tree, graph, side};
+use crate::ui::topology::{StreamState, NodeTree, graph, side};
 use crate::ui::view::View;
 use crate::ui::widgets::{self, put};
 use crate::ui::{node_badge, prose};
@@ -24,7 +24,7 @@ const COMES: u16 = 2;
 const LEAVES: u16 = 6;
 
 /// A box for each group: two side by side, the third below them. None where they don't fit.
-pub(super) fn place(area: Rect, lab: &Lab) -> Option<Vec<Rect>> {
+pub(super) fn layout(area: Rect, lab: &Lab) -> Option<Vec<Rect>> {
     let count = lab.count() as u16;
     let others = lab.iter().map(|model| model.nodes.len().saturating_sub(1) as u16).max()?;
     let is_joined = !lab.shared.subscription_status.is_empty();
@@ -37,8 +37,8 @@ pub(super) fn place(area: Rect, lab: &Lab) -> Option<Vec<Rect>> {
     let whole = (area.width - 2 * width).min(BETWEEN.1) + 2 * width;
     let gap = (area.height - levels * height).min(2) * (levels - 1);
     let Rect { x, y, .. } = widgets::middle(area, (whole, levels * height + gap));
-    let place = |x, y| Rect { x, y, width, height };
-    let all = [place(x, y), place(x + whole - width, y), place(x + (whole - width) / 2, y + height + gap)];
+    let box_at = |x, y| Rect { x, y, width, height };
+    let all = [box_at(x, y), box_at(x + whole - width, y), box_at(x + (whole - width) / 2, y + height + gap)];
     Some(all.into_iter().take(usize::from(count)).collect())
 }
 
@@ -50,23 +50,23 @@ pub(super) fn nodes(rect: Rect, model: Model) -> Vec<Rect> {
 }
 
 /// A node inside the box of its group: how its link is, its sign and name, and what is wrong with it.
-fn inner_line(buf: &mut Buffer, line: Rect, tree: &Tree, at: usize, view: &View) {
+fn inner_line(buf: &mut Buffer, line: Rect, tree: &NodeTree, at: usize, view: &View) {
     let (node, subscription) = (tree.node(at), tree.subscription(at));
     let face = node_badge::of(tree.model, node, &view.theme);
     let sign = match subscription {
         _ if tree.branches[at].parent.is_none() => "  ",
-        Flow::Live(_) => "┗▶",
-        Flow::Silent => "┗▷",
-        Flow::Cut => "┗╳",
-        Flow::Gone => "┗┄",
+        StreamState::Live(_) => "┗▶",
+        StreamState::Silent => "┗▷",
+        StreamState::Cut => "┗╳",
+        StreamState::Gone => "┗┄",
     };
-    let room = usize::from(line.width).saturating_sub(4);
+    let available = usize::from(line.width).saturating_sub(4);
     let whole = format!("{} {} {}", face.glyph, node.name, face.word);
-    let text = if prose::width(&whole) <= room { whole } else { format!("{} {}", face.glyph, node.name) };
+    let text = if prose::width(&whole) <= available { whole } else { format!("{} {}", face.glyph, node.name) };
     let inside = Rect { x: line.x + 1, width: line.width.saturating_sub(2), ..line };
     widgets::blank(buf, inside, &view.theme);
     put(buf, inside, inside.x, inside.y, sign, subscription.style(&view.theme));
-    put(buf, inside, inside.x + 2, inside.y, &prose::clip(&text, room), face.style);
+    put(buf, inside, inside.x + 2, inside.y, &prose::clip(&text, available), face.style);
     if tree.is_selected(at, view) {
         buf.set_style(inside, view.theme.selected);
     }
@@ -74,14 +74,14 @@ fn inner_line(buf: &mut Buffer, line: Rect, tree: &Tree, at: usize, view: &View)
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, boxes: &[Rect], lab: &Lab, view: &View) {
     for (model, rect) in lab.iter().zip(boxes) {
-        let tree = Tree::of(model);
+        let tree = NodeTree::of(model);
         side::draw_box(buf, &tree, &[*rect], 0, view, "");
         for (at, line) in nodes(*rect, model).into_iter().enumerate().skip(1) {
             inner_line(buf, line, &tree, at, view);
         }
     }
     for subscription in &lab.shared.subscription_status {
-        if let Some((from, to)) = lab.named(&subscription.from).zip(lab.named(&subscription.to)) {
+        if let Some((from, to)) = lab.group_by_name(&subscription.from).zip(lab.group_by_name(&subscription.to)) {
             arrow(buf, area, &path(boxes, from, to), subscription, lab.nth(from), &view.theme);
         }
     }
@@ -119,7 +119,7 @@ fn arrow(
     source: Model,
     theme: &Theme,
 ) {
-    let arrow = Arrow::of(source.shared, subscription, theme);
+    let arrow = SubscriptionArrow::of(source.shared, subscription, theme);
     for (at, here) in path.iter().enumerate() {
         let before = at.checked_sub(1).map(|at| path[at]);
         let sign = match (before, path.get(at + 1)) {
@@ -129,13 +129,13 @@ fn arrow(
         };
         put(buf, area, here.0, here.1, sign, arrow.style);
     }
-    if arrow.is_well && source.writer.pulse.commits > 0 {
+    if arrow.is_healthy && source.writer.pulse.commits > 0 {
         graph::pulse(buf, area, &path[..path.len().saturating_sub(1)], source.shared.now, theme);
     }
 }
 
 /// The character that joins a cell to those before and after it. Corners are below an upper box.
-fn line(arrow: &Arrow, before: (u16, u16), here: (u16, u16), after: (u16, u16)) -> &'static str {
+fn line(arrow: &SubscriptionArrow, before: (u16, u16), here: (u16, u16), after: (u16, u16)) -> &'static str {
     let is_vertical = before.0 == here.0 && after.0 == here.0;
     let is_corner = before.0 != after.0 && before.1 != after.1;
     match (is_vertical, is_corner) {

@@ -8,7 +8,7 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::Widget;
 
 use crate::ui::theme::Theme;
-use crate::ui::topology::{Card, Flow, Tree, fork_of, graph};
+use crate::ui::topology::{NodeCard, StreamState, NodeTree, fork_of, graph};
 use crate::ui::view::View;
 use crate::ui::widgets::{self, put};
 use crate::ui::{node_badge, prose};
@@ -23,7 +23,7 @@ const HEIGHTS: (u16, u16) = (3, 5);
 const TALLEST: u16 = 6;
 
 /// Where each branch's box goes; None when they don't all fit, or a standby has standbys of its own.
-pub(super) fn place(tree: &Tree, area: Rect) -> Option<Vec<Rect>> {
+pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
     let deepest = tree.branches.iter().map(|branch| branch.depth).max()?;
     let boxes = area.width.checked_sub(LINKS.0)?;
     // Notes of standbys are longer than those of primaries.
@@ -42,7 +42,7 @@ pub(super) fn place(tree: &Tree, area: Rect) -> Option<Vec<Rect>> {
     let gap = (area.width - left - right).min(LINKS.1);
     let Rect { x, y: top, .. } = widgets::middle(area, (left + gap + right, step * (rows - 1) + height));
     let mut row = 0;
-    let place = |(at, branch): (usize, &super::Branch)| {
+    let box_for = |(at, branch): (usize, &super::Branch)| {
         let y = top + row * step;
         let standbys = tree.children(at).count() as u16;
         row += u16::from(standbys == 0);
@@ -55,10 +55,10 @@ pub(super) fn place(tree: &Tree, area: Rect) -> Option<Vec<Rect>> {
         let width = if standbys == 0 { right.min(left + gap) } else { left };
         Rect { x, y: y + (span - tall) / 2, width, height: tall }
     };
-    Some(tree.branches.iter().enumerate().map(place).collect())
+    Some(tree.branches.iter().enumerate().map(box_for).collect())
 }
 
-pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], view: &View, header: &str) {
+pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], view: &View, header: &str) {
     for at in 0..boxes.len() {
         draw_box(buf, tree, boxes, at, view, header);
     }
@@ -68,40 +68,40 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], 
 }
 
 /// The clients, where they write or their route has a fault.
-fn clients(tree: &Tree, at: usize, room: usize, theme: &Theme) -> Option<(String, Style)> {
-    let remark = tree.clients_remark(at, room);
+fn clients(tree: &NodeTree, at: usize, available: usize, theme: &Theme) -> Option<(String, Style)> {
+    let remark = tree.clients_remark(at, available);
     let (sign, style) = tree.clients_sign(at, '▲', remark.is_some(), theme)?;
     let texts = remark.map(|remark| format!("{sign} clients {remark}")).into_iter().chain([format!("{sign} clients")]);
-    Some((prose::first_fitting(texts, room)?, style))
+    Some((prose::first_fitting(texts, available)?, style))
 }
 
 /// What the lines don't show: of a standby its link; of a node without an upstream its clients, or that it is cut off from another such
 /// node, as after a promotion on one side of a cut.
-fn remark(tree: &Tree, at: usize, room: usize, theme: &Theme) -> Option<(String, Style)> {
+fn remark(tree: &NodeTree, at: usize, available: usize, theme: &Theme) -> Option<(String, Style)> {
     if tree.branches[at].parent.is_none() {
         let is_cut_off = || tree.roots().any(|other| other != at && tree.is_cut(at, other));
-        return clients(tree, at, room, theme).or_else(|| is_cut_off().then(|| ("╳ cut off".to_owned(), theme.bad)));
+        return clients(tree, at, available, theme).or_else(|| is_cut_off().then(|| ("╳ cut off".to_owned(), theme.bad)));
     }
-    if let Some(remark) = tree.link_remark(at, room) {
+    if let Some(remark) = tree.link_remark(at, available) {
         return Some((
-            whole_words(&remark, room),
-            if tree.subscription(at) == Flow::Cut { theme.bad } else { theme.warn },
+            whole_words(&remark, available),
+            if tree.subscription(at) == StreamState::Cut { theme.bad } else { theme.warn },
         ));
     }
-    tree.clients_remark(at, room).map(|remark| (prose::clip(&format!("clients {remark}"), room), theme.warn))
+    tree.clients_remark(at, available).map(|remark| (prose::clip(&format!("clients {remark}"), available), theme.warn))
 }
 
 /// As much as fits: a clipped number would read as another one.
-fn whole_words(text: &str, room: usize) -> String {
+fn whole_words(text: &str, available: usize) -> String {
     let ends = text.match_indices(' ').map(|(at, _)| at).chain([text.len()]);
-    let fits = prose::first_fitting(ends.rev().map(|end| text[..end].trim_end_matches(" +")), room);
-    fits.map_or_else(|| prose::clip(text, room), str::to_owned)
+    let fits = prose::first_fitting(ends.rev().map(|end| text[..end].trim_end_matches(" +")), available);
+    fits.map_or_else(|| prose::clip(text, available), str::to_owned)
 }
 
 /// The name and state are on the upper border, a remark on the lower one, unless that is the next box's upper one.
-pub(super) fn draw_box(buf: &mut Buffer, tree: &Tree, boxes: &[Rect], at: usize, view: &View, header: &str) {
+pub(super) fn draw_box(buf: &mut Buffer, tree: &NodeTree, boxes: &[Rect], at: usize, view: &View, header: &str) {
     let (theme, rect, selected) = (&view.theme, boxes[at], tree.is_selected(at, view));
-    let mut card = Card::of(tree, at, theme);
+    let mut card = NodeCard::of(tree, at, theme);
     if let Some(fork) = fork_of(tree.model, tree.node(at), header) {
         card.note = if card.note.is_empty() { fork } else { format!("{}, {fork}", card.note) };
     }
@@ -112,51 +112,51 @@ pub(super) fn draw_box(buf: &mut Buffer, tree: &Tree, boxes: &[Rect], at: usize,
         put(buf, rect, rect.right() - 1, rect.y, "┤", theme.border);
     }
     let inner = widgets::inside(rect);
-    let room = usize::from(inner.width);
-    let (head, says_state) = head(&card, room);
-    put(buf, rect, inner.x, rect.y, &head, card.face.style);
+    let available = usize::from(inner.width);
+    let (head, says_state) = head(&card, available);
+    put(buf, rect, inner.x, rect.y, &head, card.badge.style);
     let shares_border = boxes.iter().any(|other| other.x == rect.x && other.y + 1 == rect.bottom());
     let mut lines = Vec::new();
-    match remark(tree, at, room.saturating_sub(2), theme) {
+    match remark(tree, at, available.saturating_sub(2), theme) {
         Some((text, style)) if shares_border => {
             // In a box of one line, a short remark leaves space for the position.
             let position = span!(card.value; "{} ", card.lsn);
-            let fits = inner.height == 1 && position.width() + prose::width(&text) <= room;
+            let fits = inner.height == 1 && position.width() + prose::width(&text) <= available;
             lines.push(fits.then_some(position).into_iter().chain([Span::styled(text, style)]).collect());
         }
         Some((text, style)) => put(buf, rect, inner.x, rect.bottom() - 1, &format!(" {text} "), style),
         None => {}
     }
     if !says_state {
-        lines.push(Line::styled(card.face.word, card.face.style));
+        lines.push(Line::styled(card.badge.word, card.badge.style));
     }
     // Nodes without a box have a line each at the end of this one.
     let taken = lines.len() + tree.branches.len() - boxes.len();
-    lines.extend(inside(&card, room, usize::from(inner.height).saturating_sub(taken), theme));
+    lines.extend(inside(&card, available, usize::from(inner.height).saturating_sub(taken), theme));
     widgets::lines(buf, inner, lines);
 }
 
 /// The name with the state; false where the state doesn't fit and the glyph alone doesn't show it.
-fn head(card: &Card, room: usize) -> (String, bool) {
-    let node_badge::Face { glyph, word, .. } = card.face;
+fn head(card: &NodeCard, available: usize) -> (String, bool) {
+    let node_badge::NodeBadge { glyph, word, .. } = card.badge;
     let name = card.name.split(" (").next().unwrap_or_default();
     let with_state = [&card.name, name].map(|name| format!("{glyph} {name} {word}"));
-    match prose::first_fitting(with_state, room) {
+    match prose::first_fitting(with_state, available) {
         Some(text) => (text, true),
-        None => (prose::clip(&format!("{glyph} {name}"), room), matches!(word, "primary" | "standby" | "last known")),
+        None => (prose::clip(&format!("{glyph} {name}"), available), matches!(word, "primary" | "standby" | "last known")),
     }
 }
 
 /// The position first, then what the node does, then its timeline, as far as there are lines.
-fn inside(card: &Card, room: usize, height: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn inside(card: &NodeCard, available: usize, height: usize, theme: &Theme) -> Vec<Line<'static>> {
     let full = format!("{} {}{}", card.lsn, card.timeline, card.began_by);
     let short = format!("{} {}", card.lsn, card.timeline);
-    let together = prose::first_fitting([full, short], room);
+    let together = prose::first_fitting([full, short], available);
     let timeline = together.is_none().then(|| card.timeline.clone());
-    let position = together.unwrap_or_else(|| prose::clip(&card.lsn, room));
+    let position = together.unwrap_or_else(|| prose::clip(&card.lsn, available));
     let Some(left) = height.checked_sub(1) else { return Vec::new() };
     let note =
-        note(&card.note, room, left).into_iter().map(|text| Line::styled(text, card.warning.unwrap_or_default()));
+        note(&card.note, available, left).into_iter().map(|text| Line::styled(text, card.warning.unwrap_or_default()));
     let mut lines = vec![Line::styled(position, card.value)];
     lines.extend(timeline.filter(|_| note.len() < left).map(|text| Line::styled(text, theme.dim)));
     lines.extend(note);
@@ -165,8 +165,8 @@ fn inside(card: &Card, room: usize, height: usize, theme: &Theme) -> Vec<Line<'s
 }
 
 /// The note in so many lines; where it doesn't fit, its first part, which matters most. A clipped number would read as another one.
-fn note(note: &str, room: usize, lines: usize) -> Vec<String> {
-    let wrapped = |parts: &[&str]| parts.iter().flat_map(|part| prose::wrap_plain(part, room)).collect::<Vec<_>>();
+fn note(note: &str, available: usize, lines: usize) -> Vec<String> {
+    let wrapped = |parts: &[&str]| parts.iter().flat_map(|part| prose::wrap_plain(part, available)).collect::<Vec<_>>();
     let parts: Vec<&str> = note.split(", ").collect();
     let short = note.replace(" writes/s", "/s");
     // "can't follow: forked"
@@ -176,7 +176,7 @@ fn note(note: &str, room: usize, lines: usize) -> Vec<String> {
 }
 
 /// From the primary to each standby: a line that they share, then one of their own.
-fn links(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], parent: usize, theme: &Theme) {
+fn links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], parent: usize, theme: &Theme) {
     let middle = |at: usize| boxes[at].y + boxes[at].height / 2;
     let (start, bus) = (middle(parent), boxes[parent].right() + 1);
     let ends: Vec<u16> = tree.children(parent).map(middle).collect();
@@ -191,7 +191,7 @@ fn links(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], parent: usiz
         for x in bus + 1..side {
             put(buf, area, x, end, stem(subscription, x + 1 == side), subscription.style(theme));
         }
-        if subscription == Flow::Live(true) {
+        if subscription == StreamState::Live(true) {
             let mut path = vec![(bus - 1, start)];
             path.extend(graph::from_to(start, end).map(|y| (bus, y)));
             path.extend((bus + 1..side - 1).map(|x| (x, end)));
@@ -200,13 +200,13 @@ fn links(buf: &mut Buffer, area: Rect, tree: &Tree, boxes: &[Rect], parent: usiz
     }
 }
 
-fn stem(subscription: Flow, last: bool) -> &'static str {
+fn stem(subscription: StreamState, last: bool) -> &'static str {
     match (subscription, last) {
-        (Flow::Live(_), true) => "▶",
-        (Flow::Live(_) | Flow::Cut, false) => "━",
-        (Flow::Silent, true) => "▷",
-        (Flow::Silent, false) => "╍",
-        (Flow::Cut, true) => "╳",
-        (Flow::Gone, _) => "┄",
+        (StreamState::Live(_), true) => "▶",
+        (StreamState::Live(_) | StreamState::Cut, false) => "━",
+        (StreamState::Silent, true) => "▷",
+        (StreamState::Silent, false) => "╍",
+        (StreamState::Cut, true) => "╳",
+        (StreamState::Gone, _) => "┄",
     }
 }

@@ -10,10 +10,10 @@ use crate::model::Model;
 use crate::model::work::client_log::Exchange;
 use crate::model::work::ledger::Ack;
 use crate::ui::theme::Theme;
-use crate::ui::view::{Outcome, View, Window};
+use crate::ui::view::{WindowOutcome, View, Window};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::scroll_up;
-use crate::ui::{figures, prose};
+use crate::ui::{metrics, prose};
 
 #[derive(Debug, Default)]
 pub struct ClientWindow {
@@ -41,24 +41,24 @@ impl Window for ClientWindow {
         widgets::page(buf, inner, lines.collect(), usize::MAX);
     }
 
-    fn key(&mut self, key: Key, _: Model, _: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
         match key {
             Key::Home => self.up = 1_000,
             _ if scroll_up(&mut self.up, key) => {}
-            _ => return Outcome::Close(None),
+            _ => return WindowOutcome::Close(None),
         }
-        Outcome::Stay(None)
+        WindowOutcome::Stay(None)
     }
 }
 
 fn entry(exchange: &Exchange, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let (first, last) = (exchange.writes.first, exchange.writes.last);
     let which = if first == last {
-        format!("write {}", figures::count(first))
+        format!("write {}", metrics::count(first))
     } else {
-        format!("writes {} to {}", figures::count(first), figures::count(last))
+        format!("writes {} to {}", metrics::count(first), metrics::count(last))
     };
-    let (said, style) = match exchange.answer {
+    let (text, style) = match exchange.answer {
         None => ("INSERT sent", Style::new()),
         Some(Ack::Acked) => ("✔ INSERT 0 1", theme.good),
         Some(Ack::AckedWithWarning) => {
@@ -67,6 +67,6 @@ fn entry(exchange: &Exchange, width: usize, theme: &Theme) -> Vec<Line<'static>>
         Some(Ack::Failed) => ("✖ ERROR: the server refused it", theme.bad),
         Some(Ack::Unknown) => ("? no answer: the connection ended", theme.warn),
     };
-    let spans = [span!(theme.dim; "{}  {which:<20}  ", figures::moment(exchange.at)), Span::styled(said, style)];
+    let spans = [span!(theme.dim; "{}  {which:<20}  ", metrics::timestamp(exchange.at)), Span::styled(text, style)];
     prose::wrap_spans(&spans, width, 31)
 }

@@ -7,12 +7,12 @@ use crate::keys::Key;
 use crate::model::Model;
 use crate::model::commands::Command;
 use crate::model::commands::admit::admit;
-use crate::ui::view::{Outcome, View};
+use crate::ui::view::{WindowOutcome, View};
 use crate::ui::widgets::{self, Cell};
-use crate::ui::windows::cursor::{choose, round};
+use crate::ui::windows::cursor::{choose, wrapped_index};
 
 /// A command, and what it does in a few words.
-pub(super) type Choice = (Command, &'static str);
+pub(super) type CommandChoice = (Command, &'static str);
 
 /// The cursor in a list of commands.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,25 +25,25 @@ pub struct CommandList {
 
 impl CommandList {
     /// Moves the cursor; Enter runs the command there and closes the window.
-    pub(super) fn key(&mut self, key: Key, all: &[Choice], partners: usize, model: Model, view: &mut View) -> Outcome {
+    pub(super) fn key(&mut self, key: Key, all: &[CommandChoice], partners: usize, model: Model, view: &mut View) -> WindowOutcome {
         match key {
-            Key::Tab => self.with = round(self.with, 1, partners),
-            Key::BackTab => self.with = round(self.with, -1, partners),
+            Key::Tab => self.with = wrapped_index(self.with, 1, partners),
+            Key::BackTab => self.with = wrapped_index(self.with, -1, partners),
             Key::Enter => {
                 let chosen = all.get(self.line);
-                return Outcome::Close(chosen.and_then(|(command, _)| view.run(model, command.clone())));
+                return WindowOutcome::Close(chosen.and_then(|(command, _)| view.run(model, command.clone())));
             }
             _ => choose(&mut self.line, key, all.len()),
         }
-        Outcome::Stay(None)
+        WindowOutcome::Stay(None)
     }
 
     /// Draws the list. The command under the cursor has arrows where its amount can be changed.
-    pub(super) fn draw(self, buf: &mut Buffer, area: Rect, all: &[Choice], model: Model, view: &View) {
+    pub(super) fn draw(self, buf: &mut Buffer, area: Rect, all: &[CommandChoice], model: Model, view: &View) {
         let theme = &view.theme;
         for (i, (command, help)) in all.iter().enumerate() {
             let (here, why) = (self.line == i, admit(model, command).err());
-            let measured = here && command.harm().is_some_and(|(harm, _)| !harm.amount().is_empty());
+            let measured = here && command.link_fault().is_some_and(|(fault_kind, _)| !fault_kind.amount().is_empty());
             let text = if measured { format!("◀ {command} ▶") } else { format!("  {command}") };
             let style = if why.is_some() { theme.dim } else { theme.key };
             let (note, style_of_note) = why.as_deref().map_or((*help, theme.dim), |why| (why, theme.warn));

@@ -4,21 +4,21 @@ use ratatui::buffer::Buffer;
 use ratatui::style::Style;
 use ratatui::text::Line;
 
-use crate::keys::{Intent, Key, QuitHow};
+use crate::keys::{Intent, Key, QuitMode};
 use crate::model::commands::Command;
 use crate::model::commands::admit::{admit, consequence};
-use crate::model::{Model, Stage};
+use crate::model::{Model, LabStage};
 use crate::ui::prose;
-use crate::ui::view::{Outcome, View, Window};
+use crate::ui::view::{WindowOutcome, View, Window};
 use crate::ui::widgets::{self, badge, window};
-use crate::ui::windows::cursor::round;
+use crate::ui::windows::cursor::wrapped_index;
 
 /// Bytes of WAL. A dying primary may send one standby a heartbeat (200) or a commit more: the journal says so, but no question is asked.
-const HEARTBEATS: u64 = 4_096;
+const NEGLIGIBLE_WAL_BYTES: u64 = 4_096;
 
 /// What is asked.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Question {
+pub enum Confirmation {
     /// Whether to run this command.
     Run(Command),
     /// What happens to the servers on quitting.
@@ -29,7 +29,7 @@ pub enum Question {
 
 #[derive(Debug)]
 pub struct ConfirmWindow {
-    pub question: Question,
+    pub question: Confirmation,
     /// The answer under the cursor.
     pub choice: usize,
 }
@@ -37,20 +37,20 @@ pub struct ConfirmWindow {
 impl ConfirmWindow {
     /// Asks before quitting; the cursor is on what happens by default.
     pub(in crate::ui) fn quit(model: Model, view: &View) -> Self {
-        Self { question: Question::Quit, choice: usize::from(view.keep && model.shared.stage == Stage::Live) }
+        Self { question: Confirmation::Quit, choice: usize::from(view.keep && model.shared.stage == LabStage::Live) }
     }
 
     /// The letter and the words of each answer.
     fn choices(&self, model: Model) -> Vec<(char, &'static str)> {
         match self.question {
-            Question::Run(_) | Question::Next(_) => vec![('y', "yes, do it"), ('n', "no")],
-            Question::Quit if model.shared.stage == Stage::Live => vec![
+            Confirmation::Run(_) | Confirmation::Next(_) => vec![('y', "yes, do it"), ('n', "no")],
+            Confirmation::Quit if model.shared.stage == LabStage::Live => vec![
                 ('d', "destroy the lab"),
                 ('k', "keep the servers"),
                 ('b', "destroy it, back to the start screen"),
                 ('s', "stay"),
             ],
-            Question::Quit => {
+            Confirmation::Quit => {
                 vec![('d', "clean up and quit"), ('b', "clean up, back to the start screen"), ('s', "stay")]
             }
         }
@@ -58,11 +58,11 @@ impl ConfirmWindow {
 
     fn decided(&self, letter: char) -> Option<Intent> {
         match (&self.question, letter) {
-            (Question::Run(command), 'y') => Some(Intent::Command(command.clone())),
-            (Question::Next(next), 'y') => Some(Intent::Quit(QuitHow::Next(next.clone()))),
-            (Question::Quit, 'd') => Some(Intent::Quit(QuitHow::Destroy)),
-            (Question::Quit, 'k') => Some(Intent::Quit(QuitHow::Keep)),
-            (Question::Quit, 'b') => Some(Intent::Quit(QuitHow::Start)),
+            (Confirmation::Run(command), 'y') => Some(Intent::Command(command.clone())),
+            (Confirmation::Next(next), 'y') => Some(Intent::Quit(QuitMode::Next(next.clone()))),
+            (Confirmation::Quit, 'd') => Some(Intent::Quit(QuitMode::Destroy)),
+            (Confirmation::Quit, 'k') => Some(Intent::Quit(QuitMode::Keep)),
+            (Confirmation::Quit, 'b') => Some(Intent::Quit(QuitMode::Start)),
             _ => None,
         }
     }
@@ -76,10 +76,10 @@ impl Window for ConfirmWindow {
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let (title, text) = match &self.question {
-            Question::Run(command) => (format!("{command}?"), consequence(model, command)),
-            Question::Next(next) => (format!("Lesson {next} now?"), "This lesson isn't over. Its lab is removed.".to_owned()),
-            Question::Quit if model.shared.stage != Stage::Live => ("Quit?".to_owned(), "The lab is not up. Everything created so far is removed.".to_owned()),
-            Question::Quit => ("Quit?".to_owned(), "What should happen to the servers? Kept servers keep running without replab. Their links become direct. The last lines say how to connect to them and how to remove them.".to_owned()),
+            Confirmation::Run(command) => (format!("{command}?"), consequence(model, command)),
+            Confirmation::Next(next) => (format!("Lesson {next} now?"), "This lesson isn't over. Its lab is removed.".to_owned()),
+            Confirmation::Quit if model.shared.stage != LabStage::Live => ("Quit?".to_owned(), "The lab is not up. Everything created so far is removed.".to_owned()),
+            Confirmation::Quit => ("Quit?".to_owned(), "What should happen to the servers? Kept servers keep running without replab. Their links become direct. The last lines say how to connect to them and how to remove them.".to_owned()),
         };
         let foot = "↑↓ select   Enter confirms   Esc cancels";
         let lines = prose::wrap(&text, Style::new(), 60.min(usize::from(buf.area.width).saturating_sub(6)));
@@ -93,40 +93,40 @@ impl Window for ConfirmWindow {
         widgets::lines(buf, widgets::below(rest, 1), badges);
     }
 
-    fn key(&mut self, key: Key, model: Model, _: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, _: &mut View) -> WindowOutcome {
         let choices = self.choices(model);
         match key {
-            Key::Left | Key::Up | Key::BackTab => self.choice = round(self.choice, -1, choices.len()),
-            Key::Right | Key::Down | Key::Tab => self.choice = round(self.choice, 1, choices.len()),
-            Key::Enter => return Outcome::Close(self.decided(choices[self.choice.min(choices.len() - 1)].0)),
+            Key::Left | Key::Up | Key::BackTab => self.choice = wrapped_index(self.choice, -1, choices.len()),
+            Key::Right | Key::Down | Key::Tab => self.choice = wrapped_index(self.choice, 1, choices.len()),
+            Key::Enter => return WindowOutcome::Close(self.decided(choices[self.choice.min(choices.len() - 1)].0)),
             Key::Char(c) if choices.iter().any(|(letter, _)| *letter == c.to_ascii_lowercase()) => {
-                return Outcome::Close(self.decided(c.to_ascii_lowercase()));
+                return WindowOutcome::Close(self.decided(c.to_ascii_lowercase()));
             }
             _ => {}
         }
-        Outcome::Stay(None)
+        WindowOutcome::Stay(None)
     }
 }
 
 /// Whether to ask first: for what can't be undone, and for the promotion of a standby that is behind another one.
-fn asks_first(model: Model, command: &Command) -> bool {
-    let is_behind = |node| model.ahead_of(node).iter().any(|(_, by)| *by > HEARTBEATS);
-    command.facts().asks_first || command.promotes().is_some_and(is_behind)
+fn needs_confirmation(model: Model, command: &Command) -> bool {
+    let is_behind = |node| model.ahead_of(node).iter().any(|(_, by)| *by > NEGLIGIBLE_WAL_BYTES);
+    command.facts().needs_confirmation || command.promotes().is_some_and(is_behind)
 }
 
 impl View {
     /// Submits a command, asking for confirmation if it needs one; else returns why it can't run now.
-    pub(in crate::ui) fn order(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
+    pub(in crate::ui) fn submit(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
         admit(model, &command)?;
-        if !asks_first(model, &command) {
+        if !needs_confirmation(model, &command) {
             return Ok(Some(Intent::Command(command)));
         }
-        self.windows.push(Box::new(ConfirmWindow { question: Question::Run(command), choice: 1 }));
+        self.windows.push(Box::new(ConfirmWindow { question: Confirmation::Run(command), choice: 1 }));
         Ok(None)
     }
 
     /// The same, but tells the user why it can't run.
     pub(in crate::ui) fn run(&mut self, model: Model, command: Command) -> Option<Intent> {
-        self.order(model, command).unwrap_or_else(|why| self.refuse(&why))
+        self.submit(model, command).unwrap_or_else(|why| self.refuse(&why))
     }
 }

@@ -11,24 +11,24 @@ use crate::model::Model;
 use crate::model::lab::messages::Playback;
 use crate::model::lessons::script::{Script, Step, StepKind};
 use crate::ui::theme::Theme;
-use crate::ui::view::{Made, Outcome, View, Window};
+use crate::ui::view::{KeyResult, WindowOutcome, View, Window};
 use crate::ui::widgets::{self, Cell, window};
-use crate::ui::{figures, prose};
+use crate::ui::{metrics, prose};
 
-enum Row<'a> {
+enum ContentsRow<'a> {
     Chapter(usize, &'a str),
     Step(usize, &'a Step),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum StepState {
     Done,
     Failed,
     Here,
     Coming,
 }
 
-impl State {
+impl StepState {
     fn of(script: &Script, at: usize) -> Self {
         match script.results.get(at) {
             Some(result) if result.ok => Self::Done,
@@ -42,11 +42,11 @@ impl State {
 #[derive(Debug, Default)]
 pub struct ContentsWindow {
     /// The step under the cursor; None follows the present one.
-    pub picked: Option<usize>,
+    pub selected: Option<usize>,
 }
 
 impl ContentsWindow {
-    pub(in crate::ui) fn open(model: Model, _: &View) -> Made<Box<dyn Window>> {
+    pub(in crate::ui) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
         model.shared.script.as_ref().ok_or("no lesson is running")?;
         Ok(Box::new(Self::default()))
     }
@@ -66,30 +66,30 @@ impl Window for ContentsWindow {
         widgets::line(buf, inner, summary(script, usize::from(inner.width), theme));
         let body = widgets::below(inner, 2);
         let rows = rows(script);
-        let cursor = self.picked.unwrap_or(script.stands_at()).min(script.steps.len().saturating_sub(1));
+        let cursor = self.selected.unwrap_or(script.current_index()).min(script.steps.len().saturating_sub(1));
         // The present step itself may be hidden.
-        let line = rows.iter().rposition(|row| matches!(row, Row::Step(at, _) if *at <= cursor)).unwrap_or(0);
+        let line = rows.iter().rposition(|row| matches!(row, ContentsRow::Step(at, _) if *at <= cursor)).unwrap_or(0);
         let height = usize::from(body.height);
         let first = line.saturating_sub(height / 2).min(rows.len().saturating_sub(height));
         for (row, area) in rows.iter().skip(first).zip(body.rows()) {
             match row {
-                Row::Chapter(number, name) => {
+                ContentsRow::Chapter(number, name) => {
                     widgets::line(
                         buf,
                         area,
                         prose::clipped(&format!("{number}  {name}"), theme.title, area.width.into()),
                     );
                 }
-                Row::Step(at, step) => draw_step(buf, area, (*at, step), *at == cursor, script, theme),
+                ContentsRow::Step(at, step) => draw_step(buf, area, (*at, step), *at == cursor, script, theme),
             }
         }
     }
 
-    fn key(&mut self, key: Key, model: Model, _: &mut View) -> Outcome {
-        let Some(script) = &model.shared.script else { return Outcome::Close(None) };
+    fn key(&mut self, key: Key, model: Model, _: &mut View) -> WindowOutcome {
+        let Some(script) = &model.shared.script else { return WindowOutcome::Close(None) };
         // The steps by which the lab itself reaches a goal aren't listed.
         let listed: Vec<usize> = script.listed().map(|(at, _)| at).collect();
-        let now = listed.partition_point(|at| *at < self.picked.unwrap_or(script.stands_at()));
+        let now = listed.partition_point(|at| *at < self.selected.unwrap_or(script.current_index()));
         let to = match key {
             Key::Up => now.saturating_sub(1),
             Key::Down | Key::Tab => now + 1,
@@ -97,12 +97,12 @@ impl Window for ContentsWindow {
             Key::PageDown => now + 10,
             Key::Home => 0,
             Key::End => listed.len(),
-            Key::Enter => return Outcome::Close(self.picked.and_then(|to| to_step(script, to)).map(Intent::Play)),
-            Key::Char('C' | 'q') => return Outcome::Close(None),
-            _ => return Outcome::Stay(None),
+            Key::Enter => return WindowOutcome::Close(self.selected.and_then(|to| to_step(script, to)).map(Intent::Play)),
+            Key::Char('C' | 'q') => return WindowOutcome::Close(None),
+            _ => return WindowOutcome::Stay(None),
         };
-        self.picked = listed.get(to).or(listed.last()).copied();
-        Outcome::Stay(None)
+        self.selected = listed.get(to).or(listed.last()).copied();
+        WindowOutcome::Stay(None)
     }
 }
 
@@ -122,35 +122,35 @@ fn summary(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
         spans.push(span!(theme.bad; ", {failed} failed"));
     }
     if let (right, answered @ 1..) = script.score() {
-        spans.push(Span::raw(format!(", {right} of {} right", figures::plural(answered, "answer"))));
+        spans.push(Span::raw(format!(", {right} of {} right", metrics::plural(answered, "answer"))));
     }
-    if script.auto.is_some() && width >= 60 {
+    if script.autoplay_since.is_some() && width >= 60 {
         spans.push(span!(theme.key; "   ▶ autoplay ×{}", script.pace()));
     }
     Line::from(spans)
 }
 
-fn rows(script: &Script) -> Vec<Row<'_>> {
+fn rows(script: &Script) -> Vec<ContentsRow<'_>> {
     let mut rows = Vec::with_capacity(script.steps.len() + 8);
     let mut chapters = (1..).zip(script.chapters()).peekable();
     for (at, step) in script.listed() {
         // The first step of a chapter may be hidden.
         while let Some((number, (_, name))) = chapters.next_if(|(_, (begins, _))| *begins <= at) {
-            rows.push(Row::Chapter(number, name));
+            rows.push(ContentsRow::Chapter(number, name));
         }
-        rows.push(Row::Step(at, step));
+        rows.push(ContentsRow::Step(at, step));
     }
     rows
 }
 
-fn draw_step(buf: &mut Buffer, area: Rect, (at, step): (usize, &Step), picked: bool, script: &Script, theme: &Theme) {
-    let state = State::of(script, at);
+fn draw_step(buf: &mut Buffer, area: Rect, (at, step): (usize, &Step), selected: bool, script: &Script, theme: &Theme) {
+    let state = StepState::of(script, at);
     let (word, text) = word_and_text(script, at, step, state);
     let (glyph, style, plain) = match state {
-        State::Done => ("✔", theme.good, Style::new()),
-        State::Failed => ("✖", theme.bad, theme.bad),
-        State::Here => ("●", theme.key, theme.strong),
-        State::Coming => (" ", theme.dim, theme.dim),
+        StepState::Done => ("✔", theme.good, Style::new()),
+        StepState::Failed => ("✖", theme.bad, theme.bad),
+        StepState::Here => ("●", theme.key, theme.strong),
+        StepState::Coming => (" ", theme.dim, theme.dim),
     };
     let cells = [
         Cell::new(1, glyph, style),
@@ -158,21 +158,21 @@ fn draw_step(buf: &mut Buffer, area: Rect, (at, step): (usize, &Step), picked: b
         Cell::new(6, word, theme.dim),
         Cell::new(area.width.saturating_sub(16), &text, plain),
     ];
-    widgets::choice(buf, area, picked, &cells, theme);
+    widgets::choice(buf, area, selected, &cells, theme);
 }
 
 /// What a step is, and as much of its text as may be known by now.
-fn word_and_text(script: &Script, at: usize, step: &Step, state: State) -> (&'static str, String) {
-    let is_open = matches!(state, State::Coming | State::Here);
+fn word_and_text(script: &Script, at: usize, step: &Step, state: StepState) -> (&'static str, String) {
+    let is_open = matches!(state, StepState::Coming | StepState::Here);
     let detail = script.results.get(at).map_or("", |r| r.detail.as_str());
     let text = match &step.kind {
         StepKind::Reveal(of) if is_open => format!("to step {}", of + 1),
         StepKind::Reveal(_) => detail.to_owned(),
         StepKind::Goal { .. } if is_open => "for you to reach".to_owned(),
-        StepKind::Sql(query) if state == State::Coming => query.sql.to_string(),
-        StepKind::Pause(ms) => figures::setting(*ms),
-        _ if state == State::Failed && !detail.starts_with(&step.name) => format!("{}: {detail}", step.name),
-        _ if state == State::Failed => detail.to_owned(),
+        StepKind::Sql(query) if state == StepState::Coming => query.sql.to_string(),
+        StepKind::Pause(ms) => metrics::setting(*ms),
+        _ if state == StepState::Failed && !detail.starts_with(&step.name) => format!("{}: {detail}", step.name),
+        _ if state == StepState::Failed => detail.to_owned(),
         _ => step.headline(),
     };
     let word = match step.word() {

@@ -31,7 +31,7 @@ pub(super) fn scroll_up(up: &mut usize, key: Key) -> bool {
 }
 
 /// The choice so many after this one, or before it; at the ends it stays.
-pub(in crate::ui) fn moved(now: usize, by: isize, len: usize) -> usize {
+pub(in crate::ui) fn clamped_index(now: usize, by: isize, len: usize) -> usize {
     now.saturating_add_signed(by).min(len.saturating_sub(1))
 }
 
@@ -39,19 +39,19 @@ pub(in crate::ui) fn moved(now: usize, by: isize, len: usize) -> usize {
 pub(super) fn choose(line: &mut usize, key: Key, len: usize) {
     match key {
         Key::Up => *line = line.saturating_sub(1),
-        Key::Down | Key::Tab => *line = moved(*line, 1, len),
+        Key::Down | Key::Tab => *line = clamped_index(*line, 1, len),
         _ => {}
     }
 }
 
 /// The choice after this one, or the one before it if `by` is -1; after the last comes the first.
-pub(in crate::ui) fn round(now: usize, by: isize, len: usize) -> usize {
+pub(in crate::ui) fn wrapped_index(now: usize, by: isize, len: usize) -> usize {
     (now as isize + by).rem_euclid(len.max(1) as isize) as usize
 }
 
 /// The node after this one, or the one before it.
 pub(super) fn next_node(model: Model, node: &NodeName, by: isize) -> NodeName {
     let now = model.nodes.iter().position(|n| n.name == *node).unwrap_or(0);
-    let next = model.nodes.get(round(now, by, model.nodes.len()));
+    let next = model.nodes.get(wrapped_index(now, by, model.nodes.len()));
     next.map_or_else(|| node.clone(), |n| n.name.clone())
 }

@@ -11,7 +11,7 @@ use crate::model::nodes::sql_result::SqlResult;
 use crate::model::{Model, NodeName};
 use crate::ui::prose;
 use crate::ui::theme::Theme;
-use crate::ui::view::{Made, Outcome, View, Window};
+use crate::ui::view::{KeyResult, WindowOutcome, View, Window};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::{next_node, scroll};
 
@@ -24,7 +24,7 @@ pub struct FilesWindow {
 
 impl FilesWindow {
     /// The selected node is asked while the window opens.
-    pub(in crate::ui) fn open(model: Model, view: &mut View) -> Made<Option<Intent>> {
+    pub(in crate::ui) fn open(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
         if view.past.is_some() {
             return Err("only a running server can be asked for its files".to_owned());
         }
@@ -66,9 +66,9 @@ impl Window for FilesWindow {
         widgets::page(buf, widgets::below(inner, 2), lines(files, usize::from(inner.width), theme), self.scroll);
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
-        Outcome::Stay(match key {
-            Key::Enter | Key::Char('q' | 'e') => return Outcome::Close(None),
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
+        WindowOutcome::Stay(match key {
+            Key::Enter | Key::Char('q' | 'e') => return WindowOutcome::Close(None),
             Key::Left => self.show_next(-1, model, view),
             Key::Right | Key::Tab => self.show_next(1, model, view),
             Key::Char('y') => Some(view.copy(self.text(model), "")),

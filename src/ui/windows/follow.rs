@@ -6,7 +6,7 @@ use crate::keys::Key;
 use crate::model::commands::MemberCommand;
 use crate::model::{Model, Node, NodeName};
 use crate::ui::node_badge;
-use crate::ui::view::{Made, Outcome, View, Window};
+use crate::ui::view::{KeyResult, WindowOutcome, View, Window};
 use crate::ui::widgets::{self, Cell, window};
 use crate::ui::windows::cursor::choose;
 
@@ -18,7 +18,7 @@ pub struct FollowWindow {
 }
 
 impl FollowWindow {
-    pub(in crate::ui) fn open(model: Model, view: &View) -> Made<Box<dyn Window>> {
+    pub(in crate::ui) fn open(model: Model, view: &View) -> KeyResult<Box<dyn Window>> {
         let node = view.needs_node(model)?;
         if node.is_primary() {
             return Err(format!("{} is a primary; select a standby", node.name));
@@ -60,14 +60,14 @@ impl Window for FollowWindow {
         }
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         let nodes = self.upstreams(model);
         if key != Key::Enter {
             choose(&mut self.choice, key, nodes.len());
-            return Outcome::Stay(None);
+            return WindowOutcome::Stay(None);
         }
         let follow =
             |node: &&Node| MemberCommand::Follow { standby: self.standby.clone(), upstream: node.name.clone() };
-        Outcome::Close(nodes.get(self.choice).and_then(|node| view.run(model, follow(node).into())))
+        WindowOutcome::Close(nodes.get(self.choice).and_then(|node| view.run(model, follow(node).into())))
     }
 }

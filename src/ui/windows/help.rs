@@ -7,18 +7,18 @@ use ratatui::text::{Line, Span};
 
 use crate::keys::Key;
 use crate::model::Model;
-use crate::ui::bindings::row::Row;
+use crate::ui::bindings::binding::KeyBinding;
 use crate::ui::glossary::{self, Term};
-use crate::ui::past::{PAST, as_ever};
+use crate::ui::past::{PAST, usable_keys};
 use crate::ui::theme::Theme;
-use crate::ui::view::{Outcome, View, Window};
+use crate::ui::view::{WindowOutcome, View, Window};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::scroll;
 use crate::ui::windows::input_line::InputLine;
 use crate::ui::{markdown, prose};
 
 /// A binding, and why it is unavailable now.
-struct Entry {
+struct HelpEntry {
     group: &'static str,
     keys: String,
     label: &'static str,
@@ -26,9 +26,9 @@ struct Entry {
     why: Option<String>,
 }
 
-impl Entry {
-    fn holds(&self, wanted: &str) -> bool {
-        format!("{} {} {} {}", self.keys, self.label, self.help, self.group).to_lowercase().contains(wanted)
+impl HelpEntry {
+    fn matches(&self, query: &str) -> bool {
+        format!("{} {} {} {}", self.keys, self.label, self.help, self.group).to_lowercase().contains(query)
     }
 
     fn lines(&self, width: usize, theme: &Theme) -> Vec<Line<'static>> {
@@ -42,9 +42,9 @@ impl Entry {
 #[derive(Debug)]
 pub struct HelpWindow {
     /// The keys of the main screen.
-    pub rows: &'static [Row],
+    pub rows: &'static [KeyBinding],
     /// Whether the glossary is shown.
-    pub words: bool,
+    pub shows_glossary: bool,
     /// The search.
     pub filter: InputLine,
     /// First line shown.
@@ -53,24 +53,24 @@ pub struct HelpWindow {
 
 impl HelpWindow {
     /// Explains these keys.
-    pub fn new(rows: &'static [Row]) -> Self {
-        Self { rows, words: false, filter: InputLine::default(), scroll: 0 }
+    pub fn new(rows: &'static [KeyBinding]) -> Self {
+        Self { rows, shows_glossary: false, filter: InputLine::default(), scroll: 0 }
     }
 
-    fn entries(&self, model: Model, view: &View) -> Vec<Entry> {
+    fn entries(&self, model: Model, view: &View) -> Vec<HelpEntry> {
         let Some(past) = &view.past else {
             // On the start screen there is no lab yet in which a key could act.
-            let why_not = |row: &Row| if model.nodes.is_empty() { None } else { row.why_not(model, view) };
+            let why_not = |row: &KeyBinding| if model.nodes.is_empty() { None } else { row.unavailable_reason(model, view) };
             return self.rows.iter().map(|row| entry(row, row.listed(Key::to_string), why_not(row))).collect();
         };
-        let moves = PAST.iter().map(|row| Entry {
+        let moves = PAST.iter().map(|row| HelpEntry {
             group: "Time travel",
             keys: names(row.keys),
             label: row.label,
             help: row.help,
             why: None,
         });
-        let others = self.rows.iter().map(|row| (row, as_ever(row, past.live))).filter(|(_, keys)| !keys.is_empty());
+        let others = self.rows.iter().map(|row| (row, usable_keys(row, past.live))).filter(|(_, keys)| !keys.is_empty());
         moves.chain(others.map(|(row, keys)| entry(row, names(&keys), None))).collect()
     }
 }
@@ -82,7 +82,7 @@ impl Window for HelpWindow {
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
-        let (words, filter) = (self.words, &self.filter);
+        let (words, filter) = (self.shows_glossary, &self.filter);
         let searching = !filter.text.is_empty();
         let (title, other) = match (searching, words) {
             (true, _) => ("Keys and glossary", "keys or terms"),
@@ -94,15 +94,15 @@ impl Window for HelpWindow {
         let foot = format!("Tab {other}   type to search   ↑↓ scroll   Esc closes");
         let inner = window(buf, size, title, &foot, theme);
         filter.draw(buf, inner, "search: ", theme);
-        let (wanted, width) = (filter.text.to_lowercase(), usize::from(inner.width));
+        let (query, width) = (filter.text.to_lowercase(), usize::from(inner.width));
         let mut lines = Vec::new();
         if searching || !words {
-            let entries = self.entries(model, view).into_iter().filter(|entry| entry.holds(&wanted));
+            let entries = self.entries(model, view).into_iter().filter(|entry| entry.matches(&query));
             add_groups(&mut lines, entries.map(|entry| (entry.group, entry.lines(width, theme))), theme);
         }
         if searching || words {
             let item = |term: &Term| markdown::render(&format!("- **{}**: {}", term.word, term.meaning), width, theme);
-            let terms = glossary::terms().filter(|term| term.holds(&wanted));
+            let terms = glossary::terms().filter(|term| term.matches(&query));
             add_groups(&mut lines, terms.map(|term| (term.group, item(&term))), theme);
         }
         if lines.is_empty() {
@@ -111,15 +111,15 @@ impl Window for HelpWindow {
         widgets::page(buf, widgets::below(inner, 2), lines, self.scroll);
     }
 
-    fn key(&mut self, key: Key, _: Model, _: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
         match key {
-            Key::Enter => return Outcome::Close(None),
-            Key::Char('?') if self.filter.text.is_empty() => return Outcome::Close(None),
-            Key::Tab | Key::BackTab => *self = Self { words: !self.words, ..Self::new(self.rows) },
+            Key::Enter => return WindowOutcome::Close(None),
+            Key::Char('?') if self.filter.text.is_empty() => return WindowOutcome::Close(None),
+            Key::Tab | Key::BackTab => *self = Self { shows_glossary: !self.shows_glossary, ..Self::new(self.rows) },
             _ if self.filter.key(key) => self.scroll = 0,
             _ => scroll(&mut self.scroll, key),
         }
-        Outcome::Stay(None)
+        WindowOutcome::Stay(None)
     }
 
     fn input(&mut self) -> Option<&mut InputLine> {
@@ -127,8 +127,8 @@ impl Window for HelpWindow {
     }
 }
 
-fn entry(row: &Row, keys: String, why: Option<String>) -> Entry {
-    Entry { group: row.group.title(), keys, label: row.label, help: row.help, why }
+fn entry(row: &KeyBinding, keys: String, why: Option<String>) -> HelpEntry {
+    HelpEntry { group: row.group.title(), keys, label: row.label, help: row.help, why }
 }
 
 fn names(keys: &[Key]) -> String {

@@ -63,9 +63,9 @@ impl InputLine {
     /// Draws the line after a mark that asks for it.
     pub(super) fn draw(&self, buf: &mut Buffer, area: Rect, mark: &str, theme: &Theme) {
         let (before, after) = self.text.split_at(self.cursor);
-        let room = usize::from(area.width).saturating_sub(prose::width(mark) + 2);
+        let available = usize::from(area.width).saturating_sub(prose::width(mark) + 2);
         let mut rest = after.chars();
         let under = span!(Style::new().reversed(); "{}", rest.next().unwrap_or(' '));
-        widgets::line(buf, area, line![Span::styled(mark, theme.key), prose::tail(before, room), under, rest.as_str()]);
+        widgets::line(buf, area, line![Span::styled(mark, theme.key), prose::tail(before, available), under, rest.as_str()]);
     }
 }

@@ -5,13 +5,13 @@ use ratatui::text::Line;
 
 use crate::keys::Key;
 use crate::model::commands::{Command, LinkCommand};
-use crate::model::network::links::{End, Harm, LinkFault, Passed, Slow, Traffic, Which};
+use crate::model::network::links::{LinkEnd, LinkFaultKind, LinkFault, DirectionTraffic, LinkDelay, Traffic, LinkSelector};
 use crate::model::{Model, NodeName};
-use crate::ui::figures;
+use crate::ui::metrics;
 use crate::ui::theme::Theme;
-use crate::ui::view::{Outcome, View, Window};
+use crate::ui::view::{WindowOutcome, View, Window};
 use crate::ui::widgets::{self, window};
-use crate::ui::windows::command_list::{Choice, CommandList};
+use crate::ui::windows::command_list::{CommandChoice, CommandList};
 
 /// Delays and jitters to choose from, in milliseconds.
 const DELAYS: [(u64, u64); 5] = [(20, 0), (80, 10), (150, 20), (500, 0), (2_000, 0)];
@@ -20,7 +20,7 @@ const DELAYS: [(u64, u64); 5] = [(20, 0), (80, 10), (150, 20), (500, 0), (2_000,
 const RATES: [u64; 5] = [10, 100, 1_024, 10_240, 102_400];
 
 /// How long connections live, in seconds.
-const LIVES: [u64; 5] = [1, 5, 30, 60, 300];
+const LIFETIMES: [u64; 5] = [1, 5, 30, 60, 300];
 
 #[derive(Debug)]
 pub struct LinkWindow {
@@ -38,39 +38,39 @@ impl LinkWindow {
     }
 
     /// The ends that the node has links with: its upstream first, the clients last.
-    fn partners(&self, model: Model) -> Vec<End> {
-        let me = End::from(self.node.clone());
-        let nodes = model.names().cloned().map(End::from);
-        let mut ends: Vec<End> = nodes.filter(|e| model.connects(&me, e) || model.connects(e, &me)).collect();
+    fn partners(&self, model: Model) -> Vec<LinkEnd> {
+        let me = LinkEnd::from(self.node.clone());
+        let nodes = model.names().cloned().map(LinkEnd::from);
+        let mut ends: Vec<LinkEnd> = nodes.filter(|e| model.connects(&me, e) || model.connects(e, &me)).collect();
         ends.sort_by_key(|e| !model.connects(&me, e));
-        ends.push(End::Client);
+        ends.push(LinkEnd::Client);
         ends
     }
 
     /// Both ends of the link shown: the node's own, and the other.
-    fn ends(&self, model: Model) -> (End, End) {
-        let other = self.partners(model).into_iter().nth(self.list.with).unwrap_or(End::Client);
+    fn ends(&self, model: Model) -> (LinkEnd, LinkEnd) {
+        let other = self.partners(model).into_iter().nth(self.list.with).unwrap_or(LinkEnd::Client);
         (self.node.clone().into(), other)
     }
 
     /// The commands for the link between these two, and what each does.
-    fn commands(&self, me: &End, other: &End) -> Vec<Choice> {
+    fn commands(&self, me: &LinkEnd, other: &LinkEnd) -> Vec<CommandChoice> {
         let (delay, jitter) = DELAYS[self.amount % DELAYS.len()];
-        let slow = Slow { delay_us: delay * 1_000, jitter_us: jitter * 1_000 };
+        let slow = LinkDelay { delay_us: delay * 1_000, jitter_us: jitter * 1_000 };
         let rate = RATES[self.amount % RATES.len()] * 1_024;
-        let life = LIVES[self.amount % LIVES.len()] * 1_000_000;
-        let both = || Which::Between(other.clone(), me.clone());
-        let toward = |a: &End, b: &End| Which::Toward(a.clone(), b.clone());
-        let harm = |harm: Harm, which: Which| Command::from(LinkCommand::Harm(harm, which));
+        let life = LIFETIMES[self.amount % LIFETIMES.len()] * 1_000_000;
+        let both = || LinkSelector::Between(other.clone(), me.clone());
+        let toward = |a: &LinkEnd, b: &LinkEnd| LinkSelector::Toward(a.clone(), b.clone());
+        let inject = |inject: LinkFaultKind, which: LinkSelector| Command::from(LinkCommand::Inject(inject, which));
         vec![
-            (harm(Harm::Cut, both()), "silent, both directions"),
-            (harm(Harm::Cut, toward(other, me)), "silent, this direction only"),
-            (harm(Harm::Cut, toward(me, other)), "silent, this direction only"),
-            (harm(Harm::Refuse, both()), "resets connections, refuses new ones"),
-            (harm(Harm::Slow(slow), both()), "adds this delay in each direction"),
-            (harm(Harm::Throttle(rate), both()), "limits bandwidth in each direction"),
-            (harm(Harm::Expire(life), both()), "each connection is reset after that time"),
-            (harm(Harm::Cut, Which::Of(me.clone())), "cut all its links, including clients'"),
+            (inject(LinkFaultKind::Cut, both()), "silent, both directions"),
+            (inject(LinkFaultKind::Cut, toward(other, me)), "silent, this direction only"),
+            (inject(LinkFaultKind::Cut, toward(me, other)), "silent, this direction only"),
+            (inject(LinkFaultKind::Refuse, both()), "resets connections, refuses new ones"),
+            (inject(LinkFaultKind::Slow(slow), both()), "adds this delay in each direction"),
+            (inject(LinkFaultKind::Throttle(rate), both()), "limits bandwidth in each direction"),
+            (inject(LinkFaultKind::Expire(life), both()), "each connection is reset after that time"),
+            (inject(LinkFaultKind::Cut, LinkSelector::Of(me.clone())), "cut all its links, including clients'"),
             (LinkCommand::Heal(both()).into(), "heal all faults of this link"),
         ]
     }
@@ -92,7 +92,7 @@ impl Window for LinkWindow {
         self.list.draw(buf, widgets::below(rest, 1), &commands, model, view);
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         match key {
             Key::Left => self.amount = self.amount.saturating_sub(1),
             Key::Right => self.amount = (self.amount + 1).min(4),
@@ -102,40 +102,40 @@ impl Window for LinkWindow {
                 return self.list.key(key, &commands, self.partners(model).len(), model, view);
             }
         }
-        Outcome::Stay(None)
+        WindowOutcome::Stay(None)
     }
 }
 
-fn state(model: Model, a: &End, b: &End, theme: &Theme) -> Line<'static> {
+fn state(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Line<'static> {
     let here = |f: &&LinkFault| [(a, b), (b, a)].contains(&(&f.from, &f.to));
     let faults: Vec<String> =
-        model.shared.links.faults().iter().filter(here).map(|f| format!("{} {f}", f.harm.sign())).collect();
-    let away = model.shared.places.away(a, b).map_or(String::new(), |away| format!("{b} is {away} (round trip). "));
+        model.shared.links.faults().iter().filter(here).map(|f| format!("{} {f}", f.kind.sign())).collect();
+    let away = model.shared.regions.away(a, b).map_or(String::new(), |away| format!("{b} is {away} (round trip). "));
     if faults.is_empty() {
-        let beside =
-            model.shared.platform.relays_beside.is_some() && away.is_empty() && *a != End::Client && *b != End::Client;
-        let carried = if beside { " A sidecar container relays it." } else { "" };
+        let has_sidecar =
+            model.shared.platform.sidecar_reason.is_some() && away.is_empty() && *a != LinkEnd::Client && *b != LinkEnd::Client;
+        let carried = if has_sidecar { " A sidecar container relays it." } else { "" };
         return Line::raw(format!("{away}The link is healthy.{carried}"));
     }
     Line::styled(format!("{away}{}", faults.join("   ")), theme.bad)
 }
 
-fn traffic(model: Model, a: &End, b: &End, theme: &Theme) -> Vec<Line<'static>> {
-    let here = |t: &&Traffic| !t.programs && [(a, b), (b, a)].contains(&(&t.from, &t.to));
+fn traffic(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Vec<Line<'static>> {
+    let here = |t: &&Traffic| !t.external && [(a, b), (b, a)].contains(&(&t.from, &t.to));
     let Some(t) = model.shared.traffic.iter().find(here) else {
         let why = match &model.shared.platform.direct_links {
-            Some(why) if *a != End::Client => format!("The link is direct, so nothing is counted: {why}"),
+            Some(why) if *a != LinkEnd::Client => format!("The link is direct, so nothing is counted: {why}"),
             _ => "No relay carries it now, so nothing is counted.".to_owned(),
         };
         return vec![Line::styled(why, theme.dim)];
     };
-    let one = |from: &End, to: &End, p: Passed| {
+    let one = |from: &LinkEnd, to: &LinkEnd, p: DirectionTraffic| {
         let messages =
-            p.messages.map_or_else(|| "messages unknown".to_owned(), |n| figures::plural(n as usize, "message"));
-        Line::styled(format!("{from} → {to}: {}, {messages}", figures::bytes(p.bytes)), theme.dim)
+            p.messages.map_or_else(|| "messages unknown".to_owned(), |n| metrics::plural(n as usize, "message"));
+        Line::styled(format!("{from} → {to}: {}, {messages}", metrics::bytes(p.bytes)), theme.dim)
     };
-    let open = figures::plural(t.open as usize, "connection");
-    let turns = figures::plural(t.round_trips as usize, "round trip");
+    let open = metrics::plural(t.open as usize, "connection");
+    let turns = metrics::plural(t.round_trips as usize, "round trip");
     let turns = format!("{turns}, {open} open; {} connects to {}", t.from, t.to);
     vec![one(&t.to, &t.from, t.down), one(&t.from, &t.to, t.up), Line::styled(turns, theme.dim)]
 }

@@ -6,13 +6,13 @@ use ratatui::style::Style;
 use ratatui::text::Line;
 
 use crate::keys::Key;
-use crate::model::{Logged, Model, NodeName};
+use crate::model::{LogEntry, Model, NodeName};
 use crate::ui::theme::Theme;
-use crate::ui::view::{Outcome, View, Window};
+use crate::ui::view::{WindowOutcome, View, Window};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::{next_node, scroll_up};
 use crate::ui::windows::input_line::InputLine;
-use crate::ui::{figures, prose};
+use crate::ui::{metrics, prose};
 
 #[derive(Debug)]
 pub struct LogsWindow {
@@ -49,34 +49,34 @@ impl Window for LogsWindow {
             widgets::line(buf, inner, Line::styled(format!("/{}", filter.text), theme.key));
         }
         let body = widgets::below(inner, u16::from(self.typing || !filter.text.is_empty()));
-        let wanted = filter.text.to_lowercase();
-        let has_it = |text: &str| wanted.is_empty() || text.to_lowercase().contains(&wanted);
-        let holds = |l: &&Logged| has_it(&l.line.text) || has_it(&l.line.severity);
-        let total = node.logs.iter().filter(holds).count();
+        let query = filter.text.to_lowercase();
+        let has_it = |text: &str| query.is_empty() || text.to_lowercase().contains(&query);
+        let matches = |l: &&LogEntry| has_it(&l.line.text) || has_it(&l.line.severity);
+        let total = node.logs.iter().filter(matches).count();
         if total == 0 {
             let text = if node.logs.is_empty() { "It has logged nothing yet." } else { "No line matches." };
             return widgets::placeholder(buf, body, text, theme);
         }
         // From the newest back until the window is full: a long line takes several rows.
-        let newest = node.logs.iter().rev().filter(holds).skip(self.up.min(total - 1));
+        let newest = node.logs.iter().rev().filter(matches).skip(self.up.min(total - 1));
         let rows = newest.flat_map(|logged| entry(logged, usize::from(body.width), theme).into_iter().rev());
         let rows: Vec<Line> = rows.take(usize::from(body.height)).collect();
         widgets::lines(buf, body, rows.into_iter().rev());
     }
 
-    fn key(&mut self, key: Key, model: Model, _: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, _: &mut View) -> WindowOutcome {
         match key {
             Key::Esc => (self.filter, self.typing) = (InputLine::default(), false),
             Key::Enter if self.typing => self.typing = false,
             _ if self.typing && self.filter.key(key) => self.up = 0,
             Key::Char('/') => self.typing = true,
-            Key::Char('L' | 'q') | Key::Enter => return Outcome::Close(None),
+            Key::Char('L' | 'q') | Key::Enter => return WindowOutcome::Close(None),
             Key::Left => self.node = next_node(model, &self.node, -1),
             Key::Right | Key::Tab => self.node = next_node(model, &self.node, 1),
             Key::Home => self.up = 5_000,
             _ => drop(scroll_up(&mut self.up, key)),
         }
-        Outcome::Stay(None)
+        WindowOutcome::Stay(None)
     }
 
     fn input(&mut self) -> Option<&mut InputLine> {
@@ -88,13 +88,13 @@ impl Window for LogsWindow {
     }
 }
 
-fn entry(logged: &Logged, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn entry(logged: &LogEntry, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let style = match logged.line.severity.as_str() {
         "ERROR" | "FATAL" | "PANIC" => theme.bad,
         "WARNING" => theme.warn,
         "LOG" | "" => Style::new(),
         _ => theme.dim,
     };
-    let time = span!(theme.dim; "{} ", figures::moment(logged.at));
+    let time = span!(theme.dim; "{} ", metrics::timestamp(logged.at));
     prose::wrap_spans(&[time, span!(style; "{:<8} {}", logged.line.severity, logged.line.text)], width, 17)
 }

@@ -11,7 +11,7 @@ use crate::model::Model;
 use crate::model::commands::RuleCommand;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::ui::theme::Theme;
-use crate::ui::view::{Outcome, View, Window};
+use crate::ui::view::{WindowOutcome, View, Window};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::choose;
 use crate::ui::{prose, rule_text};
@@ -77,7 +77,7 @@ impl RuleWindow {
         let (rule, width) = (self.rule(), usize::from(area.width));
         let sql = format!("ALTER SYSTEM SET synchronous_standby_names = '{}'", rule.setting());
         let rest = widgets::lines(buf, area, prose::wrap(&sql, theme.code, width));
-        widgets::lines(buf, widgets::below(rest, 1), prose::wrap(&model.meaning_of(&rule), Style::new(), width));
+        widgets::lines(buf, widgets::below(rest, 1), prose::wrap(&model.explain_rule(&rule), Style::new(), width));
     }
 }
 
@@ -100,17 +100,17 @@ impl Window for RuleWindow {
         // Only the server's own name gives no sync candidate: an unknown name gives one without a standby.
         let is_own = |name: &str| name != "*" && model.sync_candidates(&alone(name)).is_empty();
         for (i, (name, listed)) in self.names.iter().enumerate() {
-            let place = self.names.iter().take(i + 1).filter(|(n, on)| *on && !is_own(n)).count();
+            let priority = self.names.iter().take(i + 1).filter(|(n, on)| *on && !is_own(n)).count();
             let tick = if *listed { format!("[✔] {name}") } else { format!("[ ] {name}") };
             let order = match (self.kind, listed) {
-                (1, true) if place <= self.k as usize => "must confirm while it is connected",
+                (1, true) if priority <= self.k as usize => "must confirm while it is connected",
                 (1, true) => "takes over when one before it disconnects",
                 (2, true) => "counts like the others",
                 _ => "",
             };
             let note = match model.sync_candidates(&alone(name)).first() {
                 _ if is_own(name) => "the server itself: never counts",
-                Some(first) if first.standing.is_none() => "no standby has this name",
+                Some(first) if first.state.is_none() => "no standby has this name",
                 _ => order,
             };
             lines.push(self.row(i + 2, theme, "", &tick, note));
@@ -119,9 +119,9 @@ impl Window for RuleWindow {
         self.meaning(buf, widgets::below(rest, 1), model, theme);
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         match (key, self.line) {
-            (Key::Enter, _) => return Outcome::Close(view.run(model, RuleCommand::Sync(self.rule()).into())),
+            (Key::Enter, _) => return WindowOutcome::Close(view.run(model, RuleCommand::Sync(self.rule()).into())),
             (Key::Left, 0) => self.kind = (self.kind + 2) % 3,
             (Key::Right | Key::Char(' '), 0) => self.kind = (self.kind + 1) % 3,
             (Key::Left, 1) => self.k = self.k.saturating_sub(1).max(1),
@@ -132,8 +132,8 @@ impl Window for RuleWindow {
                 // Listing a name under "off" can only mean that a rule is wanted.
                 self.kind = self.kind.max(u8::from(*listed));
             }
-            (Key::Char(way @ ('[' | ']')), line @ 2..) => {
-                let to = if way == '[' { line - 1 } else { line + 1 };
+            (Key::Char(bracket @ ('[' | ']')), line @ 2..) => {
+                let to = if bracket == '[' { line - 1 } else { line + 1 };
                 if (2..self.names.len() + 2).contains(&to) {
                     self.names.swap(line - 2, to - 2);
                     self.line = to;
@@ -141,7 +141,7 @@ impl Window for RuleWindow {
             }
             _ => choose(&mut self.line, key, self.names.len() + 2),
         }
-        Outcome::Stay(None)
+        WindowOutcome::Stay(None)
     }
 }
 

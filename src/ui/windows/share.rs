@@ -9,11 +9,11 @@ use ratatui::text::Line;
 
 use crate::keys::{Intent, Key};
 use crate::model::Model;
-use crate::ui::class::Room;
+use crate::ui::class::ClassStatus;
 use crate::ui::large_text::{LETTER, letters};
 use crate::ui::prose;
 use crate::ui::theme::Glyphs;
-use crate::ui::view::{Outcome, View, Window};
+use crate::ui::view::{WindowOutcome, View, Window};
 use crate::ui::widgets::{self, below, window};
 use crate::ui::windows::cursor::scroll;
 
@@ -23,42 +23,42 @@ const PAPER: Style = Style::new().fg(Color::Indexed(16)).bg(Color::Indexed(231))
 #[derive(Debug, Default)]
 pub struct ShareWindow {
     /// Whether it shows the teacher's list, and not the address.
-    pub lists: bool,
+    pub shows_list: bool,
     /// First line of the list shown.
     pub scroll: usize,
 }
 
 impl Window for ShareWindow {
     fn name(&self) -> &'static str {
-        if self.lists { "the list of pairs" } else { "the address to join" }
+        if self.shows_list { "the list of pairs" } else { "the address to join" }
     }
 
     fn draw(&self, buf: &mut Buffer, _: Model, view: &View) {
-        let foot = format!("Tab {}   o stops sharing   Esc closes", if self.lists { "address" } else { "pairs" });
+        let foot = format!("Tab {}   o stops sharing   Esc closes", if self.shows_list { "address" } else { "pairs" });
         let title =
-            view.room.as_ref().map_or("Not shared".to_owned(), |room| format!("{} · {}", room.url, room.in_short()));
+            view.audience.as_ref().map_or("Not shared".to_owned(), |audience| format!("{} · {}", audience.url, audience.summary()));
         let inner = window(buf, (100, 26), &title, &foot, &view.theme);
-        match &view.room {
-            Some(room) if self.lists => widgets::page(buf, inner, list(room, inner.width.into()), self.scroll),
-            Some(room) => address(buf, inner, &room.url, view),
+        match &view.audience {
+            Some(audience) if self.shows_list => widgets::page(buf, inner, list(audience, inner.width.into()), self.scroll),
+            Some(audience) => address(buf, inner, &audience.url, view),
             None => {}
         }
     }
 
-    fn key(&mut self, key: Key, _: Model, _: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
         match key {
-            Key::Tab => self.lists = !self.lists,
-            Key::Char('o') => return Outcome::Close(Some(Intent::Share("off".to_owned()))),
-            Key::Enter | Key::Char(' ' | 'U') => return Outcome::Close(None),
+            Key::Tab => self.shows_list = !self.shows_list,
+            Key::Char('o') => return WindowOutcome::Close(Some(Intent::Share("off".to_owned()))),
+            Key::Enter | Key::Char(' ' | 'U') => return WindowOutcome::Close(None),
             _ => scroll(&mut self.scroll, key),
         }
-        Outcome::Stay(None)
+        WindowOutcome::Stay(None)
     }
 }
 
-fn list(room: &Room, width: usize) -> Vec<Line<'static>> {
-    let how = format!("Pairs join with: replab --join {}", room.url.trim_start_matches("http://"));
-    std::iter::once(how).chain(room.list()).flat_map(|text| prose::wrap(&text, Style::new(), width)).collect()
+fn list(audience: &ClassStatus, width: usize) -> Vec<Line<'static>> {
+    let how = format!("Pairs join with: replab --join {}", audience.url.trim_start_matches("http://"));
+    std::iter::once(how).chain(audience.list()).flat_map(|text| prose::wrap(&text, Style::new(), width)).collect()
 }
 
 /// The host has the whole width. Port and word stand below it, next to the QR code. No part is drawn that would be cut.
@@ -79,8 +79,8 @@ fn address(buf: &mut Buffer, area: Rect, url: &str, view: &View) {
     let drawn = code.render::<Dense1x2>().quiet_zone(false).build();
     let (width, height) = (code.width() as u16 + 4, drawn.lines().count() as u16 + 2);
     if view.glyphs == Glyphs::All && wide(word) + width <= area.width && LETTER.1 + height <= area.height {
-        let place = Rect { x: area.right() - width, y: area.bottom() - height, width, height };
-        buf.set_style(place, PAPER);
-        widgets::lines(buf, widgets::inset(below(place, 1), 2), drawn.lines().map(|row| Line::styled(row, PAPER)));
+        let qr_area = Rect { x: area.right() - width, y: area.bottom() - height, width, height };
+        buf.set_style(qr_area, PAPER);
+        widgets::lines(buf, widgets::inset(below(qr_area, 1), 2), drawn.lines().map(|row| Line::styled(row, PAPER)));
     }
 }

@@ -11,11 +11,11 @@ use crate::model::lessons::script::Script;
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::{Model, NodeName};
 use crate::ui::theme::Theme;
-use crate::ui::view::{Outcome, View, Window};
+use crate::ui::view::{WindowOutcome, View, Window};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::{next_node, scroll};
 use crate::ui::windows::input_line::InputLine;
-use crate::ui::{figures, prose};
+use crate::ui::{metrics, prose};
 
 const WIDEST: usize = 48;
 
@@ -38,7 +38,7 @@ impl SqlWindow {
 
     /// Brings a statement back that was run before. The newest is the one that the lesson asks for.
     fn recall(&mut self, back: usize, model: Model, view: &View) {
-        let wanted = model.shared.script.as_ref().and_then(Script::wanted).and_then(Command::sql);
+        let wanted = model.shared.script.as_ref().and_then(Script::expected_command).and_then(Command::sql);
         let mut earlier = wanted.map(|sql| &sql.text).into_iter().chain(view.statements.iter().rev());
         let text = back.checked_sub(1).and_then(|n| earlier.nth(n));
         if back == 0 || text.is_some() {
@@ -59,7 +59,7 @@ impl Window for SqlWindow {
         let inner = window(buf, size, &format!("SQL on {}", self.node), foot, theme);
         self.input.draw(buf, inner, &format!("{}=# ", self.node), theme);
         let body = widgets::below(inner, 2);
-        let Some((from, result)) = model.shared.own_sql.as_ref().or(model.shared.sql.as_ref()) else {
+        let Some((from, result)) = model.shared.user_sql.as_ref().or(model.shared.sql.as_ref()) else {
             let example = "For example: SELECT pg_is_in_recovery(), or TABLE pg_stat_replication";
             return widgets::placeholder(buf, body, example, theme);
         };
@@ -67,7 +67,7 @@ impl Window for SqlWindow {
         table(buf, rest, result, self.scroll, theme);
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         let text = self.input.text.trim().to_owned();
         match key {
             Key::Enter if !text.is_empty() => {
@@ -75,7 +75,7 @@ impl Window for SqlWindow {
                 view.statements.push(text.clone());
                 *self = Self::new(self.node.clone());
                 let sql = Sql { node: self.node.clone(), session: None, text };
-                return Outcome::Stay(view.run(model, sql.into()));
+                return WindowOutcome::Stay(view.run(model, sql.into()));
             }
             Key::Up => self.recall(self.back + 1, model, view),
             Key::Down => self.recall(self.back.saturating_sub(1), model, view),
@@ -83,7 +83,7 @@ impl Window for SqlWindow {
             _ if self.input.key(key) => {}
             _ => scroll(&mut self.scroll, key),
         }
-        Outcome::Stay(None)
+        WindowOutcome::Stay(None)
     }
 
     fn input(&mut self) -> Option<&mut InputLine> {
@@ -119,7 +119,7 @@ fn table(buf: &mut Buffer, area: Rect, result: &SqlResult, scroll: usize, theme:
         let texts = values.iter().map(|value| value.as_ref().map_or(Span::styled("NULL", theme.dim), Span::raw));
         widgets::row(buf, row, &widgets::cells(&widths, widths.len(), texts));
     }
-    let kept = figures::plural(result.rows.len(), "row");
-    let foot = if result.more > 0 { format!("{kept} shown, {} more", figures::count(result.more)) } else { kept };
+    let kept = metrics::plural(result.rows.len(), "row");
+    let foot = if result.more > 0 { format!("{kept} shown, {} more", metrics::count(result.more)) } else { kept };
     widgets::line(buf, widgets::last_row(area), Line::styled(foot, theme.dim));
 }

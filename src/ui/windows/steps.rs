@@ -7,10 +7,10 @@ use ratatui::text::{Line, Span};
 use crate::keys::{Intent, Key};
 use crate::model::commands::steps::{as_commands, joined};
 use crate::model::{ExactStep, Model};
-use crate::ui::view::{Outcome, View, Window};
+use crate::ui::view::{WindowOutcome, View, Window};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::scroll;
-use crate::ui::{figures, prose};
+use crate::ui::{metrics, prose};
 
 #[derive(Debug)]
 pub struct StepsWindow {
@@ -23,13 +23,13 @@ pub struct StepsWindow {
 impl StepsWindow {
     /// Shows the selected entry, or the last action.
     pub fn new(model: Model, view: &View) -> Self {
-        Self { entry: view.journal.unwrap_or_else(|| model.shared.journal.last_act()), scroll: 0 }
+        Self { entry: view.journal.unwrap_or_else(|| model.shared.journal.last_action()), scroll: 0 }
     }
 
     /// Copies the steps, or the entry itself where there are none.
     pub(in crate::ui) fn copy(&self, model: Model, view: &mut View) -> Option<Intent> {
         let (n, entry) = model.entry(self.entry)?;
-        let (text, how) = match model.shared.journal.steps_behind(n) {
+        let (text, how) = match model.shared.journal.steps_for(n) {
             [] => (entry.text.clone(), ""),
             steps if model.shared.has_shell_commands() => {
                 (as_commands(steps, &model.shared.lab), ", as commands for a shell")
@@ -53,16 +53,16 @@ impl Window for StepsWindow {
             return widgets::placeholder(buf, inner, "Nothing has happened yet.", theme);
         };
         let width = usize::from(inner.width);
-        let head = format!("{}  {}", figures::moment(entry.at), entry.who.word());
+        let head = format!("{}  {}", metrics::timestamp(entry.at), entry.actor.word());
         let mut lines = vec![Line::styled(head, theme.dim)];
         lines.extend(prose::wrap(&entry.text, widgets::tone(theme, entry.tone).patch(theme.title), width));
         lines.push(Line::default());
-        let steps = model.shared.journal.steps_behind(n);
+        let steps = model.shared.journal.steps_for(n);
         if steps.is_empty() {
-            let goes_on = model.shared.ops.values().any(|op| op.entry == Some(n));
+            let is_running = model.shared.ops.values().any(|op| op.entry == Some(n));
             let none = "This involved no SQL, file change or engine call.";
             let later = "The steps are shown here when the command has ended.";
-            lines.push(Line::styled(if goes_on { later } else { none }, theme.dim));
+            lines.push(Line::styled(if is_running { later } else { none }, theme.dim));
         } else {
             for step in steps {
                 lines.extend(prose::wrap_spans(&[Span::styled("▸ ", theme.key), span!("{step}")], width, 2));
@@ -73,23 +73,23 @@ impl Window for StepsWindow {
         widgets::page(buf, inner, lines, self.scroll);
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         let nearest = |n: usize| model.entry(n).map_or(0, |(n, _)| n);
         self.entry = nearest(self.entry);
         match key {
-            Key::Char('y') => return Outcome::Stay(self.copy(model, view)),
+            Key::Char('y') => return WindowOutcome::Stay(self.copy(model, view)),
             Key::Left => *self = Self { entry: nearest(self.entry.saturating_sub(1)), scroll: 0 },
             Key::Right => *self = Self { entry: nearest(self.entry + 1), scroll: 0 },
-            Key::Enter | Key::Char('q' | 'J') => return Outcome::Close(None),
+            Key::Enter | Key::Char('q' | 'J') => return WindowOutcome::Close(None),
             _ => scroll(&mut self.scroll, key),
         }
-        Outcome::Stay(None)
+        WindowOutcome::Stay(None)
     }
 }
 
 /// How the steps compare with what the user would do by hand.
 fn remark(steps: &[ExactStep], model: Model) -> &'static str {
-    if steps.iter().any(|step| matches!(step, ExactStep::Elsewhere(_))) {
+    if steps.iter().any(|step| matches!(step, ExactStep::RealWorld(_))) {
         "The lab's own relays did this. Between real servers, the commands in parentheses do the same."
     } else if model.shared.has_shell_commands() {
         "These are the exact steps. The lab uses the Docker API. y copies SQL and engine calls as commands for a shell, and the rest as comments."

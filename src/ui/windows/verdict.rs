@@ -8,14 +8,14 @@ use ratatui::text::Span;
 
 use crate::keys::Key;
 use crate::model::Model;
-use crate::model::basics::text::first_up;
+use crate::model::basics::text::capitalize;
 use crate::model::primaries::row_changes;
 use crate::model::work::ledger::count;
 use crate::model::work::verdict::{Verdict, Verification};
 use crate::ui::theme::Theme;
-use crate::ui::view::{Made, Outcome, View, Window};
+use crate::ui::view::{KeyResult, WindowOutcome, View, Window};
 use crate::ui::widgets::{self, window};
-use crate::ui::{figures, prose};
+use crate::ui::{metrics, prose};
 
 /// Columns of a node's name and of the numbers; the same on a narrow screen.
 const WIDE: [u16; 4] = [18, 14, 14, 14];
@@ -25,7 +25,7 @@ const NARROW: [u16; 4] = [12; 4];
 pub struct VerdictWindow;
 
 impl VerdictWindow {
-    pub(in crate::ui) fn open(model: Model, _: &View) -> Made<Box<dyn Window>> {
+    pub(in crate::ui) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
         model.verification.as_ref().ok_or("no node was read yet: v reads them")?;
         Ok(Box::new(Self))
     }
@@ -43,31 +43,31 @@ impl Window for VerdictWindow {
             return widgets::placeholder(buf, inner, "No node was read yet. v reads them.", theme);
         };
         let style = match v.verdict {
-            Verdict::Sound if v.is_well() => theme.good,
+            Verdict::Sound if v.is_healthy() => theme.good,
             Verdict::Sound => theme.warn,
             Verdict::Unknown(_) | Verdict::Broken(_) => theme.bad,
         };
         let width = 74.min(usize::from(buf.area.width).saturating_sub(6));
-        let mut said = prose::wrap(&format!("{}.", v.promises_in_words().trim_end_matches('.')), style, width);
-        said.extend(prose::wrap(&format!("{}.", first_up(v.in_words().trim_end_matches('.'))), style, width));
+        let mut summary = prose::wrap(&format!("{}.", v.describe_guarantee().trim_end_matches('.')), style, width);
+        summary.extend(prose::wrap(&format!("{}.", capitalize(v.describe_losses().trim_end_matches('.'))), style, width));
         let written = v.written.as_deref().unwrap_or_default();
-        if let Some(text) = row_changes::in_words(written) {
+        if let Some(text) = row_changes::describe_lost_changes(written) {
             let style = if written.iter().any(|of| of.lost > 0) { theme.warn } else { Style::new() };
-            said.extend(prose::wrap(&format!("{}.", first_up(&text)), style, width));
+            summary.extend(prose::wrap(&format!("{}.", capitalize(&text)), style, width));
         }
         let foot = "stranded: acknowledged, missing on the primary, and still on this node";
         let foot = prose::wrap(foot, theme.dim, width);
         let title = format!("Verdict, read at {}", v.at.clock());
-        let height = (said.len() + v.nodes.len() + foot.len() + 4) as u16;
+        let height = (summary.len() + v.nodes.len() + foot.len() + 4) as u16;
         let inner = window(buf, (80, height), &title, "Esc closes", theme);
-        let below = widgets::below(widgets::lines(buf, inner, said), 1);
+        let below = widgets::below(widgets::lines(buf, inner, summary), 1);
         table(buf, below, v, theme);
         widgets::lines(buf, widgets::below(below, v.nodes.len() as u16 + 1), foot);
     }
 
     /// Any key closes what is only read.
-    fn key(&mut self, _: Key, _: Model, _: &mut View) -> Outcome {
-        Outcome::Close(None)
+    fn key(&mut self, _: Key, _: Model, _: &mut View) -> WindowOutcome {
+        WindowOutcome::Close(None)
     }
 }
 
@@ -77,12 +77,12 @@ fn table(buf: &mut Buffer, area: Rect, v: &Verification, theme: &Theme) {
     widgets::row(buf, area, &widgets::cells(&widths, 1, heads));
     for ((node, tally), row) in v.nodes.iter().zip(area.rows().skip(1)) {
         let name = Span::styled(node.as_str(), theme.strong);
-        let alarm = |n: u64| Span::styled(figures::count(n), if n > 0 { theme.warn } else { Style::new() });
+        let alarm = |n: u64| Span::styled(metrics::count(n), if n > 0 { theme.warn } else { Style::new() });
         let cells = if let Some(why) = &tally.unreadable {
             let widths = [widths[0], area.width.saturating_sub(widths[0] + 1)];
             widgets::cells(&widths, 2, [name, span!(theme.warn; "not read: {why}")])
         } else {
-            let (present, stranded) = (Span::raw(figures::count(tally.present)), v.held.get(node).map_or(0, count));
+            let (present, stranded) = (Span::raw(metrics::count(tally.present)), v.held.get(node).map_or(0, count));
             widgets::cells(&widths, 1, [name, present, alarm(tally.missing), alarm(stranded)])
         };
         widgets::row(buf, row, &cells);

@@ -6,8 +6,8 @@ use crate::keys::Key;
 use crate::model::Model;
 use crate::model::basics::terms::CommitLevel;
 use crate::model::commands::{Command, Rate, WorkloadCommand};
-use crate::ui::figures;
-use crate::ui::view::{Outcome, View, Window};
+use crate::ui::metrics;
+use crate::ui::view::{WindowOutcome, View, Window};
 use crate::ui::widgets::{self, Cell, window};
 use crate::ui::windows::cursor::choose;
 
@@ -61,7 +61,7 @@ impl Window for WriterWindow {
         let plan = &model.writer.plan;
         let rate = match plan.rate {
             Rate::Max => "max".to_owned(),
-            Rate::PerSecond(n) => figures::per_second(n.into()),
+            Rate::PerSecond(n) => metrics::per_second(n.into()),
         };
         let rows = [
             ("clients", plan.clients.to_string(), "write at the same time, each waiting for its answer"),
@@ -85,16 +85,16 @@ impl Window for WriterWindow {
         }
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> Outcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         let up = match key {
-            Key::Enter | Key::Char('w' | 'q') => return Outcome::Close(None),
+            Key::Enter | Key::Char('w' | 'q') => return WindowOutcome::Close(None),
             Key::Left | Key::Char('-') => false,
             Key::Right | Key::Char('+' | ' ') => true,
             _ => {
                 choose(&mut self.line, key, 4);
-                return Outcome::Stay(None);
+                return WindowOutcome::Stay(None);
             }
         };
-        Outcome::Stay(self.change(model, up).and_then(|command| view.run(model, command)))
+        WindowOutcome::Stay(self.change(model, up).and_then(|command| view.run(model, command)))
     }
 }

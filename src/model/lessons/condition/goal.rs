@@ -1,43 +1,43 @@
 //! Describes a condition as a goal, with its current value.
 
-use crate::model::lessons::condition::{Cmp, Condition, Value};
+use crate::model::lessons::condition::{Comparison, Condition, QuantityValue};
 use crate::model::{Model, Stamp};
 
 impl Condition {
     /// What is to be reached, and until then the present value if it is known: "a rule is set (now: off)".
     pub fn as_goal(&self, model: Model) -> String {
-        let (holds, value) = if self.figure.is_of(model) { self.check(model) } else { (false, Value::Unknown) };
-        let wanted = self.figure.of_group(self.wanted());
-        let read_at = self.figure.read_at(model).map(Stamp::clock);
+        let (holds, value) = if self.metric.belongs_to(model) { self.check(model) } else { (false, QuantityValue::Unknown) };
+        let wanted = self.metric.of_group(self.describe_target());
+        let read_at = self.metric.read_at(model).map(Stamp::clock);
         if holds {
             // It may be out of date by now.
             return read_at.map_or(wanted.clone(), |clock| format!("{wanted}, at {clock}"));
         }
-        if value == Value::Unknown {
+        if value == QuantityValue::Unknown {
             return wanted;
         }
         let when = read_at.map_or_else(|| "now".to_owned(), |clock| format!("at {clock}"));
-        format!("{wanted} ({when}: {})", self.figure.quantity.value_in_words(&value))
+        format!("{wanted} ({when}: {})", self.metric.quantity.format_rounded(&value))
     }
 
-    fn wanted(&self) -> String {
-        let value = self.figure.quantity.value_in_words(&self.value);
+    fn describe_target(&self) -> String {
+        let value = self.metric.quantity.format_rounded(&self.value);
         let words = match (self.quantity(), self.cmp, value.as_str()) {
-            ("rule", Cmp::Ne, "off") => return "a rule is set".to_owned(),
-            ("rule", Cmp::Eq, "off") => return "no rule is set".to_owned(),
-            ("verdict", Cmp::Eq, "sound") => return "no guaranteed write is lost".to_owned(),
-            ("exam", Cmp::Lacks, "running") => return "the exam is over".to_owned(),
-            ("primary", Cmp::Ne, name) => return format!("a primary other than {name}"),
-            (_, Cmp::Eq, value) => value.to_owned(),
-            (_, Cmp::Ne, value) => format!("not {value}"),
-            (_, Cmp::Lt, value) => format!("less than {value}"),
-            (_, Cmp::Le, value) => format!("at most {value}"),
-            (_, Cmp::Gt, value) => format!("more than {value}"),
-            (_, Cmp::Ge, value) => format!("at least {value}"),
-            (_, Cmp::Has, part) => format!("a text with \"{part}\""),
-            (_, Cmp::Lacks, part) => format!("a text without \"{part}\""),
+            ("rule", Comparison::Ne, "off") => return "a rule is set".to_owned(),
+            ("rule", Comparison::Eq, "off") => return "no rule is set".to_owned(),
+            ("verdict", Comparison::Eq, "sound") => return "no guaranteed write is lost".to_owned(),
+            ("exam", Comparison::NotContains, "running") => return "the exam is over".to_owned(),
+            ("primary", Comparison::Ne, name) => return format!("a primary other than {name}"),
+            (_, Comparison::Eq, value) => value.to_owned(),
+            (_, Comparison::Ne, value) => format!("not {value}"),
+            (_, Comparison::Lt, value) => format!("less than {value}"),
+            (_, Comparison::Le, value) => format!("at most {value}"),
+            (_, Comparison::Gt, value) => format!("more than {value}"),
+            (_, Comparison::Ge, value) => format!("at least {value}"),
+            (_, Comparison::Contains, part) => format!("a text with \"{part}\""),
+            (_, Comparison::NotContains, part) => format!("a text without \"{part}\""),
         };
-        self.figure.quantity.sentence_with(self.figure.of.as_ref(), &words)
+        self.metric.quantity.fill_template(self.metric.of.as_ref(), &words)
     }
 }
 
@@ -48,12 +48,12 @@ mod tests {
     use crate::model::{Group, Lab, Node};
 
     #[test]
-    fn a_goal_says_what_is_missing() {
+    fn goal_shows_target_and_current_value() {
         let mut model = Lab::from(Group { primary: Some("p".parse().unwrap()), ..Group::default() });
         model.groups[0].nodes = vec![Node::new("s1".parse().unwrap(), None)];
         model.groups[0].verification =
             Some(Verification { at: Stamp(72_000_000), lost: 81, ..Verification::default() });
-        for (condition, told) in [
+        for (condition, expected) in [
             ("primary != p", "a primary other than p (now: p)"),
             ("primary = p", "primary: p"),
             ("verdict(a) = sound", "a: no guaranteed write is lost"),
@@ -65,7 +65,7 @@ mod tests {
             ("lost <= 20", "acknowledged writes that are lost: at most 20 (at 01:12: 81)"),
             ("lost = 81", "acknowledged writes that are lost: 81, at 01:12"),
         ] {
-            assert_eq!(condition.parse::<Condition>().unwrap().as_goal(model.first()), told);
+            assert_eq!(condition.parse::<Condition>().unwrap().as_goal(model.first()), expected);
         }
     }
 }

@@ -5,26 +5,26 @@ use std::fmt;
 use crate::model::basics::terms::{Stream, SyncState, WalStatus};
 use crate::model::basics::text::size;
 use crate::model::basics::units::Dimension;
-use crate::model::failover::handover::Split;
+use crate::model::failover::handover::PhaseTimes;
 use crate::model::failover::lineage::Rejoined;
 use crate::model::lessons::condition::words;
-use crate::model::network::links::{End, Traffic};
+use crate::model::network::links::{LinkEnd, Traffic};
 use crate::model::nodes::sample::{NodeState, Role, Sample};
 use crate::model::nodes::slots::Slot;
 use crate::model::nodes::sql_result::SqlResult;
-use crate::model::nodes::sql_sessions::Session;
-use crate::model::nodes::standby_settings::Pause;
+use crate::model::nodes::sql_sessions::SqlSessionStatus;
+use crate::model::nodes::standby_settings::PauseReason;
 use crate::model::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
-use crate::model::replication::status::{Link, Rung};
-use crate::model::work::comparison::{Column, find_figure};
+use crate::model::replication::status::{LinkStatus, StandbyStatus};
+use crate::model::work::comparison::{ComparisonColumn, find_value};
 use crate::model::work::ledger;
-use crate::model::work::readers::Tally;
-use crate::model::work::verdict::{NodeTally, Side};
+use crate::model::work::readers::ReadStats;
+use crate::model::work::verdict::{NodeTally, SplitBrainSide};
 use crate::model::{Model, Node, NodeName};
 
 /// The value of a quantity.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Value {
+pub enum QuantityValue {
     /// A number, in the base unit of its quantity: bytes, milliseconds, writes.
     Number(f64),
     /// A word.
@@ -35,7 +35,7 @@ pub enum Value {
     Unknown,
 }
 
-impl fmt::Display for Value {
+impl fmt::Display for QuantityValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Number(n) if n.fract() == 0.0 => write!(f, "{n:.0}"),
@@ -50,7 +50,7 @@ impl fmt::Display for Value {
 
 /// The kind of argument that a quantity takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Of {
+pub enum ArgumentKind {
     /// The lab, or a group: `name` or `name(group)`.
     Lab,
     /// A node: `name(node)`.
@@ -61,7 +61,7 @@ pub enum Of {
     Case,
 }
 
-impl Of {
+impl ArgumentKind {
     /// What must stand in the parentheses; None if nothing must.
     pub fn word(self) -> Option<&'static str> {
         match self {
@@ -74,25 +74,25 @@ impl Of {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Read {
-    Lab(fn(Model) -> Value),
-    Node(fn(Model, &Node) -> Value),
-    Session(fn(&Session) -> Value),
-    Case(Column),
+enum ValueReader {
+    Lab(fn(Model) -> QuantityValue),
+    Node(fn(Model, &Node) -> QuantityValue),
+    Session(fn(&SqlSessionStatus) -> QuantityValue),
+    Case(ComparisonColumn),
 }
 
 /// A quantity that conditions can use.
 #[derive(Debug)]
 pub struct Quantity {
     pub name: &'static str,
-    pub of: Of,
+    pub of: ArgumentKind,
     /// What it is measured in.
     pub dimension: Dimension,
     /// The text on the screen: `@` stands for the node, session or case, `#` for the value.
-    pub(super) sentence: &'static str,
+    pub(super) template: &'static str,
     /// What it means.
     pub help: &'static str,
-    read: Read,
+    read: ValueReader,
 }
 
 /// Names are unique.
@@ -104,71 +104,71 @@ impl PartialEq for Quantity {
 
 impl Quantity {
     /// A value with its unit.
-    pub fn shown(&self, value: &Value) -> String {
+    pub fn format_value(&self, value: &QuantityValue) -> String {
         match (value, self.dimension) {
-            (Value::Number(_), Dimension::Time) => format!("{value} ms"),
-            (Value::Number(n), Dimension::Bytes) => size(n.max(0.0) as u64),
+            (QuantityValue::Number(_), Dimension::Time) => format!("{value} ms"),
+            (QuantityValue::Number(n), Dimension::Bytes) => size(n.max(0.0) as u64),
             _ => value.to_string(),
         }
     }
 
     /// A value in a sentence for the screen.
-    pub fn in_words(&self, of: Option<&NodeName>, value: &Value) -> String {
-        if let (Value::Unknown, Some(of), false) = (value, of, self.sentence.contains(": #")) {
+    pub fn describe(&self, of: Option<&NodeName>, value: &QuantityValue) -> String {
+        if let (QuantityValue::Unknown, Some(of), false) = (value, of, self.template.contains(": #")) {
             return format!("{} of {of}: unknown", self.name.replace('_', " "));
         }
-        self.sentence_with(of, &self.value_in_words(value))
+        self.fill_template(of, &self.format_rounded(value))
     }
 
     /// A value alone, for the screen: rounded, with its unit.
-    pub(super) fn value_in_words(&self, value: &Value) -> String {
+    pub(super) fn format_rounded(&self, value: &QuantityValue) -> String {
         let rounded = |n: f64| if n < 10.0 { (n * 10.0).round() / 10.0 } else { n.round() };
         match (value, self.dimension) {
-            (Value::Number(ms), Dimension::Time) if *ms >= 1_000.0 => format!("{:.1} s", ms / 1e3),
-            (Value::Number(n), Dimension::Time | Dimension::Count) => self.shown(&Value::Number(rounded(*n))),
-            _ => self.shown(value),
+            (QuantityValue::Number(ms), Dimension::Time) if *ms >= 1_000.0 => format!("{:.1} s", ms / 1e3),
+            (QuantityValue::Number(n), Dimension::Time | Dimension::Count) => self.format_value(&QuantityValue::Number(rounded(*n))),
+            _ => self.format_value(value),
         }
     }
 
     /// Its sentence with these words as the value.
-    pub(super) fn sentence_with(&self, of: Option<&NodeName>, value: &str) -> String {
+    pub(super) fn fill_template(&self, of: Option<&NodeName>, value: &str) -> String {
         let of = of.map_or("", |name| name.as_str());
         // A case is named by words, with `_` between them.
-        let of = if self.of == Of::Case { of.replace('_', " ") } else { of.to_owned() };
-        self.sentence.replace('@', &of).replace('#', value)
+        let of = if self.of == ArgumentKind::Case { of.replace('_', " ") } else { of.to_owned() };
+        self.template.replace('@', &of).replace('#', value)
     }
 
     /// Its value now; `of` is the node, session or case argument.
-    pub fn now(&self, model: Model, of: Option<&NodeName>) -> Value {
+    pub fn now(&self, model: Model, of: Option<&NodeName>) -> QuantityValue {
         match self.read {
-            Read::Lab(read) => read(model),
-            Read::Node(read) => match (of.and_then(|name| model.node(name)), self.name) {
+            ValueReader::Lab(read) => read(model),
+            ValueReader::Node(read) => match (of.and_then(|name| model.node(name)), self.name) {
                 (Some(node), _) => read(model, node),
                 (None, "state") => text("gone"),
                 (None, "reachable") => yes_no(false),
-                (None, _) => Value::Unknown,
+                (None, _) => QuantityValue::Unknown,
             },
-            Read::Session(read) => of.and_then(|n| model.shared.sessions.get(n)).map_or(Value::Unknown, read),
-            Read::Case(column) => number(of.and_then(|name| find_figure(&model.shared.measured, name, column))),
+            ValueReader::Session(read) => of.and_then(|n| model.shared.sessions.get(n)).map_or(QuantityValue::Unknown, read),
+            ValueReader::Case(column) => number(of.and_then(|name| find_value(&model.shared.comparisons, name, column))),
         }
     }
 }
 
-/// A row has the name, [`Of`], the dimension, the sentence for the screen, the help, and how the value is read.
+/// A row has the name, [`ArgumentKind`], the dimension, the sentence for the screen, the help, and how the value is read.
 macro_rules! quantities {
     ($($name:literal $of:ident $dim:ident $sentence:literal $help:literal => $read:expr;)*) => {
         /// All quantities.
-        pub const QUANTITIES: &[Quantity] = &[$(Quantity { name: $name, of: Of::$of, dimension: Dimension::$dim, sentence: $sentence, help: $help, read: Read::$of($read) }),*];
+        pub const QUANTITIES: &[Quantity] = &[$(Quantity { name: $name, of: ArgumentKind::$of, dimension: Dimension::$dim, template: $sentence, help: $help, read: ValueReader::$of($read) }),*];
     };
 }
 
 quantities! {
     "state" Node Text "@ is #" "created, running, frozen, down, gone or unknown" => |_, n| text(state_word(n));
     "role" Node Text "@ is a #" "primary or standby, by its last answer" => |_, n| text(sample(n).map(|s| match s.role { Role::Primary => "primary", Role::Standby => "standby" }));
-    "link" Node Text "link of @: #" "streaming, catchup, last-known, disconnected or forked, as its upstream has it" => |m, n| text(link_word(&m.rung(n).link));
-    "sync_state" Node Text "@ in the rule: #" "async, potential, sync or quorum" => |m, n| text(m.rung(n).sync_state.map(SyncState::word));
-    "replay_lag" Node Bytes "@ is # behind" "bytes that replay is behind the upstream" => |m, n| count(m.rung(n).behind);
-    "replay_age" Node Time "@ is behind by a time of #" "time that replay is behind the upstream" => |m, n| number(m.rung(n).lag_us.map(|us| us as f64 / 1e3));
+    "link" Node Text "link of @: #" "streaming, catchup, last-known, disconnected or forked, as its upstream has it" => |m, n| text(link_word(&m.standby_status(n).link));
+    "sync_state" Node Text "@ in the rule: #" "async, potential, sync or quorum" => |m, n| text(m.standby_status(n).sync_state.map(SyncState::word));
+    "replay_lag" Node Bytes "@ is # behind" "bytes that replay is behind the upstream" => |m, n| count(m.standby_status(n).behind);
+    "replay_age" Node Time "@ is behind by a time of #" "time that replay is behind the upstream" => |m, n| number(m.standby_status(n).lag_us.map(|us| us as f64 / 1e3));
     "sender_gives_up" Node Time "the upstream of @ gives up on it in #" "time until its upstream gives up on the silent standby (wal_sender_timeout)" => |m, n| count(m.sender_countdown(n).and_then(|c| c.left_ms()));
     "receiver_gives_up" Node Time "@ gives up on its upstream in #" "time until the standby gives up on its silent upstream (wal_receiver_timeout)" => |m, n| count(m.receiver_countdown(n).and_then(|c| c.left_ms()));
     "slot_status" Node Text "slot of @: #" "wal_status of its slot on its upstream: reserved, extended, unreserved or lost" => |m, n| text(slot(m, n).and_then(|s| s.row.wal_status).map(WalStatus::word));
@@ -177,11 +177,11 @@ quantities! {
     "ready_slots" Node Count "slots that @ would keep as a primary: #" "copies of subscriptions' slots on the standby that would outlast its promotion (PostgreSQL 17 and later)" => |_, n| count(sample(n).map(|s| s.slots.iter().filter(|slot| slot.copy == Some(true)).count() as u64));
     "lsn" Node Text "@ is at #" "where it is in the WAL: written by a primary, replayed by a standby" => |_, n| text(sample(n).map(position).as_deref());
     "timeline" Node Count "@ is on timeline #" "the timeline it is on" => |_, n| count(sample(n).map(|s| u64::from(s.timeline)));
-    "replay_paused" Node Text "replay on @ is paused: #" "yes or no" => |_, n| sample(n).map_or(Value::Unknown, |s| yes_no(s.replay_paused));
+    "replay_paused" Node Text "replay on @ is paused: #" "yes or no" => |_, n| sample(n).map_or(QuantityValue::Unknown, |s| yes_no(s.replay_paused));
     "replay_paused_by" Node Text "replay on @ is paused by: #" "nobody, person (`replay pause`, or its function) or postgresql (a setting is lower than on the primary)" => |m, n| text(sample(n).and_then(|_| paused_by(m, n)));
-    "idle" Node Text "@ is idle: #" "yes when nothing but the heartbeat is written and nothing is behind" => |m, n| yes_no(m.rung(n).idle);
+    "idle" Node Text "@ is idle: #" "yes when nothing but the heartbeat is written and nothing is behind" => |m, n| yes_no(m.standby_status(n).idle);
     "reachable" Node Text "@ answers SQL: #" "whether SQL answers" => |_, n| yes_no(n.answers());
-    "streaming" Lab Count "streaming standbys: #" "standbys that stream from the server that the clients write to" => |m| standbys(m, |r| r.link == Link::Connected(Stream::Streaming));
+    "streaming" Lab Count "streaming standbys: #" "standbys that stream from the server that the clients write to" => |m| standbys(m, |r| r.link == LinkStatus::Connected(Stream::Streaming));
     "lagging" Lab Count "standbys that are behind: #" "standbys of that server that have not replayed all that it has written" => |m| standbys(m, |r| r.behind != Some(0));
     "rule" Lab Text "rule: #" "synchronous_standby_names of the server that the clients write to, or off" => |m| text(m.serving_rule_text().map(|rule| if rule.is_empty() { "off" } else { rule }));
     "level" Lab Text "synchronous_commit: #" "synchronous_commit of the writer" => |m| text(m.writer.plan.level.word());
@@ -192,7 +192,7 @@ quantities! {
     "failed" Lab Count "writes refused: #" "writes refused" => |m| count(m.ledger.counts().failed);
     "unknown" Lab Count "writes without an answer: #" "writes without an answer" => |m| count(m.ledger.counts().unknown);
     "pending" Lab Count "writes in progress: #" "writes in progress" => |m| count(m.ledger.counts().pending);
-    "commits_per_s" Lab Count "commits per second: #" "commits that return per second, over the last pulse" => |m| Value::Number(commits_per_second(m));
+    "commits_per_s" Lab Count "commits per second: #" "commits that return per second, over the last pulse" => |m| QuantityValue::Number(commits_per_second(m));
     "p50" Lab Time "median commit latency: #" "median commit latency, over the last pulse" => |m| micros(m.writer.pulse.p50_us);
     "p99" Lab Time "99th percentile of commit latency: #" "99th percentile of commit latency, over the last pulse" => |m| micros(m.writer.pulse.p99_us);
     "lost" Lab Count "acknowledged writes that are lost: #" "acknowledged writes that the primary lacked at the last verify" => |m| count(m.verification.as_ref().map(|v| v.lost));
@@ -211,12 +211,12 @@ quantities! {
     "handover" Lab Text "last handover: #" "none, waiting (for standbys), running, done or failed: the last failover or switchover" => |m| text(handover_word(m));
     "waits_for" Lab Text "the election waits for: #" "the standbys that the election waits for" => |m| text(m.handover().map(|h| h.waits_for.join(" ")).as_deref());
     "primaries" Lab Count "running primaries: #" "running nodes of the cluster that call themselves primary" => |m| count(primaries(m) as u64);
-    "thrown_away" Node Count "rows discarded when @ rejoined: #" "rows of the writer that only this node had when it last rejoined" => |m, n| count(rejoin(m, n).and_then(|r| r.only.as_ref().ok()).map(ledger::count));
-    "came_back" Node Text "@ rejoined: #" "straight, rewound or rebuilt: how it last rejoined" => |m, n| text(rejoin(m, n).map(|r| r.road.word()));
+    "discarded" Node Count "rows discarded when @ rejoined: #" "rows of the writer that only this node had when it last rejoined" => |m, n| count(rejoin(m, n).and_then(|r| r.only.as_ref().ok()).map(ledger::count));
+    "rejoin_method" Node Text "@ rejoined: #" "straight, rewound or rebuilt: how it last rejoined" => |m, n| text(rejoin(m, n).map(|r| r.method.word()));
     "sql_value" Lab Text "the query returns: #" "the first column of the first row that the last `sql` gave" => |m| text(last_sql(m).and_then(first_value));
     "sql_rows" Lab Count "rows that the query returns: #" "how many rows the last `sql` gave" => |m| count(last_sql(m).map(row_count));
     "sqlstate" Lab Text "SQLSTATE: #" "the error code of the last `sql`, or ok" => |m| text(last_sql(m).map(sqlstate));
-    "exam" Lab Text "exam: #" "none, or the last trial of `exam` with running, passed, failed or skipped: `exam = cut passed`" => |m| m.shared.exam.as_ref().map_or(text("none"), |(trial, grade, _)| Value::Text(format!("{trial} {}", grade.word())));
+    "exam" Lab Text "exam: #" "none, or the last trial of `exam` with running, passed, failed or skipped: `exam = cut passed`" => |m| m.shared.exam.as_ref().map_or(text("none"), |(trial, grade, _)| QuantityValue::Text(format!("{trial} {}", grade.word())));
     "exam_reason" Lab Text "the exam says: #" "why that trial ended so" => |m| text(m.shared.exam.as_ref().map(|(.., why)| why.as_str()));
     "faults" Lab Count "faults: #" "active link and node faults" => |m| count(m.faults().len() as u64);
     "client_bytes" Node Bytes "between the clients and @: #" "what went to the node and back over the clients' link, while a relay carries it" => |m, n| count(clients(m, n).map(|t| t.up.bytes + t.down.bytes));
@@ -228,7 +228,7 @@ quantities! {
     "slowest" Lab Time "slowest commit: #" "the longest commit latency, over the last pulse" => |m| micros(m.writer.pulse.max_us);
     "rows" Node Count "rows of the writer on @: #" "rows of the writer that the node had at the last verify" => |m, n| count(tally(m, n).map(|t| t.rows));
     "differing" Lab Count "rows that differ: #" "writer rows present on only one of the two: a node or the primary; over all nodes, at the last verify" => |m| count(differing(m));
-    "strays" Lab Count "rows that no client tried to write: #" "rows of the writer on the primary that no client tried to write, at the last verify" => |m| count(m.verification.as_ref().filter(|v| v.judged).map(|v| v.strays));
+    "unexpected_rows" Lab Count "rows that no client tried to write: #" "rows of the writer on the primary that no client tried to write, at the last verify" => |m| count(m.verification.as_ref().filter(|v| v.evaluated).map(|v| v.strays));
     "elections_safe" Lab Text "elections safe: #" "no once an election was not covered by enough answers, or a laggard was promoted" => |m| yes_no(m.unsafe_election.is_none());
     "only_here" Node Count "rows that only @ has: #" "rows that this one of two primaries has to itself, at the last verify" => |m, n| count(side(m, n).map(|s| ledger::count(&s.only)));
     "log" Node Lines "@ logged: #" "the lines it has logged since the lesson's last action started; compare with ~ (one has it) or !~ (none has)" => words::log_lines;
@@ -236,9 +236,9 @@ quantities! {
     "session_value" Session Text "session @ got: #" "the first column of the first row of its last statement" => |s| text(s.result.as_ref().and_then(first_value));
     "session_rows" Session Count "rows that session @ got: #" "how many rows its last statement gave" => |s| count(s.result.as_ref().map(row_count));
     "session_error" Session Text "SQLSTATE in session @: #" "the error code of its last statement, or ok" => |s| text(s.result.as_ref().map(sqlstate));
-    "session_notice" Session Lines "notice in session @: #" "what its last statement brought as notices and warnings" => |s| s.result.as_ref().map_or(Value::Unknown, |r| Value::Lines(r.notices.clone()));
-    "inflows" Lab Count "groups whose writes arrive: #" "other groups whose writes arrive here" => |m| count(m.incoming().filter(|subscription| subscription.state == SubscriptionState::Flows).count() as u64);
-    "inflow_age" Lab Time "the newest write from elsewhere is # old" "how old the newest is that has arrived, of the group whose writes come latest" => |m| micros(m.incoming().map(|subscription| subscription.age_us).max_by_key(|age| age.unwrap_or(u64::MAX)).flatten());
+    "session_notice" Session Lines "notice in session @: #" "what its last statement brought as notices and warnings" => |s| s.result.as_ref().map_or(QuantityValue::Unknown, |r| QuantityValue::Lines(r.notices.clone()));
+    "streaming_subscriptions" Lab Count "groups whose writes arrive: #" "other groups whose writes arrive here" => |m| count(m.incoming().filter(|subscription| subscription.state == SubscriptionState::Streaming).count() as u64);
+    "subscription_lag" Lab Time "the newest write from elsewhere is # old" "how old the newest is that has arrived, of the group whose writes come latest" => |m| micros(m.incoming().map(|subscription| subscription.age_us).max_by_key(|age| age.unwrap_or(u64::MAX)).flatten());
     "not_arrived" Lab Count "writes not arrived: #" "acknowledged writes of other groups that had not arrived here at the last verify" => |m| incoming(m, |subscription| subscription.missing.map(|(_, n)| n));
     "copies" Lab Text "copies of two groups: #" "converged, diverged or unknown (changes are in transit), at the last conflict, diff or resolve" => |m| text(m.shared.copies.as_ref().map(|(_, copies)| copies.word()));
     "overwritten" Lab Count "changes to shared rows that lost a conflict here: #" "changes to shared rows that lost a conflict here, at the last verify" => |m| count(m.verification.as_ref().and_then(|v| v.written.as_ref()).map(|all| all.iter().map(|of| of.lost).sum::<u64>()));
@@ -253,51 +253,51 @@ quantities! {
     "stale_age" Lab Time "age of the oldest missing write: #" "age of the oldest acknowledged write that a read lacked" => |m| reads(m, |t| t.oldest_us.div_ceil(1_000));
     "reads_of" Node Count "reads of @: #" "reads that the node answered, since the readers were asked last" => |m, n| count(m.readers.nodes.get(&n.name).map(|t| t.reads));
     "stale_of" Node Count "stale reads of @: #" "those of them that lacked an acknowledged write" => |m, n| count(m.readers.nodes.get(&n.name).map(|t| t.stale));
-    "seen_after" Node Time "99 of 100 reads of @ show all writes after #" "the age from which writes are visible: 99 of 100 reads on the node show every write at least this old" => |m, n| micros(m.readers.nodes.get(&n.name).and_then(|t| t.shown_after(99)));
-    "far" Case Time "@, 80 ms a round trip: #" "time that this case of `compare statements` took with a round trip of 80 ms" => Column::Far;
-    "expected" Case Time "@, expected time: #" "expected time: its round trips times 80 ms, plus its time on a link without delay" => Column::Expected;
-    "trips" Case Count "round trips of @: #" "its round trips" => Column::Trips;
-    "rate_of" Case Count "@: # per second" "reads or commits a second of this case of `compare reads` or `compare rules`" => Column::Rate;
-    "times_of" Case Count "reads with @, compared with one server: # times as many" "reads a second of this case of `compare reads`, divided by those of one server" => Column::Times;
-    "writes_of" Case Count "after reads from @: # writes per second" "writes a second on the primary, measured after the reads of this case" => Column::Writes;
-    "median" Case Time "median commit, @: #" "median commit latency under this rule of `compare rules`" => Column::Median;
-    "would_lose" Case Count "@: # acknowledged writes on no other server" "acknowledged writes that no standby had when the primary was cut off under this rule" => Column::Lost;
-    "without_one" Case Count "commits per second with a standby down, @: #" "commits a second under this rule while one standby is down" => Column::WithoutOne;
-    "unseen" Case Count "of 100 own writes not yet seen, @: #" "of 100 writes, those that a standby did not show right after the commit under this rule" => Column::Unseen;
-    "wal_of" Case Bytes "@: # for each changed row" "bytes for each changed row of this case of `compare wal`" => Column::PerRow;
-    "write_of" Case Time "a write from @ takes #" "time that a client of this region waits for a write, by `compare regions`" => Column::Write;
-    "read_of" Case Time "a read from @ takes #" "time that a client of this region waits for a read from the nearest server" => Column::Read;
-    "at_risk" Case Time "@: writes younger than # are in no other region yet" "writes of this region that have not reached any other region are younger than this" => Column::AtRisk;
+    "seen_after" Node Time "99 of 100 reads of @ show all writes after #" "the age from which writes are visible: 99 of 100 reads on the node show every write at least this old" => |m, n| micros(m.readers.nodes.get(&n.name).and_then(|t| t.visible_after(99)));
+    "far" Case Time "@, 80 ms a round trip: #" "time that this case of `compare statements` took with a round trip of 80 ms" => ComparisonColumn::Far;
+    "expected" Case Time "@, expected time: #" "expected time: its round trips times 80 ms, plus its time on a link without delay" => ComparisonColumn::Expected;
+    "trips" Case Count "round trips of @: #" "its round trips" => ComparisonColumn::Trips;
+    "rate_of" Case Count "@: # per second" "reads or commits a second of this case of `compare reads` or `compare rules`" => ComparisonColumn::Rate;
+    "times_of" Case Count "reads with @, compared with one server: # times as many" "reads a second of this case of `compare reads`, divided by those of one server" => ComparisonColumn::Times;
+    "writes_of" Case Count "after reads from @: # writes per second" "writes a second on the primary, measured after the reads of this case" => ComparisonColumn::Writes;
+    "median" Case Time "median commit, @: #" "median commit latency under this rule of `compare rules`" => ComparisonColumn::Median;
+    "would_lose" Case Count "@: # acknowledged writes on no other server" "acknowledged writes that no standby had when the primary was cut off under this rule" => ComparisonColumn::Lost;
+    "without_one" Case Count "commits per second with a standby down, @: #" "commits a second under this rule while one standby is down" => ComparisonColumn::WithoutOne;
+    "unseen" Case Count "of 100 own writes not yet seen, @: #" "of 100 writes, those that a standby did not show right after the commit under this rule" => ComparisonColumn::Unseen;
+    "wal_of" Case Bytes "@: # for each changed row" "bytes for each changed row of this case of `compare wal`" => ComparisonColumn::PerRow;
+    "write_of" Case Time "a write from @ takes #" "time that a client of this region waits for a write, by `compare regions`" => ComparisonColumn::Write;
+    "read_of" Case Time "a read from @ takes #" "time that a client of this region waits for a read from the nearest server" => ComparisonColumn::Read;
+    "at_risk" Case Time "@: writes younger than # are in no other region yet" "writes of this region that have not reached any other region are younger than this" => ComparisonColumn::AtRisk;
     "clients_at" Lab Text "the clients write to: #" "the node that the clients write to, or the group to which they went because their own has no server left" => |m| text(m.writer.away.as_ref().or(m.writer.plan.target.as_ref()).map(NodeName::as_str));
     "primary" Lab Text "primary: #" "the node that the lab considers the primary" => |m| text(m.primary.as_ref().map(NodeName::as_str));
 }
 
-fn number(known: Option<f64>) -> Value {
-    known.map_or(Value::Unknown, Value::Number)
+fn number(known: Option<f64>) -> QuantityValue {
+    known.map_or(QuantityValue::Unknown, QuantityValue::Number)
 }
 
-fn count(known: impl Into<Option<u64>>) -> Value {
+fn count(known: impl Into<Option<u64>>) -> QuantityValue {
     number(known.into().map(|n| n as f64))
 }
 
 /// Microseconds, as a value in milliseconds.
-fn micros(known: Option<u64>) -> Value {
+fn micros(known: Option<u64>) -> QuantityValue {
     number(known.map(|us| us as f64 / 1e3))
 }
 
-fn text<'a>(known: impl Into<Option<&'a str>>) -> Value {
-    known.into().map_or(Value::Unknown, |word| Value::Text(word.to_owned()))
+fn text<'a>(known: impl Into<Option<&'a str>>) -> QuantityValue {
+    known.into().map_or(QuantityValue::Unknown, |word| QuantityValue::Text(word.to_owned()))
 }
 
-fn yes_no(is: bool) -> Value {
+fn yes_no(is: bool) -> QuantityValue {
     text(if is { "yes" } else { "no" })
 }
 
-fn reads(model: Model, of: fn(&Tally) -> u64) -> Value {
+fn reads(model: Model, of: fn(&ReadStats) -> u64) -> QuantityValue {
     count(model.readers.plan.as_ref().map(|_| of(&model.readers.all())))
 }
 
-fn incoming(model: Model, of: fn(&SubscriptionStatus) -> Option<u64>) -> Value {
+fn incoming(model: Model, of: fn(&SubscriptionStatus) -> Option<u64>) -> QuantityValue {
     count(model.incoming().map(of).sum::<Option<u64>>())
 }
 
@@ -308,16 +308,16 @@ fn tally<'a>(model: Model<'a>, node: &Node) -> Option<&'a NodeTally> {
 
 /// None if a node could not be read.
 fn differing(model: Model) -> Option<u64> {
-    let nodes = &model.verification.as_ref().filter(|v| v.judged)?.nodes;
-    nodes.values().map(|tally| tally.unreadable.is_none().then_some(tally.apart)).sum()
+    let nodes = &model.verification.as_ref().filter(|v| v.evaluated)?.nodes;
+    nodes.values().map(|tally| tally.unreadable.is_none().then_some(tally.differing)).sum()
 }
 
-fn split(model: Model, part: fn(&Split) -> Option<f64>) -> Value {
-    number(model.handovers.last().and_then(|h| part(&h.split())))
+fn split(model: Model, part: fn(&PhaseTimes) -> Option<f64>) -> QuantityValue {
+    number(model.handovers.last().and_then(|h| part(&h.phase_times())))
 }
 
 /// What only this primary has, if the last `verify` read two.
-fn side<'a>(model: Model<'a>, node: &Node) -> Option<&'a Side> {
+fn side<'a>(model: Model<'a>, node: &Node) -> Option<&'a SplitBrainSide> {
     model.group.verification.as_ref()?.sides.get(&node.name)
 }
 
@@ -358,13 +358,13 @@ fn position(sample: &Sample) -> String {
 fn paused_by(model: Model, node: &Node) -> Option<&'static str> {
     match model.pause_of(node) {
         None => Some("nobody"),
-        Some(Pause::Unknown) => None,
+        Some(PauseReason::Unknown) => None,
         Some(pause) => Some(pause.word()),
     }
 }
 
 fn clients<'a>(model: Model<'a>, node: &Node) -> Option<&'a Traffic> {
-    model.shared.traffic.iter().find(|t| !t.programs && t.from == End::Client && t.to.node() == Some(&node.name))
+    model.shared.traffic.iter().find(|t| !t.external && t.from == LinkEnd::Client && t.to.node() == Some(&node.name))
 }
 
 fn last_sql(model: Model<'_>) -> Option<&SqlResult> {
@@ -394,22 +394,22 @@ fn state_word(node: &Node) -> &'static str {
 }
 
 /// Counts standbys of the server that the clients write to.
-fn standbys(model: Model, counts: fn(&Rung) -> bool) -> Value {
-    let Some(server) = serving(model) else { return Value::Unknown };
-    count(model.ladder().iter().filter(|r| r.upstream.as_ref() == Some(&server.name) && counts(r)).count() as u64)
+fn standbys(model: Model, counts: fn(&StandbyStatus) -> bool) -> QuantityValue {
+    let Some(server) = serving(model) else { return QuantityValue::Unknown };
+    count(model.replication_status().iter().filter(|r| r.upstream.as_ref() == Some(&server.name) && counts(r)).count() as u64)
 }
 
 fn slot(model: Model, node: &Node) -> Option<Slot> {
     model.slot_of(node).filter(|slot| slot.fresh)
 }
 
-fn link_word(link: &Link) -> Option<&'static str> {
+fn link_word(link: &LinkStatus) -> Option<&'static str> {
     match link {
-        Link::Connected(state) => Some(state.word()),
-        Link::LastKnown { .. } => Some("last-known"),
-        Link::Disconnected => Some("disconnected"),
-        Link::Forked => Some("forked"),
-        Link::Unseen => None,
+        LinkStatus::Connected(state) => Some(state.word()),
+        LinkStatus::LastKnown { .. } => Some("last-known"),
+        LinkStatus::Disconnected => Some("disconnected"),
+        LinkStatus::Forked => Some("forked"),
+        LinkStatus::Unseen => None,
     }
 }
 

@@ -2,8 +2,8 @@
 
 use crate::model::basics::terms::{CommitLevel, SyncState, WalStatus};
 use crate::model::commands::nearest;
-use crate::model::lessons::condition::{Cmp, Dimension, Quantity, Value};
-use crate::model::{Logged, Model, Node, NodeName};
+use crate::model::lessons::condition::{Comparison, Dimension, Quantity, QuantityValue};
+use crate::model::{LogEntry, Model, Node, NodeName};
 
 const WORDS: &[(&str, &[&str])] = &[
     ("state", &["created", "running", "frozen", "down", "gone", "unknown"]),
@@ -19,7 +19,7 @@ const WORDS: &[(&str, &[&str])] = &[
     ("level", CommitLevel::WORDS),
     ("verdict", &["sound", "unknown", "broken"]),
     ("handover", &["none", "waiting", "running", "done", "failed"]),
-    ("came_back", &["straight", "rewound", "rebuilt"]),
+    ("rejoin_method", &["straight", "rewound", "rebuilt"]),
     ("session", &["running", "idle", "in_transaction", "failed", "closed"]),
 ];
 
@@ -43,7 +43,7 @@ pub(super) fn check_word(quantity: &str, word: &str) -> Result<(), String> {
 }
 
 /// Whether a quantity supports this comparison.
-pub(super) fn check_comparison(quantity: &Quantity, cmp: Cmp) -> Result<(), String> {
+pub(super) fn check_comparison(quantity: &Quantity, cmp: Comparison) -> Result<(), String> {
     match quantity.dimension {
         Dimension::Lines if !cmp.searches() => {
             Err(format!("`{}` is compared with ~ or !~: what one of its lines has, or none has", quantity.name))
@@ -56,20 +56,20 @@ pub(super) fn check_comparison(quantity: &Quantity, cmp: Cmp) -> Result<(), Stri
 }
 
 /// How a session may be named.
-pub const BAD_SESSION: &str = "a session's name is 1 to 32 of a-z, 0-9 and _, beginning with a letter, and no word of the commands (client, all, off, ...)";
+pub const SESSION_NAME_RULE: &str = "a session's name is 1 to 32 of a-z, 0-9 and _, beginning with a letter, and no word of the commands (client, all, off, ...)";
 
 /// A session's name has the form of a node's name.
 pub(super) fn session(text: &str) -> Result<NodeName, String> {
-    text.parse().map_err(|_| format!("`{text:.40}` is not valid: {BAD_SESSION}"))
+    text.parse().map_err(|_| format!("`{text:.40}` is not valid: {SESSION_NAME_RULE}"))
 }
 
 /// Whether the text or a line contains `part` (or none does), and the value that shows it.
-pub(super) fn search(now: Value, has: bool, part: &str) -> (bool, Value) {
+pub(super) fn search(now: QuantityValue, has: bool, part: &str) -> (bool, QuantityValue) {
     let found = match &now {
-        Value::Text(text) => text.contains(part).then(|| now.clone()),
-        Value::Lines(lines) => lines.iter().find(|l| l.contains(part)).map(|line| Value::Lines(vec![line.clone()])),
-        Value::Number(_) => None,
-        Value::Unknown => return (false, now),
+        QuantityValue::Text(text) => text.contains(part).then(|| now.clone()),
+        QuantityValue::Lines(lines) => lines.iter().find(|l| l.contains(part)).map(|line| QuantityValue::Lines(vec![line.clone()])),
+        QuantityValue::Number(_) => None,
+        QuantityValue::Unknown => return (false, now),
     };
     match found {
         Some(shown) => (has, shown),
@@ -78,12 +78,12 @@ pub(super) fn search(now: Value, has: bool, part: &str) -> (bool, Value) {
 }
 
 /// What a node has logged since the lesson's last action started; all lines that are kept if no lesson plays.
-pub(super) fn log_lines(model: Model, node: &Node) -> Value {
-    let since = model.shared.script.as_ref().map(|s| s.acted).unwrap_or_default();
-    Value::Lines(node.logs.iter().filter(|logged| logged.at >= since).map(log_line).collect())
+pub(super) fn log_lines(model: Model, node: &Node) -> QuantityValue {
+    let since = model.shared.script.as_ref().map(|s| s.action_started_at).unwrap_or_default();
+    QuantityValue::Lines(node.logs.iter().filter(|logged| logged.at >= since).map(log_line).collect())
 }
 
 /// A line of a log with its severity, as conditions see it.
-pub fn log_line(logged: &Logged) -> String {
+pub fn log_line(logged: &LogEntry) -> String {
     format!("{} {}", logged.line.severity, logged.line.text).trim().to_owned()
 }

@@ -1,24 +1,24 @@
 //! A step that runs SQL: once, or repeatedly until it returns the expected result.
 
-use crate::model::lessons::playing::Playing;
-use crate::model::lessons::script::{Query, in_a_line};
+use crate::model::lessons::playing::LessonRunner;
+use crate::model::lessons::script::{LessonQuery, summarize_result};
 
 /// The time between two attempts.
-const AGAIN_MS: u64 = 250;
+const RETRY_INTERVAL_MS: u64 = 250;
 
-impl Playing<'_> {
+impl LessonRunner<'_> {
     /// Runs the query, or keeps waiting for it.
-    pub(super) fn run_query(&mut self, query: &Query) -> bool {
+    pub(super) fn run_query(&mut self, query: &LessonQuery) -> bool {
         let sql = &query.sql;
-        let waited = self.now().ms_since(self.step_began());
+        let waited = self.now().ms_since(self.step_started_at());
         let tries = self.script().progress.index();
         let Some(ops) = self.script().progress.ops() else {
-            return waited >= tries as u64 * AGAIN_MS && self.begin_query(query, tries);
+            return waited >= tries as u64 * RETRY_INTERVAL_MS && self.start_query(query, tries);
         };
         let is_overdue = query.within_ms.is_some_and(|ms| waited >= ms);
         let logged = if is_overdue { self.last_logged(Some(&sql.node)) } else { String::new() };
-        if self.is_under_way(ops) {
-            return match &self.script().amiss {
+        if self.is_in_progress(ops) {
+            return match &self.script().last_mismatch {
                 // A statement without a limit of its own has the console's.
                 _ if !is_overdue => false,
                 // An earlier attempt had an answer: what was wrong with that is reported. Only this last one is late.
@@ -27,31 +27,31 @@ impl Playing<'_> {
             };
         }
         if let Some(why) = self.first_error(ops) {
-            return self.act_failed(format!("{sql}: {why}"));
+            return self.action_failed(format!("{sql}: {why}"));
         }
-        let Some(got) = ops.iter().find_map(|id| self.lab.shared.answers.get(id)) else {
+        let Some(got) = ops.iter().find_map(|id| self.lab.shared.sql_results.get(id)) else {
             return self.finish(false, format!("{sql}: no answer"));
         };
-        let Some(why) = query.wanted.mismatch(got) else { return self.act_succeeded(in_a_line(got)) };
+        let Some(why) = query.expected.mismatch(got) else { return self.action_succeeded(summarize_result(got)) };
         // Without a reader a wrong result doesn't stop the lesson. An unexpected error does: it has changed the lesson's course.
-        let is_only_wrong = got.error.is_none() || query.wanted.error.is_some();
+        let is_only_wrong = got.error.is_none() || query.expected.error.is_some();
         if query.within_ms.is_some() && !is_overdue {
-            self.script_mut().amiss = is_only_wrong.then_some(why);
-            return self.go_on_with(tries + 1, None);
+            self.script_mut().last_mismatch = is_only_wrong.then_some(why);
+            return self.continue_with(tries + 1, None);
         }
-        let goes_on = self.shows_solution() || (is_only_wrong && !self.script().by_hand);
+        let continues = self.shows_solution() || (is_only_wrong && !self.script().interactive);
         self.finish(false, format!("{why} after {waited} ms{logged}"));
-        goes_on || self.end_early()
+        continues || self.end_early()
     }
 
-    fn begin_query(&mut self, query: &Query, tries: usize) -> bool {
+    fn start_query(&mut self, query: &LessonQuery, tries: usize) -> bool {
         if tries == 0 {
-            self.begin_act();
+            self.start_action();
         }
         match self.request(&query.sql.clone().into()) {
-            Ok(_) if query.background => self.act_succeeded(String::new()),
-            Ok(ops) => self.go_on_with(tries, Some(ops)),
-            Err(why) => self.act_failed(format!("{}: {why}", query.sql)),
+            Ok(_) if query.background => self.action_succeeded(String::new()),
+            Ok(ops) => self.continue_with(tries, Some(ops)),
+            Err(why) => self.action_failed(format!("{}: {why}", query.sql)),
         }
     }
 }

@@ -2,16 +2,16 @@
 
 use crate::model::Lab;
 use crate::model::commands::Command;
-use crate::model::lab::journal::{Tone, Who};
+use crate::model::lab::journal::{Tone, Actor};
 use crate::model::lab::messages::{Effect, Playback};
-use crate::model::lessons::playing::Playing;
-use crate::model::lessons::script::{Jump, Progress, Step};
+use crate::model::lessons::playing::LessonRunner;
+use crate::model::lessons::script::{Jump, StepProgress, Step};
 
 /// Handles a playback key.
 pub fn key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
-    match Playing::of(lab) {
+    match LessonRunner::of(lab) {
         Some(playing) => playing.key(key),
-        None if key == Playback::Return => come_back(lab),
+        None if key == Playback::Return => resume(lab),
         None if key == Playback::Leave => leave(lab),
         None => {}
     }
@@ -20,71 +20,71 @@ pub fn key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
 
 /// The lesson's sessions stay open, so that it can be resumed.
 fn leave(lab: &mut Lab) {
-    lab.shared.set_aside = lab.shared.script.take();
-    if let Some(script) = &lab.shared.set_aside {
+    lab.shared.suspended_script = lab.shared.script.take();
+    if let Some(script) = &lab.shared.suspended_script {
         let text = format!("left the lesson \"{}\"; X resumes it", script.title);
-        lab.say(Who::You, Tone::Plain, text);
+        lab.log(Actor::User, Tone::Plain, text);
     }
 }
 
 /// Resumes the lesson where it was left. Its time limits restart.
-fn come_back(lab: &mut Lab) {
-    let Some(mut script) = lab.shared.set_aside.take() else { return };
+fn resume(lab: &mut Lab) {
+    let Some(mut script) = lab.shared.suspended_script.take() else { return };
     let now = lab.shared.now;
     let is_sql = script.step().and_then(Step::query).is_some();
     match &mut script.progress {
         // Repeated SQL restarts.
-        Progress::Doing { ops: None, .. } if is_sql => script.progress = Progress::Fresh,
-        Progress::Watching { since, held } => (*since, *held) = (now, None),
-        Progress::Doing { since, .. } | Progress::Reading(since) | Progress::Asking(since) | Progress::Yours(since) => {
+        StepProgress::Running { ops: None, .. } if is_sql => script.progress = StepProgress::NotStarted,
+        StepProgress::Watching { since, held } => (*since, *held) = (now, None),
+        StepProgress::Running { since, .. } | StepProgress::Reading(since) | StepProgress::Asking(since) | StepProgress::AwaitingLearner(since) => {
             *since = now;
         }
-        Progress::Fresh => {}
+        StepProgress::NotStarted => {}
     }
-    script.auto = script.auto.map(|_| now);
-    let anew = if script.over() { "" } else { "; it expects the cluster as it left it: [ rebuilds it" };
-    lab.say(Who::You, Tone::Plain, format!("back at the lesson \"{}\"{anew}", script.title));
+    script.autoplay_since = script.autoplay_since.map(|_| now);
+    let caveat = if script.is_over() { "" } else { "; it expects the cluster as it left it: [ rebuilds it" };
+    lab.log(Actor::User, Tone::Plain, format!("back at the lesson \"{}\"{caveat}", script.title));
     lab.shared.script = Some(script);
 }
 
-impl Playing<'_> {
+impl LessonRunner<'_> {
     fn key(mut self, key: Playback) {
         match key {
             Playback::Leave => leave(self.lab),
             Playback::Return => {}
-            Playback::Next => self.read_on(),
-            Playback::Back => self.read_back(),
+            Playback::Next => self.next_text(),
+            Playback::Back => self.previous_text(),
             Playback::Answer(choice) => self.answer(choice),
             Playback::Hint => self.hint(),
             Playback::Jump(chapter) => self.jump_to_chapter(chapter),
             Playback::Step(at) => self.jump(at.min(self.script().steps.len().saturating_sub(1))),
             Playback::Restart => self.restart(),
-            Playback::Auto => self.script_mut().auto = self.script().auto.is_none().then_some(self.now()),
+            Playback::Auto => self.script_mut().autoplay_since = self.script().autoplay_since.is_none().then_some(self.now()),
             Playback::Pace { faster } => self.script_mut().change_pace(faster),
         }
     }
 
-    fn read_on(&mut self) {
+    fn next_text(&mut self) {
         let now = self.now();
         let script = self.script_mut();
-        let is_learners_turn = matches!(script.progress, Progress::Yours(_));
+        let is_learners_turn = matches!(script.progress, StepProgress::AwaitingLearner(_));
         if let Some(at) = script.reread {
-            let next = (at + 1..script.stands_at()).find(|i| script.steps[*i].is_text());
-            script.reread = next.filter(|_| next != script.present_text());
+            let next = (at + 1..script.current_index()).find(|i| script.steps[*i].is_text());
+            script.reread = next.filter(|_| next != script.current_text());
             // The reading time restarts: the user comes from an earlier text.
-            script.auto = script.auto.map(|_| now);
-        } else if (is_learners_turn && script.meddled.is_some()) || script.stands_by(now).is_some() {
-            self.jump(self.script().stands_at());
+            script.autoplay_since = script.autoplay_since.map(|_| now);
+        } else if (is_learners_turn && script.interfering_command.is_some()) || script.suspended_by(now).is_some() {
+            self.jump(self.script().current_index());
         } else if is_learners_turn {
             // The lab runs the command.
-            script.progress = Progress::Doing { index: 0, ops: None, since: now };
-        } else if let (Progress::Reading(_), Some(step)) = (&script.progress, script.step()) {
+            script.progress = StepProgress::Running { index: 0, ops: None, since: now };
+        } else if let (StepProgress::Reading(_), Some(step)) = (&script.progress, script.step()) {
             let detail = step.reveals().map(|of| script.revealed(of)).unwrap_or_default();
             self.finish(true, detail);
         }
     }
 
-    fn read_back(&mut self) {
+    fn previous_text(&mut self) {
         let script = self.script_mut();
         let from = script.text_at().unwrap_or(0);
         script.reread = (0..from).rev().find(|i| script.steps[*i].is_text()).or(script.reread);
@@ -101,7 +101,7 @@ impl Playing<'_> {
 
     fn hint(&mut self) {
         let script = self.script_mut();
-        if script.can_show_way() {
+        if script.can_show_solution() {
             self.show_solution();
         } else if script.step().is_some_and(|step| step.hints.len() > script.hints) {
             script.hints += 1;
@@ -111,7 +111,7 @@ impl Playing<'_> {
 
     fn restart(&mut self) {
         let script = self.script_mut();
-        (script.began, script.hints_taken) = (None, 0);
+        (script.started_at, script.hints_taken) = (None, 0);
         (script.skipped, script.furthest) = (false, 0);
         script.answers.clear();
         self.jump(0);
@@ -129,14 +129,14 @@ impl Playing<'_> {
         let before = self.script().jump.clone();
         let what = if before.is_some() { "going instead" } else { "rebuilding the cluster and going" };
         // `reset_for_jump` waits for a reset that isn't this lesson's own, and resets again.
-        let reset = before.and_then(|jump| jump.reset).filter(|ops| self.is_under_way(ops));
+        let reset = before.and_then(|jump| jump.reset).filter(|ops| self.is_in_progress(ops));
         let script = self.script_mut();
         script.skipped |= to > script.here().max(script.furthest);
         script.jump = Some(Jump { to, reset });
         script.go_to(0);
         script.results.clear();
         script.statements.clear();
-        (script.meddled, script.strayed, script.shows_way) = (None, None, false);
+        (script.interfering_command, script.deviating_command, script.showing_solution) = (None, None, false);
         let name = match script.steps.get(to).and_then(|step| step.chapter.as_ref()) {
             _ if to == 0 => "the beginning".to_owned(),
             Some(chapter) => format!("\"{chapter}\""),
@@ -152,16 +152,16 @@ impl Playing<'_> {
             // Another reset is in progress: this lesson waits for its end, and then resets once more.
             None if self.lab.shared.is_resetting() => {}
             None => {
-                self.begin_act();
+                self.start_action();
                 match self.request(&Command::RESET) {
                     Ok(ops) => self.script_mut().jump = Some(Jump { to, reset: Some(ops) }),
-                    Err(why) => self.give_up_jump(&why),
+                    Err(why) => self.abort_jump(&why),
                 }
             }
-            Some(ops) if self.is_under_way(&ops) => {}
-            Some(ops) if let Some(why) = self.first_error(&ops) => self.give_up_jump(&why),
+            Some(ops) if self.is_in_progress(&ops) => {}
+            Some(ops) if let Some(why) = self.first_error(&ops) => self.abort_jump(&why),
             Some(_) => {
-                if !self.script().skims() {
+                if !self.script().is_fast_forwarding() {
                     self.script_mut().jump = None;
                 }
                 return true;
@@ -170,7 +170,7 @@ impl Playing<'_> {
         false
     }
 
-    fn give_up_jump(&mut self, why: &str) {
+    fn abort_jump(&mut self, why: &str) {
         let script = self.script_mut();
         (script.at, script.jump) = (script.at.max(script.steps.len()), None);
         self.say(Tone::Bad, format!("the lesson can't jump there: {why}"));

@@ -2,44 +2,44 @@
 
 use crate::model::lab::journal::Tone;
 use crate::model::lessons::condition::Condition;
-use crate::model::lessons::playing::Playing;
-use crate::model::lessons::playing::checks::Watched;
-use crate::model::lessons::script::Progress;
+use crate::model::lessons::playing::LessonRunner;
+use crate::model::lessons::playing::checks::WatchResult;
+use crate::model::lessons::script::StepProgress;
 
-impl Playing<'_> {
+impl LessonRunner<'_> {
     /// Whether the current step belongs to the lab's solution, and is left to the learner.
     pub(super) fn is_left_to_the_learner(&self) -> bool {
-        self.step().solves && self.script().is_read() && !self.script().shows_way
+        self.step().is_solution && self.script().is_interactive() && !self.script().showing_solution
     }
 
     /// Whether the current step belongs to a solution that the learner is shown. If it fails, the goal may still be reached.
     pub(super) fn shows_solution(&self) -> bool {
-        self.step().solves && self.script().shows_way
+        self.step().is_solution && self.script().showing_solution
     }
 
     /// Checks a goal. A learner has unlimited time.
     pub(super) fn check_goal(&mut self, conditions: &[Condition], within_ms: u64, during_ms: u64) -> bool {
         self.script_mut().met = conditions.iter().map(|condition| self.lab.check(condition).0).collect();
-        let is_learners = self.script().is_read() && !self.script().shows_way;
+        let is_learners = self.script().is_interactive() && !self.script().showing_solution;
         let moved = match self.watch(conditions, if is_learners { u64::MAX } else { within_ms }, during_ms) {
-            Watched::Waits => return false,
-            Watched::Held(seen) => self.finish_in_words(true, seen.detail, seen.wording),
+            WatchResult::Pending => return false,
+            WatchResult::Held(seen) => self.finish_with_summary(true, seen.detail, seen.wording),
             // The lab's solution began from the cluster as the learner had left it. The goal can still be reached.
-            Watched::Missed(_) if self.script().is_read() => {
+            WatchResult::Missed(_) if self.script().is_interactive() => {
                 self.say(Tone::Warn, "the lab's solution didn't reach the goal from here; `[` restarts the chapter");
-                self.script_mut().shows_way = false;
-                return self.wait(Progress::Watching { since: self.now(), held: None });
+                self.script_mut().showing_solution = false;
+                return self.wait(StepProgress::Watching { since: self.now(), held: None });
             }
-            Watched::Missed(seen) => self.check_failed(seen),
+            WatchResult::Missed(seen) => self.check_failed(seen),
         };
         // What the learner did for the goal is part of the lesson.
         let script = self.script_mut();
-        (script.shows_way, script.meddled, script.strayed) = (false, None, None);
+        (script.showing_solution, script.interfering_command, script.deviating_command) = (false, None, None);
         moved
     }
 
     /// Why the goal is unreachable from here, if so: writes were lost since the task began, and the goal counts them.
-    fn why_out_of_reach(&self, task: usize) -> Option<&'static str> {
+    fn unreachable_reason(&self, task: usize) -> Option<&'static str> {
         let began = self.lab.shared.journal.numbered(self.script().results.get(task)?.after)?.1.at;
         let losses = self.script().goal().iter().find(|goal| ["lost", "acked_lost"].contains(&goal.quantity()))?;
         let group = self.lab.first();
@@ -58,14 +58,14 @@ impl Playing<'_> {
 
     /// Shows the lab's solution for the current goal.
     pub(super) fn show_solution(&mut self) {
-        let Some(begins) = self.script().solution_begins() else { return };
-        if let Some(why) = self.why_out_of_reach(begins.saturating_sub(1)) {
+        let Some(begins) = self.script().solution_start() else { return };
+        if let Some(why) = self.unreachable_reason(begins.saturating_sub(1)) {
             return self.say(Tone::Warn, format!("{why}: `[` restarts the chapter"));
         }
         let script = self.script_mut();
         script.results.truncate(begins);
         script.statements.retain(|one| one.step < begins);
-        (script.at, script.progress, script.shows_way) = (begins, Progress::Fresh, true);
+        (script.at, script.progress, script.showing_solution) = (begins, StepProgress::NotStarted, true);
         script.hints_taken += 1;
         self.say(Tone::Plain, "the lab shows one solution");
     }

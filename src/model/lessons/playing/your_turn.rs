@@ -3,38 +3,38 @@
 
 use crate::model::commands::Command;
 use crate::model::lab::journal::Tone;
-use crate::model::lessons::playing::Playing;
-use crate::model::lessons::script::Progress;
+use crate::model::lessons::playing::LessonRunner;
+use crate::model::lessons::script::StepProgress;
 use crate::model::{Group, Lab, OpId};
 
 /// Handles a user's command, which started these operations. If the lesson asked for it, it counts as the lesson's action. Otherwise
 /// the cluster may no longer match the lesson, and the journal says what was expected and how to undo the command.
-pub fn heard(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Option<Command>) {
-    let Some(mut playing) = Playing::of(lab).filter(|playing| !playing.script().over()) else { return };
+pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Option<Command>) {
+    let Some(mut playing) = LessonRunner::of(lab).filter(|playing| !playing.script().is_over()) else { return };
     let names = playing.lab.groups.iter().flat_map(Group::names);
-    if playing.script().wanted().is_some_and(|wanted| wanted.comes_to_the_same(command, names)) {
-        playing.begin_act();
-        playing.script_mut().note_sql(command, ops);
-        playing.script_mut().progress = Progress::Doing { index: 0, ops: Some(ops.to_vec()), since: playing.now() };
-    } else if !command.facts().only_looks && command.sql().is_none() {
+    if playing.script().expected_command().is_some_and(|wanted| wanted.is_equivalent(command, names)) {
+        playing.start_action();
+        playing.script_mut().record_sql(command, ops);
+        playing.script_mut().progress = StepProgress::Running { index: 0, ops: Some(ops.to_vec()), since: playing.now() };
+    } else if !command.facts().read_only && command.sql().is_none() {
         // A read-only command doesn't disturb the lesson.
-        playing.stray(command, undo);
+        playing.record_deviation(command, undo);
     }
 }
 
-impl Playing<'_> {
-    fn stray(&mut self, command: &Command, undo: Option<Command>) {
+impl LessonRunner<'_> {
+    fn record_deviation(&mut self, command: &Command, undo: Option<Command>) {
         let script = self.script_mut();
-        if undo.as_ref().is_some_and(|undo| script.strayed == Some(undo.to_string())) {
+        if undo.as_ref().is_some_and(|undo| script.deviating_command == Some(undo.to_string())) {
             // The learner undid the deviating command.
-            (script.strayed, script.meddled) = (None, None);
+            (script.deviating_command, script.interfering_command) = (None, None);
             return;
         }
-        script.strayed = Some(command.to_string());
-        if script.gone.is_none() {
-            script.meddled.clone_from(&script.strayed);
+        script.deviating_command = Some(command.to_string());
+        if script.condition_broken_at.is_none() {
+            script.interfering_command.clone_from(&script.deviating_command);
         }
-        if let Some(wanted) = script.wanted() {
+        if let Some(wanted) = script.expected_command() {
             let back = undo.map_or(String::new(), |undo| format!("`{undo}` undoes yours, and "));
             let text =
                 format!("the lesson asks for `{wanted}`, not for `{command}`: {back}`[` restarts the chapter");
@@ -43,36 +43,36 @@ impl Playing<'_> {
     }
 
     /// Whether the learner runs this step's command. With autoplay the lab runs it.
-    fn is_learners_act(&self, at: usize) -> bool {
+    fn is_learner_action(&self, at: usize) -> bool {
         let script = self.script();
-        script.steps.get(at).is_some_and(|step| step.you) && script.auto.is_none() && script.is_read()
+        script.steps.get(at).is_some_and(|step| step.by_learner) && script.autoplay_since.is_none() && script.is_interactive()
     }
 
     /// Whether the next step is the learner's action: the text before it stays on the screen meanwhile.
     pub(super) fn is_learner_next(&self) -> bool {
-        self.is_learners_act(self.script().at + 1)
+        self.is_learner_action(self.script().at + 1)
     }
 
     /// Whether the lesson waits for the learner's action. Autoplay runs the command itself after the reading time.
     pub(super) fn waits_for_learner(&mut self) -> bool {
-        if self.script().progress == Progress::Fresh && self.is_learners_act(self.script().at) {
-            self.script_mut().progress = Progress::Yours(self.now());
+        if self.script().progress == StepProgress::NotStarted && self.is_learner_action(self.script().at) {
+            self.script_mut().progress = StepProgress::AwaitingLearner(self.now());
             return true;
         }
-        matches!(self.script().progress, Progress::Yours(_)) && !self.is_reading_time_over()
+        matches!(self.script().progress, StepProgress::AwaitingLearner(_)) && !self.is_reading_time_over()
     }
 
     /// A check or an action failed. If the learner has deviated from the lesson, it is suspended instead of ending.
     /// Returns whether it does.
-    pub(super) fn stand_by(&mut self) -> bool {
-        let is_learners = self.script().is_read() && !self.shows_solution();
-        let Some(command) = self.script().strayed.clone().filter(|_| is_learners) else { return false };
-        if self.script().gone.is_none() {
+    pub(super) fn suspend(&mut self) -> bool {
+        let is_learners = self.script().is_interactive() && !self.shows_solution();
+        let Some(command) = self.script().deviating_command.clone().filter(|_| is_learners) else { return false };
+        if self.script().condition_broken_at.is_none() {
             let text = "was not part of the lesson. The lesson is paused: Space resets the cluster and resumes it.";
             self.say(Tone::Plain, format!("`{command}` {text}"));
         }
-        self.script_mut().gone = Some(self.now());
-        self.script_mut().meddled = Some(command);
+        self.script_mut().condition_broken_at = Some(self.now());
+        self.script_mut().interfering_command = Some(command);
         true
     }
 }

@@ -6,16 +6,15 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::model::commands::{Command, nearest};
-use crate::model::lessons::script::{Progress, Script, Step};
+use crate::model::lessons::script::{StepProgress, Script, Step};
 use crate::model::{NodeName, Stamp};
 
 /// A condition counts as ended only after this time: metrics flicker.
-const GONE_MS: u64 = 1_000;
+const DEBOUNCE_MS: u64 = 1_000;
 
 /// A part of the screen that a lesson can highlight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each is named by its word in the table below")]
-pub enum Part {
+pub enum ScreenPart {
     Cluster,
     Replication,
     Waiting,
@@ -30,60 +29,60 @@ pub enum Part {
 }
 
 /// The keyword of each part in lesson files.
-pub const PARTS: [(&str, Part); 11] = [
-    ("cluster", Part::Cluster),
-    ("replication", Part::Replication),
-    ("waiting", Part::Waiting),
-    ("rule", Part::Rule),
-    ("writes", Part::Writes),
-    ("reads", Part::Reads),
-    ("compared", Part::Compared),
-    ("latency", Part::Latency),
-    ("rate", Part::Rate),
-    ("slots", Part::Slots),
-    ("journal", Part::Journal),
+pub const SCREEN_PARTS: [(&str, ScreenPart); 11] = [
+    ("cluster", ScreenPart::Cluster),
+    ("replication", ScreenPart::Replication),
+    ("waiting", ScreenPart::Waiting),
+    ("rule", ScreenPart::Rule),
+    ("writes", ScreenPart::Writes),
+    ("reads", ScreenPart::Reads),
+    ("compared", ScreenPart::Compared),
+    ("latency", ScreenPart::Latency),
+    ("rate", ScreenPart::Rate),
+    ("slots", ScreenPart::Slots),
+    ("journal", ScreenPart::Journal),
 ];
 
 /// What a text highlights.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub enum Spot {
+pub enum HighlightTarget {
     /// A node of the drawing.
     Node(NodeName),
     /// A part of the screen.
-    Part(Part),
+    Part(ScreenPart),
 }
 
-impl FromStr for Spot {
+impl FromStr for HighlightTarget {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        if let Some((_, part)) = PARTS.iter().find(|(word, _)| *word == text) {
+        if let Some((_, part)) = SCREEN_PARTS.iter().find(|(word, _)| *word == text) {
             return Ok(Self::Part(*part));
         }
-        let words = || PARTS.iter().map(|(word, _)| *word);
+        let words = || SCREEN_PARTS.iter().map(|(word, _)| *word);
         let near = || nearest(text, words()).map_or(String::new(), |near| format!("; did you mean `{near}`?"));
         let wrong = |_| format!("expected a node name or one of {}{}", words().collect::<Vec<_>>().join(", "), near());
         text.parse().map(Self::Node).map_err(wrong)
     }
 }
 
-impl fmt::Display for Spot {
+impl fmt::Display for HighlightTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Node(name) => name.fmt(f),
-            Self::Part(part) => f.write_str(PARTS.iter().find(|(_, p)| p == part).map_or("", |(word, _)| word)),
+            Self::Part(part) => f.write_str(SCREEN_PARTS.iter().find(|(_, p)| p == part).map_or("", |(word, _)| word)),
         }
     }
 }
 
-impl From<Spot> for String {
-    fn from(spot: Spot) -> Self {
+impl From<HighlightTarget> for String {
+    fn from(spot: HighlightTarget) -> Self {
         spot.to_string()
     }
 }
 
-impl TryFrom<String> for Spot {
+impl TryFrom<String> for HighlightTarget {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -98,11 +97,11 @@ impl Script {
     }
 
     /// The highlights of the current text.
-    pub fn looks_at(&self) -> &[Spot] {
+    pub fn highlights(&self) -> &[HighlightTarget] {
         // Before the first hint, a mark would give away the cause of an incident.
         let gives_away = !self.goal().is_empty() && self.hints == 0;
         let step = self.text_step().filter(|_| self.reread.is_none() && !gives_away);
-        step.map_or(&[], |step| &step.at)
+        step.map_or(&[], |step| &step.highlights)
     }
 
     /// The number of the current text, from 1, and how many texts there are. Checks and actions don't count.
@@ -116,21 +115,21 @@ impl Script {
     }
 
     /// The command that the lesson now leaves to the learner.
-    pub fn wanted(&self) -> Option<&Command> {
-        if let (Progress::Yours(_), [wanted]) = (&self.progress, self.step()?.commands()) { Some(wanted) } else { None }
+    pub fn expected_command(&self) -> Option<&Command> {
+        if let (StepProgress::AwaitingLearner(_), [wanted]) = (&self.progress, self.step()?.commands()) { Some(wanted) } else { None }
     }
 
     /// Whether the condition of the current text has ended while it is read.
-    pub fn tells_of_the_past(&self, now: Stamp) -> bool {
-        let reads = matches!(self.progress, Progress::Reading(_));
-        reads && self.gone.is_some_and(|since| now.ms_since(since) >= GONE_MS)
+    pub fn is_text_stale(&self, now: Stamp) -> bool {
+        let reads = matches!(self.progress, StepProgress::Reading(_));
+        reads && self.condition_broken_at.is_some_and(|since| now.ms_since(since) >= DEBOUNCE_MS)
     }
 
     /// The user's command that broke the lesson's condition, while the lesson is suspended for it.
-    pub fn stands_by(&self, now: Stamp) -> Option<&str> {
-        let reads = matches!(self.progress, Progress::Reading(_));
-        let is_away = if reads { self.tells_of_the_past(now) } else { self.gone.is_some() };
-        self.meddled.as_deref().filter(|_| is_away)
+    pub fn suspended_by(&self, now: Stamp) -> Option<&str> {
+        let reads = matches!(self.progress, StepProgress::Reading(_));
+        let is_away = if reads { self.is_text_stale(now) } else { self.condition_broken_at.is_some() };
+        self.interfering_command.as_deref().filter(|_| is_away)
     }
 }
 
@@ -139,11 +138,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_spot_is_a_part_or_a_node() {
-        for word in PARTS.map(|(word, _)| word).into_iter().chain(["p", "s1"]) {
-            let spot: Spot = word.parse().unwrap();
-            assert_eq!((spot.to_string().as_str(), matches!(spot, Spot::Node(_))), (word, word.len() < 3));
+    fn highlight_target_is_a_screen_part_or_a_node() {
+        for word in SCREEN_PARTS.map(|(word, _)| word).into_iter().chain(["p", "s1"]) {
+            let spot: HighlightTarget = word.parse().unwrap();
+            assert_eq!((spot.to_string().as_str(), matches!(spot, HighlightTarget::Node(_))), (word, word.len() < 3));
         }
-        assert!("Writes!".parse::<Spot>().unwrap_err().contains("did you mean `writes`?"));
+        assert!("Writes!".parse::<HighlightTarget>().unwrap_err().contains("did you mean `writes`?"));
     }
 }

@@ -1,14 +1,14 @@
 //! Autoplay: how long a text stays. Counted in model time, so that a recording shows the same.
 
 use crate::model::Stamp;
-use crate::model::lessons::script::{Progress, Script, StepKind};
+use crate::model::lessons::script::{StepProgress, Script, StepKind};
 
 /// The speeds of reading, as multiples of the usual pace.
 const SPEEDS: [f64; 7] = [0.5, 0.75, 1.0, 1.5, 2.0, 3.0, 4.0];
 /// The index of the usual pace in [`SPEEDS`].
-const USUAL: i8 = 2;
+const DEFAULT_SPEED: i8 = 2;
 /// Time to begin with a new text, and to look at the cluster.
-const LOOK_MS: usize = 3_000;
+const BASE_MS: usize = 3_000;
 /// For each word: some 190 in a minute, as technical prose is read.
 const WORD_MS: usize = 320;
 
@@ -16,33 +16,33 @@ impl Script {
     /// The current reading speed, as a multiple of the usual pace.
     pub fn pace(&self) -> f64 {
         let last = SPEEDS.len() - 1;
-        SPEEDS[usize::try_from(self.speed.saturating_add(USUAL)).unwrap_or(0).min(last)]
+        SPEEDS[usize::try_from(self.speed.saturating_add(DEFAULT_SPEED)).unwrap_or(0).min(last)]
     }
 
     /// Goes to the next speed, if there is one.
     pub(in crate::model) fn change_pace(&mut self, faster: bool) {
-        let most = SPEEDS.len() as i8 - 1 - USUAL;
+        let most = SPEEDS.len() as i8 - 1 - DEFAULT_SPEED;
         let wanted = if faster { self.speed.saturating_add(1) } else { self.speed.saturating_sub(1) };
-        self.speed = wanted.clamp(-USUAL, most);
+        self.speed = wanted.clamp(-DEFAULT_SPEED, most);
     }
 
     /// With autoplay: how many milliseconds the text still stays, and how many in all. None if the lesson waits for the user or for a
     /// condition, or if an earlier text is read again.
-    pub fn goes_on_in(&self, now: Stamp) -> Option<(u64, u64)> {
-        let (Progress::Reading(since) | Progress::Yours(since), Some(auto), None) =
-            (&self.progress, self.auto, self.reread)
+    pub fn autoplay_countdown(&self, now: Stamp) -> Option<(u64, u64)> {
+        let (StepProgress::Reading(since) | StepProgress::AwaitingLearner(since), Some(auto), None) =
+            (&self.progress, self.autoplay_since, self.reread)
         else {
             return None;
         };
-        let whole = ((self.words_on_screen() * WORD_MS + LOOK_MS) as f64 / self.pace()) as u64;
+        let whole = ((self.words_on_screen() * WORD_MS + BASE_MS) as f64 / self.pace()) as u64;
         Some((whole.saturating_sub(now.ms_since((*since).max(auto))), whole))
     }
 
     fn words_on_screen(&self) -> usize {
         match self.text_step().map(|s| &s.kind) {
-            Some(StepKind::Say(text) | StepKind::Look(text)) => words(text),
+            Some(StepKind::Say(text) | StepKind::Highlight(text)) => words(text),
             Some(StepKind::Reveal(of)) => {
-                self.question(*of).map_or(0, |q| words(&q.text) + words(q.right()) + words(&q.why))
+                self.question(*of).map_or(0, |q| words(&q.text) + words(q.correct_choice()) + words(&q.why))
             }
             _ => 0,
         }

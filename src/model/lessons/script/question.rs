@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::lessons::script::{Progress, Script, Step, StepKind};
+use crate::model::lessons::script::{StepProgress, Script, Step, StepKind};
 
 /// A question to the learner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Question {
+pub struct QuizQuestion {
     /// The question (markdown).
     pub text: String,
     /// The possible answers.
@@ -19,20 +19,20 @@ pub struct Question {
     pub why: String,
 }
 
-impl Question {
+impl QuizQuestion {
     /// The right choice.
-    pub fn right(&self) -> &str {
+    pub fn correct_choice(&self) -> &str {
         self.choices.get(self.answer).map_or("", String::as_str)
     }
 }
 
 /// Numbers of journal entries that a learner may not see now.
 #[derive(Debug)]
-pub struct Hidden([Range<usize>; 2]);
+pub struct HiddenEntries([Range<usize>; 2]);
 
-impl Hidden {
+impl HiddenEntries {
     /// Whether this entry is hidden.
-    pub fn has(&self, entry: usize) -> bool {
+    pub fn contains(&self, entry: usize) -> bool {
         self.0.iter().any(|entries| entries.contains(&entry))
     }
 
@@ -49,51 +49,51 @@ impl Hidden {
 
 impl Script {
     /// The question of a step.
-    pub fn question(&self, step: usize) -> Option<&Question> {
+    pub fn question(&self, step: usize) -> Option<&QuizQuestion> {
         if let StepKind::Ask(question) = &self.steps.get(step)?.kind { Some(question) } else { None }
     }
 
     /// Whether the question of a step was answered rightly; None if it has no answer.
-    pub fn is_answered_rightly(&self, step: usize) -> Option<bool> {
+    pub fn is_answered_correctly(&self, step: usize) -> Option<bool> {
         Some(*self.answers.get(&step)? == self.question(step)?.answer)
     }
 
     /// The right answer to the question of a step, and whether the user's was right.
     pub(in crate::model) fn revealed(&self, step: usize) -> String {
-        let judged = match self.is_answered_rightly(step) {
+        let feedback = match self.is_answered_correctly(step) {
             Some(true) => "Right. ",
             Some(false) => "Not quite. ",
             None => "",
         };
-        self.question(step).map_or(String::new(), |question| format!("{judged}The answer is: {}", question.right()))
+        self.question(step).map_or(String::new(), |question| format!("{feedback}The answer is: {}", question.correct_choice()))
     }
 
     /// Right answers and all answers, to the questions whose answer was shown.
     pub fn score(&self) -> (usize, usize) {
         let revealed = self.steps.iter().take(self.at).filter_map(Step::reveals);
-        let answered: Vec<bool> = revealed.filter_map(|step| self.is_answered_rightly(step)).collect();
+        let answered: Vec<bool> = revealed.filter_map(|step| self.is_answered_correctly(step)).collect();
         (answered.iter().filter(|right| **right).count(), answered.len())
     }
 
     /// Whether a question waits for its answer.
     pub fn asks(&self) -> bool {
-        matches!(self.progress, Progress::Asking(_))
+        matches!(self.progress, StepProgress::Asking(_))
     }
 
     /// What the journal hides: the preparation of a task, and while a question is asked, what was done for it since the text before.
-    pub fn hidden_entries(&self) -> Hidden {
+    pub fn hidden_entries(&self) -> HiddenEntries {
         let ended = |step: usize| self.results.get(step).map_or(0, |result| result.after);
         let before = self.steps.get(..self.at).filter(|_| self.asks());
         let question = before.map_or(0..0, |steps| {
             let from = steps.iter().rposition(Step::is_text).map_or(0, ended);
             from..self.at.checked_sub(1).map_or(0, ended)
         });
-        Hidden([0..self.journal_from(), question])
+        HiddenEntries([0..self.journal_from(), question])
     }
 }
 
 /// Removes the sentences that predict what would happen, since a question asks for that.
-pub fn without_outlook(text: &str) -> String {
+pub fn without_predictions(text: &str) -> String {
     text.split_inclusive(". ").filter(|sentence| !sentence.starts_with("If ")).collect::<String>().trim_end().to_owned()
 }
 
@@ -102,17 +102,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_that_is_hidden_has_a_neighbour() {
-        let hidden = Hidden([0..3, 5..8]);
+    fn nearest_skips_hidden_entries() {
+        let hidden = HiddenEntries([0..3, 5..8]);
         let nearest: Vec<usize> = (0..10).map(|n| hidden.nearest(n)).collect();
         assert_eq!(nearest, [3, 3, 3, 3, 4, 4, 4, 4, 8, 9]);
-        assert!(nearest.iter().all(|n| !hidden.has(*n)));
-        assert_eq!(Hidden([0..0, 0..2]).nearest(1), 2);
+        assert!(nearest.iter().all(|n| !hidden.contains(*n)));
+        assert_eq!(HiddenEntries([0..0, 0..2]).nearest(1), 2);
     }
 
     #[test]
-    fn an_outlook_is_what_begins_with_if() {
+    fn predictions_start_with_if() {
         let text = "A commit returns only after s1 has flushed it. If s1 disconnects, s2 takes over. If s1 freezes, commits wait.";
-        assert_eq!(without_outlook(text), "A commit returns only after s1 has flushed it.");
+        assert_eq!(without_predictions(text), "A commit returns only after s1 has flushed it.");
     }
 }

@@ -8,7 +8,7 @@ use crate::model::lessons::script::{Script, StepKind};
 
 /// SQL that a step has run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Statement {
+pub struct LessonStatement {
     /// The step.
     pub step: usize,
     /// The operation that has the answer.
@@ -19,23 +19,23 @@ pub struct Statement {
 
 impl Script {
     /// Records the SQL of a command of the current step, for the text after it. A retry replaces the earlier attempt.
-    pub(in crate::model) fn note_sql(&mut self, command: &Command, ops: &[OpId]) {
+    pub(in crate::model) fn record_sql(&mut self, command: &Command, ops: &[OpId]) {
         let (Some(sql), Some(&op)) = (command.sql(), ops.first()) else { return };
         let step = self.at;
         self.statements.retain(|one| one.step < step || (one.step == step && one.sql != *sql));
-        self.statements.push(Statement { step, op, sql: sql.clone() });
+        self.statements.push(LessonStatement { step, op, sql: sql.clone() });
     }
 
     /// What ran between the text before and the one on the screen. A question has none: it could be answered by what ran before it,
     /// so that comes with the answer. A task has none either: its preparation gives the cause away.
-    pub fn statements_of_text(&self) -> &[Statement] {
+    pub fn statements_of_text(&self) -> &[LessonStatement] {
         let asks_or_hides = |at: usize| matches!(self.steps[at].kind, StepKind::Ask(_) | StepKind::Task(_));
         let Some(text) = self.text_at().filter(|at| !asks_or_hides(*at) && self.journal_from() == 0) else {
             return &[];
         };
         let is_read = |at: &usize| self.steps[*at].is_text() && !matches!(self.steps[*at].kind, StepKind::Ask(_));
         let after = (0..text).rev().find(is_read).unwrap_or(0);
-        let place = |step| self.statements.partition_point(|one| one.step < step);
-        self.statements.get(place(after)..place(text)).unwrap_or_default()
+        let position = |step| self.statements.partition_point(|one| one.step < step);
+        self.statements.get(position(after)..position(text)).unwrap_or_default()
     }
 }

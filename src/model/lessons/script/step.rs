@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::commands::Command;
-use crate::model::lessons::condition::{Condition, Figure};
-use crate::model::lessons::script::{Query, Question, Spot, Wanted};
+use crate::model::lessons::condition::{Condition, Metric};
+use crate::model::lessons::script::{LessonQuery, QuizQuestion, HighlightTarget, ExpectedResult};
 
 /// What a step does.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -12,7 +12,8 @@ pub enum StepKind {
     /// Narration (markdown).
     Say(String),
     /// What an action has done to the cluster (markdown). It stays until it was read.
-    Look(String),
+    #[serde(rename = "Look")]
+Highlight(String),
     /// Commands, one after another.
     Do(Vec<Command>),
     /// Commands, all at once; the step is over when the last of them is done.
@@ -36,9 +37,9 @@ pub enum StepKind {
     /// Waits for so many milliseconds.
     Pause(u64),
     /// SQL on a node, and the expected result.
-    Sql(Query),
+    Sql(LessonQuery),
     /// A question about what will happen, put before the fault.
-    Ask(Question),
+    Ask(QuizQuestion),
     /// The answer to the question of that step, after the learner has seen what happened.
     Reveal(usize),
     /// What the learner is to reach (markdown). The steps of the lab's own solution follow, then the goal.
@@ -77,7 +78,8 @@ pub struct Step {
     pub within_ms: Option<u64>,
     /// For a `do` with one command: whether the learner runs it in an interactive lesson.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub you: bool,
+    #[serde(rename = "you")]
+pub by_learner: bool,
     /// For a text: the label of the key that it introduces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tool: Option<String>,
@@ -90,13 +92,15 @@ pub struct Step {
     pub note: Option<String>,
     /// For a text: what to highlight.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub at: Vec<Spot>,
+    #[serde(rename = "at")]
+pub highlights: Vec<HighlightTarget>,
     /// For a text: the metrics that it mentions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub show: Vec<Figure>,
+    pub show: Vec<Metric>,
     /// Whether it belongs to the lab's own solution of a task.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub solves: bool,
+    #[serde(rename = "solves")]
+pub is_solution: bool,
     /// For a task: whether earlier journal entries stay hidden until its goal is reached.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hides_journal: bool,
@@ -115,7 +119,7 @@ impl Step {
     pub fn word(&self) -> &'static str {
         match self.kind {
             StepKind::Say(_) => "say",
-            StepKind::Look(_) => "look",
+            StepKind::Highlight(_) => "look",
             StepKind::Do(_) | StepKind::Together(_) => "do",
             StepKind::Wait { .. } => "wait",
             StepKind::Expect { .. } => "expect",
@@ -131,17 +135,17 @@ impl Step {
     /// Whether it checks something: an expectation, a goal, a certain result of SQL, or the condition of a text.
     pub fn checks(&self) -> bool {
         let expects = matches!(self.kind, StepKind::Expect { .. } | StepKind::Goal { .. }) || self.holds.is_some();
-        let expects_result = self.query().is_some_and(|query| query.wanted != Wanted::default());
-        !self.solves && (expects || expects_result)
+        let expects_result = self.query().is_some_and(|query| query.expected != ExpectedResult::default());
+        !self.is_solution && (expects || expects_result)
     }
 
     /// The conditions that it waits for or checks.
     pub fn conditions(&self) -> &[Condition] {
-        use StepKind::{Ask, Do, Expect, Goal, Look, Pause, Reveal, Say, Sql, Task, Together, Wait};
+        use StepKind::{Ask, Do, Expect, Goal, Highlight, Pause, Reveal, Say, Sql, Task, Together, Wait};
         match &self.kind {
             Wait { condition, .. } | Expect { condition, .. } => std::slice::from_ref(condition),
             Goal { conditions, .. } => conditions,
-            Say(_) | Look(_) | Do(_) | Together(_) | Pause(_) | Sql(_) | Ask(_) | Reveal(_) | Task(_) => &[],
+            Say(_) | Highlight(_) | Do(_) | Together(_) | Pause(_) | Sql(_) | Ask(_) | Reveal(_) | Task(_) => &[],
         }
     }
 
@@ -151,7 +155,7 @@ impl Step {
     }
 
     /// The SQL of an `sql` step.
-    pub fn query(&self) -> Option<&Query> {
+    pub fn query(&self) -> Option<&LessonQuery> {
         if let StepKind::Sql(query) = &self.kind { Some(query) } else { None }
     }
 
@@ -162,9 +166,9 @@ impl Step {
 
     /// The first line of its text without markdown; its name if it has no text.
     pub fn headline(&self) -> String {
-        use StepKind::{Ask, Do, Expect, Goal, Look, Pause, Reveal, Say, Sql, Task, Together, Wait};
+        use StepKind::{Ask, Do, Expect, Goal, Highlight, Pause, Reveal, Say, Sql, Task, Together, Wait};
         let text = match &self.kind {
-            Say(text) | Look(text) | Task(text) | Ask(Question { text, .. }) => text,
+            Say(text) | Highlight(text) | Task(text) | Ask(QuizQuestion { text, .. }) => text,
             Do(_) | Together(_) | Wait { .. } | Expect { .. } | Pause(_) | Sql(_) | Goal { .. } | Reveal(_) => {
                 &self.name
             }
@@ -177,8 +181,8 @@ impl Step {
 
     /// Whether it is there to be read.
     pub fn is_text(&self) -> bool {
-        use StepKind::{Ask, Look, Reveal, Say, Task};
-        matches!(self.kind, Say(_) | Look(_) | Ask(_) | Reveal(_) | Task(_))
+        use StepKind::{Ask, Highlight, Reveal, Say, Task};
+        matches!(self.kind, Say(_) | Highlight(_) | Ask(_) | Reveal(_) | Task(_))
     }
 }
 
@@ -200,7 +204,7 @@ pub struct StepResult {
 
 impl StepResult {
     /// The result of a check for the user, such as "acknowledged writes: 21, after 250 ms". If the check has a name of its own, that comes first.
-    pub fn in_words(&self, step: &Step) -> String {
+    pub fn describe(&self, step: &Step) -> String {
         let condition = if let [condition] = step.conditions() { condition.text.as_str() } else { "" };
         let named = if step.name == condition { "" } else { step.name.as_str() };
         let seen = if self.wording.is_empty() { self.detail.as_str() } else { self.wording.as_str() };

@@ -12,16 +12,16 @@ impl Script {
     }
 
     /// The first step of the lab's solution for the current goal, if it has one.
-    pub fn solution_begins(&self) -> Option<usize> {
+    pub fn solution_start(&self) -> Option<usize> {
         let before = self.steps.get(..self.at).filter(|_| !self.goal().is_empty())?;
-        let steps = before.iter().rev().take_while(|step| step.solves).count();
+        let steps = before.iter().rev().take_while(|step| step.is_solution).count();
         (steps > 0).then(|| self.at - steps)
     }
 
     /// Whether the next hint is the lab's solution: all others were taken.
-    pub fn can_show_way(&self) -> bool {
-        !self.shows_way
-            && self.solution_begins().is_some()
+    pub fn can_show_solution(&self) -> bool {
+        !self.showing_solution
+            && self.solution_start().is_some()
             && self.step().is_some_and(|step| self.hints >= step.hints.len())
     }
 
@@ -29,7 +29,7 @@ impl Script {
     pub fn journal_from(&self) -> usize {
         let open = |task: &usize| (self.prepared_from(*task)..=self.goal_of(*task)).contains(&self.at);
         let mut hiding = (0..self.steps.len()).filter(|at| self.steps[*at].hides_journal);
-        match hiding.find(open).filter(|_| self.by_hand) {
+        match hiding.find(open).filter(|_| self.interactive) {
             Some(task) => self.results.get(task).map_or(usize::MAX, |result| result.after),
             None => 0,
         }
@@ -52,7 +52,7 @@ impl Script {
             Some(text) if !self.steps[task].hides_journal => text,
             _ => self.prepared_from(task),
         };
-        (0..self.steps.len()).filter(|at| self.by_hand && is_task(at)).map(|task| from(task)..task).collect()
+        (0..self.steps.len()).filter(|at| self.interactive && is_task(at)).map(|task| from(task)..task).collect()
     }
 
     /// The steps that a learner sees: not the lab's solution, unless it is shown, not the checks that are still to come, and not what
@@ -62,7 +62,7 @@ impl Script {
         let is_listed = move |at: usize, step: &Step| {
             let waits = matches!(step.kind, StepKind::Wait { .. } | StepKind::Expect { .. });
             let gives_away = !step.is_text() && preparations.iter().any(|steps| steps.contains(&at));
-            if step.solves { self.shows_way && at <= self.at } else { !gives_away && (!waits || at <= self.at) }
+            if step.is_solution { self.showing_solution && at <= self.at } else { !gives_away && (!waits || at <= self.at) }
         };
         self.steps.iter().enumerate().filter(move |(at, step)| is_listed(*at, step))
     }

@@ -7,14 +7,14 @@ use crate::model::NodeName;
 use crate::model::basics::ids::BadNodeName;
 use crate::model::basics::text::joined;
 use crate::model::basics::units::{self, SIZES, TIMES};
-use crate::model::network::links::{End, Harm, LinkFault, Slow, Which};
+use crate::model::network::links::{LinkEnd, LinkFaultKind, LinkFault, LinkDelay, LinkSelector};
 
 /// The text names no links.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("links are named `p s1`, `p -> s1` or `p | s1 s2`")]
-pub struct BadWhich;
+pub struct LinkSyntaxError;
 
-impl FromStr for End {
+impl FromStr for LinkEnd {
     type Err = BadNodeName;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -22,7 +22,7 @@ impl FromStr for End {
     }
 }
 
-impl TryFrom<String> for End {
+impl TryFrom<String> for LinkEnd {
     type Error = BadNodeName;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
@@ -30,46 +30,46 @@ impl TryFrom<String> for End {
     }
 }
 
-impl From<End> for String {
-    fn from(end: End) -> Self {
+impl From<LinkEnd> for String {
+    fn from(end: LinkEnd) -> Self {
         end.to_string()
     }
 }
 
-impl From<NodeName> for End {
+impl From<NodeName> for LinkEnd {
     fn from(name: NodeName) -> Self {
         Self::Node(name)
     }
 }
 
-impl fmt::Display for End {
+impl fmt::Display for LinkEnd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.node().map_or("client", NodeName::as_str))
     }
 }
 
-impl FromStr for Which {
-    type Err = BadWhich;
+impl FromStr for LinkSelector {
+    type Err = LinkSyntaxError;
 
-    fn from_str(text: &str) -> Result<Self, BadWhich> {
+    fn from_str(text: &str) -> Result<Self, LinkSyntaxError> {
         let text = text.replace("->", " -> ").replace('→', " -> ").replace('|', " | ");
         let words: Vec<&str> = text.split_whitespace().collect();
-        let end = |word: &&str| word.parse::<End>().map_err(|_| BadWhich);
-        let ends = |words: &[&str]| words.iter().map(end).collect::<Result<Vec<End>, _>>();
+        let end = |word: &&str| word.parse::<LinkEnd>().map_err(|_| LinkSyntaxError);
+        let ends = |words: &[&str]| words.iter().map(end).collect::<Result<Vec<LinkEnd>, _>>();
         if let Some(bar) = words.iter().position(|w| *w == "|") {
             let (left, right) = (ends(&words[..bar])?, ends(&words[bar + 1..])?);
-            return if left.is_empty() || right.is_empty() { Err(BadWhich) } else { Ok(Self::Across(left, right)) };
+            return if left.is_empty() || right.is_empty() { Err(LinkSyntaxError) } else { Ok(Self::Across(left, right)) };
         }
         match &words[..] {
             [a, "->", b] => Ok(Self::Toward(end(a)?, end(b)?)),
             [a, b] => Ok(Self::Between(end(a)?, end(b)?)),
             [a] => Ok(Self::Of(end(a)?)),
-            _ => Err(BadWhich),
+            _ => Err(LinkSyntaxError),
         }
     }
 }
 
-impl fmt::Display for Which {
+impl fmt::Display for LinkSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Between(a, b) => write!(f, "{a} {b}"),
@@ -80,9 +80,9 @@ impl fmt::Display for Which {
     }
 }
 
-impl Which {
+impl LinkSelector {
     /// For a sentence: "the link between p and s1".
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         match self {
             Self::Between(a, b) => format!("the link between {a} and {b}"),
             Self::Toward(a, b) => format!("the link from {a} to {b}"),
@@ -94,32 +94,32 @@ impl Which {
     }
 }
 
-impl FromStr for Slow {
-    type Err = BadWhich;
+impl FromStr for LinkDelay {
+    type Err = LinkSyntaxError;
 
     /// Accepts `80ms`, `80ms ±10ms` and `80ms 10ms`.
-    fn from_str(text: &str) -> Result<Self, BadWhich> {
+    fn from_str(text: &str) -> Result<Self, LinkSyntaxError> {
         let text = text.replace("+-", " ").replace('±', " ");
-        let mut times = text.split_whitespace().map(|time| units::measured(time, TIMES));
-        let delay = times.next().flatten().ok_or(BadWhich)?;
-        let jitter = times.next().unwrap_or(Some(0)).ok_or(BadWhich)?;
-        Self::new(delay, jitter).filter(|_| times.next().is_none()).ok_or(BadWhich)
+        let mut times = text.split_whitespace().map(|time| units::parse_quantity(time, TIMES));
+        let delay = times.next().flatten().ok_or(LinkSyntaxError)?;
+        let jitter = times.next().unwrap_or(Some(0)).ok_or(LinkSyntaxError)?;
+        Self::new(delay, jitter).filter(|_| times.next().is_none()).ok_or(LinkSyntaxError)
     }
 }
 
 /// Reads bytes a second: `1MB/s`, `64kB/s`.
 pub(in crate::model) fn rate(text: &str) -> Option<u64> {
-    units::measured(text.strip_suffix("/s")?, SIZES).filter(|bytes| *bytes > 0)
+    units::parse_quantity(text.strip_suffix("/s")?, SIZES).filter(|bytes| *bytes > 0)
 }
 
-impl fmt::Display for Slow {
+impl fmt::Display for LinkDelay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&units::exact(self.delay_us, TIMES))?;
-        if self.jitter_us > 0 { write!(f, " ±{}", units::exact(self.jitter_us, TIMES)) } else { Ok(()) }
+        f.write_str(&units::format_exact(self.delay_us, TIMES))?;
+        if self.jitter_us > 0 { write!(f, " ±{}", units::format_exact(self.jitter_us, TIMES)) } else { Ok(()) }
     }
 }
 
-impl Harm {
+impl LinkFaultKind {
     fn row(self) -> [&'static str; 3] {
         match self {
             Self::Cut => ["cut", "cut", "╳"],
@@ -150,8 +150,8 @@ impl Harm {
         match self {
             Self::Cut | Self::Refuse => String::new(),
             Self::Slow(slow) => slow.to_string(),
-            Self::Throttle(rate) => format!("{}/s", units::exact(rate, SIZES)),
-            Self::Expire(us) => units::exact(us, TIMES),
+            Self::Throttle(rate) => format!("{}/s", units::format_exact(rate, SIZES)),
+            Self::Expire(us) => units::format_exact(us, TIMES),
         }
     }
 
@@ -169,7 +169,7 @@ impl Harm {
 impl fmt::Display for LinkFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let arrow = if self.both { "–" } else { "→" };
-        write!(f, "{}{arrow}{} {}", self.from, self.to, self.harm.word())
+        write!(f, "{}{arrow}{} {}", self.from, self.to, self.kind.word())
     }
 }
 
@@ -178,15 +178,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_read_back_as_written() {
+    fn link_selectors_round_trip() {
         for text in ["p s1", "client p", "p -> s1", "p | s1 s2", "p client | s1", "s1"] {
-            assert_eq!(text.parse::<Which>().unwrap().to_string(), text);
+            assert_eq!(text.parse::<LinkSelector>().unwrap().to_string(), text);
         }
         for (text, same) in [("p->s1", "p -> s1"), ("p|s1  s2", "p | s1 s2"), ("p → s1", "p -> s1")] {
-            assert_eq!(text.parse::<Which>().unwrap().to_string(), same);
+            assert_eq!(text.parse::<LinkSelector>().unwrap().to_string(), same);
         }
         for text in ["", "p s1 s2", "p |", "| p", "p -> ", "p -> s1 s2", "P s1", "p | s1 | s2"] {
-            assert_eq!(text.parse::<Which>(), Err(BadWhich), "{text}");
+            assert_eq!(text.parse::<LinkSelector>(), Err(LinkSyntaxError), "{text}");
         }
     }
 
@@ -200,13 +200,13 @@ mod tests {
             ("1500us", "1500us"),
             ("2s", "2s"),
         ] {
-            assert_eq!(text.parse::<Slow>().unwrap().to_string(), same);
+            assert_eq!(text.parse::<LinkDelay>().unwrap().to_string(), same);
         }
         for text in ["80", "80ms ±90ms", "0ms", "2min", "80ms 1ms 1ms", "ms", "61s", "-1ms", "1e3ms"] {
-            assert_eq!(text.parse::<Slow>(), Err(BadWhich), "{text}");
+            assert_eq!(text.parse::<LinkDelay>(), Err(LinkSyntaxError), "{text}");
         }
         for (text, same) in [("1MB/s", "1MB/s"), ("1.5MB/s", "1536kB/s"), ("500B/s", "500B/s"), ("1024kB/s", "1MB/s")] {
-            assert_eq!(Harm::Throttle(rate(text).unwrap()).amount(), same);
+            assert_eq!(LinkFaultKind::Throttle(rate(text).unwrap()).amount(), same);
         }
         for text in ["1MB", "0B/s", "MB/s", "1mb/s", "-1B/s"] {
             assert_eq!(rate(text), None, "{text}");

@@ -1,24 +1,24 @@
 //! What a synchronous rule means now, as sentences for a learner.
 
 use crate::model::basics::terms::CommitLevel;
-use crate::model::basics::text::{joined, one_or, plural};
+use crate::model::basics::text::{joined, singular_or_plural, plural};
 use crate::model::replication::sync_rule::SyncRule;
 
 /// The replication status of a sync candidate, as seen from the server that has the rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum CandidateState {
     /// Streams and answers.
-    Well,
+    Healthy,
     /// Still connected as far as that server knows, but it doesn't answer (frozen or cut off).
     Silent,
     /// Streams and answers, but its replay is paused, and commits wait for replay.
     Paused,
     /// Streams and answers, but never reports a replay position, and commits wait for that: `pg_receivewal`.
-    Mute,
+    NoReplay,
     /// Still catching up: PostgreSQL doesn't count it yet.
-    Behind,
+    CatchingUp,
     /// Not connected.
-    Away,
+    Disconnected,
 }
 
 /// A sync candidate: a standby of the lab, or anything else that connects under a listed name.
@@ -27,7 +27,7 @@ pub struct SyncCandidate {
     /// Its name; "another s1" if it isn't the first of that name.
     pub name: String,
     /// None if no connection or node has the name.
-    pub standing: Option<Standing>,
+    pub state: Option<CandidateState>,
     /// Whether PostgreSQL counts it; if that report is older than the rule, whether it may.
     pub counts: bool,
     /// The server that this standby follows instead, if it isn't connected to the one with the rule.
@@ -36,7 +36,7 @@ pub struct SyncCandidate {
 
 /// The context needed to explain a rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Scene<'a> {
+pub struct RuleContext<'a> {
     /// The server with the rule.
     pub server: &'a str,
     /// synchronous_commit of the clients that write there.
@@ -50,8 +50,8 @@ pub struct Scene<'a> {
 }
 
 /// What a commit waits for under this rule now.
-pub fn words(rule: &SyncRule, scene: &Scene) -> String {
-    let Scene { server, level, sync_candidates, followed, others } = *scene;
+pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
+    let RuleContext { server, level, sync_candidates, followed, others } = *context;
     if !level.waits() {
         let tail = if rule.is_on() { " The rule doesn't matter to them." } else { "" };
         let before = if level == CommitLevel::Off {
@@ -81,18 +81,18 @@ pub fn words(rule: &SyncRule, scene: &Scene) -> String {
     let star = rule.names().iter().any(|n| n == "*");
     let (apart, all): (Vec<_>, Vec<_>) = sync_candidates.iter().cloned().partition(|c| c.follows.is_some());
     let mut text = match rule {
-        _ if all.is_empty() && !apart.is_empty() => NOBODY_COUNTS.to_owned(),
-        SyncRule::Any(k, _) => any_words(*k, &all, apart.len(), done, star),
-        SyncRule::First(k, _) if star => first_of_anybody(*k, &all, done, server),
-        SyncRule::First(k, _) => first_words(*k, &all, apart.len(), done, server),
+        _ if all.is_empty() && !apart.is_empty() => NO_SYNC_STANDBY.to_owned(),
+        SyncRule::Any(k, _) => explain_any(*k, &all, apart.len(), done, star),
+        SyncRule::First(k, _) if star => explain_first_wildcard(*k, &all, done, server),
+        SyncRule::First(k, _) => explain_first(*k, &all, apart.len(), done, server),
         SyncRule::Off => String::new(),
     };
-    for behind in all.iter().filter(|c| c.standing == Some(Standing::Behind)) {
+    for behind in all.iter().filter(|c| c.state == Some(CandidateState::CatchingUp)) {
         text.push_str(&format!(" {} is still catching up and doesn't count until it streams.", behind.name));
     }
-    let strangers: Vec<&str> = all.iter().filter(|c| c.standing.is_none()).map(|c| c.name.as_str()).collect();
-    if !strangers.is_empty() {
-        text.push_str(&format!(" No standby is called {}.", strangers.join(" or ")));
+    let unknown_names: Vec<&str> = all.iter().filter(|c| c.state.is_none()).map(|c| c.name.as_str()).collect();
+    if !unknown_names.is_empty() {
+        text.push_str(&format!(" No standby is called {}.", unknown_names.join(" or ")));
     }
     for (name, up) in apart.iter().filter_map(|c| Some((&c.name, c.follows.as_ref()?))) {
         text += &format!(" {name} follows {up}, not {server}. {server} does not see {name}, so {name} does not count.");
@@ -100,11 +100,11 @@ pub fn words(rule: &SyncRule, scene: &Scene) -> String {
     text
 }
 
-const NOBODY_COUNTS: &str = "No standby that counts is connected: commits wait.";
+const NO_SYNC_STANDBY: &str = "No standby that counts is connected: commits wait.";
 
-fn connected(all: &[SyncCandidate]) -> Vec<(&str, Standing)> {
-    let counts = |s: &Standing| ![Standing::Away, Standing::Behind].contains(s);
-    all.iter().filter_map(|c| Some((c.name.as_str(), c.standing.filter(counts)?))).collect()
+fn connected(all: &[SyncCandidate]) -> Vec<(&str, CandidateState)> {
+    let counts = |s: &CandidateState| ![CandidateState::Disconnected, CandidateState::CatchingUp].contains(s);
+    all.iter().filter_map(|c| Some((c.name.as_str(), c.state.filter(counts)?))).collect()
 }
 
 /// `listed`: how many standbys the rule can ever find; None if `*` may find any number.
@@ -114,7 +114,7 @@ fn too_few(k: u32, here: usize, listed: Option<usize>) -> String {
             let lists = if listed == 0 { "none".to_owned() } else { format!("only {listed}") };
             format!("The rule asks for {} but lists {lists}: no commit can ever return.", plural(k.into(), "standby"))
         }
-        None if here == 0 => NOBODY_COUNTS.to_owned(),
+        None if here == 0 => NO_SYNC_STANDBY.to_owned(),
         None => format!("{}: commits wait.", only(here, k, "stream")),
     }
 }
@@ -128,23 +128,23 @@ fn only(here: usize, k: u32, verb: &str) -> String {
 }
 
 fn have(k: u32) -> &'static str {
-    one_or(k.into(), "has", "have")
+    singular_or_plural(k.into(), "has", "have")
 }
 
 /// What holds commits up, or may; `wait` says which. None: nothing does now.
-fn held_up(counting: &[(&str, Standing)], wait: &str, server: &str) -> Option<String> {
-    let (name, standing) = counting.iter().find(|(_, s)| *s != Standing::Well)?;
+fn blocked_by(counting: &[(&str, CandidateState)], wait: &str, server: &str) -> Option<String> {
+    let (name, standing) = counting.iter().find(|(_, s)| *s != CandidateState::Healthy)?;
     Some(match standing {
-        Standing::Paused => format!(" Replay on {name} is paused{wait}."),
-        Standing::Mute => format!(" {name} replays nothing{wait}."),
-        Standing::Well | Standing::Silent | Standing::Behind | Standing::Away => {
+        CandidateState::Paused => format!(" Replay on {name} is paused{wait}."),
+        CandidateState::NoReplay => format!(" {name} replays nothing{wait}."),
+        CandidateState::Healthy | CandidateState::Silent | CandidateState::CatchingUp | CandidateState::Disconnected => {
             format!(" {name} is silent but still counts as connected{wait} until {server} gives up on it.")
         }
     })
 }
 
 /// With `*` several standbys may have one priority: PostgreSQL chooses which of them counts, and the manual guarantees no order.
-fn first_of_anybody(k: u32, all: &[SyncCandidate], done: &str, server: &str) -> String {
+fn explain_first_wildcard(k: u32, all: &[SyncCandidate], done: &str, server: &str) -> String {
     let here = connected(all);
     let who = match k {
         1 => "the first standby that connects".to_owned(),
@@ -156,12 +156,12 @@ fn first_of_anybody(k: u32, all: &[SyncCandidate], done: &str, server: &str) -> 
     }
     let list = joined(here.iter().map(|(name, _)| name), ", ");
     let wait = if here.len() == k as usize { ", so commits wait" } else { ": if it is one that counts, commits wait" };
-    let held = held_up(&here, wait, server);
+    let held = blocked_by(&here, wait, server);
     let held = held.unwrap_or_else(|| " If one that counts freezes, commits wait.".to_owned());
     format!("{lead} PostgreSQL chooses from {list}.{held}")
 }
 
-fn first_words(k: u32, all: &[SyncCandidate], apart: usize, done: &str, server: &str) -> String {
+fn explain_first(k: u32, all: &[SyncCandidate], apart: usize, done: &str, server: &str) -> String {
     let here = connected(all);
     if here.len() < k as usize {
         return too_few(k, here.len(), Some(all.len() + apart));
@@ -169,7 +169,7 @@ fn first_words(k: u32, all: &[SyncCandidate], apart: usize, done: &str, server: 
     let (sync, spare) = here.split_at(k as usize);
     let list = joined(sync.iter().map(|(name, _)| name), " and ");
     let one = if sync.len() == 1 { &list } else { "one of them" };
-    let then = match (spare.first(), held_up(sync, ", so commits wait", server)) {
+    let then = match (spare.first(), blocked_by(sync, ", so commits wait", server)) {
         (Some((next, _)), Some(held)) => format!("disconnects, {next} takes over.{held}"),
         (Some((next, _)), None) => format!("disconnects, {next} takes over. If {one} freezes, commits wait."),
         (None, Some(held)) => format!("disconnects, commits wait.{held}"),
@@ -179,8 +179,8 @@ fn first_words(k: u32, all: &[SyncCandidate], apart: usize, done: &str, server: 
 }
 
 /// `apart`: how many listed standbys follow another server.
-fn any_words(k: u32, all: &[SyncCandidate], apart: usize, done: &str, star: bool) -> String {
-    let well = all.iter().filter(|c| c.standing == Some(Standing::Well)).count();
+fn explain_any(k: u32, all: &[SyncCandidate], apart: usize, done: &str, star: bool) -> String {
+    let healthy = all.iter().filter(|c| c.state == Some(CandidateState::Healthy)).count();
     let names: Vec<&str> = all.iter().map(|c| c.name.as_str()).collect();
     let who = match names.join(", ") {
         all if star && k == 1 => format!("any standby that connects ({all})"),
@@ -189,13 +189,13 @@ fn any_words(k: u32, all: &[SyncCandidate], apart: usize, done: &str, star: bool
         all => format!("any {k} of {all}"),
     };
     if (k as usize) > names.len() {
-        return too_few(k, well, Some(names.len() + apart).filter(|_| !star));
+        return too_few(k, healthy, Some(names.len() + apart).filter(|_| !star));
     }
-    let more = if well < names.len() { " more" } else { "" };
-    let then = match (well.checked_sub(k as usize), &names[..]) {
-        (_, [one]) if well == 0 && !star => format!("{one} does not answer: commits wait."),
-        _ if well == 0 => "None answers: commits wait.".to_owned(),
-        (None, _) => format!("{} now: commits wait.", only(well, k, "answer")),
+    let more = if healthy < names.len() { " more" } else { "" };
+    let then = match (healthy.checked_sub(k as usize), &names[..]) {
+        (_, [one]) if healthy == 0 && !star => format!("{one} does not answer: commits wait."),
+        _ if healthy == 0 => "None answers: commits wait.".to_owned(),
+        (None, _) => format!("{} now: commits wait.", only(healthy, k, "answer")),
         (Some(0), _) => format!("If one{more} standby fails, commits wait."),
         (Some(spare), _) => format!("If {}{more} standbys fail, commits wait.", spare + 1),
     };
@@ -207,26 +207,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rule_that_names_its_own_server_alone_lists_nobody() {
+    fn rule_naming_only_its_own_server_lists_no_standby() {
         let nobody = "first 1 (p)".parse::<SyncRule>().unwrap().on("p");
-        let scene = Scene { server: "p", level: CommitLevel::On, sync_candidates: &[], followed: true, others: &[] };
+        let context = RuleContext { server: "p", level: CommitLevel::On, sync_candidates: &[], followed: true, others: &[] };
         let text = "The rule asks for 1 standby but lists none: no commit can ever return.";
-        assert_eq!(words(&nobody, &scene), text);
+        assert_eq!(explain(&nobody, &context), text);
     }
 
     #[test]
-    fn who_follows_another_server_does_not_count() {
+    fn cascaded_standby_does_not_count() {
         let one = |name: &str, up: Option<&str>| SyncCandidate {
             name: name.to_owned(),
-            standing: Some(if up.is_some() { Standing::Away } else { Standing::Well }),
+            state: Some(if up.is_some() { CandidateState::Disconnected } else { CandidateState::Healthy }),
             counts: false,
             follows: up.map(str::to_owned),
         };
         let sync_candidates = [one("s1", None), one("s2", Some("s1"))];
         let say = |rule: &str, sync_candidates: &[SyncCandidate]| {
-            words(
+            explain(
                 &rule.parse().unwrap(),
-                &Scene { server: "p", level: CommitLevel::On, sync_candidates, followed: true, others: &[] },
+                &RuleContext { server: "p", level: CommitLevel::On, sync_candidates, followed: true, others: &[] },
             )
         };
         let apart = "s2 follows s1, not p. p does not see s2, so s2 does not count.";
@@ -238,95 +238,95 @@ mod tests {
         assert_eq!(say("first 1 (s2)", &sync_candidates[1..]), format!("{text} {apart}"));
     }
 
-    use Standing::{Away, Behind, Mute, Paused, Silent, Well};
+    use CandidateState::{Disconnected, CatchingUp, NoReplay, Paused, Silent, Healthy};
 
     /// A rule, the writer's level, the states of s1 and s2, and part of the expected text.
-    const WORDS: &[(&str, &str, Standing, Standing, &str)] = &[
+    const CASES: &[(&str, &str, CandidateState, CandidateState, &str)] = &[
         (
             "off",
             "on",
-            Well,
-            Away,
+            Healthy,
+            Disconnected,
             "A commit returns when x has flushed it. Standbys follow later. If x dies and a standby is promoted, the writes it lacks are missing.",
         ),
-        ("off", "on", Away, Away, "No standby is connected: what is written now is on x alone."),
+        ("off", "on", Disconnected, Disconnected, "No standby is connected: what is written now is on x alone."),
         (
             "first 1 (s1, s2)",
             "on",
-            Well,
-            Well,
+            Healthy,
+            Healthy,
             "A commit returns only after s1 has flushed it. If s1 disconnects, s2 takes over. If s1 freezes, commits wait.",
         ),
-        ("first 1 (s1, s2)", "remote_apply", Away, Well, "only after s2 has replayed it"),
-        ("first 1 (s1, s2)", "on", Away, Well, "If s2 disconnects or freezes, commits wait."),
-        ("first 1 (s1, s2)", "on", Silent, Well, "s1 is silent but still counts as connected"),
-        ("first 1 (s1, s2)", "remote_apply", Paused, Well, "Replay on s1 is paused, so commits wait."),
-        ("first 1 (s1, s2)", "on", Silent, Well, "so commits wait until x gives up on it."),
-        ("first 1 (s1, s2)", "remote_apply", Mute, Well, "s1 replays nothing, so commits wait."),
-        ("first 1 (s1)", "on", Away, Well, "No standby that counts is connected: commits wait."),
-        ("first 1 (s1, s2)", "on", Behind, Well, "only after s2 has flushed it"),
-        ("first 1 (s1, s2)", "on", Behind, Well, "s1 is still catching up and doesn't count until it streams."),
+        ("first 1 (s1, s2)", "remote_apply", Disconnected, Healthy, "only after s2 has replayed it"),
+        ("first 1 (s1, s2)", "on", Disconnected, Healthy, "If s2 disconnects or freezes, commits wait."),
+        ("first 1 (s1, s2)", "on", Silent, Healthy, "s1 is silent but still counts as connected"),
+        ("first 1 (s1, s2)", "remote_apply", Paused, Healthy, "Replay on s1 is paused, so commits wait."),
+        ("first 1 (s1, s2)", "on", Silent, Healthy, "so commits wait until x gives up on it."),
+        ("first 1 (s1, s2)", "remote_apply", NoReplay, Healthy, "s1 replays nothing, so commits wait."),
+        ("first 1 (s1)", "on", Disconnected, Healthy, "No standby that counts is connected: commits wait."),
+        ("first 1 (s1, s2)", "on", CatchingUp, Healthy, "only after s2 has flushed it"),
+        ("first 1 (s1, s2)", "on", CatchingUp, Healthy, "s1 is still catching up and doesn't count until it streams."),
         (
             "any 2 (s1, s2)",
             "on",
-            Behind,
-            Well,
+            CatchingUp,
+            Healthy,
             "Only 1 of the 2 required standbys answers now: commits wait. s1 is still catching up",
         ),
-        ("first 2 (s1)", "on", Well, Well, "no commit can ever return"),
+        ("first 2 (s1)", "on", Healthy, Healthy, "no commit can ever return"),
         (
             "any 1 (s1, s2)",
             "remote_write",
             Silent,
-            Well,
+            Healthy,
             "any 1 of s1, s2 has written it. If one more standby fails, commits wait.",
         ),
-        ("any 2 (s1, s2)", "on", Silent, Well, "Only 1 of the 2 required standbys answers now: commits wait."),
+        ("any 2 (s1, s2)", "on", Silent, Healthy, "Only 1 of the 2 required standbys answers now: commits wait."),
         (
             "first 1 (*)",
             "on",
-            Well,
-            Well,
+            Healthy,
+            Healthy,
             "A commit returns only after the first standby that connects has flushed it (* matches any name). PostgreSQL chooses from s1, s2. If one that counts freezes, commits wait.",
         ),
         (
             "first 1 (*)",
             "on",
-            Away,
-            Away,
+            Disconnected,
+            Disconnected,
             "A commit returns only after the first standby that connects has flushed it (* matches any name). No standby that counts is connected: commits wait.",
         ),
         (
             "first 1 (*)",
             "on",
-            Well,
+            Healthy,
             Silent,
             "s2 is silent but still counts as connected: if it is one that counts, commits",
         ),
-        ("first 2 (s1, *)", "on", Well, Silent, "s2 is silent but still counts as connected, so commits wait"),
+        ("first 2 (s1, *)", "on", Healthy, Silent, "s2 is silent but still counts as connected, so commits wait"),
         (
             "any 1 (*)",
             "on",
-            Away,
-            Well,
+            Disconnected,
+            Healthy,
             "any standby that connects (s1, s2) has flushed it. If one more standby fails, commits wait.",
         ),
-        ("any 1 (s1, s2)", "on", Silent, Away, "any 1 of s1, s2 has flushed it. None answers: commits wait."),
-        ("any 1 (s1)", "on", Silent, Well, "when s1 has flushed it. s1 does not answer: commits wait."),
-        ("any 2 (*)", "on", Silent, Well, "Only 1 of the 2 required standbys answers now: commits wait."),
-        ("any 3 (*)", "on", Well, Well, "Only 2 of the 3 required standbys stream: commits wait."),
-        ("first 1 (standby1)", "on", Well, Well, "No standby is called standby1"),
+        ("any 1 (s1, s2)", "on", Silent, Disconnected, "any 1 of s1, s2 has flushed it. None answers: commits wait."),
+        ("any 1 (s1)", "on", Silent, Healthy, "when s1 has flushed it. s1 does not answer: commits wait."),
+        ("any 2 (*)", "on", Silent, Healthy, "Only 1 of the 2 required standbys answers now: commits wait."),
+        ("any 3 (*)", "on", Healthy, Healthy, "Only 2 of the 3 required standbys stream: commits wait."),
+        ("first 1 (standby1)", "on", Healthy, Healthy, "No standby is called standby1"),
         (
             "first 1 (s1)",
             "local",
-            Well,
-            Well,
+            Healthy,
+            Healthy,
             "when x has flushed it; it waits for no standby. The rule doesn't matter",
         ),
     ];
 
     #[test]
-    fn words_follow_the_state_of_each_standby() {
+    fn explanation_reflects_each_standby_state() {
         let say = |rule: &str, level: &str, s1, s2| {
             let rule: SyncRule = rule.parse().unwrap();
             let known = [("s1", s1), ("s2", s2)];
@@ -335,21 +335,21 @@ mod tests {
             let named = rule.names().iter().map(String::as_str).filter(|n| *n != "*");
             let others = known.iter().map(|(n, _)| *n).filter(|n| star && !rule.names().iter().any(|m| m == n));
             let one =
-                |name: &str| SyncCandidate { name: name.to_owned(), standing: of(name), counts: false, follows: None };
+                |name: &str| SyncCandidate { name: name.to_owned(), state: of(name), counts: false, follows: None };
             let sync_candidates: Vec<SyncCandidate> = named.chain(others).map(one).collect();
             let level = level.parse().unwrap();
-            words(
+            explain(
                 &rule,
-                &Scene {
+                &RuleContext {
                     server: "x",
                     level,
                     sync_candidates: &sync_candidates,
-                    followed: [s1, s2] != [Away, Away],
+                    followed: [s1, s2] != [Disconnected, Disconnected],
                     others: &[],
                 },
             )
         };
-        for (rule, level, s1, s2, part) in WORDS {
+        for (rule, level, s1, s2, part) in CASES {
             let text = say(rule, level, *s1, *s2);
             assert!(text.contains(part), "{text:?} lacks {part:?}");
         }

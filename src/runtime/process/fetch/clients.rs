@@ -9,77 +9,77 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::time::timeout;
 
-use super::WHAT;
+use super::OPERATION;
 use crate::model::POSTGRES;
-use crate::runtime::process::{Failed, Programs, blocking, failed, folders};
-use crate::runtime::versions::Wanted;
+use crate::runtime::process::{ProcessErrorContext, Programs, blocking, failed, directories};
+use crate::runtime::versions::VersionRequirement;
 use crate::runtime::{Result, install};
 
 /// A client that takes longer probably has no network.
-const LIMIT: Duration = Duration::from_mins(10);
+const TIMEOUT: Duration = Duration::from_mins(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum PackageClientKind {
     Conda,
     Pixi,
     Apt,
     Brew,
 }
 
-const CLIENTS: [(&str, Kind); 6] = [
-    ("micromamba", Kind::Conda),
-    ("mamba", Kind::Conda),
-    ("conda", Kind::Conda),
-    ("pixi", Kind::Pixi),
-    ("apt-get", Kind::Apt),
-    ("brew", Kind::Brew),
+const CLIENTS: [(&str, PackageClientKind); 6] = [
+    ("micromamba", PackageClientKind::Conda),
+    ("mamba", PackageClientKind::Conda),
+    ("conda", PackageClientKind::Conda),
+    ("pixi", PackageClientKind::Pixi),
+    ("apt-get", PackageClientKind::Apt),
+    ("brew", PackageClientKind::Brew),
 ];
 
 /// A package client that can do this without root.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Client {
+pub struct PackageClient {
     /// Its name: "micromamba".
     pub name: &'static str,
     program: PathBuf,
-    kind: Kind,
+    kind: PackageClientKind,
 }
 
-impl Client {
+impl PackageClient {
     /// The first client that this machine has.
     pub fn find() -> Option<Self> {
         CLIENTS.into_iter().find_map(|(name, kind)| {
             let program = install::on_path(name)?;
-            (kind != Kind::Apt || install::on_path("dpkg-deb").is_some()).then_some(Self { name, program, kind })
+            (kind != PackageClientKind::Apt || install::on_path("dpkg-deb").is_some()).then_some(Self { name, program, kind })
         })
     }
 
     /// Whether it installs for the whole machine, which the user must have allowed.
     pub fn changes_system(&self) -> bool {
-        self.kind == Kind::Brew
+        self.kind == PackageClientKind::Brew
     }
 
     /// Size of the download in megabytes.
     pub fn megabytes(&self) -> u32 {
         match self.kind {
-            Kind::Conda | Kind::Pixi => 40,
-            Kind::Apt => 30,
-            Kind::Brew => 60,
+            PackageClientKind::Conda | PackageClientKind::Pixi => 40,
+            PackageClientKind::Apt => 30,
+            PackageClientKind::Brew => 60,
         }
     }
 
     /// Fetches PostgreSQL into this directory, and returns the subdirectory with the programs. `lock` is the client's standard input.
-    pub(super) async fn fetch(&self, lock: &File, folder: &Path, wanted: Wanted) -> Result<PathBuf> {
+    pub(super) async fn fetch(&self, lock: &File, dir: &Path, wanted: VersionRequirement) -> Result<PathBuf> {
         match self.kind {
-            Kind::Conda => conda(self, lock, folder, wanted).await,
-            Kind::Pixi => pixi(self, lock, folder, wanted).await,
-            Kind::Apt => apt(self, lock, folder, wanted).await,
-            Kind::Brew => Err(failed(WHAT, "Homebrew can't install into replab's directory")),
+            PackageClientKind::Conda => conda(self, lock, dir, wanted).await,
+            PackageClientKind::Pixi => pixi(self, lock, dir, wanted).await,
+            PackageClientKind::Apt => apt(self, lock, dir, wanted).await,
+            PackageClientKind::Brew => Err(failed(OPERATION, "Homebrew can't install into replab's directory")),
         }
     }
 
-    pub(super) async fn install(&self, wanted: Wanted) -> Result<Programs> {
+    pub(super) async fn install(&self, wanted: VersionRequirement) -> Result<Programs> {
         let package = format!("postgresql@{}", major(wanted));
-        let nothing = File::open("/dev/null").failed(WHAT)?;
+        let nothing = File::open("/dev/null").failed(OPERATION)?;
         let brew = |words: &[&str]| {
             let mut command = self.command();
             command.args(words).arg(&package);
@@ -99,34 +99,34 @@ impl Client {
 }
 
 /// The version to request from clients that have several.
-fn major(wanted: Wanted) -> u32 {
-    wanted.exact.unwrap_or_else(|| POSTGRES.max(wanted.least.unwrap_or(POSTGRES)))
+fn major(wanted: VersionRequirement) -> u32 {
+    wanted.exact.unwrap_or_else(|| POSTGRES.max(wanted.minimum.unwrap_or(POSTGRES)))
 }
 
 /// Runs the client to its end and returns its output. Dropping this ends the client too.
-async fn run(mut command: Command, client: &Client, lock: &File) -> Result<String> {
-    command.stdin(lock.try_clone().failed(WHAT)?).process_group(0);
+async fn run(mut command: Command, client: &PackageClient, lock: &File) -> Result<String> {
+    command.stdin(lock.try_clone().failed(OPERATION)?).process_group(0);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let child = tokio::process::Command::from(command).kill_on_drop(true).spawn().failed(WHAT)?;
-    let mut group = Group(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
-    let Ok(output) = timeout(LIMIT, child.wait_with_output()).await else {
-        return Err(failed(WHAT, format!("{} did not finish within 10 minutes", client.name)));
+    let child = tokio::process::Command::from(command).kill_on_drop(true).spawn().failed(OPERATION)?;
+    let mut group = ProcessGroupGuard(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+    let Ok(output) = timeout(TIMEOUT, child.wait_with_output()).await else {
+        return Err(failed(OPERATION, format!("{} did not finish within 10 minutes", client.name)));
     };
     group.0 = None;
-    let output = output.failed(WHAT)?;
+    let output = output.failed(OPERATION)?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let (out, err) = (text(&output.stdout), text(&output.stderr));
     if output.status.success() {
         return Ok(out);
     }
     let said = reason(&err).or_else(|| reason(&out)).unwrap_or("it gave no reason".to_owned());
-    Err(failed(WHAT, format!("{} failed: {said}", client.name)))
+    Err(failed(OPERATION, format!("{} failed: {said}", client.name)))
 }
 
 /// The client's process group, killed when this is dropped.
-struct Group(Option<Pid>);
+struct ProcessGroupGuard(Option<Pid>);
 
-impl Drop for Group {
+impl Drop for ProcessGroupGuard {
     fn drop(&mut self) {
         if let Some(group) = self.0 {
             let _ = kill_process_group(group, Signal::KILL);
@@ -135,8 +135,8 @@ impl Drop for Group {
 }
 
 /// The reason for a client's failure: the first line marked as an error, with the next line if it ends with a colon; else the last line.
-fn reason(said: &str) -> Option<String> {
-    let lines: Vec<&str> = said.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+fn reason(text: &str) -> Option<String> {
+    let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let is_error = |line: &&str| {
         let first = line.split(' ').next().unwrap_or_default();
         ["E:", "error", "error:", "critical"].contains(&first) || first.ends_with("Error:")
@@ -147,10 +147,10 @@ fn reason(said: &str) -> Option<String> {
 }
 
 /// An environment with PostgreSQL alone. The client writes the directory's path into the programs, so they can't be moved later.
-async fn conda(client: &Client, lock: &File, folder: &Path, wanted: Wanted) -> Result<PathBuf> {
-    let (packages, root) = (folder.join("packages"), folder.join("root"));
+async fn conda(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionRequirement) -> Result<PathBuf> {
+    let (packages, root) = (dir.join("packages"), dir.join("root"));
     let mut command = client.command();
-    command.args(["create", "--yes", "--prefix"]).arg(folder.join("pg"));
+    command.args(["create", "--yes", "--prefix"]).arg(dir.join("pg"));
     command.args(["--override-channels", "--channel", "conda-forge", &format!("postgresql={}", major(wanted))]);
     command.env("CONDA_PKGS_DIRS", &packages).env("MAMBA_ROOT_PREFIX", &root);
     run(command, client, lock).await?;
@@ -159,16 +159,16 @@ async fn conda(client: &Client, lock: &File, folder: &Path, wanted: Wanted) -> R
 }
 
 /// Environments of pixi belong to a project.
-async fn pixi(client: &Client, lock: &File, folder: &Path, wanted: Wanted) -> Result<PathBuf> {
-    let (packages, root, project) = (folder.join("packages"), folder.join("root"), folder.join("pg"));
+async fn pixi(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionRequirement) -> Result<PathBuf> {
+    let (packages, root, project) = (dir.join("packages"), dir.join("root"), dir.join("pg"));
     let pixi = |words: &[&str]| {
         let mut command = client.command();
         command.args(words).env("PIXI_CACHE_DIR", &packages).env("PIXI_HOME", &root);
         command
     };
-    let mut begin = pixi(&["init", "--channel", "conda-forge"]);
-    begin.arg(&project);
-    run(begin, client, lock).await?;
+    let mut init = pixi(&["init", "--channel", "conda-forge"]);
+    init.arg(&project);
+    run(init, client, lock).await?;
     let mut add = pixi(&["add", "--manifest-path"]);
     add.arg(project.join("pixi.toml")).arg(format!("postgresql={}", major(wanted)));
     run(add, client, lock).await?;
@@ -176,21 +176,21 @@ async fn pixi(client: &Client, lock: &File, folder: &Path, wanted: Wanted) -> Re
     Ok("pg/.pixi/envs/default/bin".into())
 }
 
-async fn remove_caches(folders: [PathBuf; 2]) -> Result<()> {
-    for folder in folders.into_iter().filter(|folder| folder.exists()) {
-        blocking(WHAT, move || folders::remove_tree(&folder)).await?.failed(WHAT)?;
+async fn remove_caches(dirs: [PathBuf; 2]) -> Result<()> {
+    for dir in dirs.into_iter().filter(|dir| dir.exists()) {
+        blocking(OPERATION, move || directories::remove_tree(&dir)).await?.failed(OPERATION)?;
     }
     Ok(())
 }
 
 /// Unpacks the packages of this system's own release. apt gets its own state and cache directories, so nothing of the system changes.
-async fn apt(client: &Client, lock: &File, folder: &Path, wanted: Wanted) -> Result<PathBuf> {
-    let work = folder.join("apt");
-    let (archives, root) = (work.join("archives"), folder.join("pg"));
+async fn apt(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionRequirement) -> Result<PathBuf> {
+    let work = dir.join("apt");
+    let (archives, root) = (work.join("archives"), dir.join("pg"));
     for part in ["state/lists/partial", "cache/archives/partial", "archives"] {
-        fs::create_dir_all(work.join(part)).failed(WHAT)?;
+        fs::create_dir_all(work.join(part)).failed(OPERATION)?;
     }
-    fs::create_dir_all(&root).failed(WHAT)?;
+    fs::create_dir_all(&root).failed(OPERATION)?;
     let apt = |words: &[&str]| {
         let mut command = client.command();
         command.arg("-o").arg(format!("Dir::State={}", work.join("state").display()));
@@ -204,21 +204,21 @@ async fn apt(client: &Client, lock: &File, folder: &Path, wanted: Wanted) -> Res
     let package = wanted.exact.map_or_else(|| "postgresql".to_owned(), |major| format!("postgresql-{major}"));
     let plan = run(apt(&["--simulate", "--no-install-recommends", "install", &package]), client, lock).await?;
     let Some(major) = major_in(&plan) else {
-        return Err(failed(WHAT, "apt-get offers none that isn't installed already"));
+        return Err(failed(OPERATION, "apt-get offers none that isn't installed already"));
     };
-    if !wanted.fits(major) {
-        let newer = || format!("{} or newer", wanted.least.unwrap_or(major));
+    if !wanted.accepts(major) {
+        let newer = || format!("{} or newer", wanted.minimum.unwrap_or(major));
         let needed = wanted.exact.map_or_else(newer, |exact| exact.to_string());
         let why = format!("this release has PostgreSQL {major}, and {needed} is needed");
-        return Err(failed(WHAT, why).hinted("install micromamba, which has later versions, or use Docker"));
+        return Err(failed(OPERATION, why).with_hint("install micromamba, which has later versions, or use Docker"));
     }
     run(apt(&[&["download"], &packages(&plan)[..]].concat()), client, lock).await?;
-    for package in fs::read_dir(&archives).failed(WHAT)?.flatten() {
+    for package in fs::read_dir(&archives).failed(OPERATION)?.flatten() {
         let mut unpack = Command::new("dpkg-deb");
         unpack.arg("--extract").arg(package.path()).arg(&root);
         run(unpack, client, lock).await?;
     }
-    folders::remove_tree(&work).failed(WHAT)?;
+    directories::remove_tree(&work).failed(OPERATION)?;
     Ok(Path::new("pg/usr/lib/postgresql").join(major.to_string()).join("bin"))
 }
 
@@ -248,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_a_plan_come_the_programs_and_the_libraries() {
+    fn plan_yields_programs_and_libraries() {
         let plan = "Reading package lists...\nInst libjson-perl (4 Debian:12 [all])\nInst postgresql-client-common (248 Debian:12 [all])\n\
             Inst libpq5 (15.18 Debian:12 [amd64])\nInst libllvm14 (1:14 Debian:12 [amd64])\nInst libz3-4 (4.8 Debian:12 [amd64])\n\
             Inst postgresql-client-15 (15.18 Debian:12 [amd64])\nInst ssl-cert (1 Debian:12 [all])\n\
@@ -258,8 +258,8 @@ mod tests {
     }
 
     #[test]
-    fn the_reason_of_a_failure_is_the_line_that_says_so() {
-        for (said, told) in [
+    fn failure_reason_is_first_error_line() {
+        for (text, expected) in [
             ("Get:1 x\nE: Unable to locate package postgresql-99\nmore", "E: Unable to locate package postgresql-99"),
             ("\nerror    libmamba Could not solve\ncritical libmamba x\n", "error    libmamba Could not solve"),
             (
@@ -272,7 +272,7 @@ mod tests {
             ),
             ("a\nb\n", "b"),
         ] {
-            assert_eq!(reason(said).as_deref(), Some(told));
+            assert_eq!(reason(text).as_deref(), Some(expected));
         }
         assert_eq!(reason("\n"), None);
     }

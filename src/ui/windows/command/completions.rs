@@ -4,7 +4,7 @@ use crate::keys::{EJECT, SHARE};
 use crate::model::Model;
 use crate::model::basics::terms::CommitLevel;
 use crate::model::basics::aliases::standard_name;
-use crate::model::commands::{Command, Spelling, spellings};
+use crate::model::commands::{Command, CommandSpec, spellings};
 
 /// Words of the prompt that are no commands: the word, its help, and what Enter does.
 const OTHERS: [(&str, &str, &str); 2] = [
@@ -42,7 +42,7 @@ fn offer(text: impl Into<String>, help: impl Into<String>) -> Completion {
 /// What could follow, the best first.
 pub(super) fn completions(model: Model, typed: &str) -> Vec<Completion> {
     let typed = typed.trim_start();
-    let wanted = model.shared.script.as_ref().and_then(|script| script.wanted()).map(ToString::to_string);
+    let wanted = model.shared.script.as_ref().and_then(|script| script.expected_command()).map(ToString::to_string);
     let wanted = wanted.filter(|command| command.starts_with(typed) && command != typed);
     wanted.map(|text| offer(text, "what the lesson asks for")).into_iter().chain(usual(model, typed)).collect()
 }
@@ -67,7 +67,7 @@ fn usual(model: Model, typed: &str) -> Vec<Completion> {
 }
 
 fn verbs(typed: &str) -> Vec<Completion> {
-    let verb = |s: &Spelling| match s.usage {
+    let verb = |s: &CommandSpec| match s.usage {
         "" => offer(s.verb, s.help),
         usage => offer(format!("{} ", s.verb), format!("{usage}: {}", s.help)),
     };
@@ -75,7 +75,7 @@ fn verbs(typed: &str) -> Vec<Completion> {
     let others = OTHERS.iter().filter(|(word, ..)| word.starts_with(typed));
     found.extend(others.map(|(word, help, _)| offer(format!("{word} "), *help)));
     if !typed.is_empty() {
-        let inside = |s: &&Spelling| !s.verb.starts_with(typed) && (s.verb.contains(typed) || s.help.contains(typed));
+        let inside = |s: &&CommandSpec| !s.verb.starts_with(typed) && (s.verb.contains(typed) || s.help.contains(typed));
         found.extend(spellings().filter(inside).map(verb));
     }
     found
@@ -94,7 +94,7 @@ fn rules(model: Model, typed: &str) -> Vec<Completion> {
 }
 
 /// Words that fit the `at`-th argument.
-fn words<'a>(model: Model<'a>, spelling: &Spelling, at: usize, typed: &str) -> Vec<(&'a str, &'static str)> {
+fn words<'a>(model: Model<'a>, spelling: &CommandSpec, at: usize, typed: &str) -> Vec<(&'a str, &'static str)> {
     let fixed: &[&'static str] = match (spelling.verb, at) {
         ("commit", 0) => CommitLevel::WORDS,
         ("rate", 0) => &["10", "100", "1000", "max"],

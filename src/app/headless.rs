@@ -1,0 +1,301 @@
+//! Headless mode: plays a lesson to the end, or runs until interrupted, and prints plain lines.
+
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use color_eyre::eyre::Result;
+
+use crate::app::print::{print_message, journal_line, print, print_or_exit};
+use crate::app::session::LabSession;
+use crate::app::share::Classroom;
+use crate::app::signals::{self, ShutdownSignal};
+use crate::cli::{GlobalOptions, EarlyExit, exit};
+use crate::model::basics::text::{capitalize, safe_prose, pluralize};
+use crate::model::commands::{Command, CompareCommand, Origin, WorkloadCommand};
+use crate::model::lessons::script::{Script, Step, StepKind, StepResult};
+use crate::model::primaries::row_changes;
+use crate::model::replication::status::{LinkStatus, StandbyStatus};
+use crate::model::work::comparison::ComparisonTable;
+use crate::model::work::verdict::Verification;
+use crate::model::{Lab, Lsn, Model, Shared, LabStage, Stamp};
+use crate::report::Report;
+use crate::runtime::Runtime;
+use crate::ui::class::Schedule;
+
+/// After the last step: time for all standbys to stream and catch up before the rows are read.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What is printed, and where reports go.
+#[derive(Clone, Debug, Default)]
+pub struct RunMode {
+    /// Only errors are printed.
+    pub quiet: bool,
+    /// The report as JSON on standard output, instead of lines.
+    pub json: bool,
+    /// Files for the report; the extension of each selects its format.
+    pub reports: Vec<PathBuf>,
+    pub headless: bool,
+    /// Leave the servers running at exit.
+    pub keep: bool,
+    /// Only the tables of `compare` are printed.
+    pub table: bool,
+    /// The lesson's position in its class, if it is part of one.
+    pub class: Option<Schedule>,
+    /// The viewers and the teacher's list, which persist across labs.
+    pub classroom: Classroom,
+}
+
+impl RunMode {
+    /// Builds the mode from the command line. Without a terminal it is headless.
+    pub fn from_args(common: &GlobalOptions, headless: bool) -> Self {
+        let headless = headless || common.json || !super::on_terminal();
+        Self { quiet: common.quiet, json: common.json, headless, ..Self::default() }
+    }
+
+    /// Headless, with no output.
+    pub fn silent() -> Self {
+        Self { quiet: true, headless: true, ..Self::default() }
+    }
+
+    /// Whether progress lines are suppressed.
+    pub(super) fn is_silent(&self) -> bool {
+        self.quiet || self.json
+    }
+}
+
+/// Plays until the lesson is over (without one: until a signal), closes the lab and returns the exit code.
+pub async fn play<R: Runtime>(mut session: LabSession<R>, mode: &RunMode, ended: &mut ShutdownSignal) -> Result<u8> {
+    let mut lines = ProgressPrinter::new(mode);
+    let to_the_end = async {
+        let is_over =
+            |lab: &Lab| lab.first().abort_reason().is_some() || lab.shared.script.as_ref().is_some_and(Script::is_over);
+        lines.follow(&mut session, None, is_over).await?;
+        verify(&mut session, &mut lines).await
+    };
+    let played = signals::until_shutdown(to_the_end, ended).await;
+    let verified = match &played {
+        Err(why) if why.is::<EarlyExit>() => verify_for_reports(&mut session, mode).await,
+        _ => Ok(()),
+    };
+    let report = Report::from_lab(&session.lab);
+    let printed = lines.catch_up(&session.lab.shared).and_then(|()| Ok(lines.end(&session.lab, &report)?));
+    super::close_lab(session, mode.keep, &report, mode).await?;
+    verified.and(played).and(printed)?;
+    Ok(exit_code(&report))
+}
+
+/// The exit code of a finished run.
+pub fn exit_code(report: &Report) -> u8 {
+    match (&report.error, report.is_success()) {
+        (Some(_), _) => exit::ENGINE,
+        (None, true) => exit::OK,
+        (None, false) => exit::FAILED,
+    }
+}
+
+/// Verifies a lab that the user has quit, if a report was requested. A signal ends the wait. Skipped mid-lesson, since the lesson would continue.
+pub async fn verify_for_reports<R: Runtime>(session: &mut LabSession<R>, mode: &RunMode) -> Result<()> {
+    let wants_report = mode.json || !mode.reports.is_empty();
+    let between = session.lab.shared.script.as_ref().is_none_or(Script::is_over);
+    if !wants_report || !between || session.lab.shared.stage != LabStage::Live {
+        return Ok(());
+    }
+    if !mode.quiet {
+        print_message("reading the nodes for the report")?;
+    }
+    let silent = RunMode::silent();
+    let mut lines = ProgressPrinter::new(&silent);
+    tokio::select! {
+        _ = signals::shutdown() => Ok(()),
+        done = verify(session, &mut lines) => done,
+    }
+}
+
+async fn verify<R: Runtime>(session: &mut LabSession<R>, lines: &mut ProgressPrinter<'_>) -> Result<()> {
+    if session.lab.first().abort_reason().is_some() {
+        return Ok(());
+    }
+    let asked = session.now();
+    let groups: Vec<_> = session.lab.iter().map(|model| model.group_name.clone()).collect();
+    for group in groups {
+        session.submit(Command::from(WorkloadCommand::Pause).for_group(group.as_ref()), Origin::Lab);
+    }
+    if session.lab.iter().any(|model| !model.faults().is_empty()) {
+        session.submit(Command::HEAL, Origin::Lab);
+    }
+    let has_all_answers =
+        |m: Model| m.writer.has_recorded(asked) && m.ledger.counts().pending == 0 && was_sampled(m, asked);
+    lines.follow(session, Some(CATCH_UP_TIMEOUT), |lab| lab.shared.ops.is_empty() && lab.iter().all(has_all_answers)).await?;
+    // Heartbeats continue, and on a high-latency link one is always in flight: wait only for the WAL written so far.
+    let written: Vec<_> = session.lab.iter().map(|group| Some(group.primary_node()?.sample.as_ref()?.wal)).collect();
+    let all_caught_up = |lab: &Lab| lab.iter().zip(&written).all(|(group, written)| is_caught_up(group, *written));
+    lines.follow(session, Some(CATCH_UP_TIMEOUT), |lab| lab.shared.ops.is_empty() && all_caught_up(lab)).await?;
+    session.submit(Command::VERIFY, Origin::Lab);
+    lines.follow(session, Some(CATCH_UP_TIMEOUT * 6), |lab| lab.shared.ops.is_empty()).await
+}
+
+/// Whether the primary was sampled at or after `since`. Also true if it doesn't respond, since no sample will come.
+fn was_sampled(model: Model, since: Stamp) -> bool {
+    model.primary_node().is_none_or(|node| !node.answers() || node.sample_started_at().is_some_and(|started| started >= since))
+}
+
+/// Whether every direct standby streams and has replayed `written`, and no write is in flight.
+fn is_caught_up(model: Model, written: Option<Lsn>) -> bool {
+    let has_replayed = |status: &StandbyStatus| matches!(status.link, LinkStatus::Connected(_)) && status.stages[3] >= written;
+    model.ledger.counts().pending == 0
+        && model.replication_status().iter().filter(|status| status.upstream == model.primary).all(has_replayed)
+}
+
+const INDENT: &str = "            ";
+
+/// Prints a lab's progress, tracking how many journal entries and steps are already printed.
+pub(super) struct ProgressPrinter<'a> {
+    mode: &'a RunMode,
+    entries: usize,
+    steps: usize,
+    phase: String,
+    /// The `compare` tables that are complete and already printed.
+    measured: Vec<ComparisonTable>,
+}
+
+impl<'a> ProgressPrinter<'a> {
+    pub(super) fn new(mode: &'a RunMode) -> Self {
+        Self { mode, entries: 0, steps: 0, phase: String::new(), measured: Vec::new() }
+    }
+
+    /// Runs the lab and prints what happens, until `is_over` returns true or until the time limit.
+    async fn follow<R: Runtime>(
+        &mut self,
+        session: &mut LabSession<R>,
+        limit: Option<Duration>,
+        is_over: impl Fn(&Lab) -> bool,
+    ) -> Result<()> {
+        let mut printed = Ok(());
+        let print_and_check = |lab: &Lab| {
+            printed = self.catch_up(&lab.shared);
+            printed.is_err() || is_over(lab)
+        };
+        session.run_until(limit, print_and_check).await;
+        printed
+    }
+
+    /// Prints what is new since the last call. For a lesson a closed pipe is an error: its output has no reader.
+    pub(super) fn catch_up(&mut self, lab: &Shared) -> Result<()> {
+        if self.mode.is_silent() {
+            return Ok(());
+        }
+        if self.mode.table {
+            let text: String = self.tables(lab).iter().map(|line| format!("{line}\n")).collect();
+            return Ok(print(&safe_prose(&text))?);
+        }
+        let mut text = String::new();
+        if lab.phase != self.phase {
+            self.phase.clone_from(&lab.phase);
+            if !self.phase.is_empty() {
+                text.push_str(&format!("  {}\n", self.phase));
+            }
+        }
+        if let Some(script) = &lab.script {
+            for (step, result) in script.steps.iter().zip(&script.results).skip(self.steps) {
+                self.entries_until(lab, result.after, &mut text);
+                text.extend(step.chapter.as_ref().map(|name| format!("\n== {name} ==\n")));
+                text.push_str(&step_text(script, step, result));
+            }
+        }
+        self.steps = lab.script.as_ref().map_or(0, |script| script.results.len());
+        self.entries_until(lab, lab.journal.written(), &mut text);
+        text.extend(self.tables(lab).iter().map(|line| format!("{INDENT}{line}\n")));
+        let text = safe_prose(&text);
+        if lab.script.is_some() { print_or_exit(&text) } else { Ok(print(&text)?) }
+    }
+
+    /// The new tables of `compare`, each once it is complete.
+    fn tables(&mut self, lab: &Shared) -> Vec<String> {
+        let is_running = |table: &ComparisonTable| {
+            let command = Some(CompareCommand(table.subject).into());
+            lab.ops.values().any(|op| op.command == command)
+        };
+        let complete: Vec<ComparisonTable> = lab.comparisons.iter().filter(|table| !is_running(table)).cloned().collect();
+        let lines = complete.iter().filter(|table| !self.measured.contains(table)).flat_map(ComparisonTable::lines).collect();
+        self.measured = complete;
+        lines
+    }
+
+    fn entries_until(&mut self, lab: &Shared, until: usize, text: &mut String) {
+        let count = until.saturating_sub(self.entries);
+        text.extend(lab.journal.since(self.entries).take(count).map(journal_line));
+        self.entries = self.entries.max(until);
+    }
+
+    pub(super) fn end(&self, lab: &Lab, report: &Report) -> io::Result<()> {
+        if self.mode.json {
+            return print(&if self.mode.table { report.measured_json() } else { report.json() });
+        }
+        let mut text: String =
+            lab.iter().zip(report.group_reports()).map(|(model, report)| group_summary(model, report)).collect();
+        if lab.shared.script.is_some() && lab.count() > 1 {
+            text.push_str(&format!("\n{}", checks(report)));
+        }
+        if let Some(why) = report.error_message() {
+            print_message(&why)?;
+        } else if !self.mode.is_silent() && !self.mode.table {
+            print(&safe_prose(&text))?;
+        }
+        let mut failed = report.steps.iter().filter(|s| !s.ok);
+        failed.try_for_each(|s| print_message(&format!("failed: {} ({})", s.name, s.detail)))
+    }
+}
+
+/// The final summary of one group's writes.
+fn group_summary(model: Model, report: &Report) -> String {
+    let heading = report.group.as_ref().map_or(String::new(), |name| format!("Group {name}\n"));
+    let mut text = format!("\n{heading}{}\n", report.writes.summary());
+    if !report.losses.is_empty() {
+        text.push_str(&format!("{}\n", report.losses));
+    }
+    let nodes: Vec<String> = model.verification.iter().flat_map(Verification::by_node).map(|(_, text)| text).collect();
+    if !nodes.is_empty() {
+        text.push_str(&format!("acknowledged writes on each node: {}\n", nodes.join("; ")));
+    }
+    if let Some(lost) = model.verification.as_ref().and_then(|v| row_changes::describe_lost_changes(v.written.as_deref()?)) {
+        text.push_str(&format!("{}\n", capitalize(&lost)));
+    }
+    if model.shared.script.is_some() && model.group_name.is_none() {
+        text.push_str(&checks(report));
+    }
+    match &model.verification {
+        Some(v) => text.push_str(&format!("{}\n", v.describe_guarantee())),
+        None => text.push_str("The nodes were not read, so the durability guarantees were not checked\n"),
+    }
+    text
+}
+
+fn checks(report: &Report) -> String {
+    let e = &report.expectations;
+    format!("{} {} passed, {} failed\n", e.passed, pluralize(e.passed as u64, "check"), e.failed)
+}
+
+fn step_text(script: &Script, step: &Step, result: &StepResult) -> String {
+    match &step.kind {
+        _ if result.ok && step.is_solution && !step.commands().is_empty() => String::new(),
+        StepKind::Say(text) | StepKind::Task(text) => format!("\n{text}\n\n"),
+        StepKind::Highlight(text) if result.ok => format!("\n{text}\n\n"),
+        StepKind::Ask(question) => {
+            let choices = question.choices.iter().enumerate().map(|(n, choice)| format!("  {}. {choice}\n", n + 1));
+            format!("\n{}\n\n{}\n", question.text, choices.collect::<String>())
+        }
+        StepKind::Reveal(from_args) if result.ok => {
+            let why = script.question(*from_args).map_or("", |q| &q.why);
+            format!("\n  {}\n\n{why}\n", result.detail)
+        }
+        StepKind::Do(_) | StepKind::Together(_) | StepKind::Pause(_) if result.ok => String::new(),
+        StepKind::Sql(query) if result.ok && query.background => String::new(),
+        _ if result.ok => format!("  ok         {}\n", result.describe(step)),
+        _ => {
+            let name = if result.detail.is_empty() || result.detail.starts_with(&step.name) { "" } else { &step.name };
+            let gap = if name.is_empty() || result.detail.is_empty() { "" } else { ": " };
+            format!("  FAILED     {name}{gap}{}\n", result.detail)
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Navigation in a recording: seeking, and playback at a chosen speed.
+
+use ratatui::buffer::Buffer;
+use tokio::time::Instant;
+
+use crate::keys::Seek;
+use crate::model::{Lab, Stamp};
+use crate::recording::keyframes::RecordingSource;
+use crate::recording::{RecordingPlayer, RecordingIndex};
+use crate::ui::past::{NORMAL_SPEED, SPEEDS, share};
+use crate::ui::view::{Medium, Past};
+use crate::ui::{self, ColourMode, Shade, View};
+
+/// The playback position and speed in a recording.
+#[derive(Debug)]
+pub struct Playhead {
+    player: RecordingPlayer,
+    /// When playback started, and at which position; None while it is paused.
+    playing: Option<(Instant, Stamp)>,
+    speed: usize,
+}
+
+impl Playhead {
+    /// Creates a playhead paused at `at`.
+    pub fn at(index: &RecordingIndex, source: &impl RecordingSource, at: Stamp) -> Result<Self, String> {
+        let mut player = RecordingPlayer::default();
+        player.seek(index, source, at)?;
+        Ok(Self { player, playing: None, speed: NORMAL_SPEED })
+    }
+
+    /// The lab's state at the current position.
+    pub fn lab(&self) -> &Lab {
+        &self.player.lab
+    }
+
+    pub fn is_playing(&self) -> bool {
+        self.playing.is_some()
+    }
+
+    /// The playback status for the screen.
+    pub fn position(&self, index: &RecordingIndex, live: bool) -> Past {
+        position(index, self.player.at(), self.is_playing(), self.speed, live)
+    }
+
+    /// Advances by the elapsed time, and pauses at the end.
+    pub fn advance(&mut self, index: &RecordingIndex, source: &impl RecordingSource) -> Result<(), String> {
+        let Some((since, from)) = self.playing else { return Ok(()) };
+        let elapsed_us = since.elapsed().as_secs_f64() * SPEEDS[self.speed] * 1e6;
+        self.player.seek(index, source, Stamp(from.0.saturating_add(elapsed_us as u64)))?;
+        if self.player.at() >= index.end() {
+            self.playing = None;
+        }
+        Ok(())
+    }
+
+    /// Applies a playback control. The caller handles [`Seek::Leave`].
+    pub fn control(&mut self, control: Seek, index: &RecordingIndex, source: &impl RecordingSource) -> Result<(), String> {
+        let here = self.player.at();
+        match control {
+            Seek::Play if self.is_playing() => self.playing = None,
+            Seek::Play => {
+                if here >= index.end() {
+                    self.player.seek(index, source, Stamp(0))?;
+                }
+                self.playing = Some((Instant::now(), self.player.at()));
+            }
+            Seek::By(seconds) => self.seek(index, source, Stamp(here.0.saturating_add_signed(seconds * 1_000_000)))?,
+            Seek::Step => {
+                self.playing = None;
+                self.player.step(index, source)?;
+            }
+            Seek::Mark { forward } => {
+                let target = index.mark(here, forward).map(|mark| mark.at);
+                self.seek(index, source, target.unwrap_or(if forward { index.end() } else { Stamp(0) }))?;
+            }
+            Seek::Pace { faster } => {
+                let last = SPEEDS.len() - 1;
+                self.speed = if faster { (self.speed + 1).min(last) } else { self.speed.saturating_sub(1) };
+                self.playing = self.playing.map(|_| (Instant::now(), here));
+            }
+            Seek::Home => self.seek(index, source, Stamp(0))?,
+            Seek::End => self.seek(index, source, index.end())?,
+            Seek::Leave => {}
+        }
+        Ok(())
+    }
+
+    fn seek(&mut self, index: &RecordingIndex, source: &impl RecordingSource, to: Stamp) -> Result<(), String> {
+        self.player.seek(index, source, to)?;
+        self.playing = self.playing.map(|_| (Instant::now(), self.player.at()));
+        Ok(())
+    }
+}
+
+/// The playback status for the screen at position `at`.
+pub fn position(index: &RecordingIndex, at: Stamp, playing: bool, speed: usize, live: bool) -> Past {
+    let end = index.end();
+    let mut marks: Vec<u16> = index.marks.iter().map(|mark| share(mark.at, end)).collect();
+    marks.dedup();
+    let last = index.mark(Stamp(at.0.saturating_add(1)), false).map_or(String::new(), |mark| mark.text.clone());
+    Past { at, end, playing, speed, live, marks, last }
+}
+
+/// A view for exported frames, independent of this terminal's colours.
+pub(super) fn view_for(medium: Medium, size: (u16, u16), shade: Shade) -> View {
+    View { medium, size, ..View::new(ColourMode::Full, shade) }
+}
+
+/// Renders a recorded lab with the replay clock, so that it can't be mistaken for a running lab.
+pub(super) fn render_frame(index: &RecordingIndex, lab: &Lab, playing: bool, mut view: View) -> Buffer {
+    view.past = Some(position(index, lab.shared.now, playing, NORMAL_SPEED, false));
+    view.sync_with_lesson(lab);
+    ui::render_to_buffer(lab, &view)
+}

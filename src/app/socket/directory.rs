@@ -1,0 +1,95 @@
+//! The socket directory: which of this user's labs respond, and which sockets are leftovers. Several machines may share the directory.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use super::{EXTENSION, OWNER_EXTENSION, PASSFILE_EXTENSION};
+use crate::app::files;
+use crate::runtime::{Leftover, Owner, owner};
+
+/// The leftover kind for sockets.
+pub const KIND: &str = "socket";
+
+/// The id and socket of each lab that responds.
+pub fn reachable(dir: &Path) -> Vec<(String, PathBuf)> {
+    sockets(dir).into_iter().filter(|(_, path)| responds(path)).collect()
+}
+
+fn sockets(dir: &Path) -> Vec<(String, PathBuf)> {
+    let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let named = paths.filter(|path| path.extension().is_some_and(|e| e == EXTENSION));
+    let mut found: Vec<(String, PathBuf)> = named
+        .filter_map(|path| Some((path.file_stem()?.to_str()?.to_owned(), path)))
+        .filter(|(lab, _)| owner::is_lab_id(lab))
+        .collect();
+    found.sort();
+    found
+}
+
+fn responds(path: &Path) -> bool {
+    std::os::unix::net::UnixStream::connect(path).is_ok()
+}
+
+/// All sockets. One that doesn't respond may belong to another machine's lab, so it counts as a leftover only if its owner file shows that.
+pub fn leftovers(dir: &Path) -> Vec<Leftover> {
+    let all = sockets(dir).into_iter();
+    let left = all.filter_map(|(lab, path)| {
+        let recorded = fs::read_to_string(path.with_extension(OWNER_EXTENSION)).ok();
+        let recorded = recorded.and_then(|text| serde_json::from_str::<Owner>(&text).ok());
+        let alive = responds(&path) || recorded.as_ref().is_none_or(owner::alive);
+        let uid = fs::symlink_metadata(&path).ok()?.uid();
+        let owner = Owner { lab: lab.clone(), uid, ..recorded.unwrap_or_else(|| Owner::of_user(uid)) };
+        let (kind, id, name) = (KIND.to_owned(), path.to_string_lossy().into_owned(), format!("of lab {lab}"));
+        Some(Leftover { kind, id, name, owner: Some(owner), alive })
+    });
+    left.collect()
+}
+
+/// Removes a socket, unless a lab listens on it again.
+pub fn remove(left: &Leftover) -> io::Result<()> {
+    let path = Path::new(&left.id);
+    if !left.alive && responds(path) {
+        return Err(io::Error::other("it is in use again"));
+    }
+    remove_all(path)
+}
+
+pub(super) fn remove_all(path: &Path) -> io::Result<()> {
+    for extension in [PASSFILE_EXTENSION, OWNER_EXTENSION] {
+        drop(fs::remove_file(path.with_extension(extension)));
+    }
+    files::remove(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// None of these sockets responds.
+    #[test]
+    fn socket_is_leftover_only_if_owner_is_known_dead() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let here = owner::current("0000000a");
+        let gone = Owner { pid: -1, ..here.clone() };
+        let elsewhere = Owner { boot_id: "another".to_owned(), machine: "another".to_owned(), ..gone.clone() };
+        for (lab, owner) in
+            [("0000000a", Some(here)), ("0000000b", Some(gone)), ("0000000c", Some(elsewhere)), ("0000000d", None)]
+        {
+            let path = dir.path().join(lab).with_extension(EXTENSION);
+            drop(std::os::unix::net::UnixListener::bind(&path).expect("a socket"));
+            if let Some(owner) = owner {
+                fs::write(path.with_extension(OWNER_EXTENSION), super::super::json_line(&owner)).expect("a file");
+            }
+        }
+        let left = leftovers(dir.path());
+        let lab = |left: &Leftover| left.owner.as_ref().map(|owner| owner.lab.clone());
+        let gone: Vec<_> = left.iter().filter(|left| !left.alive).filter_map(lab).collect();
+        assert_eq!((left.len(), gone), (4, vec!["0000000b".to_owned()]));
+        for left in &left {
+            remove(left).expect("removed");
+        }
+        assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 0);
+    }
+}

@@ -1,0 +1,85 @@
+//! The invariants that must hold after each round, once the lab is repaired, all standbys have caught up, and the nodes were read.
+//!
+//! - The verdict is sound. `unknown` is a failure, too: every node could be read, and chaos does nothing that
+//!   would make the verdict unknown. It means that the lab can't say whether an acknowledged write was guaranteed.
+//! - No election was unsafe: chaos never allows a loss.
+//! - No node has a row that no client tried to write.
+//! - All nodes have the same rows: "streaming" alone proves nothing.
+
+use crate::model::work::verdict::Verdict;
+use crate::model::{Model, Stamp};
+
+/// The violations found by the verification requested at `since`; empty if there are none.
+pub fn violations(model: Model, since: Stamp) -> Vec<String> {
+    let Some(v) = model.verification.as_ref().filter(|v| v.at >= since) else {
+        return vec!["the nodes were not read".to_owned()];
+    };
+    let mut found = match &v.verdict {
+        Verdict::Sound => Vec::new(),
+        Verdict::Unknown(why) => vec![format!("the verdict is unknown: {why}")],
+        Verdict::Broken(why) => why.clone(),
+    };
+    if let Some(why) = &model.unsafe_election {
+        found.push(format!("an election was unsafe though no loss was allowed: {why}"));
+    }
+    if v.strays > 0 {
+        found.push(format!("{} rows exist that no client tried to write", v.strays));
+    }
+    if v.pending > 0 {
+        found.push(format!("{} writes were still in flight when the nodes were read", v.pending));
+    }
+    let primary = v.primary.as_ref().map_or("the primary", |p| p.as_str());
+    found.extend(v.nodes.iter().filter_map(|(name, tally)| match &tally.unreadable {
+        Some(why) => Some(format!("{name} could not be read: {why}")),
+        None if tally.differing > 0 => Some(format!("{name} streams, and differs from {primary} by {} rows", tally.differing)),
+        None => None,
+    }));
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::Lab;
+    use crate::model::work::verdict::{NodeTally, Verification};
+
+    fn model(change: impl FnOnce(&mut Lab, &mut Verification)) -> Lab {
+        let tally = |present| NodeTally { rows: present, present, ..NodeTally::default() };
+        let nodes = [("p", 9), ("s1", 9)].map(|(n, present)| (n.parse().unwrap(), tally(present)));
+        let primary = Some("p".parse().unwrap());
+        let mut v =
+            Verification { at: Stamp(10), primary, evaluated: true, nodes: nodes.into(), ..Verification::default() };
+        let mut model = Lab::default();
+        change(&mut model, &mut v);
+        model.groups[0].verification = Some(v);
+        model
+    }
+
+    fn node<'a>(v: &'a mut Verification, name: &str) -> &'a mut NodeTally {
+        v.nodes.get_mut(name).unwrap()
+    }
+
+    type Defect = fn(&mut Lab, &mut Verification);
+
+    /// Each injected defect is found, and nothing else.
+    #[test]
+    fn each_violation_is_detected() {
+        let since = Stamp(5);
+        assert_eq!(violations(model(|_, _| ()).first(), since), Vec::<String>::new());
+        let defects: [(&str, Defect); 8] = [
+            ("guaranteed", |_, v| v.verdict = Verdict::Broken(vec!["3 lost writes were guaranteed".into()])),
+            ("unknown: no sample", |_, v| v.verdict = Verdict::Unknown("no sample".into())),
+            ("an election was unsafe", |m, _| m.groups[0].unsafe_election = Some("s2 was ahead".into())),
+            ("2 rows exist that no client tried", |_, v| v.strays = 2),
+            ("4 writes were still in flight", |_, v| v.pending = 4),
+            ("s1 could not be read: down", |_, v| node(v, "s1").unreadable = Some("down".into())),
+            ("s1 streams, and differs from p by 7 rows", |_, v| node(v, "s1").differing = 7),
+            ("were not read", |_, v| v.at = Stamp(4)),
+        ];
+        for (part, defect) in defects {
+            let found = violations(model(defect).first(), since);
+            assert!(found.len() == 1 && found[0].contains(part), "{part}: {found:?}");
+        }
+        assert_eq!(violations(Lab::default().first(), since).len(), 1);
+    }
+}

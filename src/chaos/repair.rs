@@ -1,0 +1,134 @@
+//! Repairs a lab after a round: picks the next command from the model, until every standby is streaming again.
+
+use crate::model::basics::terms::Stream;
+use crate::model::commands::{Command, ProcessEffect, HandoverCommand, MemberCommand, PrimaryEffect};
+use crate::model::nodes::sample::Role;
+use crate::model::replication::status::LinkStatus;
+use crate::model::{Fault, Model, Node, NodeName, Op, LabStage, Stamp};
+
+/// A standby that isn't streaming this long after the last command won't recover on its own and must rejoin.
+pub const STUCK_MS: u64 = 2_500;
+
+/// The next command, or None to wait. `idle_ms` is the time since the last command ran. Call again when the command has finished.
+pub fn next(model: Model, idle_ms: u64) -> Option<Command> {
+    if model.shared.stage != LabStage::Live || model.shared.ops.values().any(|op| !is_background(model, op)) {
+        return None;
+    }
+    if model.detector.auto.is_some() {
+        return Some(HandoverCommand::AutoFailover(None).into());
+    }
+    if model.faults().iter().any(|f| heals(model, f)) {
+        return Some(Command::HEAL);
+    }
+    let primary = model.primary_node().filter(|n| n.answers())?;
+    let mut others = model.nodes.iter().filter(|n| n.name != primary.name && model.pending_start_of(&n.name).is_none());
+    others.find_map(|n| repair_command(model, n, &primary.name, idle_ms))
+}
+
+/// Whether other nodes can be repaired during `op`: yes while a standby starts or rejoins, but not earlier, so that none gets two commands.
+pub fn is_background(model: Model, op: &Op) -> bool {
+    let own = |node: &NodeName| model.primary.as_ref() == Some(node);
+    let rejoins = |command: &Command| {
+        let facts = command.facts();
+        facts.primary_effect == PrimaryEffect::Uncertain && facts.process_effect.is_some_and(|(fate, node)| fate != ProcessEffect::Terminates && !own(&node))
+    };
+    !op.deferred && op.command.as_ref().is_some_and(rejoins)
+}
+
+/// Whether `heal` should undo this fault. A former primary that is down stays as it is.
+fn heals(model: Model, fault: &Fault) -> bool {
+    match fault {
+        Fault::Rival(_) => false,
+        Fault::Down(n) if model.pending_start_of(n).is_some() => false,
+        Fault::Down(n) => model.primary.as_ref() == Some(n) || model.node(n).is_some_and(is_standby),
+        Fault::Link(_)
+        | Fault::Isolated(_)
+        | Fault::CutOff(_)
+        | Fault::Frozen(_)
+        | Fault::ReplayPaused(_)
+        | Fault::ReplayStopped(..) => true,
+    }
+}
+
+fn is_standby(node: &Node) -> bool {
+    node.is_standby()
+}
+
+fn repair_command(model: Model, node: &Node, primary: &NodeName, idle_ms: u64) -> Option<Command> {
+    let rejoin = || Some(MemberCommand::Rejoin { node: node.name.clone(), method: None }.into());
+    match &node.upstream {
+        _ if model.rivals().any(|rival| rival.name == node.name) => {
+            Some(HandoverCommand::Fence(node.name.clone()).into())
+        }
+        // It was a primary, or an earlier rejoin failed.
+        _ if !is_standby(node) || node.reported.forked || model.has_diverged(node) => rejoin(),
+        _ if !node.runs() => rejoin(),
+        Some(up) if up == primary && idle_ms >= STUCK_MS && !streams(model, node) => rejoin(),
+        Some(up) if up == primary => None,
+        _ => Some(MemberCommand::Follow { standby: node.name.clone(), upstream: primary.clone() }.into()),
+    }
+}
+
+fn streams(model: Model, node: &Node) -> bool {
+    model.standby_status(node).link == LinkStatus::Connected(Stream::Streaming)
+}
+
+/// An error unless the lab is healthy in samples started after `since`: no fault, and every node responds and streams on the primary's timeline.
+pub fn check_healthy(model: Model, since: Stamp) -> Result<(), String> {
+    if let Some(op) = model.shared.ops.values().next() {
+        let what = op.command.as_ref().map_or_else(|| "bring-up".to_owned(), ToString::to_string);
+        return Err(format!("`{what}` has not finished"));
+    }
+    if !model.faults().is_empty() {
+        return Err(format!("{} faults are active", model.faults().len()));
+    }
+    let primary = model.primary_node().ok_or("there is no primary")?;
+    for node in &model.nodes {
+        let name = &node.name;
+        let sample = node.sample.as_ref().filter(|_| node.answers()).ok_or_else(|| format!("{name} doesn't answer"))?;
+        if node.sample_started_at().is_none_or(|started| started < since) {
+            return Err(format!("{name} has not been sampled since"));
+        }
+        let timeline = primary.sample.as_ref().map(|s| s.timeline);
+        match (sample.role, name == &primary.name) {
+            (Role::Primary, false) => return Err(format!("{name} is a primary too")),
+            (Role::Standby, true) => return Err(format!("{name} is a standby, and should be the primary")),
+            (Role::Standby, false) if !node.follows(&primary.name) => {
+                return Err(format!("{name} doesn't follow {}", primary.name));
+            }
+            (Role::Standby, false) if !streams(model, node) => {
+                return Err(format!("{name} doesn't stream from {}: {}", primary.name, describe_link(model, node)));
+            }
+            (Role::Standby, false) if Some(sample.timeline) != timeline => {
+                return Err(format!("{name} is on timeline {}, and not on that of {}", sample.timeline, primary.name));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn describe_link(model: Model, node: &Node) -> String {
+    match model.standby_status(node).link {
+        LinkStatus::Connected(state) => state.to_string(),
+        LinkStatus::LastKnown { state, ms } => format!("last known as {state} {ms} ms ago"),
+        LinkStatus::Disconnected => "disconnected".to_owned(),
+        LinkStatus::Forked => "forked".to_owned(),
+        LinkStatus::Unseen => "never seen".to_owned(),
+    }
+}
+
+/// An error unless, in samples started after `since`, the lab is healthy, no write is in flight, and every standby has replayed everything.
+pub fn check_caught_up(model: Model, since: Stamp) -> Result<(), String> {
+    check_healthy(model, since)?;
+    let pending = model.ledger.counts().pending;
+    if pending > 0 {
+        return Err(format!("{pending} writes are still in flight"));
+    }
+    match model.replication_status().into_iter().find(|r| r.behind != Some(0)) {
+        Some(r) => {
+            Err(format!("{} is {} bytes behind", r.name, r.behind.map_or("unknown".to_owned(), |b| b.to_string())))
+        }
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,95 @@
+//! Commits a change on all servers together, so that no row reaches a server where it doesn't fit. Each server
+//! runs the change in a transaction, and none commits before all have run it. Older rows may still be in
+//! transit: where they would no longer fit, clients can't write to those tables until the change is done.
+
+use std::fmt::Display;
+
+use futures_util::future::{join_all, try_join_all};
+use tokio::time::Instant;
+
+use crate::drive::subscriptions::ddl::{Ddl, results, unchanged, wait_if_locked};
+use crate::drive::{Failure, Result};
+use crate::model::NodeName;
+use crate::pg::console::Console;
+use crate::pg::sql::tables;
+use crate::runtime::Nodes;
+
+/// Runs the change on all servers, or on none unless a COMMIT fails. `broken`: tables that clients can't write to until [`unblock_writes`].
+pub async fn commit(ddl: &Ddl<'_, impl Nodes>, broken: &[String]) -> Result<()> {
+    let started = Instant::now();
+    let sessions = loop {
+        let why = match begin(ddl, broken).await {
+            Ok(sessions) => break sessions,
+            Err(why) => why,
+        };
+        if !broken.is_empty() {
+            execute_on_all(ddl, &tables::unblock_writes()).await?;
+        }
+        if let Err(why) = wait_if_locked(why, started).await {
+            unblock_writes(ddl, broken).await?;
+            return Err(unchanged(why));
+        }
+    };
+    for node in ddl.nodes {
+        if !broken.is_empty() {
+            ddl.op.steps.sql(node, tables::block_writes(broken));
+        }
+        ddl.op.steps.sql(node, tables::begin(ddl.text));
+    }
+    ddl.op.steps.note("(every server has run it, so all commit)");
+    let commits = ddl.nodes.iter().zip(sessions).map(|(node, mut console)| async move {
+        results(&mut console, "COMMIT").await.err().map(|why| format!("{node}: {why}"))
+    });
+    let failed: Vec<String> = join_all(commits).await.into_iter().flatten().collect();
+    if failed.is_empty() {
+        return Ok(());
+    }
+    unblock_writes(ddl, broken).await?;
+    let why = failed.join("; ");
+    Err(if failed.len() == ddl.nodes.len() {
+        unchanged(Failure(why))
+    } else {
+        Failure(format!("{why}. The others have the change: make it there by `sql`, too"))
+    })
+}
+
+/// A session on each server, with the change in an open transaction.
+async fn begin(ddl: &Ddl<'_, impl Nodes>, broken: &[String]) -> Result<Vec<Console>> {
+    if !broken.is_empty() {
+        execute_on_all(ddl, &tables::block_writes(broken)).await?;
+        ddl.drain().await?;
+    }
+    let sessions = ddl.nodes.iter().map(|node| async {
+        let mut console = ddl.session(node).await?;
+        results(&mut console, &tables::begin(ddl.text)).await.map_err(|why| failure_on(node, why))?;
+        Ok(console)
+    });
+    try_join_all(sessions).await
+}
+
+fn failure_on(node: &NodeName, why: impl Display) -> Failure {
+    Failure(format!("{node}: {why}"))
+}
+
+async fn execute_on_all(ddl: &Ddl<'_, impl Nodes>, text: &str) -> Result<()> {
+    for node in ddl.nodes {
+        ddl.op.lab.control(node)?.execute(text).await.map_err(|why| failure_on(node, why))?;
+    }
+    Ok(())
+}
+
+/// Lets clients write to the tables again, and removes what stopped them.
+pub async fn unblock_writes(ddl: &Ddl<'_, impl Nodes>, broken: &[String]) -> Result<()> {
+    if broken.is_empty() {
+        return Ok(());
+    }
+    execute_on_all(ddl, &tables::unblock_writes()).await?;
+    let (text, started) = (tables::drop_write_block(), Instant::now());
+    for node in ddl.nodes {
+        ddl.op.steps.sql(node, &text);
+        while let Err(why) = ddl.op.lab.control(node)?.execute(&text).await {
+            wait_if_locked(failure_on(node, why), started).await?;
+        }
+    }
+    Ok(())
+}

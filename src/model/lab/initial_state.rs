@@ -1,0 +1,126 @@
+//! The initial state of a lab, also after `reset`.
+
+use crate::model::commands::Origin;
+use crate::model::commands::action::Action;
+use crate::model::failover::detector::Detector;
+use crate::model::failover::handover::Timeline;
+use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::messages::{Effect, OpOutput, LabConfig};
+use crate::model::network::links::Links;
+use crate::model::network::regions::Regions;
+use crate::model::nodes::sample::NodeState;
+use crate::model::nodes::topology::NodePlan;
+use crate::model::primaries::shared_rows::ConflictPolicy;
+use crate::model::work::client_log::ClientLog;
+use crate::model::work::durability_guarantee::RuleCoverage;
+use crate::model::work::ledger::Ledger;
+use crate::model::{Lab, ModelMut, Node, LabStage, Writer};
+
+/// Sets up the groups and starts bring-up.
+pub fn open(lab: &mut Lab, opening: LabConfig) -> Vec<Effect> {
+    lab.init_groups(opening.topology.groups());
+    lab.shared.lab = opening.lab;
+    lab.shared.runtime = opening.runtime;
+    lab.shared.source = opening.source;
+    lab.shared.read_only = opening.read_only;
+    lab.shared.script = opening.script;
+    lab.shared.disk_floor = opening.disk_floor;
+    lab.shared.topology = opening.topology;
+    let writer = Writer { first: opening.writer.clone(), plan: opening.writer, follows: true, ..Writer::default() };
+    lab.for_each_group(|model| {
+        model.heartbeat = true;
+        model.writer = writer.clone();
+        model.reset_to_topology();
+        Vec::new()
+    });
+    let id = lab.nth_mut(0).register_op(None, Origin::Lab);
+    vec![Effect::Run(id, Action::BringUp(lab.shared.topology.clone()))]
+}
+
+impl ModelMut<'_> {
+    fn reset_to_topology(&mut self) {
+        let topology = self.shared.topology.clone();
+        let here = |plan: &&NodePlan| self.group_name.is_none() || plan.group == self.group_name;
+        let plans: Vec<&NodePlan> = topology.nodes.iter().filter(here).collect();
+        self.nodes = plans.iter().map(|n| Node::new(n.name.clone(), n.upstream.clone())).collect();
+        self.primary = plans.iter().find(|n| n.upstream.is_none()).map(|n| n.name.clone());
+        self.shared.links = Links::default();
+        self.shared.regions = Regions::of(&topology);
+        self.shared.subscriptions = topology.subscriptions;
+    }
+
+    /// Forgets everything that happened before a `reset`.
+    pub(in crate::model) fn reset_state(&mut self, happened: &OpOutput) -> Vec<Effect> {
+        self.reset_to_topology();
+        self.group.writer.plan.clone_from(&self.group.writer.first);
+        self.readers.set_plan(None);
+        self.heartbeat = true;
+        self.reported_waiting = 0;
+        self.handovers.clear();
+        self.late_standbys.clear();
+        self.timelines.clear();
+        self.rejoins.clear();
+        (self.shared.copies, self.shared.exam) = (None, None);
+        self.shared.comparisons.clear();
+        (self.writer.away, self.writer.guests) = (None, None);
+        self.shared.subscription_status.clear();
+        self.shared.conflict_policy = ConflictPolicy::Off;
+        for node in &mut self.nodes {
+            node.state = NodeState::Running;
+        }
+        go_live(self, happened)
+    }
+}
+
+/// Makes the lab live after bring-up or `reset`: the writer and the heartbeat start.
+pub fn go_live(model: &mut ModelMut, happened: &OpOutput) -> Vec<Effect> {
+    let OpOutput::BroughtUp { ms, postgres, system_identifier, others, platform } = happened else { return Vec::new() };
+    model.shared.stage = LabStage::Live;
+    model.shared.bring_up_ms = Some(*ms);
+    let now = model.shared.now;
+    model.shared.subscription_status.iter_mut().for_each(|subscription| subscription.since = now);
+    model.shared.postgres.clone_from(postgres);
+    let identifiers: Vec<u64> = std::iter::once(*system_identifier).chain(others.iter().copied()).collect();
+    model.system_identifier = identifiers.get(model.number).copied();
+    model.foreign_node = None;
+    model.shared.platform.clone_from(platform);
+    model.shared.phase.clear();
+    if model.number == 0 {
+        let frozen = platform.no_freezer.iter().map(|why| format!("nodes can't be frozen here: {why}"));
+        let direct = platform.direct_links.iter();
+        let direct = direct.map(|why| format!("links between nodes are direct and can't be faulted: {why}"));
+        for text in frozen.chain(direct) {
+            model.shared.announce(Actor::Lab, Tone::Warn, text, Vec::new());
+        }
+        if let Some(why) = &platform.sidecar_reason {
+            model.log(
+                Actor::Lab,
+                Tone::Plain,
+                format!("a sidecar container relays the links between the nodes, because {why}"),
+            );
+        }
+    }
+    model.ledger = Ledger::default();
+    model.writer.log = ClientLog::default();
+    model.verification = None;
+    model.unsafe_election = None;
+    model.rule_coverage = RuleCoverage::default();
+    model.sampled_rule = None;
+    (model.shared.sql, model.shared.user_sql) = (None, None);
+    model.shared.sql_results.clear();
+    model.shared.sessions.clear();
+    model.writer.follows = true;
+    model.group.writer.plan.target.clone_from(&model.group.primary);
+    // No earlier target has writes left to answer.
+    model.group.writer.arrived.clone_from(&model.group.primary);
+    for node in &mut model.nodes {
+        (node.phase, node.history) = (None, Some(0));
+    }
+    if let Some(node) = model.primary.clone() {
+        model.timelines = vec![Timeline { id: 1, parent: None, fork: None, node, at: model.shared.now, parent_index: None }];
+    }
+    model.detector = Detector::default();
+    let beat = model.primary.clone().filter(|_| model.heartbeat);
+    model.heartbeat_since = model.shared.now;
+    vec![Effect::Writer(model.writer.plan.clone()), Effect::Heartbeat(beat), Effect::Probe(None)]
+}

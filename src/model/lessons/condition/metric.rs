@@ -1,0 +1,167 @@
+//! A quantity and its argument, as written in a lesson: `waiting`, `lsn(p)`, `acked(a)`.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::commands::nearest;
+use crate::model::basics::aliases::{recorded_spelling, standard_name};
+use crate::model::lessons::condition::quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
+use crate::model::lessons::condition::{ConditionError, words};
+use crate::model::nodes::topology::GroupName;
+use crate::model::{Model, NodeName, Stamp};
+
+/// A quantity of a certain node, session, case or group.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Metric {
+    pub(super) quantity: &'static Quantity,
+    /// The node, session or case argument.
+    pub(super) of: Option<NodeName>,
+    /// The group that it names, where the lab has several.
+    pub(super) group: Option<GroupName>,
+}
+
+impl Metric {
+    /// Its value now.
+    pub fn now(&self, model: Model) -> QuantityValue {
+        self.quantity.now(model, self.of.as_ref())
+    }
+
+    /// A value in words, such as "s1 is 28 kB behind".
+    pub fn describe(&self, value: &QuantityValue) -> String {
+        self.of_group(self.quantity.describe(self.of.as_ref(), value))
+    }
+
+    /// A sentence about it, after the name of the group where the lab has several.
+    pub(super) fn of_group(&self, sentence: String) -> String {
+        if let Some(group) = &self.group { format!("{group}: {sentence}") } else { sentence }
+    }
+
+    /// Its value now, in words; one that isn't live comes with its time. A group doesn't know the metrics of another one.
+    pub fn describe_current(&self, model: Model) -> String {
+        let words = self.describe(&if self.belongs_to(model) { self.now(model) } else { QuantityValue::Unknown });
+        match self.read_at(model) {
+            Some(at) => format!("{words}, at {}", at.clock()),
+            None => words,
+        }
+    }
+
+    /// When its value was read, if it isn't live: by the last `verify`, or by the last comparison of two copies.
+    pub fn read_at(&self, model: Model) -> Option<Stamp> {
+        let verified = model.verification.as_ref().filter(|_| self.belongs_to(model)).map(|read| read.at);
+        match self.quantity.name {
+            "copies" => model.shared.copies.as_ref().map(|_| model.shared.compared_at),
+            // Only `verify` finds these out.
+            "lost" | "acked_lost" | "stranded" | "verdict" | "present" | "missing" | "only_on" | "lost_if_it_loses"
+            | "rows" | "differing" | "unexpected_rows" | "only_here" | "not_arrived" | "overwritten" => verified,
+            _ => None,
+        }
+    }
+
+    /// Whether it is a metric of this group.
+    pub fn belongs_to(&self, model: Model) -> bool {
+        let of_another = self.group.is_some() && self.group != model.group_name;
+        let not_here = model.group_name.is_some() && self.node().is_some_and(|name| model.node(name).is_none());
+        !of_another && !not_here
+    }
+
+    /// The quantity's name.
+    pub fn quantity(&self) -> &'static str {
+        self.quantity.name
+    }
+
+    /// The node argument.
+    pub fn node(&self) -> Option<&NodeName> {
+        self.of.as_ref().filter(|_| self.quantity.of == ArgumentKind::Node)
+    }
+}
+
+impl fmt::Display for Metric {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.quantity.name)?;
+        self.of.as_ref().or(self.group.as_ref()).map_or(Ok(()), |of| write!(f, "({of})"))
+    }
+}
+
+impl From<Metric> for String {
+    fn from(metric: Metric) -> Self {
+        recorded_spelling(&metric.to_string())
+    }
+}
+
+impl TryFrom<String> for Metric {
+    type Error = ConditionError;
+
+    fn try_from(text: String) -> Result<Self, ConditionError> {
+        text.parse()
+    }
+}
+
+impl FromStr for Metric {
+    type Err = ConditionError;
+
+    fn from_str(text: &str) -> Result<Self, ConditionError> {
+        let (name, of) = match text.trim().split_once('(') {
+            Some((name, rest)) => (name.trim(), Some(rest.strip_suffix(')').ok_or_else(syntax_error)?.trim())),
+            None => (text.trim(), None),
+        };
+        let quantity = QUANTITIES.iter().find(|q| q.name == standard_name(name)).ok_or_else(|| unknown_quantity(name))?;
+        let named = |of: &str| of.parse::<NodeName>().map_err(|e| ConditionError(e.to_string()));
+        let group = of.filter(|_| quantity.of == ArgumentKind::Lab).map(named).transpose()?;
+        let of = match (quantity.of, of) {
+            (ArgumentKind::Lab, _) => None,
+            (ArgumentKind::Node, Some(node)) => Some(named(node)?),
+            (ArgumentKind::Case, Some(case)) => Some(named(case)?),
+            (ArgumentKind::Session, Some(session)) => Some(words::session(session).map_err(ConditionError)?),
+            (ArgumentKind::Node, None) => return Err(ConditionError(format!("`{name}` needs a node: {name}(s1)"))),
+            (ArgumentKind::Case, None) => {
+                return Err(ConditionError(format!("`{name}` needs a case that `compare` measures: {name}(copy)")));
+            }
+            (ArgumentKind::Session, None) => return Err(ConditionError(format!("`{name}` needs a session: {name}(a)"))),
+        };
+        Ok(Self { quantity, of, group })
+    }
+}
+
+pub(super) fn syntax_error() -> ConditionError {
+    ConditionError("a condition is `QUANTITY = VALUE`, for example `waiting > 0` or `state(s1) = frozen`".into())
+}
+
+fn unknown_quantity(name: &str) -> ConditionError {
+    ConditionError(match nearest(name, QUANTITIES.iter().map(|q| q.name)) {
+        Some(near) => format!("there is no quantity `{name:.30}`; did you mean `{near}`?"),
+        None => format!("there is no quantity `{name:.30}`; docs/scenario-format.md lists them"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn metrics_are_parsed_and_described() {
+        for (text, value, expected) in [
+            ("waiting", QuantityValue::Number(4.0), "commits that wait: 4"),
+            ("replay_lag( s1 )", QuantityValue::Number(28_672.0), "s1 is 28 kB behind"),
+            ("sync_state(s1)", QuantityValue::Text("sync".into()), "s1 in the rule: sync"),
+            ("acked(a)", QuantityValue::Unknown, "a: writes acknowledged: unknown"),
+        ] {
+            let metric: Metric = text.parse().unwrap();
+            assert_eq!(metric.describe(&value), expected);
+            assert_eq!(metric.to_string(), text.replace(' ', ""));
+        }
+        for wrong in ["wating", "lsn", "lsn(p", "session"] {
+            assert!(wrong.parse::<Metric>().is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn every_template_has_value_and_subject() {
+        for quantity in QUANTITIES {
+            assert_eq!(quantity.template.matches('#').count(), 1, "{}", quantity.name);
+            assert_eq!(quantity.template.contains('@'), quantity.of != ArgumentKind::Lab, "{}", quantity.name);
+        }
+    }
+}

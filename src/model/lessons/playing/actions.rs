@@ -1,0 +1,130 @@
+//! Steps that run commands, and what happens when a command fails, is refused or hangs.
+
+use crate::model::commands::{Command, Origin};
+use crate::model::lab::journal::Tone;
+use crate::model::lab::routing;
+use crate::model::lessons::playing::LessonRunner;
+use crate::model::lessons::script::StepProgress;
+use crate::model::{Op, OpId};
+
+/// Default time limit of a command. The slowest legitimate one is a statement in an open session: 10 minutes.
+const COMMAND_TIMEOUT_MS: u64 = 15 * 60 * 1_000;
+
+impl LessonRunner<'_> {
+    /// Starts a lesson action: `log` conditions see only later lines.
+    pub(super) fn start_action(&mut self) {
+        let now = self.now();
+        let script = self.script_mut();
+        (script.action_started_at, script.interfering_command) = (now, None);
+    }
+
+    /// Submits a lesson command, and returns its operations; the error says why it is refused.
+    pub(super) fn request(&mut self, command: &Command) -> Result<Vec<OpId>, String> {
+        let (ops, effects) = routing::request(self.lab, command.clone(), Origin::Script)?;
+        self.script_mut().record_sql(command, &ops);
+        self.effects.extend(effects);
+        Ok(ops)
+    }
+
+    /// Moves the step to this command or attempt; `ops` is None until it is submitted.
+    pub(super) fn continue_with(&mut self, index: usize, ops: Option<Vec<OpId>>) -> bool {
+        let since = self.step_started_at();
+        self.script_mut().progress = StepProgress::Running { index, ops, since };
+        true
+    }
+
+    /// Starts these commands, all at once, and waits until they are done.
+    pub(super) fn run_commands(&mut self, commands: &[Command]) -> bool {
+        let Some(ops) = self.script().progress.ops() else { return self.start_commands(commands) };
+        if self.is_in_progress(ops) {
+            // Even if the step may fail: a hung command has unknown effects on later steps.
+            return self.overdue_command(ops).is_some_and(|why| self.fail(why));
+        }
+        if let Some(why) = self.first_error(ops).or_else(|| self.sql_error(ops)) {
+            let commands = commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+            if !self.may_fail() {
+                return self.action_failed(format!("{commands}: {why}"));
+            }
+            self.continue_without(&commands, &why);
+        }
+        self.continue_with(self.script().progress.index() + 1, None)
+    }
+
+    fn start_commands(&mut self, commands: &[Command]) -> bool {
+        let index = self.script().progress.index();
+        if index == 0 {
+            self.start_action();
+        }
+        let mut all = Vec::new();
+        for command in commands {
+            match self.request(command) {
+                Ok(ops) => all.extend(ops),
+                Err(why) if self.may_fail() => self.continue_without(&command.to_string(), &why),
+                Err(why) => return self.action_failed(format!("{command}: {why}")),
+            }
+        }
+        self.continue_with(index, Some(all))
+    }
+
+    fn overdue_command(&self, ops: &[OpId]) -> Option<String> {
+        let shared = &self.lab.shared;
+        let within_ms = self.step().within_ms.unwrap_or(COMMAND_TIMEOUT_MS);
+        // No command could finish while replab itself was stalled.
+        let since = |op: &Op| op.since.max(shared.stall_ended_at.unwrap_or_default());
+        let is_late = |op: &&Op| shared.now.ms_since(since(op)) >= within_ms;
+        let op = ops.iter().filter_map(|id| shared.ops.get(id)).find(is_late)?;
+        let command = op.command.as_ref().map_or(String::new(), ToString::to_string);
+        Some(format!("`{command}` has not ended after {} s", within_ms as f64 / 1e3))
+    }
+
+    pub(super) fn is_in_progress(&self, ops: &[OpId]) -> bool {
+        ops.iter().any(|id| self.lab.shared.ops.contains_key(id))
+    }
+
+    pub(super) fn first_error(&self, ops: &[OpId]) -> Option<String> {
+        ops.iter().find_map(|id| self.lab.shared.finished_ops.get(id).cloned().flatten())
+    }
+
+    /// PostgreSQL's error. Where a later step checks the statement's result, the error is an answer like any other.
+    fn sql_error(&self, ops: &[OpId]) -> Option<String> {
+        let (state, text) = ops.iter().find_map(|id| self.lab.shared.sql_results.get(id)?.error.as_ref())?;
+        let is_answer = self.step().refused.is_none() && self.script().asks_for_sql_result();
+        (!is_answer).then(|| format!("{text} (SQLSTATE {state})"))
+    }
+
+    /// Whether the lesson continues when a command fails or is refused. The learner may have done already what the lab's solution does.
+    fn may_fail(&self) -> bool {
+        self.shows_solution() || self.step().may_fail
+    }
+
+    /// This is no alarm: a real failure has its own journal entry.
+    fn continue_without(&mut self, command: &str, why: &str) {
+        self.say(Tone::Plain, format!("the lesson continues without `{command}`: {why}"));
+    }
+
+    /// The commands succeeded. A step that expects a refusal has failed by that.
+    pub(super) fn action_succeeded(&mut self, detail: String) -> bool {
+        match &self.step().refused {
+            Some(part) => self.fail(format!("nothing was refused; \"{part}\" was the expected reason")),
+            None => self.finish(true, detail),
+        }
+    }
+
+    /// A command failed or was refused. That ends the lesson, unless the step expects it or the learner can try again.
+    pub(super) fn action_failed(&mut self, why: String) -> bool {
+        if self.shows_solution() {
+            self.say(Tone::Warn, &why);
+            return self.finish(true, why);
+        }
+        match self.step().refused.clone() {
+            Some(part) if why.contains(&part) => self.finish(true, format!("refused, as expected: {why}")),
+            Some(part) => self.fail(format!("{why}; \"{part}\" was the expected reason")),
+            None if self.step().by_learner && self.script().is_interactive() => {
+                self.say(Tone::Warn, format!("{why}; try again, or `[` restarts the chapter"));
+                self.wait(StepProgress::AwaitingLearner(self.now()))
+            }
+            None if self.suspend() => self.wait(StepProgress::AwaitingLearner(self.now())),
+            None => self.fail(why),
+        }
+    }
+}

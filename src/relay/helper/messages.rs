@@ -1,0 +1,56 @@
+//! The messages between the lab and the helper: one JSON value a line. Both ends are the same program.
+
+use std::io;
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+
+use crate::relay::{RelayFaults, RelayStats};
+
+/// The first byte of the control connection. Other connections start with the length of an address.
+pub(super) const CONTROL_STREAM: u8 = 0;
+
+/// To the helper.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum HelperRequest {
+    /// The state of the relay at this port; None: it ends.
+    Relay(u16, Option<DesiredRelayState>),
+    /// Report the current counters, then acknowledge with this number.
+    Count(u64),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct DesiredRelayState {
+    pub(super) faults: RelayFaults,
+    /// None until it is known.
+    pub(super) upstream: Option<RelayUpstream>,
+    pub(super) answers: u64,
+    pub(super) hung_up: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum RelayUpstream {
+    At(SocketAddr),
+    #[serde(rename = "Nowhere")]
+Down,
+}
+
+/// From the helper.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum HelperReport {
+    /// The counts of the relay at this port.
+    Passed(u16, RelayStats),
+    /// All earlier requests are applied and the counters are current.
+    Counted(u64),
+}
+
+pub(super) async fn send<T: Serialize>(to: &mut (impl AsyncWrite + Unpin), all: &[T]) -> io::Result<()> {
+    let mut lines = Vec::new();
+    for one in all {
+        serde_json::to_writer(&mut lines, one)?;
+        lines.push(b'\n');
+    }
+    to.write_all(&lines).await?;
+    to.flush().await
+}

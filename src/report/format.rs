@@ -1,0 +1,46 @@
+//! Report formats, selected by file extension.
+
+use std::path::{Path, PathBuf};
+
+use super::{Report, html, junit, markdown, sections};
+use crate::model::Lab;
+
+/// A report's file format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReportFormat {
+    /// For programs: docs/report-format.md.
+    Json,
+    /// JUnit's XML, for CI.
+    Junit,
+    Markdown,
+    /// A self-contained page with charts.
+    Html,
+}
+
+/// The extension for each format.
+pub const EXTENSIONS: [(&str, ReportFormat); 4] =
+    [("json", ReportFormat::Json), ("xml", ReportFormat::Junit), ("md", ReportFormat::Markdown), ("html", ReportFormat::Html)];
+
+impl ReportFormat {
+    /// The format for a file's extension.
+    pub fn from_path(path: &Path) -> Option<Self> {
+        let extension = path.extension()?.to_str()?;
+        EXTENSIONS.iter().find(|(known, _)| known.eq_ignore_ascii_case(extension)).map(|(_, form)| *form)
+    }
+
+    /// The report in this format. Charts, journal and logs come from `lab`.
+    pub fn render(self, report: &Report, lab: &Lab) -> String {
+        match self {
+            Self::Json => report.json(),
+            Self::Junit => junit::page(report, lab),
+            Self::Markdown => markdown::page(&sections::build(report, lab)),
+            Self::Html => html::page(report, lab, None),
+        }
+    }
+}
+
+/// The path of a report; the error lists the extensions.
+pub fn parse_path(text: &str) -> Result<PathBuf, String> {
+    let message = "a report's format is chosen by its extension: .json, .xml (JUnit), .md or .html";
+    ReportFormat::from_path(Path::new(text)).map(|_| PathBuf::from(text)).ok_or_else(|| message.to_owned())
+}

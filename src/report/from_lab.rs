@@ -1,0 +1,175 @@
+//! Builds the report from the model: one for each group, and their sums if the lab has several.
+
+use crate::model::failover::handover::{Handover, HandoverKind, Timeline};
+use crate::model::failover::lineage::Rejoined;
+use crate::model::lab::fault_log::FaultSpan;
+use crate::model::lessons::script::{Step, StepResult};
+use crate::model::work::ledger::{self, LedgerCounts, WriteIds};
+use crate::model::work::verdict::{NodeTally, SplitBrainSide};
+use crate::model::{Lab, Model, NodeName, Stamp};
+use crate::report::{
+    ExpectationTotals, FaultReport, HandoverReport, NodeReport, RejoinReport, Report, SideReport, StepReport,
+    TimelineReport, VERSION, WriteTotals,
+};
+
+/// Verdicts, the best one first.
+const VERDICTS: [&str; 3] = ["sound", "unknown", "broken"];
+
+impl Report {
+    /// The report of one group.
+    pub fn of(model: Model) -> Self {
+        let LedgerCounts { tried, acked, acked_with_warning, failed, unknown, .. } = model.ledger.counts();
+        let mut report = Self {
+            report_version: VERSION,
+            replab: env!("CARGO_PKG_VERSION").to_owned(),
+            verdict: "unknown".to_owned(),
+            findings: vec!["the nodes were not read".to_owned()],
+            writes: WriteTotals { tried, acked, acked_with_warning, failed, unknown, lost: 0, stranded: 0 },
+            bring_up_ms: model.shared.bring_up_ms,
+            postgres: model.shared.postgres.clone(),
+            runtime: model.shared.runtime.clone(),
+            acked_ids: ledger::or(&model.ledger.acked, &model.ledger.warned),
+            unknown_ids: model.ledger.unknown.clone(),
+            faults: model.fault_log.iter().map(fault).collect(),
+            timelines: model.timelines.iter().map(|one| timeline(one, &model.timelines)).collect(),
+            handovers: model.handovers.iter().map(handover).collect(),
+            rejoins: model.rejoins.iter().map(rejoin).collect(),
+            measured: model.shared.comparisons.clone(),
+            group: model.group_name.as_ref().map(ToString::to_string),
+            error: model.abort_reason().map(str::to_owned),
+            ..Self::default()
+        };
+        if let Some(script) = model.shared.lesson() {
+            let (passed, failed) = script.tally();
+            report.scenario = Some(script.name.clone());
+            report.expectations = ExpectationTotals { passed, failed };
+            report.steps = script.steps.iter().zip(&script.results).map(step).collect();
+        }
+        if let Some(read) = &model.verification {
+            report.verdict = read.verdict.word().into();
+            (report.findings, report.losses) = (read.findings(), read.describe_losses());
+            (report.writes.lost, report.lost_ids) = (read.lost, read.lost_ids.clone());
+            (report.writes.stranded, report.stranded_ids) = (read.stranded, read.stranded_ids.clone());
+            report.read_at_ms = Some(read.at.0 / 1_000);
+            report.nodes = read.nodes.iter().map(node).collect();
+            report.sides = read.sides.iter().map(side).collect();
+        }
+        report
+    }
+
+    /// The report of a lab as it stands.
+    pub fn from_lab(lab: &Lab) -> Self {
+        let first = Self::of(lab.first());
+        if lab.count() == 1 {
+            return first;
+        }
+        // The tables of `compare` belong to the whole lab.
+        let groups: Vec<Self> = lab.iter().map(|model| Self { measured: Vec::new(), ..Self::of(model) }).collect();
+        let worst =
+            groups.iter().map(|r| r.verdict.as_str()).max_by_key(|word| VERDICTS.iter().position(|w| w == word));
+        let losses = groups.iter().filter(|r| !r.losses.is_empty()).map(|r| with_group(r, &r.losses));
+        let mut faults = all(&groups, |r| &r.faults);
+        faults.sort_by(|a, b| (a.from_ms, &a.what).cmp(&(b.from_ms, &b.what)));
+        faults.dedup();
+        let mut handovers = all(&groups, |r| &r.handovers);
+        handovers.sort_by(|a, b| (&a.old, &a.new).cmp(&(&b.old, &b.new)));
+        Self {
+            verdict: worst.unwrap_or_default().to_owned(),
+            findings: groups.iter().flat_map(|r| r.findings.iter().map(|text| with_group(r, text))).collect(),
+            losses: losses.collect::<Vec<_>>().join("; "),
+            writes: groups.iter().map(|r| r.writes).fold(WriteTotals::default(), sum),
+            error: groups.iter().find_map(|r| r.error.clone()),
+            acked_ids: WriteIds::new(),
+            lost_ids: WriteIds::new(),
+            stranded_ids: WriteIds::new(),
+            unknown_ids: WriteIds::new(),
+            timelines: all(&groups, |r| &r.timelines),
+            rejoins: all(&groups, |r| &r.rejoins),
+            nodes: all(&groups, |r| &r.nodes),
+            sides: all(&groups, |r| &r.sides),
+            faults,
+            handovers,
+            group: None,
+            groups,
+            ..first
+        }
+    }
+}
+
+fn with_group(report: &Report, text: &str) -> String {
+    format!("{}: {text}", report.group.as_deref().unwrap_or_default())
+}
+
+fn all<T: Clone>(groups: &[Report], part: fn(&Report) -> &Vec<T>) -> Vec<T> {
+    groups.iter().flat_map(part).cloned().collect()
+}
+
+fn sum(a: WriteTotals, b: WriteTotals) -> WriteTotals {
+    WriteTotals {
+        tried: a.tried + b.tried,
+        acked: a.acked + b.acked,
+        acked_with_warning: a.acked_with_warning + b.acked_with_warning,
+        failed: a.failed + b.failed,
+        unknown: a.unknown + b.unknown,
+        lost: a.lost + b.lost,
+        stranded: a.stranded + b.stranded,
+    }
+}
+
+fn step((step, result): (&Step, &StepResult)) -> StepReport {
+    let (name, kind) = (step.name.clone(), step.word().to_owned());
+    StepReport { name, kind, ok: result.ok, ms: result.ms, detail: result.detail.clone() }
+}
+
+fn fault(span: &FaultSpan) -> FaultReport {
+    let (from_ms, to_ms) = (span.from.0 / 1_000, span.to.map(|at| at.0 / 1_000));
+    FaultReport { kind: span.kind.clone(), what: span.what.clone(), from_ms, to_ms }
+}
+
+fn timeline(t: &Timeline, all: &[Timeline]) -> TimelineReport {
+    TimelineReport {
+        id: t.id,
+        parent: t.parent,
+        parent_node: t.parent_index.and_then(|at| all.get(at)).map(|parent| parent.node.to_string()),
+        fork: t.fork.map(|lsn| lsn.to_string()),
+        node: t.node.to_string(),
+        at_ms: t.at.0 / 1_000,
+    }
+}
+
+fn handover(h: &Handover) -> HandoverReport {
+    let (kind, cause, from) = match h.kind {
+        HandoverKind::Switchover => ("switchover", "asked for", "order"),
+        HandoverKind::Failover(cause) => ("failover", cause.description(), if h.exact { "fault" } else { "last good probe" }),
+    };
+    HandoverReport {
+        kind: kind.to_owned(),
+        cause: cause.to_owned(),
+        old: h.old.as_ref().map(ToString::to_string),
+        new: h.new.as_ref().filter(|_| h.promoted.is_some()).map(ToString::to_string),
+        from: from.to_owned(),
+        split: h.phase_times(),
+        failed: h.failed.clone(),
+    }
+}
+
+fn rejoin((at, node, how): &(Stamp, NodeName, Rejoined)) -> RejoinReport {
+    RejoinReport {
+        node: node.to_string(),
+        at_ms: at.0 / 1_000,
+        method: how.method.word().to_owned(),
+        fallback_reason: how.fallback_reason.clone(),
+        fork: how.fork.map(|lsn| lsn.to_string()),
+        end: how.end.map(|lsn| lsn.to_string()),
+        discarded: how.only.clone().ok(),
+    }
+}
+
+fn node((node, tally): (&NodeName, &NodeTally)) -> NodeReport {
+    let NodeTally { rows, present, missing, unreadable, .. } = tally.clone();
+    NodeReport { node: node.to_string(), rows, present, missing, unreadable }
+}
+
+fn side((node, side): (&NodeName, &SplitBrainSide)) -> SideReport {
+    SideReport { node: node.to_string(), only: side.only.clone(), lost_if_it_loses: side.acked_only }
+}

@@ -1,0 +1,142 @@
+//! Decides where the lab's relays run: in this process if nodes reach it, else in a container on their
+//! network. All links of a lab use the same mode.
+
+use std::path::PathBuf;
+
+use super::failure::{hinted, plain};
+use super::network::{self, PendingNetwork};
+use super::relay_container::{SidecarScope, RelayContainer};
+use super::{DockerRuntime, program, reachability};
+use crate::relay::helper::RelayHelper;
+use crate::runtime::{Result, locked};
+
+/// A reason to use the sidecar, found by the connectivity probe.
+pub const NO_PORTS: &str = "this host does not reach the ports of containers";
+/// See [`NO_PORTS`].
+pub const NO_ROUTE: &str = "containers do not reach this host";
+
+/// Where relays may run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RelayMode {
+    /// In this process if nodes reach this host, else in a container.
+    #[default]
+    Auto,
+    /// Only in this process.
+    Host,
+    /// In a container on the nodes' network, even if nodes reach this host.
+    Sidecar,
+}
+
+impl DockerRuntime {
+    /// Sets where relays may run.
+    #[must_use]
+    pub fn with_relays(mut self, relays: RelayMode) -> Self {
+        self.relays = relays;
+        self
+    }
+
+    /// Sets the program for the relay container, for programs that aren't replab but were built together with it.
+    #[must_use]
+    pub fn with_program(mut self, program: PathBuf) -> Self {
+        self.program = Some(program);
+        self
+    }
+
+    /// Refuses an engine that can't run the lab as requested: one whose containers can't be reached from here or, if
+    /// `links` between nodes need faults, can't reach this host. If relays may run in a container, they do so from
+    /// then on instead. May create the lab's network, which `destroy_all` removes.
+    pub async fn check_connectivity(&self, links: bool) -> Result<()> {
+        if let Some(why) = self.forced_sidecar_reason() {
+            return self.use_relay_container(SidecarScope::All, &why).await;
+        }
+        let may_move = self.relays == RelayMode::Auto;
+        // If so, the first standby's own connection proves the rest.
+        let enough = !links || may_move;
+        if enough && self.engine.is_local().await {
+            return Ok(());
+        }
+        let network = self.network().await?;
+        if enough && network.shared {
+            return Ok(());
+        }
+        let found = self.reachability(&network).await?;
+        match found.listen_address {
+            _ if !found.ports && may_move => self.use_relay_container(SidecarScope::All, NO_PORTS).await,
+            _ if !found.ports => Err(reachability::no_ports(&self.engine.address())),
+            Err(_) if may_move => self.use_relay_container(SidecarScope::All, NO_ROUTE).await,
+            listen_address if links => listen_address.map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    /// The reason to use the sidecar without probing, if any.
+    pub fn forced_sidecar_reason(&self) -> Option<String> {
+        match self.relays {
+            RelayMode::Sidecar => Some("`--relays sidecar` asks for it".to_owned()),
+            RelayMode::Auto if self.engine.is_remote() => {
+                Some(format!("replab reaches the engine over the network ({})", self.engine.address()))
+            }
+            RelayMode::Auto | RelayMode::Host => None,
+        }
+    }
+
+    /// Both results of `prove`: whether containers' ports are on this host, and whether containers reach
+    /// it. `destroy_all` removes the network that it creates.
+    pub async fn probe_connectivity(&self) -> Result<(Result<()>, Result<()>)> {
+        if let Some(why) = self.forced_sidecar_reason() {
+            let why = plain("link nodes through this host", why);
+            return Ok((Err(why.clone()), Err(why)));
+        }
+        let network = self.network().await?;
+        let found = self.reachability(&network).await?;
+        let ports = if found.ports { Ok(()) } else { Err(reachability::no_ports(&self.engine.address())) };
+        Ok((ports, found.listen_address.map(drop)))
+    }
+
+    /// Starts the relay container and waits until it runs.
+    pub async fn try_sidecar(&self) -> Result<()> {
+        self.use_relay_container(SidecarScope::All, "it is tried").await?;
+        self.until_relay_container_runs().await
+    }
+
+    /// Makes relays run in a container from now on. Returns once the image exists; the container starts in the background.
+    pub(super) async fn use_relay_container(&self, scope: SidecarScope, why: &str) -> Result<()> {
+        if self.relays == RelayMode::Host {
+            let hint = "omit --relays, or use --relays sidecar";
+            return Err(hinted("run relays in a sidecar", "`--relays host` keeps them in this process", hint));
+        }
+        program::ensure(&self.engine, self.program.as_deref()).await?;
+        let network = self.network();
+        locked(&self.relay_container).get_or_insert_with(|| {
+            *locked(&self.early_network) = Some(network.clone());
+            RelayContainer::start(self, network, scope, why)
+        });
+        Ok(())
+    }
+
+    /// Waits until the relay container runs, if one is needed.
+    pub(super) async fn until_relay_container_runs(&self) -> Result<()> {
+        let Some(started) = locked(&self.relay_container).as_ref().map(RelayContainer::started) else { return Ok(()) };
+        started.await
+    }
+
+    /// The relay container, if links go through one.
+    pub(super) fn helper(&self) -> Option<RelayHelper> {
+        locked(&self.relay_container).as_ref().map(|container| container.helper.clone())
+    }
+
+    /// The relay container, if all connections go through it.
+    pub(super) fn helper_for_all(&self) -> Option<RelayHelper> {
+        let container = locked(&self.relay_container);
+        container
+            .as_ref()
+            .filter(|container| container.scope == SidecarScope::All)
+            .map(|container| container.helper.clone())
+    }
+
+    /// The lab's network: the one being created, otherwise looked up or created.
+    pub(super) fn network(&self) -> PendingNetwork {
+        let pending = locked(&self.early_network).take();
+        pending.unwrap_or_else(|| network::spawn_ensure(&self.engine.docker, &self.owner, &self.tasks))
+    }
+}

@@ -1,0 +1,335 @@
+//! Chooses, creates and removes lab directories.
+//!
+//! When replab runs as root, servers run as another user, who must be able to reach the data. If the requested
+//! directories are inside one that is closed to that user (`/root`), a directory in `/var/tmp` is used instead.
+
+use std::fs::{self, DirBuilder, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use rustix::process::geteuid;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::os_user::OsUser;
+use super::{ProcessErrorContext, failed};
+use crate::model::NodeName;
+use crate::runtime::{Dirs, Leftover, NodePath, Owner, Result, is_own_dir, owner};
+
+/// The file that marks a directory as replab's. Nothing without it is ever removed.
+pub const LAB_FILE: &str = "lab.json";
+/// The file next to a template's data directory, see `template`.
+pub const TEMPLATE_FILE: &str = "template.json";
+/// How long other processes may still write into a directory that is being removed.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Prefix of the directory of an unfinished template.
+pub const UNFINISHED_PREFIX: &str = ".making-";
+
+/// The contents of `lab.json`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LabFile {
+    /// The lab that created the directory.
+    pub owner: Owner,
+    /// The directory itself, so that a copy of the file proves nothing.
+    #[serde(rename = "folder")]
+pub dir: PathBuf,
+}
+
+impl LabFile {
+    pub fn write(owner: &Owner, dir: &Path) -> Result<()> {
+        let file = Self { owner: owner.clone(), dir: dir.to_owned() };
+        let text = serde_json::to_string_pretty(&file).failed("write lab.json")?;
+        write_atomic(&dir.join(LAB_FILE), text.as_bytes(), 0o600, None).failed("write lab.json")
+    }
+
+    /// Reads `lab.json`; None unless it was written for this very directory, which must be a real one that belongs to this user.
+    pub fn read(dir: &Path) -> Option<Self> {
+        read_marker(dir, LAB_FILE).filter(|file: &Self| file.dir == dir)
+    }
+
+    /// The directory as an entry in the list of `clean`.
+    pub fn into_leftover(self, kind: &str, name: String) -> Leftover {
+        let id = self.dir.to_string_lossy().into_owned();
+        Leftover { kind: kind.to_owned(), id, name, alive: owner::alive(&self.owner), owner: Some(self.owner) }
+    }
+}
+
+/// Reads the JSON file that marks a directory as replab's; None unless the directory is a real one that belongs to this user.
+pub fn read_marker<T: DeserializeOwned>(dir: &Path, file: &str) -> Option<T> {
+    if !is_own_dir(dir) {
+        return None;
+    }
+    serde_json::from_str(&fs::read_to_string(dir.join(file)).ok()?).ok()
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeDirs {
+    /// Contains the others and the server's log.
+    pub root: PathBuf,
+    pub data: PathBuf,
+    /// The socket, the passfile and the like.
+    pub private: PathBuf,
+}
+
+impl NodeDirs {
+    /// The directories of a node in this lab's directory.
+    pub fn below(lab: &Path, node: &NodeName) -> Self {
+        let root = lab.join("nodes").join(node.as_str());
+        Self { data: root.join("data"), private: root.join("private"), root }
+    }
+
+    /// The real path of a node's file; None if the name would escape the directory.
+    pub fn resolve(&self, resolve: &NodePath) -> Option<PathBuf> {
+        let dir = if matches!(resolve, NodePath::Data(_)) { &self.data } else { &self.private };
+        resolve.is_inside().then(|| dir.join(resolve.name()))
+    }
+
+    /// Replaces `{data}` and `{private}` by the paths.
+    pub fn fill_in(&self, text: &str) -> String {
+        text.replace("{data}", &self.data.to_string_lossy()).replace("{private}", &self.private.to_string_lossy())
+    }
+}
+
+/// Chooses and creates the directories: those requested, or one in /var/tmp if the servers' user can't reach them.
+pub fn choose(requested: &Dirs, account: &OsUser) -> Result<Dirs> {
+    let dirs =
+        Dirs { cache: reachable(&requested.cache, account, "cache")?, state: reachable(&requested.state, account, "state")? };
+    for dir in [templates(&dirs), labs(&dirs)] {
+        create_dirs(&dir, account.open_mode()).failed(format!("create {}", dir.display()))?;
+        spread_below(&dir);
+    }
+    Ok(dirs)
+}
+
+/// Asks ext4 to place each directory in this one in a different part of the disk (`chattr +T`).
+///
+/// For up to five minutes ext4 avoids the inodes of deleted files, and creating files near them becomes 20 times slower (1.1 s
+/// instead of 0.05 s for a data directory, Linux 6.18). So a new lab doesn't start where the last one was deleted.
+#[cfg(target_os = "linux")]
+fn spread_below(dir: &Path) {
+    use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
+    let set = |file: fs::File| Ok(ioctl_setflags(&file, ioctl_getflags(&file)? | IFlags::TOPDIR)?);
+    if let Err(error) = fs::File::open(dir).and_then(set) {
+        tracing::debug!(%error, folder = %dir.display(), "this file system doesn't support the TOPDIR flag");
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn spread_below(_folder: &Path) {}
+
+/// All directories that earlier runs with the same request may have used.
+pub fn candidates(requested: &Dirs) -> Vec<Dirs> {
+    let mut found = vec![Dirs { cache: resolved(&requested.cache), state: resolved(&requested.state) }];
+    if geteuid().is_root() && is_own_dir(&fallback()) {
+        found.push(Dirs { cache: fallback().join("cache"), state: fallback().join("state") });
+    }
+    found
+}
+
+pub fn templates(dirs: &Dirs) -> PathBuf {
+    dirs.cache.join("templates")
+}
+
+pub fn labs(dirs: &Dirs) -> PathBuf {
+    dirs.state.join("labs")
+}
+
+fn fallback() -> PathBuf {
+    PathBuf::from(format!("/var/tmp/replab-{}", geteuid().as_raw()))
+}
+
+/// The path without links, as far as it exists.
+fn resolved(path: &Path) -> PathBuf {
+    fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())
+}
+
+fn reachable(requested: &Path, account: &OsUser, part: &str) -> Result<PathBuf> {
+    let requested = std::path::absolute(requested).failed(format!("create {}", requested.display()))?;
+    if !account.drops_privileges() || entry_allowed(&requested, account).unwrap_or(false) {
+        create_dirs(&requested, account.open_mode()).failed(format!("create {}", requested.display()))?;
+        return Ok(resolved(&requested));
+    }
+    let own = fallback();
+    create_dirs(&own, 0o711).failed(format!("create {}", own.display()))?;
+    if !is_own_dir(&own) {
+        let why = "it is a link, or belongs to or can be written by another user";
+        let hint = "inspect it, and remove it if it isn't needed";
+        return Err(failed(format!("use {}", own.display()), why).with_hint(hint));
+    }
+    create_dirs(&own.join(part), 0o711).failed(format!("create {}", own.display()))?;
+    Ok(own.join(part))
+}
+
+/// Whether the account may enter every existing directory of the path; missing ones will be made open to it.
+fn entry_allowed(path: &Path, account: &OsUser) -> io::Result<bool> {
+    let existing = path.ancestors().find(|one| one.exists()).unwrap_or(Path::new("/"));
+    for dir in fs::canonicalize(existing)?.ancestors() {
+        if !account.may_enter(dir)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Creates a directory and its missing parents, each with this mode regardless of the umask.
+pub fn create_dirs(path: &Path, mode: u32) -> io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    if let Some(parent) = path.parent() {
+        create_dirs(parent, mode)?;
+    }
+    match create_dir(path, mode) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
+        other => other,
+    }
+}
+
+/// Creates one directory; an error if it exists.
+pub fn create_dir(path: &Path, mode: u32) -> io::Result<()> {
+    DirBuilder::new().mode(0o700).create(path)?;
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}
+
+/// Creates one directory that only the account may use; an error if it exists.
+pub fn create_private_dir(path: &Path, account: &OsUser) -> io::Result<()> {
+    create_dir(path, 0o700)?;
+    account.chown_dir(path)
+}
+
+/// Writes a file atomically. A link in its place is replaced, never followed.
+pub fn write_atomic(path: &Path, text: &[u8], mode: u32, account: Option<&OsUser>) -> io::Result<()> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let temporary = path.with_file_name(format!(".{name}.{:08x}", fastrand::u32(..)));
+    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
+    let written = file
+        .set_permissions(Permissions::from_mode(mode))
+        .and_then(|()| account.map_or(Ok(()), |account| account.chown(&file)))
+        .and_then(|()| file.write_all(text))
+        .and_then(|()| fs::rename(&temporary, path));
+    if written.is_err() {
+        drop(fs::remove_file(&temporary));
+    }
+    written
+}
+
+/// Removes a directory that has a `lab.json`. That file goes last, so that an interrupted removal can be repeated.
+pub fn remove_lab(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if entry.file_name() == LAB_FILE {
+            continue;
+        }
+        if entry.file_type()?.is_dir() { remove_tree(&entry.path())? } else { fs::remove_file(entry.path())? }
+    }
+    fs::remove_file(dir.join(LAB_FILE))?;
+    fs::remove_dir(dir)
+}
+
+/// Removes a lab's directory while other threads still use it: one may empty the trash, and an abandoned copy continues until its target is gone.
+pub fn remove_busy_lab(lab: &Path) -> io::Result<()> {
+    let end = Instant::now() + BUSY_TIMEOUT;
+    loop {
+        match remove_lab(lab) {
+            Err(_) if Instant::now() < end && lab.exists() => std::thread::sleep(Duration::from_millis(5)),
+            Err(_) if !lab.exists() => return Ok(()),
+            done => return done,
+        }
+    }
+}
+
+/// Removes a template or an installation. Its marker file goes first, in one step, so that no lab uses half of it.
+pub fn remove_cached(dir: &Path, marker: &str) -> io::Result<()> {
+    fs::remove_file(dir.join(marker))?;
+    remove_tree(dir)
+}
+
+/// Removes a directory with its contents; succeeds if it is gone. Links in it are removed, never followed.
+pub fn remove_tree(dir: &Path) -> io::Result<()> {
+    ignore_not_found(fs::remove_dir_all(dir))
+}
+
+pub fn ignore_not_found(removal: io::Result<()>) -> io::Result<()> {
+    match removal {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
+/// Replaces a path with `new`, moving its previous contents to `old`. On failure nothing changes.
+pub fn replace_dir(new: &Path, target: &Path, old: &Path) -> io::Result<()> {
+    fs::rename(target, old)?;
+    fs::rename(new, target).inspect_err(|_| {
+        if let Err(error) = fs::rename(old, target) {
+            tracing::warn!(%error, old = %old.display(), "the previous directory can't be restored");
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_replacement_is_rolled_back() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [new, target, old] = ["new", "place", "old"].map(|name| dir.path().join(name));
+        fs::create_dir(&target).expect("created");
+        fs::write(target.join("a"), "1").expect("written");
+        assert!(replace_dir(&new, &target, &old).is_err() && !old.exists());
+        assert_eq!(fs::read_to_string(target.join("a")).expect("it is there"), "1");
+        fs::create_dir(&new).expect("created");
+        replace_dir(&new, &target, &old).expect("it is there now");
+        assert!(old.join("a").exists() && target.exists() && !target.join("a").exists() && !new.exists());
+    }
+
+    #[test]
+    fn node_path_cannot_escape_its_directory() {
+        let node = NodeDirs::below(Path::new("/lab"), &"s1".parse().expect("a name"));
+        let data = |name: &str| node.resolve(&NodePath::Data(name.to_owned()));
+        assert_eq!(data("conf.d/a.conf"), Some(PathBuf::from("/lab/nodes/s1/data/conf.d/a.conf")));
+        for name in ["", "/etc/passwd", "../private/passfile", "a//b", "."] {
+            assert_eq!(data(name), None, "{name}");
+        }
+        assert_eq!(node.fill_in("-D{data}"), "-D/lab/nodes/s1/data");
+    }
+
+    #[test]
+    fn lab_file_is_valid_only_in_its_own_directory() {
+        let parent = tempfile::tempdir().expect("a directory");
+        let [here, copy] = ["here", "copy"].map(|name| parent.path().join(name));
+        for dir in [&here, &copy] {
+            create_dir(dir, 0o700).expect("created");
+        }
+        LabFile::write(&owner::current("00000000"), &here).expect("written");
+        fs::copy(here.join(LAB_FILE), copy.join(LAB_FILE)).expect("copied");
+        assert!(LabFile::read(&here).is_some());
+        assert_eq!(LabFile::read(&copy), None);
+        fs::set_permissions(&here, Permissions::from_mode(0o777)).expect("opened");
+        assert_eq!(LabFile::read(&here), None, "any user could have written it");
+    }
+
+    #[test]
+    fn inaccessible_ancestor_is_detected() {
+        let account = OsUser::pick().expect("an account");
+        let dir = tempfile::tempdir().expect("a directory");
+        let below = dir.path().join("not/there/yet");
+        for (mode, open) in [(0o711, true), (0o700, !account.drops_privileges())] {
+            fs::set_permissions(dir.path(), Permissions::from_mode(mode)).expect("set");
+            assert_eq!(entry_allowed(&below, &account).expect("looked at"), open, "{mode:o}");
+        }
+    }
+
+    #[test]
+    fn symlink_is_replaced_not_followed() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [target, link] = ["target", "link"].map(|name| dir.path().join(name));
+        fs::write(&target, "precious").expect("written");
+        std::os::unix::fs::symlink(&target, &link).expect("linked");
+        write_atomic(&link, b"new", 0o600, None).expect("written");
+        assert_eq!(fs::read_to_string(target).expect("read"), "precious");
+        assert_eq!(fs::read_to_string(link).expect("read"), "new");
+    }
+}

@@ -1,0 +1,126 @@
+//! Diagnostics for a file: file:line:column, the line with a caret, what was expected.
+
+use std::fmt;
+use std::ops::Range;
+
+use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
+
+use crate::model::basics::text::{is_unsafe_char, plural};
+
+/// The severity of a diagnostic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Severity {
+    /// The file can be played, but may not say what its author meant. Only `check` reports it.
+    Warning,
+    /// The file is wrong and can't be played.
+    Error,
+}
+
+impl Severity {
+    /// The word that compilers use for it.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Warning => "warning",
+            Self::Error => "error",
+        }
+    }
+}
+
+/// An error or warning at a position in a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Diagnostic {
+    pub severity: Severity,
+    pub file: String,
+    /// Line, from 1.
+    pub line: usize,
+    /// Column in characters, from 1.
+    pub column: usize,
+    /// What is wrong and what was expected.
+    pub message: String,
+    snippet: String,
+}
+
+impl Diagnostic {
+    /// A diagnostic for the bytes `span` of a file's text.
+    pub(super) fn new(severity: Severity, file: &str, text: &str, span: Range<usize>, message: &str) -> Self {
+        let start = text.floor_char_boundary(span.start);
+        let before = &text[..start];
+        let line = before.bytes().filter(|b| *b == b'\n').count() + 1;
+        let first = before.rfind('\n').map_or(0, |at| at + 1);
+        let column = text[first..start].chars().count() + 1;
+        let end = text[start..].find('\n').map_or(text.len(), |at| start + at);
+        let snippet = render_snippet(line, &text[first..end], start - first..span.end.clamp(start, end) - first);
+        // A message may quote the file: TOML's escapes turn harmless bytes into control characters.
+        Self { severity, file: sanitize(file), line, column, message: sanitize(message), snippet }
+    }
+}
+
+/// A longer line is cut around the position.
+const MAX_LINE_LEN: usize = 400;
+
+/// The line of this number, with a caret under `span`.
+fn render_snippet(number: usize, text: &str, span: Range<usize>) -> String {
+    let first = if text.len() > MAX_LINE_LEN { text.floor_char_boundary(span.start.saturating_sub(MAX_LINE_LEN / 4)) } else { 0 };
+    let line = &text[first..text.floor_char_boundary(first + MAX_LINE_LEN)];
+    let safe = sanitize(line.trim_end_matches('\r'));
+    // `sanitize` keeps the number of characters, not of bytes: find the positions again by counting characters.
+    let offset = |byte: usize| {
+        let characters = line[..line.floor_char_boundary(byte - first)].chars().count();
+        safe.char_indices().nth(characters).map_or(safe.len(), |(at, _)| at)
+    };
+    let caret = AnnotationKind::Primary.span(offset(span.start)..offset(span.end));
+    let snippet = Snippet::source(&safe).line_start(number).annotation(caret);
+    // Without a title: the message is printed before it.
+    Renderer::plain().render(&[Group::with_level(Level::ERROR).element(snippet)])
+}
+
+/// Replaces the characters that a terminal would act on.
+fn sanitize(text: &str) -> String {
+    text.replace(|c| is_unsafe_char(c) && !"\n\t".contains(c), "\u{fffd}")
+}
+
+impl fmt::Display for Diagnostic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let prefix = if self.severity == Severity::Warning { "warning: " } else { "" };
+        writeln!(f, "{}:{}:{}: {prefix}{}", self.file, self.line, self.column, self.message)?;
+        f.write_str(&self.snippet)
+    }
+}
+
+/// All diagnostics for a file, in file order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Diagnostics {
+    /// The diagnostics that are shown.
+    pub shown: Vec<Diagnostic>,
+    /// How many more were only counted.
+    pub more: usize,
+}
+
+impl Diagnostics {
+    /// Whether one of them is an error, so that the file can't be played.
+    pub fn has_errors(&self) -> bool {
+        self.shown.iter().any(|diagnostic| diagnostic.severity == Severity::Error)
+    }
+
+    /// How many there are of each kind, in words; None if there are none.
+    pub fn count(&self) -> Option<String> {
+        let count = |severity| self.shown.iter().filter(|diagnostic| diagnostic.severity == severity).count();
+        let some = |n: usize, word: &str| (n > 0).then(|| plural(n as u64, word));
+        let shown = [some(count(Severity::Error), "error"), some(count(Severity::Warning), "warning")];
+        let unshown = (self.more > 0).then(|| format!("{} more not shown", self.more));
+        let all: Vec<String> = shown.into_iter().chain([unshown]).flatten().collect();
+        (!all.is_empty()).then(|| all.join(", "))
+    }
+}
+
+impl fmt::Display for Diagnostics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for diagnostic in &self.shown {
+            write!(f, "{diagnostic}\n\n")?;
+        }
+        let file = self.shown.first().map_or("", |diagnostic| &diagnostic.file);
+        write!(f, "{file}: {}", self.count().unwrap_or_else(|| "no errors".to_owned()))
+    }
+}
+
+impl std::error::Error for Diagnostics {}

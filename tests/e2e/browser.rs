@@ -1,0 +1,195 @@
+//! Pages in a real browser: a lesson from a file, a report, the course, and a class that follows live.
+
+use std::path::Path;
+
+use replab::model::network::links::DirectionFaults;
+use replab::relay::{DialTarget, ListenAddress, RelayFaults, Relay};
+use replab::scenario::{self, SHIPPED};
+use serde_json::json;
+
+use crate::support::browser::Browser;
+use crate::support::env::{Backend, TestEnv};
+use crate::support::terminal::Terminal;
+use crate::e2e::share::{LESSON, Shared, lesson};
+
+const TEXT: &str = "document.querySelector('article:not([hidden])')";
+const ASKS: &str = "document.body.classList.contains('asks')";
+const PLAYS: &str = "document.body.classList.contains('plays') && $('screen').innerText.includes('replab')";
+const FITS: &str =
+    "document.documentElement.scrollWidth <= innerWidth && $('screen').scrollWidth <= $('screen').clientWidth";
+
+fn run(env: &TestEnv, words: &[&str]) -> String {
+    let out = env.replab(words).current_dir(env.path()).output().unwrap();
+    assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
+    String::from_utf8_lossy(&out.stdout).into_owned()
+}
+
+fn url(env: &TestEnv, file: &str) -> String {
+    format!("file://{}", env.path().join(file).display())
+}
+
+fn choose(browser: &mut Browser, choice: usize) {
+    browser.until(ASKS);
+    browser.click(&format!("article:not([hidden]) .choices li:nth-child({choice}) button"));
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
+    let env = TestEnv::prepared(Backend::Process);
+    run(&env, &["export", "07", "--page", "07.html"]);
+    let script = scenario::load("07").unwrap().script;
+    for (size, scheme) in [((390, 844), "light"), ((1280, 720), "light"), ((1920, 1080), "dark")] {
+        let mut browser = Browser::start(size);
+        browser.call(
+            "Emulation.setEmulatedMedia",
+            json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]}),
+        );
+        browser.open(&url(&env, "07.html"));
+        browser.until(PLAYS);
+        (0..6).for_each(|_| browser.press(">"));
+        let mut is_first = true;
+        for (at, _) in script.steps.iter().enumerate().filter(|(_, step)| step.is_text()) {
+            browser.until(&format!("{TEXT}.dataset.step == {at} && ({ASKS} || !$('on').hidden)"));
+            browser.until(FITS);
+            let Some(question) = script.question(at) else {
+                browser.click("#on");
+                continue;
+            };
+            browser.click("#play");
+            assert_eq!(browser.eval(ASKS), true, "the film waits for the answer");
+            browser.screenshot(&format!("lesson-{}", size.0));
+            // The first one right by the mouse, the second one wrong by a key.
+            if std::mem::take(&mut is_first) {
+                choose(&mut browser, question.answer + 1);
+                browser.until_text("✔ Right");
+            } else {
+                browser.press(if question.answer == 0 { "2" } else { "1" });
+                browser.until_text("✖ Not quite");
+            }
+        }
+        browser.until_text("You answered 1 of 2 questions right");
+        let end = browser.eval("$('screen').innerText");
+        browser.drag("#bar", 0.99, 0.3);
+        browser.until("Math.abs($('bar').value / $('bar').max - 0.3) < 0.05");
+        assert_ne!(browser.eval("$('screen').innerText"), end);
+        browser.press("End");
+        assert_eq!(browser.eval("$('screen').innerText"), end);
+    }
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn report_page_shows_verdict_with_steps_collapsed() {
+    let env = TestEnv::prepared(Backend::Process);
+    run(&env, &["replay", "07", "--headless", "--report", "07.html"]);
+    let mut browser = Browser::start((1280, 1400));
+    browser.open(&url(&env, "07.html"));
+    browser.until(PLAYS);
+    let text = browser.text();
+    for part in ["No promise was broken", "What to remember", "Questions and answers", "Go on"] {
+        assert!(text.contains(part), "{part} is not in {text}");
+    }
+    assert!(!text.contains("sync_state(s1)"));
+    browser.screenshot("report");
+    browser.click(".folded summary");
+    browser.until_text("sync_state(s1)");
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn each_page_of_the_course_opens_from_the_index() {
+    let env = TestEnv::prepared(Backend::Process);
+    let recordings = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recordings");
+    run(&env, &["course", "site", "--from", recordings.to_str().unwrap()]);
+    let mut browser = Browser::start((1280, 720));
+    browser.open(&url(&env, "site/index.html"));
+    browser.screenshot("course");
+    let links = browser.eval("[...document.links].map((link) => link.href)");
+    let links = links.as_array().unwrap();
+    assert_eq!(links.len(), SHIPPED.len());
+    for (link, (name, _)) in links.iter().zip(SHIPPED) {
+        browser.open(link.as_str().unwrap());
+        browser.until(PLAYS);
+        browser.press("End");
+        browser.until_text("This is the end of the lesson");
+        browser.until_text(&format!("replab play {}", &name[..2]));
+    }
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn the_course_plays_a_lesson_again_only_when_it_has_changed() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let recorded = |text: &str| {
+        run(&env, &["course", "site", &lesson(&env, "mine", text)]);
+        std::fs::read(env.path().join("site/mine.replab")).unwrap()
+    };
+    let first = recorded(LESSON);
+    assert!(recorded(LESSON) == first);
+    assert!(recorded(&LESSON.replace("Welcome", "Hello")) != first);
+    assert!(std::fs::read_to_string(env.path().join("site/mine.html")).unwrap().contains("Hello"));
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn viewers_follow_a_class_through_rewind_and_reconnect() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let lessons = [lesson(&env, "first", LESSON), lesson(&env, "second", &LESSON.replace("Welcome", "Once more"))];
+    let mut projector =
+        Terminal::start(&env, &["class", &lessons[0], &lessons[1], "--share", "127.0.0.1:0"], (100, 30));
+    let shared = Shared::on(&mut projector);
+    let (_upstream, dialled) = tokio::sync::watch::channel(Some(DialTarget::Tcp(shared.at)));
+    let wifi = Relay::at(ListenAddress::at("127.0.0.1:0".parse().unwrap()), dialled).unwrap();
+    let viewers = [((390, 844), shared.at), ((1280, 720), shared.at), ((1280, 720), wifi.address())];
+    let [mut pinned, mut back, mut lost] = viewers.map(|(size, at)| {
+        let mut browser = Browser::start(size);
+        browser.open(&format!("http://{at}/{}", shared.word));
+        browser.until_text("Welcome");
+        browser.until_text("standby");
+        browser
+    });
+    projector.until_text("3 viewers");
+    back.click("#play");
+    back.press("ArrowLeft");
+    back.until_text("This is the past");
+    let refuses = DirectionFaults { refuse: true, ..DirectionFaults::default() };
+    wifi.set(RelayFaults { up: refuses, down: refuses });
+    lost.until_text("No connection");
+
+    projector.keys(" ");
+    choose(&mut pinned, 1);
+    choose(&mut pinned, 2);
+    pinned.click("#stuck");
+    projector.until_text("1 vote so far");
+    projector.until_text("1 stuck");
+    pinned.until(FITS);
+    assert!(!back.text().contains("Do commits wait") && !lost.text().contains("Do commits wait"));
+    for (browser, name) in [(&mut pinned, "live-vote"), (&mut back, "live-past"), (&mut lost, "live-lost")] {
+        browser.screenshot(name);
+    }
+    back.press("t");
+    choose(&mut back, 2);
+    wifi.set(RelayFaults::default());
+    choose(&mut lost, 1);
+    projector.until_text("3 votes so far");
+    projector.keys("2");
+    projector.until_text("3 votes: 1 for choice 1, 2 for choice 2 ✔");
+    pinned.until_text("✔ Right");
+    lost.until_text("✖ Not quite");
+
+    // No frame was missed, and none came twice.
+    let frame = lost.eval("$('bar').max");
+    let [missed, whole] = [&mut lost, &mut back].map(|browser| {
+        browser.until(&format!("Number($('bar').max) > {frame}"));
+        browser.eval(&format!(
+            "$('bar').value = {frame}, $('bar').dispatchEvent(new Event('input')), $('screen').innerText"
+        ))
+    });
+    assert!(missed.is_string() && missed == whole);
+
+    projector.keys("N");
+    projector.until_text("This lesson isn't over");
+    projector.keys("y");
+    pinned.until_text("Once more");
+}

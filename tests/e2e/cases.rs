@@ -1,0 +1,62 @@
+//! Small scenarios for past bugs and wrong messages, played by the real program: in Docker on 17 or 18, and some of
+//! them as processes. Each file in tests/cases is one, and stands for its kind; what it expects is in it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::support::env::{Backend, TestEnv};
+
+fn cases() -> Vec<PathBuf> {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases");
+    let mut files: Vec<PathBuf> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
+    files.retain(|file| file.extension().is_some_and(|ext| ext == "toml"));
+    files.sort();
+    assert!(!files.is_empty());
+    files
+}
+
+/// Each is played on one of the two versions in Docker, in turn, and every third one as processes, too.
+fn is_for(backend: Backend, number: usize) -> bool {
+    match backend {
+        Backend::Docker(17) => number.is_multiple_of(2),
+        Backend::Docker(_) => !number.is_multiple_of(2),
+        Backend::Process => number.is_multiple_of(3),
+    }
+}
+
+/// Plays the cases for this backend and reports the output of each failure.
+fn play_all(backend: Backend) {
+    let Some(env) = TestEnv::on(backend) else { return };
+    let mut failed = Vec::new();
+    for (_, file) in cases().into_iter().enumerate().filter(|(number, _)| is_for(backend, *number)) {
+        let out = env.replab(&["play", file.to_str().unwrap(), "--headless"]).output().unwrap();
+        // The programs of Debian 12 are of 15.
+        let too_old = backend == Backend::Process && String::from_utf8_lossy(&out.stderr).contains(" or newer");
+        if too_old {
+            assert!(fs::read_to_string(&file).unwrap().contains("\nrequires = "), "{}", file.display());
+            assert_eq!(out.status.code(), Some(4), "{}", file.display());
+        } else if !out.status.success() {
+            let printed = format!("{}\n{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
+            failed.push(format!("{} {backend:?}: {}\n{printed}", file.display(), out.status));
+        }
+    }
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn the_cases_pass_as_processes() {
+    play_all(Backend::Process);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn the_cases_pass_in_docker_on_17() {
+    play_all(Backend::Docker(17));
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn the_cases_pass_in_docker_on_18() {
+    play_all(Backend::Docker(18));
+}

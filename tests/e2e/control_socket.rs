@@ -1,0 +1,257 @@
+//! The control socket of a running lab: `replab do` sends commands, `replab notes` follows the lesson, and invalid input is harmless. Uses real
+//! servers as processes.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::Shutdown;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::{Output, Stdio};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+
+use crate::support::background::BackgroundLab;
+use crate::support::env::{Backend, TestEnv};
+use crate::support::terminal::{DEADLINE, Terminal};
+
+/// If another client already performed the lesson's next action, the lesson stops and says so.
+#[test]
+fn lesson_stops_when_its_action_was_done_externally() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let file = env.path().join("lesson.toml");
+    let steps = "[[step]]\nwait = \"faults > 0\"\nwithin = \"1min\"\n[[step]]\ndo = \"freeze s1\"\n[[step]]\nsay = \"Taught.\"\n";
+    fs::write(&file, format!("title = \"T\"\nsummary = \"S\"\n{steps}")).unwrap();
+    let words = ["play", file.to_str().unwrap(), "--headless"];
+    let mut child = env.replab(&words).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap());
+    let mut text = String::new();
+    while !text.contains("nodes are up") {
+        assert!(lines.read_line(&mut text).unwrap() > 0, "the lab did not come up: {text}");
+    }
+    let frozen = run_do(&env, &["freeze s1"]);
+    assert_eq!(frozen.code, 0, "{}", frozen.err);
+    lines.read_to_string(&mut text).unwrap();
+    assert_eq!(child.wait().unwrap().code(), Some(1), "{text}");
+    assert!(text.contains("the lesson stops here, at step 2 of 3") && !text.contains("Taught."), "{text}");
+    assert!(text.contains("s1 is frozen; `thaw s1` first"), "{text}");
+}
+
+struct DoOutput {
+    code: i32,
+    out: String,
+    err: String,
+}
+
+fn capture(output: Output) -> DoOutput {
+    let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    DoOutput { code: output.status.code().unwrap(), out, err }
+}
+
+/// `replab do` with these arguments.
+fn run_do(env: &TestEnv, words: &[&str]) -> DoOutput {
+    capture(env.replab(&[&["do"], words].concat()).output().unwrap())
+}
+
+/// Sends this to the socket, and gives all that comes back.
+fn send(socket: &Path, bytes: &[u8]) -> String {
+    let mut stream = UnixStream::connect(socket).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    // The lab may close the connection early.
+    drop(stream.write_all(bytes));
+    drop(stream.shutdown(Shutdown::Write));
+    let mut answer = Vec::new();
+    drop(stream.read_to_end(&mut answer));
+    String::from_utf8(answer).unwrap()
+}
+
+#[test]
+fn socket_accepts_commands_and_survives_garbage() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let none = run_do(&env, &["kill p"]);
+    assert!(none.code == 2 && none.err.contains("replab up"), "{}", none.err);
+    let mut lab = BackgroundLab::start(&env, &["--standbys", "1"]);
+
+    let frozen = run_do(&env, &["freeze", "s1"]);
+    assert_eq!((frozen.code, frozen.err.as_str()), (0, ""), "{}", frozen.out);
+    assert!(frozen.out.contains("do    freeze s1") && frozen.out.contains("lab   s1"), "{}", frozen.out);
+    let again = run_do(&env, &["freeze s1"]);
+    assert!(again.code == 1 && again.err.contains("s1 is frozen; `thaw s1` first"), "{} {}", again.code, again.err);
+    let wrong = run_do(&env, &["frezze s1"]);
+    assert!(wrong.code == 2 && wrong.err.contains("did you mean `freeze`"), "{}", wrong.err);
+    let other = run_do(&env, &["--lab", "00000000", "kill p"]);
+    assert!(other.code == 2 && other.err.contains(&lab.lab), "{}", other.err);
+    let rows = run_do(&env, &["--quiet", "sql p SELECT 40 + 2 AS answer"]);
+    assert_eq!((rows.code, rows.out.as_str()), (0, "answer\n42\n"), "{}", rows.err);
+    let error = run_do(&env, &["sql p SELECT nothing"]);
+    assert!(error.code == 1 && error.err.contains("42703"), "{}", error.err);
+    assert_eq!(run_do(&env, &["--read-only", "verify"]).code, 2);
+
+    let socket = lab.socket(&env);
+    let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+    assert_eq!((mode(&socket), mode(socket.parent().unwrap())), (0o600, 0o700));
+    assert_eq!(fs::metadata(&socket).unwrap().uid(), rustix::process::geteuid().as_raw());
+    let newer = send(&socket, b"{\"replab_socket\":2,\"replab\":\"9.0.0\",\"ask\":\"notes\"}\n");
+    assert!(newer.contains("\"replab_socket\":1") && newer.contains("use the replab that opened the lab"), "{newer}");
+    let long = vec![b'x'; 300_000];
+    let planted: [&[u8]; 7] = [
+        b"",
+        b"\0\xff\xfe\n",
+        b"GET / HTTP/1.1\r\n\r\n",
+        b"{\"replab_socket\":1,\"ask\":{\"do\":\"kill p\"",
+        b"{\"replab_socket\":1,\"replab\":\"x\",\"ask\":{\"do\":\"\\u001b[2J; rm -rf\"}}\n",
+        b"[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[\n",
+        &long,
+    ];
+    for bytes in planted {
+        let answer = send(&socket, bytes);
+        assert!(answer.is_empty() || answer.contains("refused"), "{answer}");
+    }
+    let healed = run_do(&env, &["--json", "thaw s1"]);
+    let reply: serde_json::Value = serde_json::from_str(&healed.out).unwrap();
+    assert!(healed.code == 0 && reply["ok"] == true && reply["error"].is_null(), "{}", healed.out);
+
+    let mut second = BackgroundLab::start(&env, &["--standbys", "1", "--read-only"]);
+    let several = run_do(&env, &["kill p"]);
+    assert!(several.code == 2 && several.err.contains("say which one: --lab"), "{}", several.err);
+    let refused = run_do(&env, &["--lab", &second.lab, "kill p"]);
+    assert!(refused.code == 1 && refused.err.contains("this lab is read-only"), "{}", refused.err);
+    let second_socket = second.socket(&env);
+    assert_eq!(second.terminate(Signal::KILL), None);
+    assert!(second_socket.exists());
+    let cleaned = capture(env.replab(&["clean"]).output().unwrap());
+    assert!(cleaned.out.contains(&format!("removed socket of lab {}", second.lab)), "{} {}", cleaned.out, cleaned.err);
+    assert!(!second_socket.exists() && socket.exists(), "only the one that nobody listens to goes");
+    assert_eq!(run_do(&env, &["verify"]).code, 0);
+
+    assert_eq!(lab.terminate(Signal::TERM), Some(143));
+    assert!(!socket.exists(), "the socket ends with its lab");
+    env.assert_gone(&[lab.lab.clone(), second.lab.clone()].into());
+}
+
+const TALK: &str = r#"
+title = "A talk"
+summary = "S"
+[[step]]
+chapter = "First"
+say = "Hello one"
+[[step]]
+ask = "Which of them?"
+choices = ["this one", "that one"]
+answer = 2
+why = "So."
+note = "Wait for the room to vote."
+[[step]]
+say = "Hello two"
+"#;
+
+/// The presenter's notes, on a screen and as lines, while the lesson runs in another terminal.
+#[test]
+fn the_presenter_follows_the_lesson_in_a_second_terminal() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("talk.toml");
+    fs::write(&file, TALK).unwrap();
+    let mut lesson = Terminal::start(&env, &["play", file.to_str().unwrap()], (160, 45));
+    lesson.until_text("Space  goes on");
+    let mut plain = env.replab(&["notes"]).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
+    let (tx, printed) = mpsc::channel();
+    let output = BufReader::new(plain.stdout.take().unwrap());
+    // Time out instead of waiting forever for a line.
+    std::thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| tx.send(line)));
+    let until = |part: &str| {
+        let (end, mut all) = (Instant::now() + DEADLINE, String::new());
+        while let Ok(line) = printed.recv_timeout(end.saturating_duration_since(Instant::now())) {
+            all += &format!("{line}\n");
+            if line.contains(part) {
+                return;
+            }
+        }
+        panic!("no {part} in\n{all}");
+    };
+    until("A talk");
+    until("text 1 of");
+    until("now   say Hello one (waits for Space)");
+    until("next  ask Which of them? (right is 2: that one)");
+    let mut screen = Terminal::start(&env, &["notes"], (80, 24));
+    screen.until_text("say Hello one");
+    screen.until_text("note at text 2  Wait for the room to vote.");
+    // The lesson continues from here, too.
+    screen.keys(" ");
+    until("note  Wait for the room to vote.");
+    screen.until_text("waits for an answer");
+    screen.until("the note at the left edge", |s| {
+        s.lines().any(|l| l.trim() == "Wait for the room to vote.").then_some(())
+    });
+    let acted = run_do(&env, &["answer 2"]);
+    assert_eq!(acted.code, 0, "{}", acted.err);
+    screen.until_text("answer to text 2");
+    let acted = run_do(&env, &["write 3"]);
+    assert_eq!(acted.code, 0, "{}", acted.err);
+    lesson.until("what was done from outside, by its name", |s| s.contains(" do     ").then_some(()));
+    lesson.keys("X");
+    until("no lesson plays");
+    screen.until_text("no lesson plays");
+    let labs = env.labs_of(lesson.pid());
+    lesson.keys("q");
+    lesson.until_text("destroy the lab");
+    lesson.keys("\r");
+    assert_eq!(lesson.exit(), 0);
+    until("has ended");
+    assert!(plain.wait().unwrap().success());
+    screen.until_text("Waiting for a lesson");
+    screen.keys("q");
+    assert_eq!(screen.exit(), 0);
+    screen.assert_restored();
+    env.assert_gone(&labs);
+}
+
+/// One list, one second terminal for all of it: keys of the notes reach the projector, `N` opens the next lesson of the class.
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn one_notes_terminal_follows_a_whole_class() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let [first, second] = ["first", "second"].map(|name| {
+        let file = dir.path().join(format!("{name}.toml"));
+        fs::write(&file, TALK.replace("A talk", &format!("The {name} talk"))).unwrap();
+        file.to_str().unwrap().to_owned()
+    });
+    let mut notes = Terminal::start(&env, &["notes"], (100, 30));
+    notes.until_text("Waiting for a lesson");
+    let mut class = Terminal::start(&env, &["class", &first, &second, "--for", "40m"], (100, 30));
+    notes.until_text("The first talk");
+    notes.until_text("lesson 1 of 2 · minute 0, planned 0 to 20");
+    class.until_text("Space  goes on");
+    notes.keys("i");
+    notes.until_text("The projector shows the SQL window");
+    notes.keys("SELECT 40 + 2 AS told");
+    class.until_text("AS told");
+    notes.keys("\r");
+    class.until("the answer as a table", |s| (s.contains("┃ told") && s.contains("┃ 42")).then_some(()));
+    notes.keys("\x1b");
+    notes.until_text("waits for Space");
+    notes.until_text("Space next");
+    notes.keys("t");
+    notes.until_text("The projector shows the past");
+    notes.keys("t");
+    notes.until_text("Space next");
+    notes.keys("N");
+    class.until_text("This lesson isn't over");
+    notes.until_text("The projector shows a question");
+    notes.keys("y");
+    notes.until_text("The second talk");
+    notes.until_text("lesson 2 of 2");
+    class.until_text("The second talk");
+    let labs = env.labs_of(class.pid());
+    class.keys("q");
+    class.until_text("destroy the lab");
+    class.keys("\r");
+    assert_eq!(class.exit(), 0);
+    notes.until_text("Waiting for a lesson");
+    notes.keys("q");
+    assert_eq!(notes.exit(), 0);
+    env.assert_gone(&labs);
+}

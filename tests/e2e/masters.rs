@@ -1,0 +1,43 @@
+//! Two primaries in the interactive UI.
+
+use super::pty::leave;
+use crate::support::env::{Backend, TestEnv};
+use crate::support::terminal::Terminal;
+
+/// The screen text with lines joined and borders removed.
+fn flatten(screen: &str) -> String {
+    screen
+        .split(|c: char| c.is_whitespace() || "│┃".contains(c))
+        .filter(|word| !word.is_empty())
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+#[track_caller]
+fn until_read(terminal: &Terminal, text: &str) {
+    terminal.until(text, |screen| flatten(screen).contains(text).then_some(()));
+}
+
+#[test]
+fn conflict_shows_both_values_and_is_resolved_on_both() {
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
+    let mut terminal = Terminal::start(&env, &["up", "--masters", "2", "--followers", "1"], (160, 45));
+    terminal.until_text("● live");
+    terminal.until("both ways", |screen| (screen.matches("  flows  ").count() >= 2).then_some(()));
+    terminal.command("conflict update-update a b");
+    until_read(&terminal, "a and b have diverged: 1 row differs");
+    until_read(
+        &terminal,
+        "a has \"changed by b\" from b, b has \"changed by a\" from a; neither writer knew the other's value",
+    );
+    terminal.command("resolve a b keep a");
+    terminal.until_text("yes, do it");
+    terminal.keys("y");
+    until_read(&terminal, "a and b have converged");
+    // A primary dies: its standby takes over, and b receives its writes.
+    terminal.command("kill a");
+    until_read(&terminal, "a is killed");
+    terminal.command("failover in a");
+    until_read(&terminal, "a1 is the primary of a now, and the subscriptions use a1");
+    leave(&env, &mut terminal);
+}

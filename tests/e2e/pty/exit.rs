@@ -1,0 +1,93 @@
+//! However a lab exits, the terminal is restored and nothing is left.
+
+use super::{ExitMethod, SMALL, acked, is_starting, end, leave, sandbox};
+use crate::support::env::{Backend, TestEnv};
+use crate::support::terminal::Terminal;
+
+use rustix::process::Signal;
+
+fn report(env: &TestEnv) -> serde_json::Value {
+    serde_json::from_slice(&std::fs::read(env.path().join("report.json")).unwrap()).unwrap()
+}
+
+/// On any exit, nodes are healed and read for the report, and the exit code reflects the result.
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn lab_is_evaluated_for_its_report_on_exit() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let file = env.path().join("report.json").display().to_string();
+    for signal in [None, Some((Signal::TERM, 143))] {
+        let mut terminal = Terminal::start(&env, &["up", "--report", &file], SMALL);
+        terminal.until("acknowledged writes", |s| (acked(s)? > 5).then_some(()));
+        terminal.command("cut p s1");
+        match signal {
+            None => leave(&env, &mut terminal),
+            Some((signal, code)) => {
+                terminal.signal(signal);
+                assert_eq!(terminal.exit(), code);
+            }
+        }
+        let report = report(&env);
+        let nodes = report["nodes"].as_array().unwrap();
+        let whole = nodes.iter().filter(|n| n["missing"] == 0 && n["present"].as_u64() > Some(5)).count();
+        assert!(report["verdict"] == "sound" && report["read_at_ms"].is_u64() && whole == 3, "{report:#}");
+    }
+    let words = ["up", "--set", "no_such_setting=1", "--report", &file];
+    let mut terminal = Terminal::start(&env, &words, SMALL);
+    terminal.until_text("\"no_such_setting\"");
+    terminal.keys("q");
+    terminal.until_text("clean up and quit");
+    terminal.keys("\r");
+    assert_eq!(terminal.exit(), 4, "as without a screen");
+    assert!(report(&env)["error"].is_string());
+}
+
+const ENDS: [ExitMethod; 4] = [ExitMethod::CtrlC, ExitMethod::Signal(Signal::TERM, 143), ExitMethod::Signal(Signal::HUP, 129), ExitMethod::Window];
+
+/// Each exit method, during or after startup: one of the two here, both in the extended suite.
+fn check_every_exit(backend: Backend, both: bool) {
+    for (number, how) in ENDS.into_iter().enumerate() {
+        let Some(env) = TestEnv::on(backend) else { return };
+        if both || number % 2 == 0 {
+            let mut terminal = sandbox(&env, SMALL);
+            assert_eq!(env.labs_of(terminal.pid()).len(), 1);
+            end(&env, &mut terminal, how);
+        }
+        if !both && number % 2 == 0 {
+            continue;
+        }
+        // Many nodes take their time to come up: it is ended in the middle of that.
+        let mut terminal = Terminal::start(&env, &["up", "--standbys", "8"], SMALL);
+        terminal.until("bring-up", |s| is_starting(s).then_some(()));
+        end(&env, &mut terminal, how);
+    }
+}
+
+/// The window closes while keys are still being handled: end of input must not block shutdown. This is a race: without a reader thread, about
+/// one run in thirty hung.
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn closing_the_window_while_typing_does_not_hang() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    for _ in 0..10 {
+        let mut terminal = sandbox(&env, SMALL);
+        end(&env, &mut terminal, ExitMethod::WindowAndKeys);
+    }
+}
+
+#[test]
+fn every_exit_cleans_up() {
+    check_every_exit(Backend::Process, false);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn every_exit_cleans_up_processes() {
+    check_every_exit(Backend::Process, true);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn every_exit_cleans_up_in_docker() {
+    check_every_exit(Backend::Docker(18), true);
+}

@@ -1,0 +1,86 @@
+//! Cleaning up after a killed replab.
+
+use std::time::Instant;
+
+use super::{LARGE, SMALL, is_starting};
+use crate::support::background::BackgroundLab;
+use crate::support::env::{Backend, TestEnv};
+use crate::support::terminal::{DEADLINE, Terminal};
+
+use rustix::process::Signal;
+
+fn cleaned(env: &TestEnv) -> String {
+    let cleaned = env.replab(&["clean"]).output().unwrap();
+    assert!(cleaned.status.success(), "{cleaned:?}");
+    String::from_utf8_lossy(&cleaned.stdout).into_owned()
+}
+
+/// The start screen lists leftovers last, and Enter removes them.
+fn cleaned_from_the_menu(env: &TestEnv) -> String {
+    let mut terminal = Terminal::start(env, &[], SMALL);
+    terminal.until_text("Sandbox");
+    terminal.keys("\x1b[F");
+    terminal.until_text("Remove what earlier labs left");
+    terminal.keys("\r");
+    terminal.until_text("The leftovers of earlier labs are removed");
+    let printed = terminal.text();
+    terminal.keys("q");
+    assert_eq!(terminal.exit(), 0, "{}", terminal.text());
+    terminal.assert_restored();
+    printed
+}
+
+/// A standby is being copied: its card says so, or by now that it starts; then its container or its processes are there, too.
+fn until_copied_to_s3(env: &TestEnv, terminal: &Terminal, lab: &str) {
+    let spins = |before: &str| before.ends_with(|c: char| ('\u{2800}'..='\u{28ff}').contains(&c));
+    let says = |s: &str, word: &str| s.match_indices(word).any(|(at, _)| spins(&s[..at]));
+    terminal.until("a base backup", |s| (says(s, " pg_base") || says(s, " starting")).then_some(()));
+    let end = Instant::now() + DEADLINE;
+    let is_of_s3 = |one: &String| one.ends_with("/s3/data") || one.contains("-s3\"");
+    while !env.leftovers(lab).iter().any(is_of_s3) {
+        assert!(Instant::now() < end, "nothing of s3 is there:\n{}", terminal.text());
+    }
+}
+
+/// Killed in the middle, it leaves a lab behind; `clean` or the start screen takes all of it, and nothing else.
+fn killed_and_cleaned(backend: Backend) {
+    let Some(env) = TestEnv::on(backend) else { return };
+    let mut beside = BackgroundLab::start(&env, &["--standbys", "1"]);
+    for (words, moment, size) in
+        [(&["up", "--standbys", "8"][..], "bring-up", SMALL), (&["up"], "● live", SMALL), (&["up"], "add s3", LARGE)]
+    {
+        let mut terminal = Terminal::start(&env, words, size);
+        let pid = terminal.pid();
+        // The lab's first resource is still being created when the screen announces it.
+        let reached = |s: &str| if moment == "bring-up" { is_starting(s) } else { s.contains("● live") };
+        terminal.until(moment, |s| (reached(s) && !env.labs_of(pid).is_empty()).then_some(()));
+        let labs = env.labs_of(pid);
+        assert_eq!(labs.len(), 1, "{moment}: {labs:?}");
+        if moment == "add s3" {
+            terminal.command(moment);
+            until_copied_to_s3(&env, &terminal, labs.first().unwrap());
+        }
+        terminal.signal(Signal::KILL);
+        assert_eq!(terminal.exit(), 255);
+        let decoy = env.decoy(labs.first().unwrap());
+        let printed = if moment == "● live" { cleaned_from_the_menu(&env) } else { cleaned(&env) };
+        assert!(printed.contains("removed"), "{printed}");
+        assert!(decoy.exists(), "a stranger's thing was removed: {printed}");
+        decoy.remove();
+        env.assert_gone(&labs);
+    }
+    assert!(beside.is_running() && env.leftovers(&beside.lab).len() > 2, "the lab beside lost something");
+    assert_eq!(beside.terminate(Signal::TERM), Some(143));
+    env.assert_gone(&[beside.lab.clone()].into());
+}
+
+#[test]
+fn leftover_processes_are_cleaned() {
+    killed_and_cleaned(Backend::Process);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn leftover_containers_are_cleaned() {
+    killed_and_cleaned(Backend::Docker(18));
+}

@@ -1,0 +1,267 @@
+//! Lessons played interactively.
+
+use super::{LARGE, SMALL, leave};
+use crate::support::env::{Backend, TestEnv};
+use crate::support::terminal::{Terminal, number_after};
+use replab::model::lessons::script::StepKind;
+
+/// What a lesson waits for.
+#[derive(Clone, Debug, PartialEq)]
+enum Stop {
+    Reads,
+    Asks,
+    /// The learner's own action, in the screen's words.
+    YourTurn(String),
+    Over,
+}
+
+/// Whether a question is asked: "1 to 3 answers". A server's answer stands in the journal.
+fn asks(screen: &str) -> bool {
+    screen.lines().any(|line| line.contains(" 1 to ") && line.contains(" answers"))
+}
+
+fn stop(screen: &str) -> Option<Stop> {
+    let summary = flatten(screen);
+    let asked = summary.split_once("Your turn ").and_then(|(_, text)| text.split_once(". Space: the lab does it"));
+    match asked {
+        Some((how, _)) => Some(Stop::YourTurn(how.to_owned())),
+        None if screen.contains("✔ Finished:") => Some(Stop::Over),
+        None if asks(screen) => Some(Stop::Asks),
+        None => screen.contains("Space  goes on").then_some(Stop::Reads),
+    }
+}
+
+/// Follows the screen's instruction until it changes.
+fn follow_instruction(terminal: &mut Terminal, how: &str) {
+    let marks = |s: &str| s.char_indices().filter(|(_, c)| "▸╔".contains(*c)).map(|(at, _)| at).collect::<Vec<_>>();
+    let key = how.split_once("press ").and_then(|(_, rest)| rest.chars().next());
+    let typed = how.split_once("type :").map(|(_, command)| command);
+    let before = (stop(&terminal.text()), marks(&terminal.text()));
+    match (key, typed) {
+        // Once the node is chosen, the text no longer asks for it.
+        _ if how.contains("with the arrow keys") => terminal.keys("\x1b[B"),
+        (Some(key), None) => {
+            terminal.keys(&key.to_string());
+            terminal.until_text("Enter runs");
+            terminal.keys("\x1b[A");
+            terminal.keys("\r");
+            terminal.until_text("answered:");
+            terminal.keys("\x1b");
+        }
+        (Some(key), Some(_)) if !how.contains("choose it there") => terminal.keys(&key.to_string()),
+        (_, Some(command)) => terminal.command(command),
+        (None, None) => panic!("the screen doesn't say how: {how}"),
+    }
+    let chooses = how.contains("with the arrow keys");
+    let confirms = terminal.until("the screen to have heard", |s| {
+        let confirms = s.contains("y  yes, do it");
+        let heard = stop(s) != before.0 || (chooses && marks(s) != before.1);
+        (heard || confirms).then_some(confirms)
+    });
+    if confirms {
+        terminal.keys("y");
+        terminal.until("the act to begin", |s| (stop(s) != before.0 && !s.contains("y  yes, do it")).then_some(()));
+    }
+}
+
+/// Plays a lesson to its end: each question gets the third choice, or the second where there are no more. `acts`: whether the learner does what
+/// the lesson leaves to them; else the lab does.
+fn play(terminal: &mut Terminal, actions: bool) {
+    let place = |s: &str| (number_after(s, "─ text"), number_after(s, "▼"), stop(s));
+    loop {
+        let (text, more, what) = terminal
+            .until("the next stop", |s| Some(place(s)).filter(|(text, _, what)| text.is_some() && what.is_some()));
+        match what.clone() {
+            None | Some(Stop::Over) => return,
+            Some(Stop::Asks) => terminal.keys(if terminal.text().contains("1 to 2") { "2" } else { "3" }),
+            Some(Stop::YourTurn(how)) if actions => follow_instruction(terminal, &how),
+            Some(Stop::Reads | Stop::YourTurn(_)) => terminal.keys(" "),
+        }
+        // A frame may be seen half drawn, and the wrong key be pressed: then what is asked for differs, and the right one follows.
+        // If the machine stalled between two keys, they arrived together and were ignored: the next one works.
+        if !(actions && matches!(what, Some(Stop::YourTurn(_)))) {
+            let is_new = |s: &str| place(s) != (text, more, what.clone()) || s.contains("pasted text does nothing");
+            terminal.until("something new", |s| is_new(s).then_some(()));
+        }
+    }
+}
+
+fn check_lesson(backend: Backend, size: (u16, u16), lesson: &str, actions: bool) {
+    let Some(env) = TestEnv::on(backend) else { return };
+    let mut terminal = Terminal::start(&env, &["play", lesson], size);
+    play(&mut terminal, actions);
+    terminal.until("all checks to have held", |s| {
+        let text = s.split_once("✔ Finished: ")?.1.split(" checks held").next()?;
+        let (held, all) = text.split_once(" of ")?;
+        (held == all).then_some(())
+    });
+    terminal.until_text("X leaves");
+    leave(&env, &mut terminal);
+    let list = env.replab(&["list"]).output().unwrap();
+    let list = String::from_utf8_lossy(&list.stdout);
+    let line = list.lines().find(|line| line.starts_with(lesson)).unwrap_or_default();
+    assert!(line.contains("✔ done 20"), "{list}");
+    assert_eq!(list.matches('✔').count(), 1, "{list}");
+}
+
+/// The words of a screen without its frames, in a row.
+fn flatten(screen: &str) -> String {
+    let bare: String = screen.chars().map(|c| if "│║┃╭╮╰╯═─•".contains(c) { ' ' } else { c }).collect();
+    bare.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// The paragraphs of a text as they are read, without the marks of markdown.
+fn paragraphs(text: &str) -> Vec<String> {
+    let bare: String = text.chars().filter(|c| !"*`#".contains(*c)).collect();
+    let each = bare.replace("\n- ", "\n\n");
+    let each =
+        each.split("\n\n").map(|part| part.trim_start_matches("- ").split_whitespace().collect::<Vec<_>>().join(" "));
+    each.filter(|part| !part.is_empty()).collect()
+}
+
+/// On a terminal of the usual size every choice and every text is there to be read whole, and what it points at is framed.
+#[test]
+fn lesson_text_is_fully_visible_at_80x24() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let script = replab::scenario::load("08").unwrap().script;
+    let mut terminal = Terminal::start(&env, &["play", "08"], (80, 24));
+    for step in script.steps.iter().filter(|step| step.is_text()) {
+        let (parts, key) = match &step.kind {
+            StepKind::Ask(question) => (question.choices.clone(), (question.answer + 1).to_string()),
+            StepKind::Say(text) | StepKind::Highlight(text) => (paragraphs(text), " ".to_owned()),
+            StepKind::Reveal(of) => (paragraphs(&script.question(*of).unwrap().why), " ".to_owned()),
+            other => unreachable!("{other:?} is no text"),
+        };
+        // An action of the learner may come before this text, or after it: then the text stays until it is done.
+        loop {
+            let (all, what) = terminal.until(&step.name, |screen| {
+                let read = flatten(screen).replace('*', "");
+                let framed = step.highlights.is_empty() || screen.contains('╔');
+                let all = framed && parts.iter().all(|part| read.contains(part.as_str()));
+                let what = stop(screen)?;
+                (all || matches!(what, Stop::YourTurn(_))).then_some((all, what))
+            });
+            match what {
+                Stop::YourTurn(_) if all => break,
+                Stop::YourTurn(how) => follow_instruction(&mut terminal, &how),
+                _ => break terminal.keys(&key),
+            }
+        }
+    }
+    terminal.until_text("✔ Finished:");
+    terminal.until_text("1 of 1 questions right");
+    leave(&env, &mut terminal);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn learner_performs_the_actions() {
+    for lesson in ["01", "08", "21", "28"] {
+        check_lesson(Backend::Process, SMALL, lesson, true);
+    }
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn space_alone_plays_a_lesson() {
+    for lesson in ["01", "08", "21", "28"] {
+        check_lesson(Backend::Process, SMALL, lesson, false);
+    }
+    check_lesson(Backend::Process, LARGE, "01", false);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn lesson_plays_interactively_in_docker() {
+    check_lesson(Backend::Docker(18), SMALL, "01", true);
+}
+
+const QUIZ: &str = r#"
+title = "Quiz"
+summary = "S"
+[[step]]
+chapter = "First"
+say = "Hello one"
+[[step]]
+ask = "Which of them?"
+choices = ["this one", "that one"]
+answer = 2
+why = "Because so."
+hint = "not the first"
+[[step]]
+do = "pause"
+[[step]]
+chapter = "Second"
+say = "Hello two"
+"#;
+
+/// Answers a question with a hint and a step back, then jumps to a chapter on a rebuilt cluster.
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn question_step_back_and_chapter_jump() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("quiz.toml");
+    std::fs::write(&file, QUIZ).unwrap();
+    let mut terminal = Terminal::start(&env, &["play", file.to_str().unwrap()], LARGE);
+    terminal.until_text("Space  goes on");
+    terminal.until_text("Hello one");
+    terminal.keys("C");
+    terminal.until_text("Steps of \"Quiz\"");
+    terminal.until("what comes, and no answer", |s| {
+        (s.contains("ask    Which of them?") && s.contains("answer to step 2") && !s.contains("Because so"))
+            .then_some(())
+    });
+    terminal.keys("\x1b");
+    terminal.until_no("Steps of");
+    terminal.keys("A");
+    terminal.until_text("auto ×1 ");
+    terminal.keys(">");
+    terminal.until_text("auto ×1.5");
+    // No key: the text advances automatically, and the question waits.
+    terminal.until_text("answers, H gives a hint");
+    terminal.keys("A");
+    terminal.until_no("auto ×1.5");
+    terminal.keys(" ");
+    terminal.until_text("the lesson asks");
+    terminal.keys("H");
+    terminal.until_text("not the first");
+    terminal.keys("\x7f");
+    terminal.until_text("reads on to where the lesson is");
+    terminal.until_text("Hello one");
+    terminal.keys(" ");
+    terminal.until_text("Which of them?");
+    terminal.keys("2");
+    terminal.until_text("✔ Right:");
+    terminal.until_text("Because so.");
+    terminal.keys(" ");
+    terminal.until_text("Hello two");
+    let stands_at = |terminal: &mut Terminal, text: &str| {
+        terminal.until("the chapter's text, on a new cluster", |s| {
+            (s.contains(text) && s.contains("Space  goes on")).then_some(())
+        });
+    };
+    // From the beginning of a chapter to the one before, and on again; pressed once more, before the cluster is there.
+    terminal.keys("[");
+    terminal.until_text("back in its first state");
+    stands_at(&mut terminal, "Hello one");
+    terminal.keys("]]");
+    stands_at(&mut terminal, "Hello two");
+    terminal.keys("[[");
+    stands_at(&mut terminal, "Hello one");
+    // Leave the lesson and return to it.
+    terminal.keys("X");
+    terminal.until_text("X comes back to the lesson");
+    terminal.until_no("Hello one");
+    terminal.keys("X");
+    stands_at(&mut terminal, "Hello one");
+    terminal.keys(" ");
+    terminal.until_text("Which of them?");
+    terminal.keys("2");
+    terminal.until_text("Because so.");
+    terminal.keys(" ");
+    terminal.until_text("Hello two");
+    terminal.keys(" ");
+    terminal.until_text("1 of 1 questions right");
+    leave(&env, &mut terminal);
+}

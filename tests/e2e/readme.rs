@@ -1,0 +1,88 @@
+//! The commands of the README and of docs/commands.md, as they stand.
+
+use std::path::Path;
+use std::process::Command;
+
+use clap::Parser as _;
+use replab::cli::Cli;
+
+use super::pty;
+use crate::support::env::{Backend, TestEnv};
+use crate::support::terminal::Terminal;
+
+fn read(page: &str) -> String {
+    std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap()
+}
+
+/// The blocks of a page that are for a shell.
+fn blocks(page: &str) -> Vec<String> {
+    let text = read(page);
+    let rest = text.split("```sh\n").skip(1);
+    rest.map(|block| block.split_once("```").expect("the block ends").0.to_owned()).collect()
+}
+
+/// A line without its comment.
+fn command(line: &str) -> &str {
+    line.split("  #").next().unwrap_or(line).trim()
+}
+
+/// The two commands of the project, and that CI runs the second one.
+#[test]
+fn the_two_commands_are_what_ci_runs() {
+    let blocks = blocks("README.md");
+    let commands: Vec<&str> = blocks[0].lines().map(command).collect();
+    assert_eq!(commands, ["cargo run --release", "cargo test"]);
+    assert!(read(".ci/run").lines().any(|line| line == "cargo test --locked"));
+}
+
+/// Each line is typed into a terminal, and does what it says there.
+#[test]
+fn readme_commands_run_verbatim() {
+    if !Backend::Docker(18).is_available() {
+        return;
+    }
+    let env = TestEnv::prepared(Backend::Docker(18));
+    let programs = Path::new(env!("CARGO_BIN_EXE_replab")).parent().unwrap().display().to_string();
+    let path = format!("{programs}:{}", std::env::var("PATH").unwrap());
+    let mut lines = 0;
+    for line in blocks("README.md")[1].lines() {
+        println!("{line}");
+        let words = ["bash", "-c", line].map(str::to_owned).into();
+        let mut terminal = Terminal::start_program(&env, &[("PATH", &path)], words, (120, 40));
+        match command(line).split(' ').nth(1) {
+            Some("replay") => {
+                terminal.until_text("▶ replay");
+                terminal.keys("q");
+                assert_eq!(terminal.exit(), 0);
+            }
+            Some("play") => {
+                terminal.until_text("Space  goes on");
+                pty::leave(&env, &mut terminal);
+            }
+            Some("up") => {
+                terminal.until_text("● live");
+                pty::leave(&env, &mut terminal);
+            }
+            _ => assert_eq!(terminal.exit(), 0, "{line}: {}", terminal.text()),
+        }
+        lines += 1;
+    }
+    assert!(lines >= 3);
+}
+
+/// A shell splits each line into words, and the program takes them.
+#[test]
+fn documented_commands_parse() {
+    let blocks = blocks("docs/commands.md").concat();
+    let script = format!("replab() {{ printf '%s\\n' replab \"$@\"; echo; }}\n{blocks}");
+    let printed = Command::new("bash").args(["-ec", &script]).output().unwrap();
+    assert!(printed.status.success(), "{}", String::from_utf8_lossy(&printed.stderr));
+    let printed = String::from_utf8(printed.stdout).unwrap();
+    let commands: Vec<&str> = printed.trim_end().split("\n\n").collect();
+    assert_eq!(commands.len(), blocks.lines().filter(|line| !line.trim().is_empty()).count());
+    for command in commands {
+        if let Err(why) = Cli::try_parse_from(command.lines()) {
+            panic!("{command}: {why}");
+        }
+    }
+}

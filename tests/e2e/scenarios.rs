@@ -1,0 +1,73 @@
+//! Lessons played by the real program on real PostgreSQL: a loss and a rewind in containers, a split as processes. `tests/model/recorded.rs`
+//! plays every lesson again from its recording, and the extended suite plays each of them on each backend.
+
+use std::process::Command;
+
+use replab::report::Report;
+use replab::scenario::{self, Edition};
+
+use crate::support::env::Backend;
+use crate::support::lessons;
+
+/// Plays one lesson and returns its report; panics with what the program said when it doesn't go as the lesson says.
+fn play(lesson: &str, backend: Backend) -> Report {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, recording) = (dir.path().join("report.json"), dir.path().join("lesson.replab"));
+    let mut replab = Command::new(env!("CARGO_BIN_EXE_replab"));
+    replab.args(["play", lesson, "--headless", "--report"]).arg(&file).arg("--record").arg(&recording);
+    let out = replab.args(backend.args()).output().unwrap();
+    let printed = format!("{}\n{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
+    assert!(out.status.success(), "{lesson} {backend:?}: {}\n{printed}", out.status);
+    let report: Report = serde_json::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
+    assert_eq!(report.expectations.failed, 0, "{printed}");
+    assert!(report.expectations.passed > 0, "a lesson that expects nothing proves nothing");
+    assert_eq!(report.verdict, "sound", "{printed}");
+    let major = replab::runtime::versions::major_of(&report.postgres).unwrap();
+    let script = scenario::load_for(lesson, Edition { major, solution: 1 }).unwrap().script;
+    let played: Vec<&String> = report.steps.iter().map(|step| &step.name).collect();
+    assert_eq!(played, script.steps.iter().map(|step| &step.name).collect::<Vec<_>>());
+    lessons::replays_to(&recording, &report);
+    report
+}
+
+/// A loss and a rewind in containers, and two primaries as processes. All at once: a lesson waits more than it works.
+#[test]
+fn lessons_meet_their_expectations() {
+    let (containers, processes) = (Backend::Docker(18).is_available(), Backend::Process.is_available());
+    std::thread::scope(|scope| {
+        if containers {
+            scope.spawn(|| assert!(play("07", Backend::Docker(18)).writes.lost > 0));
+            scope.spawn(|| assert!(!play("22", Backend::Docker(18)).rejoins.is_empty()));
+        }
+        if processes {
+            scope.spawn(|| assert!(play("23", Backend::Process).timelines.len() > 1));
+        }
+    });
+}
+
+/// SQL in an untrusted lesson can't reach programs, files, server settings or ledger rows.
+#[test]
+fn lesson_sql_is_confined_to_the_lab_database() {
+    if !Backend::Process.is_available() {
+        return;
+    }
+    let refused = [
+        "COPY (SELECT 1) TO PROGRAM 'true'",
+        "ALTER SYSTEM SET archive_command = 'true'",
+        "SELECT pg_read_file('/etc/passwd')",
+        "SET ROLE replab",
+        "SET SESSION AUTHORIZATION replab",
+        "UPDATE replab.writes SET seq = 0",
+        "CREATE ROLE me SUPERUSER",
+    ];
+    let step = |sql: &str| format!("[[step]]\nsql = \"{sql}\"\non = \"p\"\nerror = \"42501\"\n");
+    let allowed = "[[step]]\nsql = \"CREATE TABLE mine AS SELECT 1\"\non = \"p\"\n[[step]]\ndo = \"sql p SELECT count(*) FROM pg_authid\"\n\
+         [[step]]\nexpect = \"sqlstate = 42501\"\n";
+    let steps: String = refused.iter().map(|sql| step(sql)).collect();
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("foreign.toml");
+    let head = "title = \"T\"\nsummary = \"S\"\n[cluster]\nstandbys = 0\n";
+    std::fs::write(&file, format!("{head}{steps}{allowed}")).unwrap();
+    let report = play(file.to_str().unwrap(), Backend::Process);
+    assert_eq!(report.expectations.passed, refused.len() + 1);
+}

@@ -1,0 +1,108 @@
+//! The recordings that come with the program are listed, shown and played with where nothing is installed.
+
+use std::process::{Command, Output};
+
+use crate::support::env::{Backend, TestEnv};
+use crate::support::terminal::Terminal;
+
+const NOWHERE: [(&str, &str); 2] = [("DOCKER_HOST", "unix:///nowhere"), ("PATH", "")];
+
+fn replab(env: &TestEnv, words: &[&str]) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
+    command.args(words).envs(env.env()).envs(NOWHERE).output().unwrap()
+}
+
+fn output_text(output: &Output) -> String {
+    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+}
+
+#[test]
+fn shipped_recordings_are_listed_and_printed_without_a_runtime() {
+    let env = TestEnv::prepared(Backend::Process);
+    let listed = output_text(&replab(&env, &["list"]));
+    assert!(
+        listed.contains("07  Asynchronous failover loses acknowledged writes, 8 min  [recorded: replab replay 07]"),
+        "{listed}"
+    );
+    let shown = replab(&env, &["replay", "07", "--headless"]);
+    let text = output_text(&shown);
+    assert!(shown.status.success() && text.contains(" 0 did not\nNo promise was broken"), "{text}");
+    let first = replab(&env, &["replay"]);
+    let text = output_text(&first);
+    assert!(
+        first.status.success() && text.contains("nothing is recorded here yet: this is the shipped recording of 01"),
+        "{text}"
+    );
+    let unknown = replab(&env, &["replay", "02"]);
+    assert!(unknown.status.code() == Some(2) && output_text(&unknown).contains("recordings of 01, 07, 23"), "{unknown:?}");
+}
+
+/// Seconds on the clock of a replay, paused or playing.
+fn clock(screen: &str) -> Option<u64> {
+    let after = screen.split_once(" replay ")?.1;
+    let (minutes, seconds) = after.get(..5)?.split_once(':')?;
+    Some(minutes.parse::<u64>().ok()? * 60 + seconds.parse::<u64>().ok()?)
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn shipped_recording_is_interactive_without_a_runtime() {
+    let env = TestEnv::prepared(Backend::Process);
+    let mut terminal = Terminal::start_in(&env, &NOWHERE, &["replay", "07"], (120, 40));
+    terminal.until_text("▶ replay");
+    // Past the first mark, which is the chapter: marks within one second look the same here.
+    terminal.until("time that goes on", |s| (clock(s)? >= 4).then_some(()));
+    terminal.keys(" ");
+    terminal.until_text("■ replay");
+    // An action later, and an event later.
+    let before = terminal.until("a clock", clock);
+    terminal.keys("]");
+    let action = terminal.until("the next act", |s| clock(s).filter(|at| *at > before));
+    terminal.keys("[");
+    terminal.until("the act before", |s| clock(s).filter(|at| *at < action));
+    terminal.keys(".");
+    terminal.keys("\x1b[H");
+    terminal.until("the beginning", |s| clock(s).filter(|at| *at == 0));
+    terminal.until_text("■ replay");
+    // Different keys at once would be taken for pasted text: each is seen before the next.
+    for speed in ["×2", "×4", "×8"] {
+        terminal.keys(">");
+        terminal.until_text(speed);
+    }
+    terminal.keys("<");
+    terminal.until_text("×4");
+    terminal.keys(" ");
+    terminal.until("four times as fast", |s| (clock(s)? >= 10).then_some(()));
+    for fault in ["k", "f", "x"] {
+        terminal.keys(fault);
+        terminal.until_text("a recording can't be changed");
+        terminal.keys("\x1b[B");
+        terminal.until_no("a recording can't be changed");
+    }
+    terminal.keys("\x1b[F");
+    terminal.until_text("■ replay");
+    terminal.until_text("Finished: ");
+    terminal.keys("q");
+    assert_eq!(terminal.exit(), 0);
+    terminal.assert_restored();
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn shipped_recordings_are_offered_when_none_are_saved() {
+    let env = TestEnv::prepared(Backend::Process);
+    let mut terminal = Terminal::start_in(&env, &NOWHERE, &["replay"], (100, 30));
+    terminal.until_text("these come with replab");
+    terminal.until_text("Split brain");
+    terminal.keys("\x1b[B\r");
+    terminal.until_text("▶ replay");
+    terminal.until_text("Asynchronous failover");
+    terminal.keys("q");
+    assert_eq!(terminal.exit(), 0);
+
+    let mut terminal = Terminal::start_in(&env, &NOWHERE, &[], (100, 95));
+    terminal.until_text("Sandbox");
+    terminal.until_text("Shipped recordings");
+    terminal.keys("q");
+    assert_eq!(terminal.exit(), 0);
+}

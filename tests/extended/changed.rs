@@ -1,0 +1,109 @@
+//! Which items a change touches, by the files that differ from an earlier commit.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::items::Item;
+
+/// Path prefixes, and parts of the names of items that a change there may break. `cargo test` sees what isn't named here.
+const TOUCHES: &[(&str, &[&str])] = &[
+    (
+        "src/runtime/docker",
+        &["test/docker_runtime::", "engine/docker-28/", "engine/podman-5/07", "test/program::engines"],
+    ),
+    ("src/runtime/process", &["lesson/processes/", "::as_processes", "test/program::fetch"]),
+    ("src/relay", &["test/links::", "relays/", "test/program::reach"]),
+    ("src/runtime/versions.rs", &["lesson/docker-17/0", "lesson/docker-19/0"]),
+    ("src/pg", &["in_docker_17", "in_docker_19", "lesson/docker-17/", "lesson/docker-19/"]),
+    ("assets/image", &["the_image_of", "lesson/docker-17/0", "lesson/docker-19/0"]),
+    ("assets/eject", &["test/program::eject"]),
+    ("src/report/eject", &["test/program::eject"]),
+    ("src/drive", &["matrix/", "masters/", "chaos/"]),
+    ("src/model", &["matrix/", "chaos/", "net/"]),
+    ("src/observe", &["test/detection::", "test/lab::locks", "test/lab::memory", "net/"]),
+    ("src/drive/link/endpoints", &["net/", "test/program::own"]),
+    ("src/workload", &["test/truth::", "test/reads::", "net/"]),
+    ("src/chaos", &["chaos/", "test/program::chaos"]),
+    ("src/app", &["test/program::pty", "test/program::cli", "test/program::own"]),
+    ("src/app/page", &["test/program::browser"]),
+    ("src/app/presenter", &["test/program::outside"]),
+    ("src/app/export", &["test/program::export"]),
+    ("src/app/replay", &["test/program::shipped"]),
+    ("src/app/course", &["test/program::browser"]),
+    ("src/app/share", &["test/program::browser", "test/program::share"]),
+    ("src/app/exam", &["test/program::exam", "-the-shop-"]),
+    ("src/exam", &["test/program::exam"]),
+    ("src/pg/conversation", &["test/program::exam"]),
+    ("src/relay/tap", &["test/program::exam"]),
+    ("assets/exam", &["-the-shop-"]),
+    ("src/ui", &["test/program::pty"]),
+    ("src/keys", &["test/program::pty"]),
+    ("src/scenario", &["lesson/docker-18/", "test/program::cases"]),
+    ("tests/cases", &["test/program::cases"]),
+    ("tests/postgres/matrix", &["matrix/"]),
+    ("tests/postgres/oracle", &["net/", "test/mismatches::"]),
+];
+
+/// The commit that stood a day ago, or the first one.
+fn a_day_ago() -> Result<String, String> {
+    let before = git(&["rev-list", "-1", "--before=1 day ago", "HEAD"])?;
+    if before.is_empty() { git(&["rev-list", "--max-parents=0", "HEAD"]) } else { Ok(before) }
+}
+
+fn git(words: &[&str]) -> Result<String, String> {
+    let out = Command::new("git").arg("-C").arg(env!("CARGO_MANIFEST_DIR")).args(words).output();
+    let out = out.map_err(|e| format!("git: {e}"))?;
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    if out.status.success() { Ok(text(&out.stdout)) } else { Err(text(&out.stderr)) }
+}
+
+/// Files that differ from a commit (default: HEAD as of a day ago), including uncommitted changes.
+pub fn files(since: Option<&str>) -> Result<Vec<String>, String> {
+    let since = since.map_or_else(a_day_ago, |since| Ok(since.to_owned()))?;
+    let changed = git(&["diff", "--name-only", &since, "--"])?;
+    let new = git(&["ls-files", "--others", "--exclude-standard"])?;
+    Ok(changed.lines().chain(new.lines()).map(str::to_owned).collect())
+}
+
+/// What a file's change touches, as parts of items' names.
+fn touched(file: &str) -> Vec<String> {
+    let path = Path::new(file);
+    let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+    if file.starts_with("scenarios/") {
+        return vec![format!("/{stem}")];
+    }
+    // A file of tests: its own ones.
+    let room = path.parent().and_then(|dir| match dir.to_str()? {
+        "tests/postgres" => Some(format!("test/{stem}::")),
+        "tests/e2e" => Some(format!("test/program::{stem}::")),
+        _ => None,
+    });
+    let rows = TOUCHES.iter().filter(|(begin, _)| file.starts_with(begin));
+    rows.flat_map(|(_, parts)| parts.iter().map(|part| (*part).to_owned())).chain(room).collect()
+}
+
+/// The items affected by these files, interleaved so that an interrupted run has covered some of each. Lessons come first, because their own
+/// files changed.
+pub fn select<'a>(items: &[&'a Item], files: &[String]) -> Vec<&'a Item> {
+    let mut parts: Vec<String> = files.iter().flat_map(|file| touched(file)).collect();
+    parts.sort();
+    parts.dedup();
+    parts.sort_by_key(|part| !part.starts_with('/'));
+    let mut columns: Vec<_> = parts
+        .iter()
+        .map(|part| {
+            items.iter().copied().filter(|item| item.name.contains(part.as_str())).collect::<Vec<_>>().into_iter()
+        })
+        .collect();
+    let mut selected: Vec<&Item> = Vec::new();
+    loop {
+        let before = selected.len();
+        for column in &mut columns {
+            let next = column.find(|item| !selected.iter().any(|there| there.name == item.name));
+            selected.extend(next);
+        }
+        if selected.len() == before {
+            return selected;
+        }
+    }
+}

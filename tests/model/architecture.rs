@@ -1,0 +1,232 @@
+//! Architecture checks: layering, purity, and that the docs match the tables in the code.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+/// Layers, top to bottom: a module may import only from its own layer or from lower ones.
+const LAYERS: [&[&str]; 6] = [
+    &["main", "cli", "app", "lib"],
+    &["observe", "workload", "drive"],
+    &["runtime", "relay", "pg"],
+    &["ui", "scenario", "report", "recording", "chaos", "exam"],
+    &["keys"],
+    &["model"],
+];
+
+fn sources() -> Vec<PathBuf> {
+    let found = rust_files(&Path::new(ROOT).join("src"));
+    assert!(found.len() > 30, "the sources were not found");
+    found
+}
+
+/// The Rust files below a directory.
+fn rust_files(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let found = entries.flat_map(|path| if path.is_dir() { rust_files(&path) } else { vec![path] });
+    found.filter(|path| path.extension().is_some_and(|e| e == "rs")).collect()
+}
+
+/// Whether a file is src/runtime/docker.rs or below src/runtime/docker, for "runtime/docker".
+fn is_within(path: &Path, module: &str) -> bool {
+    let inside = path.strip_prefix(Path::new(ROOT).join("src")).unwrap();
+    inside.starts_with(module) || inside == Path::new(module).with_extension("rs")
+}
+
+/// "app" for src/app.rs and src/app/headless.rs.
+fn top_module(path: &Path) -> String {
+    let inside = path.strip_prefix(Path::new(ROOT).join("src")).unwrap();
+    inside.iter().next().unwrap().to_string_lossy().trim_end_matches(".rs").to_owned()
+}
+
+fn layer(module: &str) -> usize {
+    LAYERS
+        .iter()
+        .position(|modules| modules.contains(&module))
+        .unwrap_or_else(|| panic!("`{module}` has no layer: add it to LAYERS"))
+}
+
+/// The code of a file without its tests and comments.
+fn code(path: &Path) -> String {
+    let text = fs::read_to_string(path).unwrap();
+    let code = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
+    code.lines().filter(|l| !l.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn imports_run_downward() {
+    let mut wrong = Vec::new();
+    for path in sources() {
+        let own = layer(&top_module(&path));
+        for part in code(&path).split("crate::").skip(1) {
+            let named: String = part.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '_').collect();
+            if LAYERS.iter().any(|modules| modules.contains(&named.as_str())) && layer(&named) < own {
+                wrong.push(format!("{} imports {named}", path.display()));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn dependencies_are_used_only_by_their_modules() {
+    let rules: [(&str, &[&str]); 7] = [
+        ("runtime::docker", &["runtime", "app/setup"]),
+        ("runtime::process", &["runtime", "app/setup"]),
+        ("ratatui", &["ui", "app"]),
+        ("crossterm", &["keys", "app"]),
+        ("bollard", &["runtime/docker"]),
+        ("tokio_postgres", &["pg"]),
+        ("postgres_protocol", &["pg"]),
+    ];
+    for path in sources() {
+        let code = code(&path);
+        for (name, allowed) in rules {
+            let known = code.contains(&format!("{name}::"));
+            let may = allowed.iter().any(|module| is_within(&path, module));
+            assert!(!known || may, "{} knows {name}", path.display());
+        }
+    }
+}
+
+#[test]
+fn lower_layers_are_pure() {
+    for path in sources().iter().filter(|p| layer(&top_module(p)) >= 3) {
+        let code = code(path);
+        for word in ["Instant::now", "SystemTime", "tokio::", ".await", "std::net", "std::process", "thread::"] {
+            assert!(!code.contains(word), "{} uses {word}", path.display());
+        }
+    }
+}
+
+/// A wildcard pattern elsewhere would silently ignore a new command.
+#[test]
+fn only_the_commands_module_matches_on_commands() {
+    let modules = ["model/commands"];
+    let families = [
+        "Command::",
+        "RuleCommand::",
+        "WorkloadCommand::",
+        "NodeCommand::",
+        "HandoverCommand::",
+        "MemberCommand::",
+        "LinkCommand::",
+        "LabCommand::",
+    ];
+    let mut wrong = Vec::new();
+    for path in sources().iter().filter(|path| !modules.iter().any(|module| is_within(path, module))) {
+        for (at, line) in code(path).lines().enumerate() {
+            let pattern = line.split_once("matches!(").map(|(_, after)| after).or_else(|| {
+                line.split_once("let ").and_then(|(_, after)| after.split_once(" = ")).map(|(pattern, _)| pattern)
+            });
+            let of_std = |text: &str| text.contains("process::Command");
+            if pattern.is_some_and(|p| families.iter().any(|f| p.contains(f)) && !of_std(p)) {
+                wrong.push(format!("{}, line of code {}: {}", path.display(), at + 1, line.trim()));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "ask `facts`, or a function of the command's module:\n{}", wrong.join("\n"));
+}
+
+/// Lessons name panels in italics (*Replication*) and keys in backticks.
+#[test]
+fn lessons_name_panels_and_keys_that_exist() {
+    use replab::keys::Key;
+    use replab::model::lessons::script::StepKind;
+    use replab::ui::bindings::TABLE;
+    let panels: Vec<&str> = replab::ui::view::Panel::ALL.iter().flat_map(|p| [p.title(), p.short()]).collect();
+    let is_key = |c: char| TABLE.iter().any(|row| row.keys.contains(&Key::Char(c)));
+    let (mut wrong, mut named) = (Vec::new(), 0);
+    for (name, _) in replab::scenario::SHIPPED {
+        let script = replab::scenario::load(name).unwrap().script;
+        let mut texts = vec![script.summary];
+        for step in script.steps {
+            texts.extend(step.note.into_iter().chain(step.hints));
+            match step.kind {
+                StepKind::Say(text) | StepKind::Look(text) => texts.push(text),
+                StepKind::Ask(ask) => texts.extend([vec![ask.text, ask.why], ask.choices].concat()),
+                _ => {}
+            }
+        }
+        for text in texts.iter().map(|text| text.split_whitespace().collect::<Vec<_>>().join(" ")) {
+            for after in text.split("panel ").skip(1).chain(text.split("panels ").skip(1)) {
+                // "the panel that Tab chose" speaks of any.
+                let Some(rest) = after.strip_prefix('*') else { continue };
+                let panel = rest.split('*').next().unwrap_or_default();
+                named += 1;
+                if !panels.contains(&panel) {
+                    wrong.push(format!("{name}: there is no panel {panel}"));
+                }
+            }
+            let quoted: Vec<&str> = text.split('`').skip(1).step_by(2).collect();
+            wrong.extend(quoted.iter().filter_map(|word| {
+                let mut letters = word.chars();
+                let key = letters.next().filter(|_| letters.next().is_none())?;
+                (!is_key(key)).then(|| format!("{name}: `{key}` is no key"))
+            }));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(named > 4, "{named} panels named");
+}
+
+#[test]
+fn sql_is_only_in_pg() {
+    let modules = ["model", "ui", "scenario"];
+    for path in sources().iter().filter(|p| !modules.contains(&top_module(p).as_str())) {
+        if top_module(path) == "pg" {
+            continue;
+        }
+        let code = code(path);
+        for word in ["SELECT ", "INSERT INTO", "UPDATE ", "ALTER SYSTEM"] {
+            assert!(!code.contains(word), "{} has SQL ({word})", path.display());
+        }
+    }
+}
+
+#[test]
+fn docs_list_every_command_quantity_field_and_key() {
+    let read = |name: &str| fs::read_to_string(Path::new(ROOT).join(name)).unwrap_or_else(|e| panic!("{name}: {e}"));
+    let format = read("docs/scenario-format.md");
+    for row in replab::model::commands::spellings() {
+        let line = format!("| `{}` | {} |", format!("{} {}", row.verb, row.usage).trim().replace('|', "\\|"), row.help);
+        assert!(format.contains(&line), "docs/scenario-format.md lacks:\n{line}");
+    }
+    for q in replab::model::lessons::condition::QUANTITIES {
+        let name = q.of.word().map_or_else(|| q.name.to_owned(), |of| format!("{}({of})", q.name));
+        let line = format!("| `{name}` | {} |", q.help);
+        assert!(format.contains(&line), "docs/scenario-format.md lacks:\n{line}");
+    }
+    for field in replab::scenario::fields::STEP.fields {
+        let said = format.lines().any(|l| l.starts_with(&format!("| `{}` |", field.name)) && l.contains(field.help));
+        assert!(said, "docs/scenario-format.md lacks the field {}: {}", field.name, field.help);
+    }
+    let past = replab::ui::past::markdown_table();
+    assert!(read("docs/recordings.md").contains(&past), "docs/recordings.md lacks the present table of keys:\n{past}");
+    let keys = replab::ui::bindings::markdown_table();
+    assert!(read("docs/keys.md").contains(&keys), "docs/keys.md lacks the present table of keys:\n{keys}");
+}
+
+/// A file or folder in backticks, by the end of its path: `relay/faults.rs`, `model/commands/`.
+#[test]
+fn docs_name_files_that_exist() {
+    let root = Path::new(ROOT);
+    let folders = ["docs", "docs/decisions"].map(|folder| fs::read_dir(root.join(folder)).unwrap());
+    let pages = folders.into_iter().flatten().map(|entry| entry.unwrap().path()).chain([root.join("README.md")]);
+    let texts: Vec<String> =
+        pages.filter(|page| page.is_file()).map(|page| fs::read_to_string(page).unwrap()).collect();
+    let files = sources().into_iter().chain(rust_files(&root.join("tests")));
+    let there: Vec<String> = files.map(|path| format!("/{}", path.display())).collect();
+    for name in texts.iter().flat_map(|text| text.split('`').skip(1).step_by(2)) {
+        let file = Path::new(name).extension().is_some_and(|end| end == "rs") && !name.contains(' ');
+        let plain = |c: char| c.is_ascii_lowercase() || "_/".contains(c);
+        let folder = name.len() > 1 && name.ends_with('/') && !name.contains("//") && name.chars().all(plain);
+        let ends_so = |path: &String| path.ends_with(&format!("/{name}"));
+        let is_below = |path: &String| path.contains(&format!("/{name}"));
+        let known =
+            file && there.iter().any(ends_so) || folder && (root.join(name).is_dir() || there.iter().any(is_below));
+        assert!(known || !(file || folder), "README.md or docs name {name}, which isn't there");
+    }
+}

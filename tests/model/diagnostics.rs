@@ -1,0 +1,140 @@
+//! The exact diagnostics of `replab check` for invalid files. Shipped lessons must have none, and no mutated file may cause a panic.
+//!
+//! The expected output is next to each file (NAME.txt). `REPLAB_BLESS=1 cargo test --test model diagnostics` regenerates it: read the
+//! difference before you keep it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::support::mutate::{FULL, mutated};
+use replab::scenario::{Diagnostics, SHIPPED, check, parse, schema};
+
+fn fixture_dir() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/diagnostics")
+}
+
+fn files() -> Vec<PathBuf> {
+    let mut files: Vec<PathBuf> = fs::read_dir(fixture_dir())
+        .unwrap()
+        .map(|e| e.unwrap().path())
+        .filter(|p| p.extension().is_some_and(|e| e == "toml"))
+        .collect();
+    files.sort();
+    assert!(files.len() >= 10, "the planted mistakes were not found");
+    files
+}
+
+fn diagnostics(name: &str, text: &str) -> String {
+    let reported = check(name, text);
+    assert_eq!(reported.more, 0, "{name}");
+    reported.shown.iter().map(|m| format!("{m}\n\n")).collect()
+}
+
+#[test]
+fn diagnostics_match_expected_output() {
+    let bless = std::env::var_os("REPLAB_BLESS").is_some();
+    let mut wrong = Vec::new();
+    for path in files() {
+        let name = path.file_name().unwrap().to_string_lossy().into_owned();
+        let reported = diagnostics(&name, &fs::read_to_string(&path).unwrap());
+        assert!(!reported.is_empty(), "{name} has no mistake");
+        let golden = path.with_extension("txt");
+        if bless {
+            fs::write(&golden, &reported).unwrap();
+        }
+        let wanted = fs::read_to_string(&golden).unwrap_or_default();
+        if reported != wanted {
+            wrong.push(format!("{name} says:\n{reported}\nand should say:\n{wanted}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn shipped_lessons_are_valid() {
+    for (name, text) in SHIPPED {
+        assert_eq!(diagnostics(name, text), "", "{name}");
+    }
+}
+
+#[test]
+fn file_using_every_feature_is_valid() {
+    assert_eq!(diagnostics("full", FULL), "");
+    let lesson = parse("full", FULL).unwrap();
+    let words: Vec<&str> = lesson.script.steps.iter().map(replab::model::lessons::script::Step::word).collect();
+    assert_eq!(words, ["say", "do", "wait", "expect", "expect", "ask", "sql", "sql", "pause", "do", "reveal"]);
+    assert_eq!(lesson.script.steps[7].name, "sql p:a SELECT 1", "a session that is open knows its node");
+    assert_eq!(lesson.script.steps[0].hints, ["a", "b"]);
+    assert_eq!(lesson.script.chapter_of(5), Some((1, "One")));
+    assert_eq!(lesson.requires, Some(15));
+}
+
+/// Three thousand randomly mutated files: `check` always returns, and prints no terminal control sequences.
+#[test]
+fn mutated_files_never_panic() {
+    let mut bases: Vec<String> = files().iter().map(|p| fs::read_to_string(p).unwrap()).collect();
+    // Mutations of invalid files are rarely valid.
+    bases.extend(vec![FULL.to_owned(); bases.len()]);
+    let mut rng = fastrand::Rng::with_seed(4);
+    let (mut good, mut bad) = (0, 0);
+    for round in 0..3_000 {
+        let text = mutated(&bases, &mut rng);
+        let mistakes = check("damaged", &text).shown;
+        *(if mistakes.is_empty() { &mut good } else { &mut bad }) += 1;
+        for diagnostic in &mistakes {
+            let raw = diagnostic.to_string().chars().any(|c| c.is_control() && c != '\n' && c != '\t');
+            assert!(!raw, "round {round}: {diagnostic}");
+        }
+    }
+    assert!(good > 3 && bad > 1_500, "{good} good, {bad} bad: that damages nothing");
+}
+
+/// An exceeded limit is reported once, not a thousand times.
+#[test]
+fn large_files_get_few_diagnostics() {
+    let many = format!("title = \"T\"\nsummary = \"S\"\n{}", "[[step]]\ndo = \"frezze s1\"\n".repeat(2_000));
+    let Diagnostics { shown: mistakes, more } = check("many", &many);
+    assert!(mistakes.len() <= 51 && more > 900, "{} and {more}", mistakes.len());
+    let long = format!("title = \"{}", "x".repeat(1 << 20));
+    let mistakes = check("long", &long).shown;
+    assert_eq!(mistakes.len(), 1, "the text that doesn't end: {mistakes:?}");
+    assert!(mistakes.iter().all(|m| m.to_string().len() < 2_000), "a picture of a long line is cut");
+    // Warnings fill the diagnostic limit here, but an error still rejects the file.
+    let doubts = "[[step]]\nrepeat = 60\ndo = \"set wal_compression word${n}\"\n[[step]]\ndo = \"frezze s1\"\n";
+    let diagnostics = check("doubts", &format!("title = \"T\"\nsummary = \"S\"\n{doubts}"));
+    assert_eq!((diagnostics.shown.len(), diagnostics.more), (50, 11));
+    let refused = parse("doubts", &format!("title = \"T\"\nsummary = \"S\"\n{doubts}")).unwrap_err();
+    assert!(refused.to_string().contains("did you mean `freeze`"), "{refused}");
+    let few = doubts.replace("frezze", "freeze");
+    let lesson = parse("few", &format!("title = \"T\"\nsummary = \"S\"\n{few}")).unwrap();
+    assert_eq!(lesson.script.steps.len(), 61, "doubts drop no step");
+    let repeated = "title = \"T\"\nsummary = \"S\"\n[[step]]\nrepeat = 1000\nsay = \"a\"\n[[step]]\nsay = \"b\"\n";
+    let mistakes = check("repeated", repeated).shown;
+    assert!(mistakes.len() == 1 && mistakes[0].message.contains("at most 1000 steps"), "{mistakes:?}");
+}
+
+#[test]
+fn schema_accepts_valid_and_rejects_invalid_files() {
+    let schema = schema();
+    let validator = jsonschema::draft7::new(&schema).expect("a schema for editors of TOML, which know no later draft");
+    let json = |text: &str| toml::from_str::<serde_json::Value>(text).unwrap();
+    for (name, text) in SHIPPED.iter().chain(&[("full", FULL)]) {
+        let errors: Vec<String> =
+            validator.iter_errors(&json(text)).map(|e| format!("{}: {e}", e.instance_path())).collect();
+        assert!(errors.is_empty(), "{name}: {errors:#?}");
+    }
+    let head = "title = \"T\"\nsummary = \"S\"\n";
+    for wrong in [
+        "title = \"T\"\n".to_owned(),
+        format!("{head}levle = \"x\"\n"),
+        format!("{head}[[step]]\nsay = \"a\"\npause = \"1s\"\n"),
+        format!("{head}[[step]]\nsay = \"a\"\nwithin = \"1s\"\n"),
+        format!("{head}[[step]]\nask = \"a\"\nchoices = [\"x\", \"y\"]\n"),
+        format!("{head}[writer]\nrate = 0\n"),
+        format!("{head}[writer]\ncommit = \"sometimes\"\n"),
+        format!("{head}[[step]]\nsql = \"x\"\non = \"p\"\nbackground = true\n"),
+    ] {
+        assert!(!validator.is_valid(&json(&wrong)), "accepted: {wrong}");
+        assert!(parse("x", &wrong).is_err(), "read: {wrong}");
+    }
+}

@@ -1,0 +1,32 @@
+//! `docs/course` is generated from the lessons. `REPLAB_BLESS=1 cargo test --test model handbook` regenerates it.
+
+use std::fs;
+use std::path::Path;
+
+use replab::report::handbook::{contents, page};
+use replab::scenario::{SHIPPED, parse};
+
+#[test]
+fn handbook_is_up_to_date() {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/course");
+    let bless = std::env::var_os("REPLAB_BLESS").is_some();
+    let lessons: Vec<_> = SHIPPED.iter().map(|(name, text)| parse(name, text).unwrap()).collect();
+    let mut pages = vec![("README.md".to_owned(), contents(&lessons))];
+    pages.extend(lessons.iter().map(|lesson| (format!("{}.md", lesson.script.name), page(lesson))));
+    let mut there: Vec<String> = Vec::new();
+    for entry in fs::read_dir(&dir).unwrap() {
+        there.push(entry.unwrap().file_name().into_string().unwrap());
+    }
+    for gone in there.iter().filter(|file| pages.iter().all(|(name, _)| name != *file)) {
+        assert!(bless, "docs/course/{gone} belongs to no lesson");
+        fs::remove_file(dir.join(gone)).unwrap();
+    }
+    for (name, text) in pages {
+        let path = dir.join(&name);
+        if bless {
+            fs::write(&path, &text).unwrap();
+        }
+        let is = fs::read_to_string(&path).unwrap_or_default();
+        assert!(is == text, "docs/course/{name} is not as its lesson: REPLAB_BLESS=1 cargo test --test model handbook");
+    }
+}

@@ -1,0 +1,168 @@
+//! What a lesson text highlights stays visible: it is marked, never covered, and has priority when space is short.
+
+use crate::support::models::{self, name, log};
+use crate::readable::SIZES;
+use crate::screens::{picture, view};
+use insta::assert_snapshot;
+use replab::keys::{Key, KeyInput};
+use replab::model::Lab;
+use replab::model::lab::journal::{Journal, Tone, Actor};
+use replab::model::lab::messages::{Msg, LabConfig, Playback, WriterPlan};
+use replab::model::lessons::script::{StepProgress, Script, Step, StepKind};
+use replab::model::nodes::topology::Topology;
+use replab::ui::{Glyphs, View};
+
+/// A lesson with one text, which points at these.
+fn text(words: &str, at: &[&str]) -> Script {
+    let mut step = Step::new("say", StepKind::Say(words.into()));
+    step.highlights = at.iter().map(|spot| spot.parse().unwrap()).collect();
+    Script { steps: vec![step], interactive: true, progress: StepProgress::Reading(models::at(190.0)), ..Script::default() }
+}
+
+fn reads(mut model: Lab, words: &str, at: &[&str]) -> Lab {
+    model.shared.script = Some(text(words, at));
+    model
+}
+
+/// Nodes and the panels that are there anyway: the marked picture has each letter and digit of the one without marks.
+#[test]
+fn highlight_hides_nothing() {
+    let clusters = [models::frozen(), models::links(), models::promoted(), models::busy(), models::live(6, "")];
+    for mut model in clusters {
+        // A message may lie elsewhere where something is marked.
+        model.shared.journal = Journal::default();
+        for spots in [&["s1"][..], &["p", "s2"], &["cluster"], &["replication"]] {
+            for size in SIZES {
+                let [plain, marked] =
+                    [&[][..], spots].map(|at| picture(&reads(model.clone(), "Look.", at), &view(), size));
+                let lost = plain.chars().zip(marked.chars()).any(|(old, new)| old.is_alphanumeric() && old != new);
+                // Of a table that continues, the marked node's row comes first.
+                let lost = lost && !plain.contains("▼ ");
+                assert!(!lost, "{size:?} {spots:?}\n{plain}\n{marked}");
+                // On the smallest screen the lesson has the place of the table.
+                let is_there = spots != ["replication"] || size.0 > 60;
+                let signs = ['║', '▶', '◀'];
+                assert!(!is_there || marked.matches(signs).count() > plain.matches(signs).count(), "{marked}");
+            }
+        }
+    }
+}
+
+#[test]
+fn marked_boxes() {
+    for size in [(80, 24), (120, 35)] {
+        let model = reads(models::frozen(), "s1 is frozen.", &["s1", "waiting"]);
+        assert_snapshot!(format!("marked_{}x{}", size.0, size.1), picture(&model, &view(), size));
+    }
+}
+
+/// A refusal that needs many lines goes where the text points at nothing.
+#[test]
+fn a_long_refusal_covers_no_marked_part() {
+    let why = "cut p s9 was refused: ".to_owned() + &"there is no such node in this lab, ".repeat(6);
+    for (at, covered) in [(&["cluster"][..], false), (&[], true)] {
+        let mut model = reads(models::frozen(), "Look at the cluster.\n\nIt is there.", at);
+        log(&mut model, 192.0, Actor::User, Tone::Bad, &why, &[]);
+        let drawn = picture(&model, &view(), (80, 24));
+        assert!(drawn.contains("was refused"), "{drawn}");
+        assert_eq!(!drawn.contains("▸Cluster "), covered, "{drawn}");
+    }
+}
+
+/// The last message has a row of its own, and says nothing that the row above or the panel below says.
+#[test]
+fn alerts_have_a_row_each() {
+    let second = |text: &str, at: &[&str]| {
+        let mut model = reads(models::frozen(), "Look.", at);
+        log(&mut model, 192.0, Actor::Lab, Tone::Plain, text, &[]);
+        let drawn = picture(&model, &view(), (80, 24));
+        drawn.lines().nth(2).unwrap().trim().to_owned()
+    };
+    assert_eq!(second("s2 streams", &[]), "s2 streams");
+    assert_eq!(second("s1 is frozen", &[]), "", "the row above says so");
+    assert_eq!(second("8 commits wait for s1", &[]), "8 commits wait for s1");
+    assert_eq!(second("8 commits wait for s1", &["waiting"]), "", "the panel below says so");
+}
+
+/// A table that continues says so, and what the text speaks of is among the rows shown.
+#[test]
+fn long_table_starts_with_highlighted_rows() {
+    let rows = |words: &str, at: &[&str]| {
+        let long = format!("{words}{}", "\n\nAnd so on.".repeat(4));
+        let drawn = picture(&reads(models::live(12, ""), &long, at), &view(), (80, 24));
+        let right: String =
+            drawn.lines().skip(3).filter_map(|line| line.split_once("┃│")).map(|(_, row)| row).collect();
+        assert!(right.contains("▼ ") && right.contains(" more"), "{drawn}");
+        right
+    };
+    assert!(!rows("A standby is late.", &[]).contains("◇ s12 "));
+    assert!(rows("The standby `s12` is late.", &[]).contains("◇ s12 "));
+    assert!(rows("A standby is late.", &["s12"]).contains("◇ s12 "));
+}
+
+/// The group that a new text speaks of is shown, until the reader chooses another one.
+#[test]
+fn screen_shows_the_highlighted_group() {
+    let nodes: String =
+        ["a", "b", "c"].map(|name| format!("[[cluster.node]]\nname = \"{name}\"\ngroup = \"{name}\"\n")).concat();
+    let lesson = "[[step]]\nsay = \"One.\"\nat = [\"b\"]\n\
+                  [[step]]\nsay = \"Two.\"\nshow = [\"acked(c)\"]\n[[step]]\nsay = \"Three.\"";
+    let lesson = format!("title = \"t\"\nsummary = \"s\"\n{nodes}{lesson}");
+    let script = replab::scenario::parse("test", &lesson).unwrap().script;
+    let opening = LabConfig {
+        lab: "lab".into(),
+        runtime: "fake".into(),
+        source: String::new(),
+        topology: Topology::with_primaries(3, 0),
+        script: Some(Script { interactive: true, ..script }),
+        read_only: false,
+        writer: WriterPlan::default(),
+        disk_floor: 0,
+    };
+    let mut lab = crate::support::simulated::Lab { model: Lab::default(), at: 0 };
+    lab.msg(Msg::Open(Box::new(opening)));
+    lab.finish_startup();
+    crate::masters::sample_all(&mut lab, 100, 0);
+    let mut view = view();
+    let mut shown = |lab: &Lab, keys: &str| {
+        keys.chars().for_each(|key| drop(view.key(lab, KeyInput::Key(Key::Char(key)))));
+        view.sync_with_lesson(lab);
+        let group = lab.nth(view.group).group_name.clone().unwrap();
+        let drawn = picture(lab, &view, (160, 45));
+        assert!(drawn.contains(&format!("Writes of {group}")), "{drawn}");
+        group
+    };
+    assert_eq!(shown(&lab.model, ""), name("b"));
+    assert_eq!(shown(&lab.model, "gg"), name("a"), "the reader wants to see a");
+    lab.msg(Msg::Play(Playback::Next));
+    assert_eq!(shown(&lab.model, ""), name("c"));
+    lab.msg(Msg::Play(Playback::Next));
+    assert_eq!(shown(&lab.model, ""), name("c"), "this text speaks of none");
+}
+
+/// Large-print mode shows a question with its choices, and the key metric after an action.
+#[test]
+fn large_print_shows_the_essentials() {
+    let large = || View { large: true, ..view() };
+    let mut model = models::promoted();
+    let action = |command: &str| Step::new(command, StepKind::Do(vec![command.parse().unwrap()]));
+    let look = || Step::new("look", StepKind::Highlight("# What became of the writes\n\nLook.".into()));
+    let mut counts = look();
+    counts.show = vec!["waiting".parse().unwrap()];
+    let steps = vec![look(), action("kill p"), counts, action("verify"), look()];
+    let reported = |model: &mut Lab, at: usize| {
+        let progress = StepProgress::Reading(model.shared.now);
+        model.shared.script = Some(Script { at, progress, steps: steps.clone(), interactive: true, ..Script::default() });
+        let drawn = picture(model, &View { glyphs: Glyphs::Console, ..large() }, (120, 35));
+        drawn.lines().nth(3).unwrap().trim().to_owned()
+    };
+    assert_eq!(reported(&mut model, 0), "WHAT BECAME OF THE WRITES");
+    assert_eq!(reported(&mut model, 2), "COMMITS THAT WAIT: 0");
+    assert_eq!(reported(&mut model, 4), "7 ACKNOWLEDGED WRITES ARE MISSING", "p was not read");
+    model.groups[0].verification.as_mut().unwrap().unread.clear();
+    assert_eq!(reported(&mut model, 4), "7 ACKNOWLEDGED WRITES ARE LOST");
+    for size in [(80, 24), (120, 35), (160, 45)] {
+        assert_snapshot!(format!("room_asks_{}x{}", size.0, size.1), picture(&models::lesson_asks(), &large(), size));
+        assert_snapshot!(format!("room_lost_{}x{}", size.0, size.1), picture(&model, &large(), size));
+    }
+}

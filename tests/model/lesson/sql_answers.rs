@@ -1,0 +1,89 @@
+//! The SQL that a lesson has run is shown below the text after it.
+
+use super::{Lab, rows};
+
+use replab::keys::{Intent, Key};
+use replab::model::commands::Origin;
+use replab::model::lab::messages::{Msg, Playback};
+use replab::model::nodes::sql_result::SqlResult;
+
+use crate::screens::{picture, press, view};
+
+const ITEMS: &str = r#"
+[[step]]
+sql = "SELECT value FROM items"
+on = "p"
+[[step]]
+do = "sql s1 SELECT value FROM items"
+[[step]]
+sql = "CREATE TABLE notes (text text)"
+on = "s1"
+error = "25006"
+"#;
+
+/// Two servers have been asked the same, and one has refused a statement.
+fn asked(then: &str) -> Lab {
+    let mut lab = Lab::live(&format!("{ITEMS}{then}"), true);
+    lab.answer(rows(&["changed by b"]));
+    lab.answer(rows(&["changed by a"]));
+    let message = "cannot execute CREATE TABLE in a read-only transaction";
+    lab.answer(SqlResult { error: Some(("25006".into(), message.into())), ..SqlResult::default() });
+    lab
+}
+
+#[test]
+fn compared_values_are_side_by_side() {
+    let lab = asked("[[step]]\nlook = \"# Swapped\"\n");
+    let drawn = picture(&lab.model, &view(), (80, 24));
+    for line in [
+        "SELECT value FROM items → p: changed by b   s1: changed by a",
+        "s1: CREATE TABLE notes (text text)  ",
+        "  → SQLSTATE 25006: cannot execute CREATE TABLE in a read-only transaction",
+    ] {
+        assert!(drawn.contains(line), "{line}\n{drawn}");
+    }
+}
+
+#[test]
+fn y_copies_the_statements() {
+    let lab = asked("[[step]]\nlook = \"# Swapped\"\n");
+    let mut view = view();
+    let copied = press(&mut view, &lab.model, Key::Char('y'));
+    let wanted = "-- on p, s1\nSELECT value FROM items;\n-- on s1\nCREATE TABLE notes (text text);";
+    assert!(matches!(&copied[..], [Intent::Copy(text)] if text == wanted), "{copied:?}");
+    assert!(view.toast.as_ref().is_some_and(|toast| toast.text.ends_with("the lesson's SQL")), "{:?}", view.toast);
+}
+
+/// Results from before a question may reveal its answer, so they appear with the answer.
+#[test]
+fn question_hides_results_until_answered() {
+    let ask = "[[step]]\nask = \"Who wrote it?\"\nchoices = [\"b\", \"a\"]\nanswer = 1\nwhy = \"So.\"\n";
+    let mut lab = asked(ask);
+    let shows = |lab: &Lab| picture(&lab.model, &view(), (80, 24)).contains("SELECT value FROM items →");
+    assert!(!shows(&lab));
+    lab.key(Playback::Answer(0));
+    assert!(shows(&lab));
+}
+
+#[test]
+fn the_learners_own_statement_is_shown_like_the_labs() {
+    let steps = "[[step]]\ndo = \"sql p SELECT 1\"\nyou = true\n[[step]]\nlook = \"# One\"\n";
+    let mut lab = Lab::live(steps, true);
+    lab.msg(Msg::Command("sql p SELECT 1".parse().unwrap(), Origin::User));
+    lab.answer(rows(&["1"]));
+    let drawn = picture(&lab.model, &view(), (80, 24));
+    assert!(drawn.contains("p: SELECT 1 → 1"), "{drawn}");
+}
+
+#[test]
+fn sql_window_keeps_the_users_result_while_the_lesson_polls() {
+    let mut lab = Lab::live(&format!("[[step]]\nsay = \"Try it\"\n{ITEMS}"), true);
+    lab.msg(Msg::Command("sql p SELECT 'mine'".parse().unwrap(), Origin::User));
+    lab.answer(rows(&["my own row"]));
+    lab.key(Playback::Next);
+    lab.answer(rows(&["the lesson's row"]));
+    let mut view = view();
+    press(&mut view, &lab.model, Key::Char('i'));
+    let drawn = picture(&lab.model, &view, (80, 24));
+    assert!(drawn.contains("┃ my own row"), "{drawn}");
+}

@@ -1,0 +1,462 @@
+//! Groups that replicate to each other: the state of each subscription, and how it is reported.
+
+use crate::support::simulated::{Lab, name, sample, standby};
+use crate::screens::{picture, view};
+use insta::assert_snapshot;
+use replab::keys::{Intent, Key, KeyInput};
+use replab::model::Stamp;
+use replab::model::commands::Rate;
+use replab::model::commands::action::Action;
+use replab::model::lab::messages::{Effect, OpOutput, Msg};
+use replab::model::lessons::script::{StepProgress, Script, Step, StepKind};
+use replab::model::network::links::LinkEnd;
+use replab::model::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role, Sample, SubscriberSample, SubscriptionRow};
+use replab::model::nodes::topology::Topology;
+use replab::model::primaries::shared_rows::{ConflictOutcome, DiffResult, SharedRow, RowDifference, ConflictPolicy};
+use replab::model::primaries::subscriptions::SubscriptionState;
+use replab::ui::View;
+
+fn masters(count: usize, standbys: usize) -> Lab {
+    let mut lab = Lab::of(Topology::with_primaries(count, standbys), None, 0);
+    lab.finish_startup();
+    sample_all(&mut lab, 100, 0);
+    lab
+}
+
+/// Each group's newest write that has arrived at each other is so old; this many changes could not be applied.
+pub fn sample_all(lab: &mut Lab, age_ms: u64, errors: u64) {
+    let topology = lab.model.shared.topology.clone();
+    let groups: Vec<String> = topology.groups().into_iter().flatten().map(|group| group.to_string()).collect();
+    for (number, group) in groups.iter().enumerate() {
+        lab.observe(group, Sample { system_identifier: 7 + number as u64, ..sample(Role::Primary, 100) });
+        let rows = topology.subscriptions.iter().filter(|s| s.to.as_str() == group);
+        let row = |name: String| {
+            let (origin, running) = (format!("pg_{name}"), errors == 0);
+            SubscriptionRow { origin, name, enabled: true, running, errors, ..Default::default() }
+        };
+        let beats_us = (0..groups.len()).map(|other| (other, age_ms * 1_000)).collect();
+        let rows = rows.map(|s| row(s.name())).collect();
+        let found = SubscriberSample { rows, counts_conflicts: true, beats_us };
+        lab.msg(Msg::Observed(Observation::Node(name(group), NodeObservation::Subscriptions(found))));
+    }
+}
+
+fn states(lab: &Lab) -> Vec<SubscriptionState> {
+    lab.model.shared.subscription_status.iter().map(|flow| flow.state).collect()
+}
+
+#[test]
+fn every_group_receives_the_others_writes() {
+    let lab = masters(3, 1);
+    let topology = &lab.model.shared.topology;
+    assert_eq!((topology.nodes.len(), topology.subscriptions.len(), topology.min_version()), (6, 6, Some(16)));
+    assert_eq!(states(&lab), [SubscriptionState::Streaming; 6]);
+    let linked: Vec<&str> = lab.model.first().linked().iter().map(|node| node.as_str()).collect();
+    assert_eq!(linked, ["a", "a1", "b", "c"]);
+}
+
+#[test]
+fn command_waits_for_the_first_sample() {
+    let mut lab = Lab::of(Topology::with_primaries(2, 0), None, 0);
+    lab.finish_startup();
+    assert!(lab.command("diff a b").is_empty());
+    assert!(!lab.logged("does not answer"), "nobody has looked yet");
+    sample_all(&mut lab, 100, 0);
+    let in_progress: Vec<bool> = lab.model.shared.ops.values().map(|op| op.deferred).collect();
+    assert_eq!(in_progress, [false], "it has begun");
+}
+
+#[test]
+fn lag_and_recovery_are_each_reported_once() {
+    let mut lab = masters(2, 0);
+    // The heartbeat must have run for a while before its absence means anything.
+    lab.wait_ms(2_000);
+    for _ in 0..2 {
+        lab.wait_ms(250);
+        sample_all(&mut lab, 1_500, 0);
+    }
+    assert_eq!(states(&lab), [SubscriptionState::Silent; 2]);
+    assert_eq!(lab.log_count("nothing that a writes reaches b any more"), 1);
+    sample_all(&mut lab, 100, 0);
+    assert_eq!(lab.last_message(), "b again gets what a writes");
+}
+
+#[test]
+fn a_change_that_cannot_be_applied_holds_back_all_later_ones() {
+    let mut lab = masters(2, 0);
+    let text = "duplicate key value violates unique constraint \"writes_pkey\"".to_owned();
+    let lines = vec![LogLine { severity: "ERROR".to_owned(), text }];
+    lab.msg(Msg::Observed(Observation::Node(name("b"), NodeObservation::Log(lines))));
+    sample_all(&mut lab, 50, 3);
+    assert_eq!(states(&lab), [SubscriptionState::Failing; 2]);
+    assert!(lab.logged("b can't apply a change of a (duplicate key value violates unique constraint"));
+    assert!(!lab.logged("a can't apply a change of b"), "its log may still say why");
+    lab.wait_ms(400);
+    assert_eq!(
+        lab.last_message(),
+        "a can't apply a change of b: PostgreSQL tries it again and again, and no later change of b reaches a"
+    );
+    drawn("masters", &lab);
+}
+
+fn drawn(label: &str, lab: &Lab) {
+    let view = View { group: 1, ..view() };
+    for (width, height) in [(80, 24), (160, 45)] {
+        assert_snapshot!(format!("{label}_{width}x{height}"), picture(&lab.model, &view, (width, height)));
+    }
+}
+
+#[test]
+fn all_groups_are_drawn_with_their_subscriptions() {
+    let mut lab = masters(2, 1);
+    lab.command_ok("cut a b");
+    drawn("two_cut", &lab);
+    let mut lab = masters(4, 1);
+    lab.command_ok("cut a c");
+    drawn("four", &lab);
+    drawn("three", &masters(3, 0));
+}
+
+/// Each server sends to its neighbour only: three arrows in one direction, and a cut is on its own arrow.
+#[test]
+fn a_ring_looks_like_one() {
+    let mut topology = Topology::with_primaries(3, 0);
+    topology.subscriptions.retain(|way| ["a b", "b c", "c a"].contains(&format!("{} {}", way.from, way.to).as_str()));
+    let mut lab = Lab::of(topology, None, 0);
+    lab.finish_startup();
+    sample_all(&mut lab, 100, 0);
+    lab.wait_ms(1_000);
+    sample_all(&mut lab, 100, 0);
+    for size in [(80, 24), (120, 35)] {
+        assert_snapshot!(format!("ring_{}x{}", size.0, size.1), picture(&lab.model, &view(), size));
+    }
+    lab.command_ok("cut c a");
+    let drawn = picture(&lab.model, &view(), (80, 24));
+    let cluster: String = drawn.lines().skip(3).take(8).flat_map(|line| line.chars().take(34)).collect();
+    assert_eq!(cluster.matches('╳').count(), 1, "{drawn}");
+    assert_snapshot!("ring_cut_80x24", drawn);
+}
+
+#[test]
+fn arrow_keys_go_from_group_to_group() {
+    let lab = masters(2, 1);
+    let mut view = view();
+    let mut names = Vec::new();
+    for _ in 0..4 {
+        names.push(format!("{} of {}", view.selected(lab.model.nth(view.group)).unwrap().name, view.group));
+        view.key(&lab.model, KeyInput::Key(Key::Down));
+    }
+    assert_eq!(names, ["a of 0", "a1 of 0", "b of 1", "b1 of 1"]);
+    let size = (160, 45);
+    let mut view = View { size, ..view };
+    let picture = picture(&lab.model, &view, size);
+    let (y, line) = picture.lines().enumerate().find(|(_, line)| line.contains("◆ a ")).unwrap();
+    let x = line.chars().position(|c| c == '◆').unwrap();
+    view.key(&lab.model, KeyInput::Click(x as u16, y as u16));
+    assert_eq!((view.group, view.node), (0, Some(name("a"))));
+}
+
+#[test]
+fn link_between_primaries_can_be_cut_and_healed() {
+    let mut lab = masters(2, 1);
+    lab.command_ok("cut a b");
+    assert!(lab.logged("the link between a and b is cut, silently: neither side is told"));
+    assert!(lab.model.shared.links.is_cut(&LinkEnd::Node(name("a")), &LinkEnd::Node(name("b"))));
+    lab.command_ok("heal b a");
+    assert!(lab.model.shared.links.is_healthy());
+    assert!(lab.command("cut a b1").is_empty());
+    assert_eq!(lab.last_message(), "cut a b1: a and b1 are in different groups, and nothing links them");
+}
+
+fn item(value: &str, writer: &str, version: &str, made_from: Option<&str>) -> SharedRow {
+    let text = str::to_owned;
+    SharedRow {
+        id: 1,
+        value: text(value),
+        writer: text(writer),
+        version: text(version),
+        made_from: made_from.map(text),
+        code: None,
+        deleted: false,
+        at: String::new(),
+        changed: 0,
+        home: String::new(),
+        added: None,
+    }
+}
+
+/// Both have changed one row without knowing of each other, and each has the other's value now.
+fn swapped() -> DiffResult {
+    let sides = [Some(item("red", "b", "b 9", Some("a 7"))), Some(item("blue", "a", "a 8", Some("a 7")))];
+    DiffResult {
+        drained: [true; 2],
+        identical: 3,
+        differences: vec![RowDifference { id: 1, sides }],
+        differing: 1,
+        ..DiffResult::default()
+    }
+}
+
+#[test]
+fn conflict_outcome_shows_both_values() {
+    let mut lab = masters(2, 0);
+    lab.command("conflict update-update a b");
+    let counted = ["a", "b"].map(|_| vec!["update_origin_differs".to_owned()]);
+    lab.complete_last(OpOutput::ConflictMade(Box::new(ConflictOutcome {
+        copies: swapped(),
+        stopped: [false; 2],
+        counted,
+        counts: true,
+        survivor: None,
+        refused: None,
+    })));
+    assert_eq!(
+        lab.last_message(),
+        "replication goes on, and no client was told. a and b have diverged: 1 row differs. Row 1: a has \"red\" from b, b has \"blue\" from a; \
+         neither writer knew the other's value. PostgreSQL counted update_origin_differs on a, update_origin_differs on b"
+    );
+    lab.command("resolve a b keep a");
+    lab.complete_last(OpOutput::Diffed(DiffResult { differences: Vec::new(), differing: 0, identical: 4, ..swapped() }));
+    assert_eq!(lab.last_message(), "in replab.items, a and b have converged: 4 rows alike");
+}
+
+#[test]
+fn writer_that_saw_the_other_value_is_not_called_blind() {
+    let seen = RowDifference {
+        id: 1,
+        sides: [Some(item("red", "b", "b 9", Some("a 8"))), Some(item("blue", "a", "a 8", None))],
+    };
+    assert_eq!(seen.describe([&name("a"), &name("b")]), "Row 1: a has \"red\" from b, b has \"blue\" from a");
+    let in_flight = DiffResult { drained: [false, true], ..swapped() };
+    let text = "nobody can tell yet whether a and b are alike: something of a has not reached b";
+    assert_eq!(in_flight.describe([&name("a"), &name("b")]), text);
+}
+
+#[test]
+fn copies_are_compared_only_between_groups_that_share_rows() {
+    let mut lab = masters(2, 1);
+    for (command, why) in [
+        ("diff a a", "a has one copy; name two groups"),
+        ("conflict unique a x", "there is no group x; there are a, b"),
+    ] {
+        assert!(lab.command(command).is_empty());
+        assert_eq!(lab.last_message(), format!("{command}: {why}"));
+    }
+    lab.command_ok("cut a b");
+    lab.command("conflict unique a b");
+    assert!(lab.last_message().contains("`heal` first"), "{}", lab.last_message());
+    let mut one = Lab::opened(2, None, 0);
+    one.finish_startup();
+    one.command("diff a b");
+    assert!(one.last_message().contains("`replab up --masters 2`"), "{}", one.last_message());
+}
+
+/// The writer plan of each group: client count and writes per second.
+fn writer_plans(effects: &[Effect]) -> Vec<(usize, u32, Rate)> {
+    let order = |effect: &Effect| match effect {
+        Effect::Writer(plan) => Some((0, plan.clients, plan.rate)),
+        Effect::Of(group, effect) => match &**effect {
+            Effect::Writer(plan) => Some((*group, plan.clients, plan.rate)),
+            _ => None,
+        },
+        _ => None,
+    };
+    effects.iter().filter_map(order).collect()
+}
+
+#[test]
+fn clients_of_a_dead_primary_move_and_return() {
+    let mut lab = masters(2, 0);
+    lab.command_ok("kill a");
+    lab.state("a", NodeState::Exited(Some(137)));
+    assert_eq!(lab.model.first().writer.away, None, "it may only have been restarted");
+    lab.model.advance_clock(Stamp(lab.model.shared.now.0 + 1_000_000));
+    let orders = writer_plans(&lab.msg(Msg::Tick));
+    assert_eq!(orders, [(0, 0, Rate::PerSecond(20)), (1, 8, Rate::PerSecond(40))]);
+    assert_eq!(lab.last_message(), "a: no server of this group runs. The writes of 4 clients go to b now");
+    assert_eq!(writer_plans(&lab.command("rate 50 by b")), [(1, 8, Rate::PerSecond(70))]);
+    // Writer settings for its clients apply wherever they are connected.
+    assert!(writer_plans(&lab.command("rate 30 by a")).contains(&(1, 8, Rate::PerSecond(80))));
+    assert!(writer_plans(&lab.command("pause by b")).contains(&(1, 4, Rate::PerSecond(30))));
+    lab.command("resume by b");
+    lab.command("rate 20 by a");
+    lab.state("a", NodeState::Running);
+    let orders = writer_plans(&lab.observe("a", Sample { system_identifier: 7, ..sample(Role::Primary, 200) }));
+    assert_eq!(orders, [(0, 4, Rate::PerSecond(20)), (1, 4, Rate::PerSecond(50))]);
+    assert_eq!(lab.last_message(), "a: the primary takes the writes of 4 clients again");
+}
+
+#[test]
+fn where_a_standby_can_take_over_the_clients_wait_for_it() {
+    let mut lab = masters(2, 1);
+    lab.observe("a1", Sample { system_identifier: 7, ..standby(100) });
+    lab.command_ok("kill a");
+    lab.state("a", NodeState::Exited(Some(137)));
+    lab.wait_ms(3_000);
+    assert_eq!(lab.model.first().writer.away, None);
+}
+
+/// a is down, and its standby is promoted.
+fn promoted(lab: &mut Lab, master: &str) -> Vec<Effect> {
+    let follower = format!("{master}1");
+    lab.observe(&follower, Sample { system_identifier: 7, ..standby(100) });
+    lab.command_ok(&format!("kill {master}"));
+    lab.state(master, NodeState::Exited(Some(137)));
+    lab.command(&format!("promote {follower}"));
+    lab.observe(&follower, Sample { timeline: 2, system_identifier: 7, ..sample(Role::Primary, 200) });
+    lab.complete_last(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() })
+}
+
+#[test]
+fn promoted_standby_replaces_its_primary_among_the_groups() {
+    for (master, ends) in [("a", [("b", "a1"), ("a1", "b")]), ("b", [("b1", "a"), ("a", "b1")])] {
+        let mut lab = masters(2, 1);
+        let effects = promoted(&mut lab, master);
+        let new = name(&format!("{master}1"));
+        let led = effects.iter().find_map(|effect| match effect {
+            Effect::Run(_, Action::Reconnect { node, placed }) => Some((node.clone(), placed.clone())),
+            _ => None,
+        });
+        let (node, placed) = led.unwrap_or_else(|| panic!("{master}: {effects:?}"));
+        assert_eq!(node, new);
+        let found: Vec<_> = placed.iter().map(|wire| (wire.publisher.as_str(), wire.subscriber.as_str())).collect();
+        assert_eq!(found, ends);
+        // Once; and until it is through, the old ends hold.
+        assert!(
+            lab.observe(new.as_str(), Sample { timeline: 2, system_identifier: 7, ..sample(Role::Primary, 210) })
+                .is_empty()
+        );
+        assert!(
+            lab.model.shared.subscription_status.iter().all(|flow| flow.publisher != new && flow.subscriber != new)
+        );
+        lab.complete_last(OpOutput::Reconnected { moved: placed, new_slots: vec![name("b")], missed: Vec::new() });
+        assert!(
+            lab.model.shared.subscription_status.iter().all(|flow| flow.publisher == new || flow.subscriber == new)
+        );
+        assert!(lab.last_message().contains("so the lab made one"), "{}", lab.last_message());
+    }
+}
+
+#[test]
+fn only_failing_changes_are_skipped() {
+    let mut lab = masters(2, 0);
+    assert!(lab.command("skip a b").is_empty());
+    assert_eq!(lab.last_message(), "skip a b: b applies what a writes: there is nothing to pass over");
+    let line = |severity: &str, text: &str| LogLine { severity: severity.to_owned(), text: text.to_owned() };
+    let context = "processing remote data for replication origin \"pg_a_to_b\" during message type \"INSERT\" for replication target \
+                   relation \"replab.items\" in transaction 742, finished at 0/14F3EE8";
+    let lines = vec![line("ERROR", "duplicate key value violates unique constraint"), line("CONTEXT", context)];
+    lab.msg(Msg::Observed(Observation::Node(name("b"), NodeObservation::Log(lines))));
+    sample_all(&mut lab, 50, 3);
+    let effects = lab.command("skip a b");
+    let [.., Effect::Run(_, Action::Skip { subscription, node, end })] = &effects[..] else { panic!("{effects:?}") };
+    assert_eq!((subscription.as_str(), node, end.to_string().as_str()), ("a_to_b", &name("b"), "0/14F3EE8"));
+}
+
+#[test]
+fn lost_publisher_is_not_an_apply_error() {
+    let mut lab = masters(2, 0);
+    let line = |severity: &str, text: &str| LogLine { severity: severity.to_owned(), text: text.to_owned() };
+    let lines = vec![
+        line("LOG", "conflict detected on relation \"replab.items\": conflict=update_origin_differs"),
+        line("DETAIL", "Updating the row that was modified locally"),
+        line(
+            "CONTEXT",
+            "processing remote data for replication origin \"pg_a_to_b\" in transaction 7, finished at 0/14F3EE8",
+        ),
+        line("ERROR", "could not receive data from WAL stream: server closed the connection unexpectedly"),
+    ];
+    lab.msg(Msg::Observed(Observation::Node(name("b"), NodeObservation::Log(lines))));
+    sample_all(&mut lab, 50, 1);
+    assert_eq!(
+        lab.model.shared.subscription_status.iter().find(|flow| flow.to == name("b")).unwrap().state,
+        SubscriptionState::Streaming
+    );
+    assert!(!lab.logged("b can't apply"));
+}
+
+/// PostgreSQL's counters say how it handled a change, not whether one was lost.
+#[test]
+fn conflict_counters_are_reported_by_kind() {
+    let mut lab = masters(2, 0);
+    let kinds = [
+        ("insert_exists", 32),
+        ("update_missing", 1),
+        ("delete_missing", 2),
+        ("update_origin_differs", 4),
+        ("delete_origin_differs", 8),
+    ];
+    let conflicts = kinds.map(|(kind, count)| (kind.to_owned(), count)).into();
+    let row = SubscriptionRow { name: "b_to_a".into(), enabled: true, running: true, conflicts, ..Default::default() };
+    let found = SubscriberSample { rows: vec![row], counts_conflicts: true, beats_us: [(1, 1_000)].into() };
+    lab.msg(Msg::Observed(Observation::Node(name("a"), NodeObservation::Subscriptions(found))));
+    for holds in ["conflicts(a) = 47", "no_row(a) = 3", "origin_differs(a) = 12"] {
+        let condition: replab::model::lessons::condition::Condition = holds.parse().unwrap();
+        assert!(condition.check(lab.model.first()).0, "{holds}");
+    }
+}
+
+#[test]
+fn groups_can_resolve_conflicts_automatically() {
+    let mut lab = masters(2, 1);
+    let effects = lab.command("conflict-policy last-writer");
+    let [.., Effect::Run(_, Action::SetConflictPolicy { nodes, .. })] = &effects[..] else { panic!("{effects:?}") };
+    assert_eq!(nodes, &[name("a"), name("b")], "a follower gets the triggers from its master");
+    lab.complete_last(OpOutput::Plain);
+    assert_eq!(lab.model.shared.conflict_policy, ConflictPolicy::LastWriter);
+    lab.command("conflict update-update a b");
+    let copies = DiffResult { differences: Vec::new(), differing: 0, identical: 4, ..swapped() };
+    let left = Some((item("red", "b", "b 9", Some("a 7")), 1));
+    let counted = [Vec::new(), Vec::new()];
+    lab.complete_last(OpOutput::ConflictMade(Box::new(ConflictOutcome {
+        copies,
+        stopped: [false; 2],
+        counted,
+        counts: false,
+        survivor: left,
+        refused: None,
+    })));
+    let text = "replication goes on, and no client was told. Both have \"red\". What a wrote is lost, and its client was told that it is \
+                committed. PostgreSQL before 18 counts no conflicts";
+    assert_eq!(lab.last_message(), text);
+    lab.command_ok("reset");
+    assert_eq!(lab.model.shared.conflict_policy, ConflictPolicy::Off, "new servers have no triggers");
+}
+
+/// By key, as at the prompt: the first action compares, and what throws rows away is asked first.
+#[test]
+fn a_key_leads_to_the_rows_that_groups_share() {
+    let lab = masters(3, 0);
+    let mut view = view();
+    let mut press = |key| view.key(&lab.model, KeyInput::Key(key));
+    press(Key::Char('G'));
+    press(Key::Tab);
+    assert_eq!(press(Key::Enter), Some(Intent::Command("diff a c".parse().unwrap())));
+    press(Key::Char('G'));
+    press(Key::Down);
+    assert_eq!(press(Key::Enter), None, "it asks first");
+    assert!(press(Key::Char('y')).is_some());
+    press(Key::Char('G'));
+    for (width, height) in [(80, 24), (160, 45)] {
+        assert_snapshot!(format!("copies_{width}x{height}"), picture(&lab.model, &view, (width, height)));
+    }
+}
+
+/// The keys for rule and writer are for the group shown.
+#[test]
+fn a_learner_goes_to_the_group_first() {
+    let lab = masters(2, 1);
+    let command = "sync first 1 (b1) in b".parse().unwrap();
+    let action = Step { by_learner: true, ..Step::new("do", StepKind::Do(vec![command])) };
+    let steps = vec![Step::new("say", StepKind::Say("Wait for b1".into())), action];
+    let progress = StepProgress::AwaitingLearner(lab.model.shared.now);
+    let script = Script { steps, at: 1, progress, interactive: true, ..Script::default() };
+    let asks = |group| {
+        let mut model = lab.model.clone();
+        model.shared.script = Some(script.clone());
+        picture(&model, &View { group, ..view() }, (160, 45))
+    };
+    let (elsewhere, there) = (asks(0), asks(1));
+    assert!(elsewhere.contains("choose a server of b with the arrow keys, press s and choose it there"), "{elsewhere}");
+    assert!(there.contains("Your turn  press S, or type :sync"), "{there}");
+}

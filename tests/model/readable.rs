@@ -1,0 +1,194 @@
+//! What a learner reads, at every size that a terminal may have: no choice and no heading of a shipped lesson is cut off.
+
+use crate::screens::{picture, view};
+use insta::assert_snapshot;
+use replab::model::Lab;
+use replab::model::lessons::script::{StepProgress, Script, Step, StepKind, StepResult};
+use replab::model::network::links::{LinkFaultKind, LinkSelector};
+use replab::scenario::{self, SHIPPED};
+use replab::ui::view::View;
+use replab::ui::windows::verdict::VerdictWindow;
+
+pub const SIZES: [(u16, u16); 5] = [(60, 20), (80, 24), (120, 35), (160, 45), (250, 70)];
+
+/// The frozen picture with this lesson, at one of its texts.
+fn reads(script: &Script, at: usize) -> Lab {
+    let mut model = crate::support::models::frozen();
+    // A task is read until its goal is reached.
+    let goal = |from: usize| from + script.steps[from..].iter().position(|step| step.word() == "goal").unwrap();
+    let at = if script.steps[at].word() == "task" { goal(at) } else { at };
+    let asks = matches!(script.steps[at].kind, StepKind::Ask(_));
+    let progress = if asks { StepProgress::Asking(model.shared.now) } else { StepProgress::Reading(model.shared.now) };
+    let text = "commits that wait: 4, after 1255 ms".to_owned();
+    let result = StepResult { ok: true, ms: 1_255, detail: text.clone(), wording: text, after: 0 };
+    let results = vec![result; at];
+    // The longer verdict.
+    let wrong = |of: usize| (of, usize::from(script.question(of).unwrap().answer == 0));
+    let answers = script.steps[..at].iter().enumerate().filter(|(_, step)| matches!(step.kind, StepKind::Ask(_)));
+    let answers = answers.map(|(of, _)| wrong(of)).collect();
+    model.shared.script = Some(Script { at, progress, results, answers, interactive: true, ..script.clone() });
+    model
+}
+
+/// The words of a picture, without its frames.
+fn words(drawn: &str) -> String {
+    let bare: String = drawn.chars().map(|c| if "│║┃╭╮╰╯═─".contains(c) { ' ' } else { c }).collect();
+    bare.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn every_choice_of_every_lesson_is_drawn_whole() {
+    for (name, text) in SHIPPED {
+        let script = scenario::parse(name, text).unwrap().script;
+        for (at, step) in script.steps.iter().enumerate() {
+            let StepKind::Ask(question) = &step.kind else { continue };
+            let model = reads(&script, at);
+            for size in SIZES {
+                let drawn = picture(&model, &view(), size);
+                for choice in &question.choices {
+                    assert!(words(&drawn).contains(choice.as_str()), "{name}, {size:?}: {choice}\n{drawn}");
+                }
+            }
+        }
+    }
+}
+
+/// On a terminal of the usual size one sees a text whole, without turning a page.
+#[test]
+fn every_text_of_every_lesson_fits_the_usual_screen() {
+    let mut long = Vec::new();
+    for (name, text) in SHIPPED {
+        let script = scenario::parse(name, text).unwrap().script;
+        for (at, step) in script.steps.iter().enumerate().filter(|(_, step)| step.is_text()) {
+            let drawn = picture(&reads(&script, at), &view(), (80, 24));
+            if let Some(more) = drawn.lines().find(|line| line.contains('▼') && line.contains(" lines more")) {
+                let more = more.trim_matches(['│', ' ']);
+                long.push(format!("{name}, {} {:?}: {more}", step.word(), step.headline()));
+            }
+        }
+    }
+    assert!(long.is_empty(), "{} texts don't fit:\n{}", long.len(), long.join("\n"));
+}
+
+/// Wherever a lesson leaves an action to the learner, the screen says how to do it, below the whole text.
+#[test]
+fn every_learner_action_is_explained() {
+    let mut wrong = Vec::new();
+    for (name, text) in SHIPPED {
+        let script = scenario::parse(name, text).unwrap().script;
+        for (at, step) in script.steps.iter().enumerate().filter(|(_, step)| step.by_learner) {
+            let mut model = reads(&script, at);
+            let now = model.shared.now;
+            model.shared.script.as_mut().unwrap().progress = StepProgress::AwaitingLearner(now);
+            let drawn = picture(&model, &view(), (80, 24));
+            let (reported, asked) = (words(&drawn), step.commands()[0].to_string());
+            let asked = asked.split_whitespace().take(2).collect::<Vec<_>>().join(" ");
+            let is_sql = asked.starts_with("sql ");
+            if !reported.contains("Your turn")
+                || !(is_sql || reported.contains(&asked))
+                || ["line more", "lines more"].iter().any(|more| drawn.contains(more))
+            {
+                wrong.push(format!("{name}, {asked}:\n{drawn}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{} of them:\n{}", wrong.len(), wrong.join("\n"));
+}
+
+/// If an earlier action of the learner blocks the lesson's action, the screen doesn't ask for it.
+#[test]
+fn blocked_action_is_not_requested() {
+    let (name, text) = SHIPPED.iter().find(|(name, _)| name.starts_with("10")).unwrap();
+    let script = scenario::parse(name, text).unwrap().script;
+    let freezes = |step: &Step| step.by_learner && step.commands()[0].to_string() == "freeze s1";
+    let mut model = reads(&script, script.steps.iter().position(freezes).unwrap());
+    let now = model.shared.now;
+    let script = model.shared.script.as_mut().unwrap();
+    (script.progress, script.interfering_command) = (StepProgress::AwaitingLearner(now), Some("freeze s1".to_owned()));
+    let reported = words(&picture(&model, &view(), (80, 24)));
+    assert!(reported.contains("Your turn s1 is frozen") && reported.contains("Or Space brings the cluster back"), "{reported}");
+    assert!(!reported.contains("the lab does it"), "{reported}");
+}
+
+#[test]
+fn a_failure_and_the_verdict_at_every_size() {
+    let verdict = View { windows: vec![Box::new(VerdictWindow)], ..view() };
+    for size in SIZES {
+        let label = |what: &str| format!("{what}_{}x{}", size.0, size.1);
+        let stopped = picture(&crate::support::models::lesson_stopped(), &view(), size);
+        assert!(words(&stopped).contains("[ begins the chapter anew, X leaves"), "{stopped}");
+        assert_snapshot!(label("stops"), stopped);
+        let model = crate::support::models::promoted();
+        let drawn = picture(&model, &verdict, size);
+        let reported = model.groups[0].verification.as_ref().unwrap().describe_losses();
+        // On a wide screen other panels stand beside the window.
+        let is_whole = size.0 > 80 || words(&drawn).to_lowercase().contains(&reported.to_lowercase());
+        assert!(is_whole, "{reported}\n{drawn}");
+        assert_snapshot!(label("verdict"), drawn);
+    }
+}
+
+#[test]
+fn a_lesson_at_every_size() {
+    let (name, text) = SHIPPED.iter().find(|(name, _)| name.starts_with("08")).unwrap();
+    let script = scenario::parse(name, text).unwrap().script;
+    for (word, label) in [("ask", "asks"), ("look", "looks")] {
+        let at = script.steps.iter().position(|step| step.word() == word).unwrap();
+        for size in SIZES {
+            assert_snapshot!(format!("{label}_{}x{}", size.0, size.1), picture(&reads(&script, at), &view(), size));
+        }
+    }
+}
+
+/// Boxes with links at the usual size too, whatever happens to a link; with more lines they tell more.
+#[test]
+fn a_small_screen_has_the_drawing() {
+    use crate::support::models;
+    let reads = |mut model: Lab, text: &str| {
+        let steps = vec![Step::new("say", StepKind::Say(text.into()))];
+        model.shared.script =
+            Some(Script { steps, progress: StepProgress::Reading(model.shared.now), ..Script::default() });
+        picture(&model, &view(), (80, 24))
+    };
+    let three = models::live(3, "ANY 1 (s1, s2, s3)");
+    let cases = vec![
+        ("one", models::live(1, "")),
+        ("loaded", models::loaded()),
+        ("frozen", models::frozen()),
+        ("links", models::links()),
+        ("three", three),
+        ("promoted", models::promoted()),
+        ("split_brain", models::split_brain()),
+    ];
+    for (name, model) in cases {
+        let long = "A text of seven lines.\n\nIt goes on.\n\nAnd on.\n\nAnd on.";
+        let drawn = reads(model.clone(), long);
+        assert!(drawn.contains('╭') && !drawn.contains(" lines more"), "{drawn}");
+        assert_snapshot!(format!("drawn_{name}_80x24"), drawn);
+        assert_snapshot!(format!("drawn_{name}_larger_80x24"), reads(model, "A short text."));
+    }
+}
+
+/// Where two boxes share a border, the word for a cut stands beside the position, not in its place.
+#[test]
+fn a_cut_leaves_the_position_on_the_screen() {
+    let mut model = crate::support::models::live(2, "");
+    for link in ["p s1", "p s2"] {
+        let pairs = link.parse::<LinkSelector>().unwrap().pairs(model.groups[0].names());
+        model.shared.links.inject(pairs, LinkFaultKind::Cut);
+    }
+    let drawn = (1..20).map(|lines| {
+        let steps = vec![Step::new("say", StepKind::Say("A line.\n\n".repeat(lines)))];
+        let mut model = model.clone();
+        model.shared.script =
+            Some(Script { steps, progress: StepProgress::Reading(model.shared.now), ..Script::default() });
+        picture(&model, &view(), (80, 24))
+    });
+    let small: Vec<String> = drawn.filter(|drawn| drawn.contains("├◇ s2 standby")).collect();
+    assert!(!small.is_empty());
+    for drawn in small {
+        let s1 = drawn.lines().skip_while(|line| !line.contains("◇ s1 standby")).nth(1).unwrap();
+        let (before, _) = s1.split_once(" cut").expect("a cut");
+        assert!(before.rsplit(['│', '┃']).next().unwrap().contains("0/"), "{drawn}");
+    }
+}

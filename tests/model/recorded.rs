@@ -1,0 +1,124 @@
+//! Replays recordings of lessons on real servers, in milliseconds: the same messages must produce the same report and actions.
+//! `tests/recordings` has one per lesson, `assets/recordings` those shipped with the program.
+//!
+//! A lesson whose actions have changed is recorded again by the extended suite: `REPLAB_BLESS=1 cargo test --test extended -- lesson/docker-18/NAME`.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::Path;
+use std::sync::Mutex;
+
+use insta::assert_snapshot;
+use replab::model::commands::action::Action;
+use replab::model::lab::messages::Effect;
+use replab::model::lessons::script::{Script, Step};
+use replab::model::{Lab, update};
+use replab::recording::{FORMAT, read_header, read_chunk, shipped};
+use replab::report::Report;
+use replab::runtime::versions::major_of;
+use replab::scenario::{self, Edition, SHIPPED};
+
+/// The actions that an effect starts; topologies and links are omitted, since they come from the lesson.
+fn action_of(effect: &Effect) -> Option<String> {
+    match effect {
+        Effect::Run(_, Action::BringUp(_)) => Some("BringUp".to_owned()),
+        Effect::Run(_, Action::Reset(_)) => Some("Reset".to_owned()),
+        Effect::Run(_, Action::Links(links)) => {
+            Some(format!("Links {:?}", links.faults().iter().map(ToString::to_string).collect::<Vec<_>>()))
+        }
+        Effect::Run(_, Action::SetRegions(_)) => Some("Places".to_owned()),
+        Effect::Run(_, action) => Some(format!("{action:?}")),
+        Effect::Of(group, effect) => action_of(effect).map(|action| format!("{group}: {action}")),
+        _ => None,
+    }
+}
+
+/// The current model after a recording's messages, and all the actions it started.
+fn replay(recording: &[u8]) -> (Lab, Vec<String>) {
+    let (header, mut from) = read_header(recording).unwrap();
+    assert_eq!(header.replab_recording, FORMAT, "it is of another format: record it anew");
+    let (mut lab, mut actions) = (Lab::default(), Vec::new());
+    while from < recording.len() {
+        let part = read_chunk(&recording[from..]).unwrap();
+        for (at, msg) in part.messages {
+            actions.extend(update(&mut lab, at, msg).iter().filter_map(action_of));
+        }
+        from += part.len;
+    }
+    (lab, actions)
+}
+
+/// What comes of a recording.
+struct ReplayResult {
+    /// The report's sums, then the actions, a line each.
+    text: String,
+    /// The lesson as it was recorded.
+    script: Script,
+    /// The lesson's steps as its file has them today, for the version that was recorded.
+    today: Vec<Step>,
+}
+
+fn play(name: &str, recording: &[u8]) -> ReplayResult {
+    let (mut end, actions) = replay(recording);
+    let report = Report::from_lab(&end);
+    assert!(report.is_success() && report.expectations.failed == 0 && report.expectations.passed > 0, "{name}");
+    let (w, e) = (report.writes, report.expectations);
+    let mut text = format!(
+        "{} of {}, {}, {} on {}; {w:?}; {} faults, {} timelines; {} s\n",
+        e.passed,
+        e.passed + e.failed,
+        report.verdict,
+        report.postgres,
+        report.runtime,
+        report.faults.len(),
+        report.timelines.len(),
+        end.shared.now.0 / 1_000_000
+    );
+    for action in actions {
+        let _ = writeln!(text, "{action}");
+    }
+    let edition = Edition { major: major_of(&report.postgres).expect("a version"), solution: 1 };
+    let today = scenario::load_for(name, edition).unwrap().script.steps;
+    ReplayResult { text, script: end.shared.script.take().expect("a lesson"), today }
+}
+
+#[test]
+fn each_lesson_replays_to_the_same_report_and_actions() {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recordings");
+    let left = Mutex::new(SHIPPED.iter().map(|(name, _)| *name));
+    let play_some = || {
+        loop {
+            let next = left.lock().unwrap().next();
+            let Some(name) = next else { return };
+            let again = format!("record it anew: REPLAB_BLESS=1 cargo test --test extended -- lesson/docker-18/{name}");
+            let recording_bytes = fs::read(dir.join(format!("{name}.replab")));
+            let ReplayResult { text, script, today } = play(name, &recording_bytes.unwrap_or_else(|e| panic!("{name}: {e}; {again}")));
+            // What people read may change without a new recording.
+            let actions = |steps: &[Step]| {
+                let actions = steps.iter().filter(|step| !step.is_text()).map(|step| step.kind.clone());
+                actions.collect::<Vec<_>>()
+            };
+            assert!(actions(&script.steps) == actions(&today), "the acts of {name} have changed; {again}");
+            assert_snapshot!(format!("lesson_{name}"), text);
+        }
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(play_some);
+        play_some();
+    });
+}
+
+/// Users read these, so their texts must match the current lessons exactly.
+#[test]
+fn shipped_recordings_are_up_to_date() {
+    for (name, recording_bytes) in shipped::SHIPPED {
+        assert!(recording_bytes.len() < 400_000, "{name} has {} bytes", recording_bytes.len());
+        let ReplayResult { text, script, today } = play(name, recording_bytes);
+        assert_eq!((script.name.as_str(), script.steps.len()), (*name, today.len()));
+        for (was, is) in script.steps.iter().zip(&today) {
+            assert_eq!(was, is, "{name} has changed: assets/recordings/record.sh target/debug/replab {name}");
+        }
+        assert_snapshot!(format!("shipped_{name}"), text);
+    }
+    assert!(shipped::named("7").is_some() && shipped::named("split-brain").is_some() && shipped::named("02").is_none());
+}

@@ -1,0 +1,477 @@
+//! The reducer, driven by messages alone: the resulting state and effects.
+
+mod elections;
+mod faults;
+mod repointing;
+mod handovers;
+mod histories;
+mod names;
+mod pauses;
+mod guarantees;
+mod refusals;
+mod rejoin;
+mod slots;
+mod standby_status;
+
+use crate::support::simulated::{Lab, brought_up, name, primary_with_rule, sender, standby};
+use replab::model;
+use replab::model::basics::ids::OpId;
+use replab::model::commands::action::Action;
+use replab::model::failover::detector::Probe;
+use replab::model::failover::election::PollAnswer;
+use replab::model::lab::messages::{Effect, OpOutput, Msg, Milestone, HandoverResult, WriterPulse};
+use replab::model::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role, Sample, SenderRow};
+use replab::model::nodes::sql_result::SqlResult;
+use replab::model::replication::status::LinkStatus;
+use replab::model::work::ledger::{Ack, IdRange};
+use replab::model::work::node_rows::{NodeReading, ClusterReading};
+use replab::model::{Lsn, LabStage};
+
+impl Lab {
+    fn open(script: Option<&str>) -> Self {
+        Self::opened(2, script, 1 << 30)
+    }
+
+    fn with(script: Option<&str>) -> Self {
+        let mut lab = Self::open(script);
+        lab.finish_startup();
+        lab.observe_both("");
+        lab
+    }
+
+    fn observe_both(&mut self, rule: &str) {
+        self.observe("p", primary(rule, &[("s1", "async", 100), ("s2", "async", 100)], 0));
+        self.observe("s1", standby(100));
+        self.observe("s2", standby(100));
+    }
+}
+
+/// A primary at 100 with these standbys: name, sync_state, replayed.
+fn primary(rule: &str, standbys: &[(&str, &str, u64)], waiting: usize) -> Sample {
+    let row =
+        |(name, sync, at): &(&str, &str, u64)| SenderRow { replay_lag_us: Some(500_000), ..sender(name, sync, *at, 1) };
+    let mut sample = primary_with_rule(rule);
+    sample.senders = standbys.iter().map(row).collect();
+    sample.waiting = (0..waiting).map(|n| crate::support::simulated::waiting(i32::try_from(n).unwrap(), 600)).collect();
+    sample
+}
+
+#[test]
+fn nothing_is_admitted_before_the_lab_is_up() {
+    let mut lab = Lab::open(None);
+    assert!(lab.command("kill p").is_empty());
+    assert!(lab.last_message().contains("still starting"));
+    lab.done(0, Err("no room on the disk".into()));
+    assert!(matches!(lab.model.shared.stage, LabStage::Failed(_)));
+}
+
+#[test]
+fn rule_without_remaining_standbys_is_reported_as_gone() {
+    for (rule, names, text) in [
+        ("FIRST 1 (s2)", "", "the rule FIRST 1 (s2) lists no other standby and is gone: commits wait for no standby"),
+        ("", "", "there is no synchronous rule"),
+        ("ANY 1 (s1, s2)", "ANY 1 (s1)", "the rule came along: ANY 1 (s1)"),
+    ] {
+        let mut lab = Lab::with(None);
+        lab.observe("p", primary(rule, &[("s1", "async", 100), ("s2", "sync", 100)], 0));
+        lab.command("switchover s2");
+        let id = lab.model.shared.next_op - 1;
+        lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s2"))));
+        let taken = HandoverResult { timeline: 2, fork: None, names: names.into(), missed: vec![], followed: vec![] };
+        lab.done(id, Ok(OpOutput::HandedOver(taken)));
+        assert!(lab.logged(text), "{rule}: {}", lab.last_message());
+    }
+}
+
+/// Our explanation precedes the server's message, so that a starting server isn't taken for a broken one.
+#[test]
+fn starting_server_is_reported_as_starting() {
+    for (why, text) in [
+        ("FATAL 57P03: the database system is starting up", "s1 does not accept connections yet (FATAL 57P03: "),
+        ("FATAL 57P03: the database system is shutting down", "s1 does not accept connections any more (FATAL 57P03: "),
+        ("timed out", "s1 does not answer SQL (timed out)"),
+    ] {
+        let mut lab = Lab::with(None);
+        lab.observe("s1", standby(100));
+        for _ in 0..30 {
+            lab.wait_ms(100);
+            lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::Unreachable(why.into()))));
+        }
+        assert!(lab.logged(text), "{}", lab.last_message());
+    }
+}
+
+/// A server that was just started isn't expected to answer yet.
+#[test]
+fn just_started_server_raises_no_alert() {
+    let mut lab = Lab::with(None);
+    lab.observe("s1", standby(100));
+    lab.state("s1", NodeState::Exited(Some(0)));
+    lab.wait_ms(2_000);
+    lab.state("s1", NodeState::Running);
+    let refused = || NodeObservation::Unreachable("can't connect to 127.0.0.1:31491: Connection reset by peer".into());
+    for (seconds, alarms) in [(4, false), (8, true)] {
+        for _ in 0..seconds {
+            lab.wait_ms(1_000);
+            lab.msg(Msg::Observed(Observation::Node(name("s1"), refused())));
+        }
+        assert_eq!(lab.logged("s1 does not answer SQL"), alarms, "{}", lab.last_message());
+    }
+}
+
+/// A single value is what was asked for; "SELECT 1" would look like the answer to another question.
+#[test]
+fn single_value_result_is_shown() {
+    let mut lab = Lab::with(None);
+    for (rows, text) in [
+        (vec![vec![Some("42".to_owned())]], "s2 answers: 42"),
+        (vec![vec![None]], "s2 answers: NULL"),
+        (vec![], "s2 answers: SELECT n"),
+    ] {
+        lab.command("sql s2 SELECT 41 + 1");
+        let result = SqlResult { columns: vec!["n".into()], rows, tag: "SELECT n".into(), ..SqlResult::default() };
+        lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Sql(result)));
+        assert_eq!(lab.last_message(), text);
+    }
+}
+
+#[test]
+fn waiting_commits_name_the_awaited_standbys() {
+    let mut lab = Lab::with(None);
+    let rule = "FIRST 1 (s1)";
+    lab.command("sync first 1 (s1)");
+    lab.done(1, Ok(OpOutput::Rule { names: rule.into() }));
+    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::State(NodeState::Frozen))));
+    lab.observe("p", primary(rule, &[("s1", "sync", 60), ("s2", "async", 100)], 8));
+    assert_eq!(lab.model.first().waiting().len(), 8);
+    assert!(lab.logged("8 commits wait for a synchronous standby (s1)"));
+    assert!(lab.model.first().gives_up_in().is_some_and(|c| c.on.as_str() == "s1" && c.left_ms() > Some(50_000)));
+    assert!(lab.model.first().describe_rule().contains("s1 is silent"));
+    lab.observe("p", primary(rule, &[("s1", "sync", 100), ("s2", "async", 100)], 0));
+    assert!(lab.logged("no commit waits any more"));
+}
+
+#[test]
+fn rule_naming_an_unknown_standby_is_flagged() {
+    let mut lab = Lab::with(None);
+    let effects = lab.command("sync first 1 (standby1)");
+    assert!(lab.logged("no standby is called standby1"));
+    assert!(
+        matches!(effects[..], [Effect::Run(_, Action::ApplyRule { .. })]),
+        "PostgreSQL accepts it, and so does the lab"
+    );
+}
+
+#[test]
+fn the_writer_follows_a_promotion_and_the_rule_does_not() {
+    let mut lab = Lab::with(None);
+    lab.command("kill p");
+    lab.done(1, Ok(OpOutput::Plain));
+    lab.command("promote s1");
+    let effects = lab.done(2, Ok(OpOutput::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() }));
+    assert!(effects.iter().any(|e| matches!(e, Effect::Writer(plan) if plan.target == Some(name("s1")))));
+    assert!(lab.last_message().contains("without a synchronous rule"));
+    assert_eq!(lab.model.first().primary, Some(name("s1")));
+    assert!(lab.command("promote s1").is_empty() && lab.last_message().contains("is a primary already"));
+}
+
+#[test]
+fn commits_left_by_a_promotion_are_not_reported_as_returning() {
+    let mut lab = Lab::with(None);
+    lab.observe("p", primary("FIRST 1 (s1)", &[("s1", "sync", 60), ("s2", "async", 100)], 4));
+    assert!(lab.logged("4 commits wait for a synchronous standby"));
+    lab.command("promote s2");
+    lab.done(1, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() }));
+    lab.observe("s2", primary("", &[], 0));
+    assert!(lab.logged("4 commits still wait on p; the writer moved on"));
+    assert!(!lab.logged("no commit waits any more"));
+}
+
+#[test]
+fn standby_ahead_of_its_new_upstream_is_flagged_once() {
+    let mut lab = Lab::with(None);
+    lab.command("promote s2");
+    lab.done(1, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() }));
+    lab.command("follow s1 s2");
+    lab.done(2, Ok(OpOutput::Plain));
+    let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/D58450";
+    for _ in 0..3 {
+        let line = LogLine { severity: "LOG".into(), text: text.into() };
+        lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::Log(vec![line]))));
+    }
+    let summary = lab.model.shared.journal.entries().filter(|e| e.text.starts_with("s1 can't follow s2"));
+    assert_eq!(summary.count(), 1);
+    // What its upstream says of it, again and again, is no following, and places in two histories can't be compared.
+    lab.observe("s2", primary("", &[("s1", "async", 60)], 0));
+    let status = lab.model.first().replication_status().into_iter().find(|status| status.name.as_str() == "s1").unwrap();
+    assert_eq!((status.link, status.behind, status.lag_us), (LinkStatus::Forked, None, None));
+    // Nor can they when it is down.
+    lab.observe("s2", primary("", &[], 0));
+    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::State(NodeState::Exited(Some(0))))));
+    let status = lab.model.first().standby_status(lab.model.first().node(&name("s1")).unwrap());
+    assert_eq!((status.link, status.behind), (LinkStatus::Disconnected, None));
+    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::State(NodeState::Running))));
+    lab.observe("s2", primary("", &[("s1", "async", 60)], 0));
+    lab.command("follow s1 s2");
+    assert!(!lab.logged("s1 streams from s2"));
+}
+
+/// Clients that connected meanwhile got a different message, and no server process was killed.
+#[test]
+fn failed_start_shows_the_server_log() {
+    let mut lab = Lab::with(None);
+    let state = |state| Msg::Observed(Observation::Node(name("s2"), NodeObservation::State(state)));
+    lab.command("stop s2");
+    lab.msg(state(NodeState::Exited(Some(0))));
+    lab.done(1, Ok(OpOutput::Plain));
+    lab.command("start s2");
+    lab.msg(state(NodeState::Running));
+    let lines = [
+        ("FATAL", "requested timeline 2 does not contain minimum recovery point 0/C837F0 on timeline 1"),
+        ("LOG", "startup process (PID 11354) exited with exit code 1"),
+        ("LOG", "terminating any other active server processes"),
+        ("FATAL", "the database system is in recovery mode"),
+    ];
+    let lines = lines.map(|(severity, text)| LogLine { severity: severity.into(), text: text.into() });
+    lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::Log(lines.into()))));
+    lab.msg(state(NodeState::Exited(Some(1))));
+    lab.done(2, Err("s2 ended while it started".into()));
+    assert!(
+        lab.logged("start s2 failed: s2 ended while it started (s2: requested timeline 2 does not"),
+        "{}",
+        lab.last_message()
+    );
+    assert!(lab.logged("`rejoin s2` mends it") && !lab.logged("was killed"));
+    let killed = "server process (PID 7) was terminated by signal 9: Killed";
+    let line = LogLine { severity: "LOG".into(), text: killed.into() };
+    lab.msg(Msg::Observed(Observation::Node(name("p"), NodeObservation::Log(vec![line]))));
+    assert!(lab.logged("a server process of p was killed"));
+    let crash = lab.model.groups[0].fault_log.last().unwrap();
+    assert_eq!((crash.kind.as_str(), crash.to), ("crash", Some(crash.from)));
+}
+
+/// Only the server's log says why writes fail: the journal repeats it, once until disk space is available again.
+#[test]
+fn full_disk_is_reported_as_cause_of_write_failures() {
+    let mut lab = Lab::with(None);
+    let full = "could not extend file \"base/16384/16389\": No space left on device";
+    let fills = |lab: &mut Lab| {
+        let line = LogLine { severity: "ERROR".into(), text: full.into() };
+        lab.msg(Msg::Observed(Observation::Node(name("p"), NodeObservation::Log(vec![line]))));
+        let text = |entry: &&replab::model::lab::journal::JournalEntry| entry.text.contains("the disk of p's data is full");
+        lab.model.shared.journal.entries().filter(text).count()
+    };
+    assert_eq!((fills(&mut lab), fills(&mut lab)), (1, 1));
+    assert!(lab.logged("that is why writes fail there"), "{}", lab.last_message());
+    lab.msg(Msg::Observed(Observation::Disk(Some(2 << 30))));
+    assert_eq!(fills(&mut lab), 2);
+}
+
+#[test]
+fn nothing_cancelled_is_no_warning() {
+    let mut lab = Lab::with(None);
+    lab.command("cancel");
+    lab.done(1, Ok(OpOutput::Sessions(0)));
+    assert_eq!(lab.last_message(), "cancel: no commit waited for a standby, so nothing was done");
+}
+
+#[test]
+fn heal_reports_what_remains_and_continues_after_a_refusal() {
+    let mut lab = Lab::with(None);
+    lab.command("kill p");
+    lab.done(1, Ok(OpOutput::Plain));
+    lab.command("promote s1");
+    lab.done(2, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() }));
+    assert!(lab.command("heal").is_empty());
+    assert!(lab.last_message().contains("p stays down: it was a primary"), "{}", lab.last_message());
+
+    let mut lab = Lab::with(None);
+    lab.command("cut p s1");
+    lab.done(1, Ok(OpOutput::Plain));
+    lab.command("freeze s2");
+    lab.done(2, Ok(OpOutput::Plain));
+    lab.msg(Msg::Observed(Observation::Engine(Some("no answer".into()))));
+    let effects = lab.command("heal");
+    assert!(matches!(effects[..], [Effect::Run(_, Action::Links(_))]), "{effects:?}");
+    assert!(lab.last_message().contains("thaw s2: the engine doesn't answer"), "{}", lab.last_message());
+}
+
+#[test]
+fn writer_leaves_a_removed_node() {
+    let mut lab = Lab::with(None);
+    lab.command("target s2");
+    lab.command("remove s2");
+    let effects = lab.done(1, Ok(OpOutput::Plain));
+    assert!(matches!(&effects[..], [Effect::Writer(plan)] if plan.target == Some(name("p"))), "{effects:?}");
+}
+
+#[test]
+fn reset_restores_the_writer_plan() {
+    let mut lab = Lab::with(None);
+    let first = lab.model.first().writer.plan.clone();
+    for text in ["commit remote_apply", "clients 1", "pause", "target s1", "heartbeat off"] {
+        lab.command(text);
+    }
+    lab.command("reset");
+    lab.done(1, Ok(brought_up([7])));
+    assert_eq!((&lab.model.first().writer.plan, lab.model.first().heartbeat), (&first, true));
+}
+
+/// The faults that the last of these effects carries.
+fn last_faults(effects: &[Effect]) -> String {
+    match effects {
+        [.., Effect::Run(_, Action::Links(links))] => {
+            links.faults().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+        }
+        other => format!("{other:?}"),
+    }
+}
+
+const LESSON: &str = "title = \"T\"\nsummary = \"S\"\n\
+    [[step]]\nsay = \"Hello\"\n[[step]]\ndo = \"freeze s1\"\n[[step]]\nwait = \"acked >= 1\"\nwithin = \"1s\"\n\
+    [[step]]\nexpect = \"state(s1) = frozen\"\n[[step]]\ndo = \"thaw s2\"\nrefused = \"not frozen\"\n";
+
+fn play(until_acked: bool) -> model::Lab {
+    let mut lab = Lab::with(Some(LESSON));
+    lab.done(1, Ok(OpOutput::Plain));
+    if until_acked {
+        let range = IdRange { client: 1, first: 1, last: 1 };
+        lab.msg(Msg::Tried(vec![range]));
+        lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
+        lab.msg(Msg::Pulse(WriterPulse::default()));
+    }
+    for _ in 0..30 {
+        lab.wait_ms(100);
+        lab.observe_both("");
+    }
+    lab.model
+}
+
+#[test]
+fn a_lesson_goes_through_its_steps() {
+    let script = play(true).shared.script.clone().unwrap();
+    let results: Vec<bool> = script.results.iter().map(|r| r.ok).collect();
+    assert_eq!(results, [true; 5], "{:?}", script.results);
+    assert_eq!((script.is_over(), script.tally()), (true, (1, 0)));
+}
+
+#[test]
+fn wait_timeout_ends_the_lesson_with_the_observed_value() {
+    let script = play(false).shared.script.clone().unwrap();
+    assert!(script.is_over());
+    let last = script.results.last().unwrap();
+    assert!(!last.ok && last.detail.contains("acked >= 1: it is 0"), "{last:?}");
+}
+
+/// The same messages produce the same model, which recordings rely on.
+#[test]
+fn the_model_is_a_function_of_its_messages() {
+    assert_eq!(play(true), play(true));
+}
+
+#[test]
+fn each_fault_is_logged_from_when_to_when() {
+    let mut lab = Lab::with(None);
+    lab.command("cut p s1");
+    lab.done(1, Ok(OpOutput::Plain));
+    lab.wait_ms(1_500);
+    lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::State(NodeState::Frozen))));
+    lab.command("heal p s1");
+    lab.done(2, Ok(OpOutput::Plain));
+    let log = &lab.model.first().fault_log;
+    let kinds: Vec<(&str, bool)> = log.iter().map(|s| (s.kind.as_str(), s.to.is_some())).collect();
+    assert_eq!(kinds, [("cut", true), ("frozen", false)]);
+    let (from, to) = (log[0].from, log[0].to.unwrap());
+    assert!((1_500..1_700).contains(&to.ms_since(from)), "{from:?} {to:?}");
+    let report = replab::report::Report::of(lab.model.first()).faults;
+    assert_eq!((report[1].what.as_str(), report[1].to_ms), ("s2 is frozen", None));
+}
+
+fn answer(node: &str, wal: u64) -> PollAnswer {
+    PollAnswer { node: name(node), timeline: 1, wal: Lsn(wal) }
+}
+
+fn actions(effects: &[Effect]) -> Vec<&Action> {
+    effects.iter().filter_map(|e| if let Effect::Run(_, action) = e { Some(action) } else { None }).collect()
+}
+
+/// A lab whose detector has seen every node healthy.
+fn watched(rule: &str, setting: &str) -> Lab {
+    let mut lab = Lab::with(None);
+    lab.observe_both(rule);
+    assert!(matches!(lab.command(setting)[..], [Effect::Probe(Some(_))]));
+    for (node, role) in [("p", Role::Primary), ("s1", Role::Standby), ("s2", Role::Standby)] {
+        lab.msg(Msg::Probed(name(node), Probe::Answered { role, wal: Lsn(100), streams: true }));
+    }
+    lab
+}
+
+fn refuses(lab: &mut Lab) -> Vec<Effect> {
+    lab.msg(Msg::Probed(name("p"), Probe::Refused("refused".into())))
+}
+
+/// p is seen to be down, and then to refuse.
+fn dies(lab: &mut Lab) -> Vec<Effect> {
+    lab.msg(Msg::Observed(Observation::Node(name("p"), NodeObservation::State(NodeState::Exited(Some(137))))));
+    refuses(lab)
+}
+
+/// Both standbys have answered it.
+fn asked_both(lab: &mut Lab, id: u64, s1: u64) -> Vec<Effect> {
+    lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s1", s1), answer("s2", 100)])))
+}
+
+/// A lesson of one step that does these; how that went.
+fn one_step(step: &str, results: &[Result<OpOutput, String>]) -> bool {
+    let mut lab = Lab::with(Some(&format!("title = \"T\"\nsummary = \"S\"\n[[step]]\n{step}\n")));
+    for (id, result) in (1..).zip(results) {
+        lab.done(id, result.clone());
+    }
+    lab.wait_ms(100);
+    let script = lab.model.shared.script.clone().unwrap();
+    assert!(script.is_over(), "{step}");
+    script.results[0].ok
+}
+
+#[test]
+fn expected_refusals_and_allowed_failures_are_enforced() {
+    let (well, badly) = (Ok(OpOutput::Plain), Err("the node burns".to_owned()));
+    for (step, results, wanted) in [
+        ("do = \"raise s1\"", vec![], false),
+        ("do = \"thaw s1\"\nrefused = \"not frozen\"", vec![], true),
+        ("do = \"thaw s1\"\nrefused = \"on holiday\"", vec![], false),
+        ("do = \"kill s1\"\nrefused = \"down already\"", vec![well.clone()], false),
+        ("do = \"kill s1\"\nrefused = \"burns\"", vec![badly.clone()], true),
+        ("do = [\"thaw s1\", \"kill s1\", \"kill s2\"]\nmay_fail = true", vec![badly, well], true),
+    ] {
+        assert_eq!(one_step(step, &results), wanted, "{step}");
+    }
+}
+
+fn present(ranges: &[(u64, u64)]) -> NodeReading {
+    let present = [(1, ranges.iter().copied().collect())].into();
+    NodeReading::Rows { present, system_identifier: 7, marker: Some("lab".into()) }
+}
+
+/// s1 takes over from p under this rule (its own, from then on), and holds what these rows are.
+fn taken_over(lab: &mut Lab, by: &str) {
+    let id = lab.model.shared.next_op;
+    lab.command(&format!("promote {by}"));
+    lab.done(id, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() }));
+}
+
+fn verdict(lab: &mut Lab, primary: &str, ranges: &[(u64, u64)]) -> &'static str {
+    let id = lab.model.shared.next_op;
+    lab.command("verify");
+    lab.done(
+        id,
+        Ok(OpOutput::Verified(ClusterReading { nodes: [(name(primary), present(ranges))].into(), ..ClusterReading::default() })),
+    );
+    lab.model.first().verification.as_ref().unwrap().verdict.word()
+}
+
+const BOTH: [(&str, &str, u64); 2] = [("s1", "quorum", 100), ("s2", "quorum", 100)];
+
+fn guaranteed(lab: &Lab) -> u64 {
+    replab::model::work::ledger::count(&lab.model.first().ledger.guaranteed)
+}

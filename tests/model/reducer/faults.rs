@@ -1,0 +1,166 @@
+//! Faults of links and nodes: what is refused, what adds up, and what `heal` undoes.
+
+use super::{brought_up, primary, last_faults};
+use crate::support::simulated::{Lab, name};
+use replab::model::Fault;
+use replab::model::commands::action::Action;
+use replab::model::lab::messages::{Effect, OpOutput, Msg, Platform};
+use replab::model::network::links::LinkEnd;
+use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab::model::replication::status::LinkStatus;
+
+#[test]
+fn lost_engine_disables_actions_that_need_it() {
+    let mut lab = Lab::with(None);
+    lab.msg(Msg::Observed(Observation::Engine(Some("no answer".into()))));
+    assert!(lab.command("kill p").is_empty());
+    assert!(lab.last_message().contains("engine doesn't answer"));
+    lab.msg(Msg::Observed(Observation::Engine(None)));
+    let gone = lab.model.groups[0].fault_log.last().unwrap();
+    assert_eq!((gone.kind.as_str(), gone.to.is_some()), ("engine-lost", true));
+    assert!(!lab.command("kill p").is_empty());
+}
+
+#[test]
+fn heal_undoes_every_fault_by_its_own_verb() {
+    let mut lab = Lab::with(None);
+    lab.command("cut p s1");
+    lab.done(1, Ok(OpOutput::Plain));
+    lab.command("freeze s2");
+    lab.done(2, Ok(OpOutput::Plain));
+    let actions: Vec<String> = lab.command("heal").iter().map(|e| format!("{e:?}")).collect();
+    assert!(actions.iter().any(|a| a.contains("Links")) && actions.iter().any(|a| a.contains("Thaw")), "{actions:?}");
+    assert!(lab.command("heal p s2").is_empty(), "a link that isn't cut can't be healed");
+}
+
+#[test]
+fn faults_of_links_add_up_before_the_first_is_done() {
+    let mut lab = Lab::with(None);
+    lab.command("cut p -> s1");
+    assert_eq!(last_faults(&lab.command("slow p s1 80ms")), "p→s1 cut, p–s1 slow 80ms");
+    assert_eq!(last_faults(&lab.command("slow p s1 20ms ±5ms")), "p→s1 cut, p–s1 slow 20ms ±5ms");
+    assert_eq!(last_faults(&lab.command("refuse s1 -> p")), "p→s1 cut, p–s1 slow 20ms ±5ms, s1→p refused");
+    assert_eq!(last_faults(&lab.command("heal p -> s1")), "s1→p refused, s1→p slow 20ms ±5ms");
+    assert_eq!(last_faults(&lab.command("throttle client p 1MB/s")), "client–p 1MB/s, s1→p refused, s1→p slow 20ms ±5ms");
+    assert_eq!(last_faults(&lab.command("heal s1")), "client–p 1MB/s");
+    assert_eq!(last_faults(&lab.command("cut p | s1 s2")), "client–p 1MB/s, p–s1 cut, p–s2 cut");
+    lab.command("remove s2");
+    lab.done(9, Ok(OpOutput::Plain));
+    assert_eq!(lab.model.first().faults().len(), 2, "{:?}", lab.model.first().faults());
+    lab.command("reset");
+    lab.done(10, Ok(brought_up([7])));
+    assert!(lab.model.shared.links.is_healthy());
+}
+
+#[test]
+fn an_isolated_node_is_one_fault() {
+    let mut lab = Lab::with(None);
+    lab.command("isolate s1");
+    assert!(matches!(lab.model.first().faults()[..], [Fault::Isolated(_)]), "{:?}", lab.model.first().faults());
+    lab.command("slow p s1 80ms");
+    assert_eq!(lab.model.first().faults().len(), 2);
+    lab.command("heal client s1");
+    assert!(!lab.model.first().faults().iter().any(|f| matches!(f, Fault::Isolated(_))));
+}
+
+/// The lab knows the delays it injected: a reply that is late because of them isn't missing.
+#[test]
+fn slow_is_not_silent() {
+    for (command, silent) in [("slow p s1 500ms", false), ("slow p s1 100ms", true)] {
+        let mut lab = Lab::with(None);
+        lab.command(command);
+        lab.wait_ms(2_000);
+        let mut sample = primary("", &[("s1", "async", 60), ("s2", "async", 100)], 0);
+        sample.senders[0].reply_age_us = Some(1_100_000);
+        lab.observe("p", sample);
+        assert_eq!(matches!(lab.model.first().replication_status()[0].link, LinkStatus::LastKnown { .. }), silent, "{command}");
+    }
+}
+
+#[test]
+fn unsupported_freeze_is_rejected_up_front() {
+    let mut lab = Lab::open(None);
+    let why = "this engine can't freeze containers: no control group";
+    let up = OpOutput::BroughtUp {
+        ms: 500,
+        postgres: "18.6".into(),
+        system_identifier: 7,
+        others: Vec::new(),
+        platform: Platform { no_freezer: Some(why.into()), ..Platform::default() },
+    };
+    for node in ["p", "s1", "s2"] {
+        lab.msg(Msg::Observed(Observation::Node(name(node), NodeObservation::State(NodeState::Running))));
+    }
+    lab.done(0, Ok(up));
+    assert!(lab.model.shared.journal.entries().any(|e| e.text == format!("nodes can't be frozen here: {why}")));
+    lab.observe_both("");
+    assert!(lab.command("freeze s1").is_empty());
+    assert!(lab.last_message().contains(why), "{}", lab.last_message());
+    assert!(!lab.command("kill s1").is_empty(), "everything else goes on");
+}
+
+#[test]
+fn direct_links_have_no_faults_and_say_why() {
+    let mut lab = Lab::with(None);
+    lab.model.shared.platform.direct_links = Some("a firewall".into());
+    for text in ["cut p s1", "isolate s1", "slow p s2 80ms"] {
+        assert!(lab.command(text).is_empty());
+        assert!(lab.last_message().contains("they are direct: a firewall"), "{}", lab.last_message());
+    }
+    assert!(!lab.command("cut client p").is_empty(), "clients are on this side");
+}
+
+#[test]
+fn impossible_faults_are_rejected_with_a_reason() {
+    let mut lab = Lab::with(None);
+    for (text, why) in [
+        ("kill s9", "there is no node s9; there are p, s1, s2"),
+        ("thaw s1", "s1 is not frozen"),
+        ("start s1", "s1 runs already"),
+        ("promote p", "p is a primary already"),
+        ("follow p s1", "p is a primary"),
+        ("follow s1 s1", "can't follow itself"),
+        ("remove p", "p is the primary"),
+        ("add s1", "there is a node s1 already"),
+        ("cut p s9", "there is no node s9"),
+        ("isolate s9", "there is no node s9"),
+        ("cut p p", "p has no link to itself"),
+        ("cut p s1 | p", "p has no link to itself"),
+        ("refuse p -> s1", "`refuse s1 -> p`"),
+        ("refuse p -> client", "`refuse client -> p`"),
+        ("heal s1", "nothing is wrong with any link of s1"),
+        ("heal client p", "nothing is wrong with the link between client and p"),
+        ("replay resume s1", "not paused"),
+        ("heartbeat on", "on already"),
+    ] {
+        assert!(lab.command(text).is_empty(), "{text} was let through");
+        assert!(lab.last_message().contains(why), "{text}: {}", lab.last_message());
+    }
+}
+
+/// Faults belong to pairs: whether one follows the other now doesn't matter.
+#[test]
+fn a_fault_may_come_before_its_link() {
+    for (text, fault) in [
+        ("cut s1 s2", "cut"),
+        ("cut s1 -> s2", "cut"),
+        ("cut s1 | s2", "cut"),
+        ("refuse s1 s2", "refused"),
+        ("refuse s2 -> s1", "refused"),
+        ("slow s1 s2 80ms", "slowed by 80ms"),
+        ("throttle s2 -> s1 1MB/s", "limited to 1MB/s"),
+    ] {
+        let mut lab = Lab::with(None);
+        let effects = lab.command(text);
+        let [Effect::Run(id, Action::Links(links))] = effects.as_slice() else { panic!("{text}: {effects:?}") };
+        let (s1, s2) = (LinkEnd::Node(name("s1")), LinkEnd::Node(name("s2")));
+        assert!(links.has_fault(&s1, &s2), "{text}");
+        assert!(lab.command(text).is_empty(), "it is so already");
+        lab.done(id.0, Ok(OpOutput::Plain));
+        let words = lab.last_message();
+        assert!(words.contains("nothing goes over") && words.contains(&format!("it is {fault}")), "{text}: {words}");
+        assert_eq!(lab.model.first().faults().len(), 1, "{text}");
+        lab.command("heal s1 s2");
+        assert!(lab.model.first().faults().is_empty(), "{text}");
+    }
+}

@@ -1,0 +1,46 @@
+//! A refusal suggests a command, which must be accepted or lead to the fix.
+
+use super::*;
+
+/// What is done first, what is refused then, and what the refusal names.
+const REFUSED: [(&[&str], &str, &str); 10] = [
+    (&["freeze s1", "kill s2", "kill p"], "failover", "`thaw s1` or `start s2` first"),
+    (&["remove s1", "remove s2"], "failover", "`add NODE` makes one"),
+    (&["remove s1", "remove s2", "kill p"], "failover", "`start p` first, then `add NODE` makes one"),
+    (&[], "follow p s1", "`switchover s1` makes it the standby"),
+    (&["follow s2 s1"], "follow s1 s2", "`follow s2 p` first"),
+    (&["cut p s1"], "switchover s1", "`heal p s1` first"),
+    (&["freeze s1"], "switchover s2", "`heal` or `kill s1` first"),
+    (&["follow s2 s1"], "rejoin s2", "`follow s2 p` moves it"),
+    (&["kill s1"], "stop s1", "`start s1` first"),
+    (&["kill s1"], "restart s1", "`start s1` first"),
+];
+
+#[test]
+fn refusal_suggests_a_working_command() {
+    for (before, command, fix) in REFUSED {
+        let mut lab = Lab::with(None);
+        for action in before {
+            lab.command(action);
+            lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
+        }
+        if before == ["follow s2 s1"] {
+            lab.observe("s1", Sample { senders: primary("", &[("s2", "async", 100)], 0).senders, ..standby(100) });
+            lab.observe("s2", standby(100));
+        }
+        lab.wait_ms(2_500);
+        assert!(lab.command(command).is_empty(), "{before:?}: {command} was let through");
+        assert!(lab.last_message().contains(fix), "{before:?}: {}", lab.last_message());
+    }
+}
+
+/// A node being created is neither down nor up; other commands for it must wait.
+#[test]
+fn node_being_created_accepts_no_commands() {
+    for command in ["start s3", "kill s3", "stop s3", "freeze s3", "promote s3", "raise s3"] {
+        let mut lab = Lab::with(None);
+        lab.command("add s3");
+        assert!(lab.command(command).is_empty(), "{command} was let through");
+        assert_eq!(lab.last_message(), format!("{command}: `add s3` is under way"));
+    }
+}

@@ -1,0 +1,230 @@
+//! What is reported before a node rejoins or another one is promoted.
+
+use super::{brought_up, primary};
+use crate::support::simulated::{Lab, name, standby};
+use replab::model::Lsn;
+use replab::model::basics::ids::OpId;
+use replab::model::failover::lineage::{Rejoined, RejoinedBy};
+use replab::model::lab::messages::{OpOutput, Msg, Milestone};
+use replab::model::network::links::{LinkEnd, DirectionTraffic, Traffic};
+use replab::model::nodes::sample::{Observation, Sample};
+use replab::model::work::ledger::{Ack, IdRange, WriteIds};
+use replab::model::work::node_rows::{NodeReading, ClusterReading};
+use replab::report::Report;
+
+/// A node that returns with another system identifier is reported once and invalidates the run. This doesn't apply to a server that was always
+/// separate.
+#[test]
+fn foreign_system_identifier_aborts_the_run() {
+    let mut lab = Lab::with(None);
+    let other = Sample { system_identifier: 8, ..standby(100) };
+    let text =
+        |lab: &Lab| lab.model.shared.journal.entries().filter(|e| e.text.contains("is another cluster now")).count();
+    lab.command("add x fresh");
+    lab.observe("x", Sample { system_identifier: 9, ..primary("", &[], 0) });
+    lab.done(1, Ok(OpOutput::Plain));
+    lab.observe("x", Sample { system_identifier: 9, ..primary("", &[], 0) });
+    assert_eq!((text(&lab), Report::of(lab.model.first()).error), (0, None));
+    for _ in 0..2 {
+        lab.observe("s1", other.clone());
+    }
+    let report = Report::of(lab.model.first());
+    assert_eq!(text(&lab), 1, "{}", lab.last_message());
+    assert!(report.error.is_some_and(|why| why.starts_with("s1 is another cluster now")));
+    // With a reset everything is new, and what is still seen of the old nodes says nothing.
+    lab.command("reset");
+    lab.observe("s2", other);
+    lab.done(2, Ok(brought_up([7])));
+    assert_eq!((text(&lab), Report::of(lab.model.first()).error), (1, None));
+}
+
+/// Where none of the writer's rows is on its own branch, there may still be others: the sentence doesn't say that nothing was there.
+#[test]
+fn wal_without_writer_rows_is_reported() {
+    for (end, words) in [
+        (Lsn(200), "went on to 0/C8, 100 bytes: WAL beyond the fork, but no row of the writer"),
+        (Lsn(100), "pg_rewind took s1 back; s1 had no row of the writer that p lacks"),
+    ] {
+        let mut lab = Lab::with(None);
+        lab.command("kill s1");
+        lab.done(1, Ok(OpOutput::Plain));
+        lab.observe("p", primary("", &[("s2", "async", 100)], 0));
+        lab.command("rejoin s1");
+        let (route, source, only) = (RejoinedBy::Rewound, name("p"), Ok(WriteIds::new()));
+        let (fork, end) = (Some(Lsn(100)), Some(end));
+        lab.done(2, Ok(OpOutput::Rejoined(Rejoined { method: route, source, only, fallback_reason: None, fork, end })));
+        assert!(lab.last_message().ends_with(words), "{}", lab.last_message());
+    }
+}
+
+/// The lab's ledger knows nothing of what other programs wrote. The WAL that the new primary lacks is reported, as far as it is known.
+#[test]
+fn wal_left_by_failover_is_reported_with_external_writers() {
+    let verified = |lab: &mut Lab| {
+        let rows = NodeReading::Rows { present: WriteIds::new(), system_identifier: 7, marker: Some("lab".into()) };
+        lab.command("verify");
+        lab.complete_last(OpOutput::Verified(ClusterReading { nodes: [(name("s1"), rows)].into(), ..ClusterReading::default() }));
+        lab.last_message()
+    };
+    let wrote = |programs| Traffic {
+        from: LinkEnd::Client,
+        to: LinkEnd::Node(name("p")),
+        up: DirectionTraffic::default(),
+        down: DirectionTraffic::default(),
+        round_trips: 9,
+        open: 0,
+        waiting: 0,
+        external: programs,
+    };
+    let fails_over = |at: u64, programs| {
+        let mut lab = Lab::with(None);
+        lab.msg(Msg::Observed(Observation::Traffic(vec![wrote(programs)])));
+        lab.observe("p", Sample { wal: Lsn(at), ..primary("", &[], 0) });
+        lab.command_ok("kill p");
+        lab.command("promote s1");
+        lab.complete_last(OpOutput::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() });
+        lab
+    };
+    let none = "every acknowledged write of the lab's clients is on s1; s1 ";
+    let others = "of the WAL that p wrote, and whatever other programs committed in it";
+    for (at, programs, text) in [
+        (100 + 48 * 1024, true, format!("{none}lacks at least 48 kB {others}")),
+        (100, true, format!("{none}0 present")),
+        (100 + 48 * 1024, false, format!("{none}0 present")),
+    ] {
+        let words = verified(&mut fails_over(at, programs));
+        assert!(words.contains(&text), "{words}");
+    }
+    // Where p is read, its end is known.
+    let mut lab = fails_over(100 + 48 * 1024, true);
+    let (fork, end) = (Some(Lsn(100)), Some(Lsn(100 + 50 * 1024)));
+    lab.command("rejoin p");
+    let how = Rejoined { method: RejoinedBy::Rewound, source: name("s1"), only: Ok(WriteIds::new()), fallback_reason: None, fork, end };
+    lab.complete_last(OpOutput::Rejoined(how));
+    let gone = "but no row of the writer; whatever other programs committed there is thrown away, too";
+    assert!(lab.last_message().ends_with(gone), "{}", lab.last_message());
+    let words = verified(&mut lab);
+    assert!(words.contains(&format!("{none}lacks 50 kB {others}")), "{words}");
+}
+
+/// Writes that would be discarded are reported while they still exist.
+#[test]
+fn stranded_writes_are_reported_before_rejoin_completes() {
+    let mut lab = Lab::with(None);
+    lab.msg(Msg::Tried(vec![IdRange { client: 1, first: 1, last: 9 }]));
+    lab.msg(Msg::Wrote(vec![(IdRange { client: 1, first: 1, last: 8 }, Ack::Acked)]));
+    for (id, command) in [(1, "kill p"), (2, "promote s1"), (3, "rejoin p")] {
+        lab.command(command);
+        let promoted = OpOutput::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() };
+        if id < 3 {
+            lab.done(id, Ok(if id == 1 { OpOutput::Plain } else { promoted }));
+        }
+    }
+    lab.msg(Msg::Reached(OpId(3), Milestone::Counted(WriteIds::new())));
+    assert!(!lab.logged("stranded"), "{}", lab.last_message());
+    let only = WriteIds::from([(1, [(5, 9)].into_iter().collect())]);
+    lab.msg(Msg::Reached(OpId(3), Milestone::Counted(only)));
+    assert_eq!(lab.last_message(), "5 rows of the writer are only on p: stranded (1: 5-9), 4 of them acknowledged");
+    assert!(!lab.model.shared.ops.is_empty() && lab.model.first().rejoins.is_empty(), "it is still on its way");
+    let one: WriteIds = [(1, [(7, 7)].into_iter().collect())].into();
+    let (route, source, only) = (RejoinedBy::Rewound, name("s1"), Ok(one.clone()));
+    lab.done(3, Ok(OpOutput::Rejoined(Rejoined { method: route, source, only, fallback_reason: None, fork: None, end: None })));
+    let end = lab.last_message();
+    assert!(
+        end.ends_with("; 1 row of the writer that only p had (1: 7) is thrown away, 1 of them acknowledged"),
+        "{end}"
+    );
+    // A late message from a finished operation is ignored.
+    lab.msg(Msg::Reached(OpId(3), Milestone::Counted(one)));
+    assert_eq!(lab.last_message(), end);
+}
+
+#[test]
+fn pointless_handover_is_rejected() {
+    let mut lab = Lab::with(None);
+    for (text, why) in [
+        ("switchover p", "is a primary already"),
+        ("failover", "is the planned way"),
+        ("fence p", "the only primary"),
+        ("fence s1", "is no primary"),
+        ("rejoin p", "the only primary that runs"),
+        ("rejoin s1", "healthy standby"),
+        ("follow all p", "every standby that can follow p does"),
+        ("auto-failover off", "off already"),
+    ] {
+        assert!(lab.command(text).is_empty(), "{text} was let through");
+        assert!(lab.last_message().contains(why), "{text}: {}", lab.last_message());
+    }
+    // Behind a cut that nobody has noticed yet it is as silent as a frozen one.
+    for (id, fault, fix, other) in [(1, "cut p -> s2", "heal", "s1"), (3, "freeze s1", "thaw s1", "s2")] {
+        lab.command(fault);
+        lab.done(id, Ok(OpOutput::Plain));
+        assert!(lab.command(&format!("switchover {other}")).is_empty(), "{fault}");
+        assert!(lab.last_message().contains("would wait for it until wal_sender_timeout"), "{}", lab.last_message());
+        lab.command(fix);
+        lab.done(id + 1, Ok(OpOutput::Plain));
+        lab.observe_both("");
+    }
+    // No standby at all.
+    let mut lab = Lab::with(None);
+    lab.model.groups[0].nodes.truncate(1);
+    assert!(lab.command("failover").is_empty());
+    assert!(
+        lab.last_message().contains("there is no standby to fail over to; `add NODE` makes one"),
+        "{}",
+        lab.last_message()
+    );
+}
+
+#[test]
+fn promoting_a_laggard_names_who_is_ahead() {
+    let mut lab = Lab::with(None);
+    lab.observe("s1", standby(60));
+    lab.command("promote s1");
+    assert!(lab.logged("s2 has 40 bytes more WAL than s1. If s1 is promoted,"));
+    // Whichever was sampled last.
+    let mut lab = Lab::with(None);
+    lab.observe("s1", standby(60));
+    lab.observe("s2", standby(100));
+    lab.command("promote s1");
+    assert!(lab.logged("s2 has 40 bytes more WAL than s1. If s1 is promoted,"));
+}
+
+/// A primary that runs keeps what the promoted one lacks; of one that is gone only the standbys can be compared.
+#[test]
+fn promoting_a_standby_behind_a_running_primary_warns() {
+    let text = "p is a primary that runs, and ahead of s1 by 40 bytes. s1 will lack that, and p stays a second primary";
+    for (runs, sampled_last) in [(true, false), (true, true), (false, false)] {
+        let mut lab = Lab::with(None);
+        if !runs {
+            lab.command("kill p");
+            lab.done(1, Ok(OpOutput::Plain));
+        }
+        lab.observe("s2", standby(60));
+        lab.observe("s1", standby(60));
+        if sampled_last {
+            let mut p = primary("", &[], 0);
+            p.wal = Lsn(200);
+            lab.observe("p", p);
+        }
+        lab.command("promote s1");
+        assert_eq!(lab.logged(text), runs, "{}", lab.last_message());
+        assert!(!lab.logged("more WAL than s1"), "s2 is level");
+    }
+}
+
+/// Of two in step the one looked at last always seems to be ahead.
+#[test]
+fn caught_up_standby_is_not_called_lagging() {
+    let mut lab = Lab::with(None);
+    for wal in [120, 140, 160] {
+        for (node, step) in [("s1", 0), ("s2", 10)] {
+            lab.observe(node, standby(wal + step));
+            assert_eq!(
+                (lab.model.first().ahead_of(&name("s1")), lab.model.first().ahead_of(&name("s2"))),
+                (vec![], vec![]),
+                "{wal}"
+            );
+        }
+    }
+}

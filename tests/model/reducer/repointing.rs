@@ -1,0 +1,264 @@
+//! Two histories, two primaries, and who follows whom.
+
+use super::{actions, answer, asked_both, dies, primary, taken_over, verdict, watched};
+use crate::support::simulated::{Lab, name, standby};
+use replab::model::basics::ids::OpId;
+use replab::model::commands::action::Action;
+use replab::model::failover::detector::Probe;
+use replab::model::lab::messages::{Effect, OpOutput, Msg, Milestone, HandoverResult};
+use replab::model::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
+use replab::model::replication::status::LinkStatus;
+use replab::model::work::ledger::{Ack, IdRange};
+use replab::model::work::node_rows::{NodeReading, ClusterReading};
+use replab::model::{Fault, Lsn};
+
+/// p is dead, s1 elected and promoted; `followed` are those that were repointed.
+fn handed_to_s1(lab: &mut Lab, followed: &[&str]) {
+    lab.command("kill p");
+    let id = lab.model.shared.next_op;
+    lab.done(id - 1, Ok(OpOutput::Plain));
+    lab.command("failover");
+    lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s1", 100)])));
+    lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s1"))));
+    let followed = followed.iter().map(|n| name(n)).collect();
+    let taken = HandoverResult { timeline: 2, fork: Some(Lsn(100)), names: String::new(), missed: vec![], followed };
+    lab.done(id, Ok(OpOutput::HandedOver(taken)));
+}
+
+fn follows(effects: &[Effect]) -> Vec<String> {
+    let text = |action: &Action| match action {
+        Action::Follow { standby, upstream } => Some(format!("{standby} {upstream}")),
+        _ => None,
+    };
+    actions(effects).into_iter().filter_map(text).collect()
+}
+
+#[test]
+fn standby_absent_at_failover_is_repointed_on_return() {
+    let mut lab = Lab::with(None);
+    lab.command("freeze s2");
+    lab.done(1, Ok(OpOutput::Plain));
+    lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::Unreachable("no answer".into()))));
+    handed_to_s1(&mut lab, &[]);
+    assert!(lab.logged("s2 still follows p (it is frozen); it is told to follow s1 as soon as it answers"));
+    assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "it doesn't hear yet");
+    lab.command("thaw s2");
+    let id = lab.model.shared.next_op - 1;
+    lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::State(NodeState::Running))));
+    assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "the last look is the one before it went");
+    lab.observe("s2", standby(90));
+    assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "it is still being thawed");
+    lab.done(id, Ok(OpOutput::Plain));
+    assert_eq!(follows(&lab.msg(Msg::Tick)), ["s2 s1"]);
+    assert!(lab.logged("s2 is back and still follows p, which is no primary any more"));
+    assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "once");
+    // A user's command in the meantime takes precedence.
+    let mut lab = Lab::with(None);
+    lab.command("kill s2");
+    lab.done(1, Ok(OpOutput::Plain));
+    handed_to_s1(&mut lab, &[]);
+    lab.model.groups[0].nodes[2].upstream = Some(name("s1"));
+    lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::State(NodeState::Running))));
+    lab.observe("s2", standby(90));
+    assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0]);
+    assert!(lab.model.first().late_standbys.is_empty());
+}
+
+#[test]
+fn two_promotions_off_one_timeline_are_two_timelines() {
+    let mut lab = Lab::with(None);
+    for (node, fork) in [("s1", 90), ("s2", 100)] {
+        lab.command(&format!("promote {node}"));
+        let promoted = OpOutput::Promoted { timeline: 2, fork: Some(Lsn(fork)), names: String::new() };
+        lab.done(lab.model.shared.next_op - 1, Ok(promoted));
+        lab.observe(node, Sample { timeline: 2, ..primary("", &[], 0) });
+    }
+    // A third one follows neither: it continues from the first, whatever its number, and is promoted outside the lab.
+    lab.observe("p", standby(100));
+    lab.observe("p", Sample { timeline: 3, ..primary("", &[], 0) });
+    let timelines = |t: &replab::model::failover::handover::Timeline| (t.id, t.parent, t.fork, t.node.to_string());
+    let all: Vec<_> = lab.model.first().timelines.iter().map(timelines).collect();
+    let of = |id, parent, fork: Option<u64>, node: &str| (id, parent, fork.map(Lsn), node.to_owned());
+    let (first, s1, s2) = (of(1, None, None, "p"), of(2, Some(1), Some(90), "s1"), of(2, Some(1), Some(100), "s2"));
+    assert_eq!(all, [first, s1, s2, of(3, Some(1), None, "p")]);
+}
+
+#[test]
+fn split_brain_is_flagged_with_the_cost_of_each_choice() {
+    let mut lab = Lab::with(None);
+    assert_eq!(lab.model.first().describe_split_brain(), None);
+    lab.command("target p");
+    lab.command("promote s1");
+    let id = lab.model.shared.next_op - 1;
+    lab.done(id, Ok(OpOutput::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() }));
+    lab.observe("p", primary("", &[], 0));
+    lab.observe("p", primary("", &[], 0));
+    let text = lab.model.shared.journal.entries().filter(|e| e.text.contains("p is a primary too, beside s1")).count();
+    assert_eq!(text, 1, "once");
+    assert!(lab.model.first().describe_split_brain().unwrap().contains("The writer writes to p."));
+    lab.command("rejoin s1");
+    assert!(lab.last_message().contains("s1 is the lab's primary, and p runs beside it"), "{}", lab.last_message());
+    assert!(lab.last_message().contains("if p is, `fence s1` first"), "{}", lab.last_message());
+    // One that runs is fenced first, whoever asks.
+    assert!(lab.command("rejoin p").is_empty());
+    assert_eq!(
+        lab.last_message(),
+        "rejoin p: p runs as a primary beside s1 and may still acknowledge writes; `fence p` first, then `rejoin p`"
+    );
+    let next = replab::chaos::repair::next(lab.model.first(), 0).map(|c| c.to_string());
+    assert_eq!(next.as_deref(), Some("fence p"), "chaos does so, too");
+    let range = |first, last| IdRange { client: 1, first, last };
+    lab.msg(Msg::Tried(vec![range(1, 20)]));
+    lab.msg(Msg::Wrote(vec![(range(1, 20), Ack::Acked)]));
+    lab.command("verify");
+    let rows = |ranges: &[(u64, u64)]| NodeReading::Rows {
+        present: [(1, ranges.iter().copied().collect())].into(),
+        system_identifier: 7,
+        marker: Some("lab".into()),
+    };
+    let nodes = [(name("p"), rows(&[(1, 15)])), (name("s1"), rows(&[(1, 10), (16, 20)]))].into();
+    lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Verified(ClusterReading { nodes, ..ClusterReading::default() })));
+    let words = lab.last_message();
+    assert!(words.contains("two primaries. Keep p: 5 acknowledged writes of s1 are lost. Keep s1: 5 of p"), "{words}");
+    assert!(
+        words.contains("only p has 5 rows of the writer (1: 11-15); only s1 has 5 rows of the writer (1: 16-20)"),
+        "{words}"
+    );
+    for condition in ["only_on(p) = 5", "lost_if_it_loses(s1) = 5", "lost = 5"] {
+        let condition: replab::model::lessons::condition::Condition = condition.parse().unwrap();
+        assert!(condition.check(lab.model.first()).0, "{condition}");
+    }
+}
+
+/// Of a node that was just started nothing is known: a former primary may come back as a standby.
+#[test]
+fn a_former_primary_is_no_rival_before_it_has_answered() {
+    let mut lab = Lab::with(None);
+    let state = |s| Msg::Observed(Observation::Node(name("p"), NodeObservation::State(s)));
+    lab.command("kill p");
+    lab.done(1, Ok(OpOutput::Plain));
+    taken_over(&mut lab, "s1");
+    lab.msg(state(NodeState::Running));
+    assert_eq!((lab.model.first().rivals().count(), lab.model.first().faults()), (0, vec![]));
+    lab.observe("p", standby(100));
+    assert_eq!(lab.model.first().rivals().count(), 0);
+    lab.observe("p", primary("", &[], 0));
+    assert_eq!((lab.model.first().rivals().count(), lab.model.first().faults()), (1, vec![Fault::Rival(name("p"))]));
+    assert!(lab.model.first().fault_log.iter().filter(|f| f.kind == "second-primary").count() == 1);
+}
+
+/// The elected one went down while the others were being repointed: it is the primary, and nobody followed it.
+#[test]
+fn aborted_failover_reports_no_timings() {
+    let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
+    dies(&mut lab);
+    let id = lab.model.shared.next_op - 1;
+    asked_both(&mut lab, id, 100);
+    lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s1"))));
+    lab.done(id, Err("the database system is shutting down".into()));
+    lab.msg(Msg::FirstAck(name("s1")));
+    assert!(lab.logged("failover failed: the database system is shutting down"));
+    assert!(!lab.logged("first acknowledged write (detection") && !lab.logged("the others followed"));
+    assert_eq!(lab.model.first().primary, Some(name("s1")));
+}
+
+/// Colours show what happened to the cluster, not whether the command succeeded.
+#[test]
+fn damage_is_never_shown_as_success() {
+    use replab::model::lab::journal::Tone;
+    let mut lab = Lab::with(None);
+    for (order, tone) in [
+        ("freeze s1", Tone::Warn),
+        ("thaw s1", Tone::Good),
+        ("replay pause s1", Tone::Warn),
+        ("sync first 1 (s2)", Tone::Good),
+        ("sync off", Tone::Plain),
+        ("stop s2", Tone::Warn),
+        ("start s2", Tone::Good),
+        ("kill p", Tone::Warn),
+    ] {
+        let id =
+            lab.command(order).iter().find_map(|e| if let Effect::Run(id, _) = e { Some(id.0) } else { None }).unwrap();
+        let done = match order {
+            "sync first 1 (s2)" => OpOutput::Rule { names: "FIRST 1 (s2)".into() },
+            _ => OpOutput::Plain,
+        };
+        lab.done(id, Ok(done));
+        let entry = lab.model.shared.journal.entries().next_back().unwrap();
+        assert_eq!(entry.tone, tone, "{order}: {}", entry.text);
+    }
+}
+
+/// A loss that no guarantee covered is reported with what was guaranteed and whether that held.
+#[test]
+fn asynchronous_loss_is_explained_by_guarantees() {
+    use replab::model::lab::journal::Tone;
+    for (rule, why) in
+        [("", "asynchronous commits promise nothing"), ("FIRST 1 (s1)", "no rule promised to keep the missing writes")]
+    {
+        let mut lab = Lab::with(None);
+        // A rule that was in force for a while, and isn't any more.
+        for rule in [rule, ""] {
+            lab.observe("p", primary(rule, &[("s1", "async", 100), ("s2", "async", 100)], 0));
+        }
+        let range = IdRange { client: 1, first: 1, last: 10 };
+        lab.msg(Msg::Tried(vec![range]));
+        lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
+        lab.observe_both("");
+        assert_eq!(verdict(&mut lab, "p", &[(1, 3)]), "sound");
+        let entry = lab.model.shared.journal.entries().next_back().unwrap();
+        let words = format!("No promise was broken: {why}; 7 acknowledged writes are lost");
+        assert!(entry.text.starts_with(&words) && entry.tone == Tone::Warn, "{entry:?}");
+    }
+}
+
+/// replab and its relays were suspended for 20 s: the stall is attributed to replab, not to a node.
+#[test]
+fn replab_stall_is_not_blamed_on_nodes() {
+    let mut lab = Lab::with(None);
+    lab.command("auto-failover on");
+    lab.wait_ms(3_000);
+    let probed = |lab: &mut Lab| {
+        for (node, role) in [("p", Role::Primary), ("s1", Role::Standby), ("s2", Role::Standby)] {
+            lab.msg(Msg::Probed(name(node), Probe::Answered { role, wal: Lsn(100), streams: true }));
+        }
+    };
+    probed(&mut lab);
+    lab.observe_both("FIRST 1 (s1)");
+    lab.wait_ms(50);
+    let text = lab.model.shared.journal.written();
+    // What p says at the first samples after it: nothing came for 20 s, and a commit waited all that time; then s2 is gone.
+    let silent = |age_us: i64, standbys: &[(&str, &str, u64)]| {
+        let mut sample = primary("FIRST 1 (s1)", standbys, 1);
+        sample.wal = Lsn(200);
+        for row in &mut sample.senders {
+            (row.write, row.reply_age_us) = (Some(Lsn(100)), Some(age_us));
+        }
+        sample
+    };
+    lab.at += 20_000_000;
+    lab.msg(Msg::Stalled(20_000));
+    let both = [("s1", "sync", 100), ("s2", "potential", 100)];
+    lab.observe("p", silent(20_100_000, &both));
+    assert!(
+        lab.model.first().replication_status().iter().all(|status| matches!(status.link, LinkStatus::Connected(_))),
+        "{:?}",
+        lab.model.first().replication_status()
+    );
+    lab.wait_ms(100);
+    lab.observe("p", silent(20_200_000, &both[..1]));
+    for _ in 0..20 {
+        probed(&mut lab);
+        lab.wait_ms(100);
+    }
+    let reported: Vec<&str> = lab.model.shared.journal.since(text).map(|e| e.text.as_str()).collect();
+    let own = "replab stood still for 20 s. Meanwhile it looked at no node";
+    assert!(reported.len() == 1 && reported[0].starts_with(own), "{reported:#?}");
+    assert!(lab.model.first().handovers.is_empty() && lab.model.first().countdowns().is_empty());
+    // Problems that persist are reported.
+    lab.wait_ms(2_000);
+    lab.observe("p", silent(24_300_000, &both[..1]));
+    for part in ["s1 has not answered p", "s2 is not connected to p any more", "1 commit waits for"] {
+        assert!(lab.logged(part), "{part}");
+    }
+}

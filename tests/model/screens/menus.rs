@@ -1,0 +1,208 @@
+//! Lists, windows and the start screen.
+
+use super::{both, picture, press, text, view, with};
+use crate::support::models::name;
+use replab::keys::{Intent, Key, KeyInput};
+use replab::model::Lab;
+use replab::model::commands::Command;
+use replab::model::lab::journal::Tone;
+use replab::ui;
+use replab::ui::bindings::TABLE;
+use replab::ui::start_menu::{MenuEntry, MenuTarget, StartIntent, StartMenu};
+use replab::ui::view::{Panel, View};
+use replab::ui::windows::command::CommandWindow;
+use replab::ui::windows::command_list::CommandList;
+use replab::ui::windows::confirm::{ConfirmWindow, Confirmation};
+use replab::ui::windows::contents::ContentsWindow;
+use replab::ui::windows::files::FilesWindow;
+use replab::ui::windows::follow::FollowWindow;
+use replab::ui::windows::help::HelpWindow;
+use replab::ui::windows::input_line::InputLine;
+use replab::ui::windows::link::LinkWindow;
+use replab::ui::windows::logs::LogsWindow;
+use replab::ui::windows::rule::RuleWindow;
+use replab::ui::windows::sql::SqlWindow;
+use replab::ui::windows::steps::StepsWindow;
+use replab::ui::windows::writer::WriterWindow;
+
+use insta::assert_snapshot;
+use ratatui::Terminal;
+use ratatui::backend::TestBackend;
+
+/// The step list reveals no answers.
+#[test]
+fn the_list_of_steps_spoils_nothing() {
+    let at = |model: &Lab| picture(model, &with(ContentsWindow { selected: None }), (160, 45));
+    let mut model = crate::support::models::lesson();
+    model.shared.script.as_mut().unwrap().steps[2].name = "nothing returns any more".into();
+    let begun = at(&model);
+    assert!(!begun.contains("until something is seen") && begun.contains("Last."), "{begun}");
+    assert!(begun.contains("nothing returns any more"), "{begun}");
+    let script = model.shared.script.as_mut().unwrap();
+    (script.at, script.progress) = (0, replab::model::lessons::script::StepProgress::NotStarted);
+    script.results.clear();
+    let fresh = at(&model);
+    assert!(!fresh.contains("of what is seen then") && !fresh.contains("nothing returns any more"), "{fresh}");
+    let asks = at(&crate::support::models::lesson_asks());
+    assert!(asks.contains("ask    What will the commits do?") && asks.contains("answer to step 4"), "{asks}");
+    assert!(!asks.contains("hears nothing") && !asks.contains("Connected, but silent"), "{asks}");
+}
+
+/// Enter in the list goes to the step under the cursor, but not to the one where the lesson is.
+#[test]
+fn the_list_of_steps_leads_to_each() {
+    use replab::model::lab::messages::Playback;
+    let model = crate::support::models::lesson_asks();
+    let go = |keys: &[Key]| {
+        let mut view = with(ContentsWindow { selected: None });
+        keys.iter().flat_map(|key| press(&mut view, &model, *key)).collect::<Vec<_>>()
+    };
+    assert_eq!(go(&[Key::Enter]), []);
+    assert_eq!(
+        go(&[Key::Down, Key::Enter]),
+        [Intent::Play(Playback::Step(5))],
+        "a wait that is still to come isn't listed"
+    );
+    assert_eq!(go(&[Key::Home, Key::Enter]), [Intent::Play(Playback::Restart)]);
+    let over = crate::support::models::lesson_over();
+    let mut view = with(ContentsWindow { selected: Some(4) });
+    assert_eq!(press(&mut view, &over, Key::Enter), [Intent::Play(Playback::Step(4))]);
+}
+
+#[test]
+fn windows() {
+    let model = crate::support::models::frozen();
+    both("help", &model, &with(HelpWindow::new(TABLE)));
+    both("help_words", &model, &with(HelpWindow { shows_glossary: true, ..HelpWindow::new(TABLE) }));
+    both("help_found", &model, &with(HelpWindow { filter: InputLine::with("freeze"), ..HelpWindow::new(TABLE) }));
+    both("palette", &model, &with(CommandWindow { input: InputLine::with("fr"), selected: Some(0) }));
+    both("palette_why", &model, &with(CommandWindow::with("promote p")));
+    both("confirm", &model, &with(ConfirmWindow { question: Confirmation::Run(Command::RESET), choice: 1 }));
+    both(
+        "laggard",
+        &crate::support::models::laggard(),
+        &with(ConfirmWindow { question: Confirmation::Run("promote s1".parse().unwrap()), choice: 1 }),
+    );
+    both("large", &model, &View { large: true, ..view() });
+    both("large_asks", &crate::support::models::lesson_asks(), &View { large: true, ..view() });
+    both("quit", &model, &with(ConfirmWindow { question: Confirmation::Quit, choice: 0 }));
+    both("rule", &model, &with(RuleWindow::new(model.first())));
+    both("writer", &model, &with(WriterWindow { line: 1 }));
+    both("follow", &model, &with(FollowWindow { standby: name("s2"), choice: 1 }));
+    both(
+        "link",
+        &crate::support::models::links(),
+        &with(LinkWindow { list: CommandList { with: 0, line: 4 }, ..LinkWindow::new(name("s1")) }),
+    );
+    let mut beside = model.clone();
+    beside.shared.platform.sidecar_reason = Some("containers do not reach this host".to_owned());
+    both("link_beside", &beside, &with(LinkWindow::new(name("s1"))));
+    both("steps", &model, &with(StepsWindow { entry: 0, scroll: 0 }));
+    let files = FilesWindow { node: name("s1"), scroll: 0 };
+    both("files", &crate::support::models::with_files(model.clone()), &with(files));
+    let logs = LogsWindow { node: name("p"), filter: InputLine::default(), typing: false, up: 0 };
+    both("logs", &crate::support::models::with_logs(model.clone()), &with(logs));
+    both("sql", &model, &with(SqlWindow { input: InputLine::with("SELECT 1"), ..SqlWindow::new(name("s2")) }));
+}
+
+#[test]
+fn small_and_zoomed() {
+    assert_snapshot!("too_small", picture(&crate::support::models::frozen(), &view(), (48, 10)));
+    assert_snapshot!("narrow", picture(&crate::support::models::frozen(), &view(), (62, 18)));
+    for panel in [Panel::Replication, Panel::Latency, Panel::Journal] {
+        let view = View { zoom: true, focus: panel, ..view() };
+        assert_snapshot!(format!("zoom_{panel:?}"), picture(&crate::support::models::frozen(), &view, (100, 30)));
+    }
+}
+
+fn menu() -> StartMenu {
+    let entry = |opens, group: &str, number, title: &str, line: &str| MenuEntry {
+        target: opens,
+        group: group.into(),
+        number,
+        title: title.into(),
+        line: line.into(),
+        minutes: number.map(|n| n + 5),
+        done: number == Some(1),
+    };
+    StartMenu {
+        entries: vec![
+            entry(MenuTarget::Sandbox, "Sandbox", None, "A primary and two standbys", "writes flow; break what you like"),
+            entry(
+                MenuTarget::Lesson("01".into()),
+                "Basics",
+                Some(1),
+                "First steps",
+                "a write travels: sent, write, flush, replay",
+            ),
+            entry(
+                MenuTarget::Lesson("03".into()),
+                "Basics",
+                Some(3),
+                "Read replicas",
+                "a standby may be stale; how stale, measured",
+            ),
+            entry(
+                MenuTarget::Lesson("10".into()),
+                "Asynchronous and synchronous",
+                Some(10),
+                "Freeze is not crash",
+                "a frozen standby blocks commits until the primary gives up on it",
+            ),
+            entry(
+                MenuTarget::Leftovers,
+                "Left by earlier labs",
+                None,
+                "lab ab12cd34, 3 containers",
+                "its replab is gone; Enter removes it",
+            ),
+        ],
+        selected: 2,
+        notes: vec![(
+            Tone::Warn,
+            "no Docker engine answers: labs run as local processes. `replab doctor` says more".into(),
+        )],
+        machine: "PostgreSQL 18.6 · docker · postgres:18".into(),
+        typed: String::new(),
+    }
+}
+
+#[test]
+fn the_start_screen() {
+    for size in crate::readable::SIZES {
+        let mut terminal = Terminal::new(TestBackend::new(size.0, size.1)).unwrap();
+        terminal.draw(|frame| ui::start_menu::render(frame, &menu(), &view())).unwrap();
+        assert_snapshot!(format!("start_{}x{}", size.0, size.1), text(terminal.backend().buffer()));
+    }
+    let mut menu = menu();
+    let press = |menu: &mut StartMenu, key| menu.key((80, 24), &KeyInput::Key(key));
+    assert_eq!(press(&mut menu, Key::Home), None);
+    assert_eq!(press(&mut menu, Key::Enter), Some(StartIntent::Open(MenuTarget::Sandbox)));
+    for (keys, picked) in [("10", 3), ("3", 2), ("01", 1), ("7", 1), ("03", 2)] {
+        keys.chars().for_each(|key| drop(press(&mut menu, Key::Char(key))));
+        assert_eq!(menu.selected, picked, "{keys}");
+        press(&mut menu, Key::Other);
+    }
+    assert_eq!(press(&mut menu, Key::Char('q')), Some(StartIntent::Quit));
+    assert_eq!(press(&mut menu, Key::Esc), None, "that leaves windows, not the program");
+    assert_eq!(press(&mut menu, Key::Char('?')), Some(StartIntent::Help));
+    let mut terminal = Terminal::new(TestBackend::new(80, 24)).unwrap();
+    terminal.draw(|frame| ui::start_menu::render(frame, &menu, &with(HelpWindow::new(TABLE)))).unwrap();
+    assert_snapshot!("start_help_80x24", text(terminal.backend().buffer()));
+}
+
+/// The selected entry's description is fully visible at any length and width.
+#[test]
+fn the_picked_entry_is_explained_in_full() {
+    let mut menu = menu();
+    let long = "A standby that is frozen counts as connected, so commits wait for it until the primary gives up on it, \
+                a minute later: a killed one is replaced at once.";
+    for (picked, size) in (0..menu.entries.len()).flat_map(|n| [(80, 24), (120, 30), (160, 45)].map(|size| (n, size))) {
+        (menu.selected, menu.entries[picked].line) = (picked, long.to_owned());
+        let mut terminal = Terminal::new(TestBackend::new(size.0, size.1)).unwrap();
+        terminal.draw(|frame| ui::start_menu::render(frame, &menu, &view())).unwrap();
+        let shown = text(terminal.backend().buffer());
+        let words: Vec<&str> = shown.split_whitespace().collect();
+        assert!(words.join(" ").contains(long), "{size:?}\n{shown}");
+    }
+}

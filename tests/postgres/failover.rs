@@ -1,0 +1,334 @@
+//! Switchover, failover, rejoin and split brain on real PostgreSQL. The lab's reports are confirmed by plain SQL.
+
+mod standbys;
+mod connection_limit;
+mod histories;
+mod rejoin;
+mod switchovers;
+
+use std::time::Duration;
+
+use crate::support::harness::{Harness, name};
+use replab::model::commands::Rate;
+use replab::model::failover::handover::Handover;
+use replab::model::failover::lineage::{Rejoined, RejoinedBy};
+use replab::model::lab::messages::WriterPlan;
+use replab::model::nodes::sample::{NodeState, Role};
+use replab::model::work::ledger::count;
+use replab::model::{Lsn, Model};
+use replab::runtime::Runtime;
+
+fn steady() -> WriterPlan {
+    WriterPlan { clients: 4, rate: Rate::PerSecond(200), ..WriterPlan::default() }
+}
+
+everywhere! { steady();
+    failover_by_hand_and_by_itself
+    ;
+    an_election_waits_for_enough_answers
+    silent_and_cut_off_primaries
+    a_timeline_is_known_when_the_stream_has_ended
+    without_fencing_two_primaries_remain
+    a_loss_that_is_allowed_is_taken
+}
+
+const ROWS: &str = "SELECT count(*) FROM replab.writes";
+
+fn sender(standby: &str) -> String {
+    format!("SELECT state FROM pg_stat_replication WHERE application_name = '{standby}'")
+}
+
+fn acked(m: Model) -> u64 {
+    m.ledger.counts().acked
+}
+
+async fn wait_for_writes<R: Runtime>(harness: &mut Harness<R>, more: u64) {
+    let before = acked(harness.model());
+    harness.until_true("acknowledged writes", |m| acked(m) >= before + more).await;
+}
+
+async fn quiesce<R: Runtime>(harness: &mut Harness<R>) {
+    harness.quiesce_writer().await;
+}
+
+/// Waits until a standby has received all that its upstream has.
+async fn catch_up<R: Runtime>(harness: &mut Harness<R>, upstream: &str, standby: &str) {
+    let end = harness.psql(upstream, "SELECT pg_current_wal_flush_lsn()").await;
+    harness.until_psql(standby, &format!("SELECT pg_last_wal_receive_lsn() >= '{end}'"), "t").await;
+}
+
+/// The rows are read and evaluated: how many acknowledged writes are lost.
+async fn lost<R: Runtime>(harness: &mut Harness<R>) -> u64 {
+    quiesce(harness).await;
+    harness.command("verify").await;
+    let verification = harness.model().verification.clone().unwrap();
+    assert_eq!(verification.verdict.word(), "sound", "{:?}\n{}", verification.verdict, harness.journal());
+    harness.command("resume").await;
+    verification.lost
+}
+
+async fn assert_refused<R: Runtime>(harness: &mut Harness<R>, command: &str, part: &str) {
+    let why = harness.try_command(command).await.expect_err(command);
+    assert!(why.contains(part), "{command}: {why}");
+}
+
+async fn assert_standby_of<R: Runtime>(harness: &mut Harness<R>, standby: &str, upstream: &str) {
+    assert_eq!(harness.psql(standby, "SELECT pg_is_in_recovery()").await, "t");
+    harness.until_psql(upstream, &sender(standby), "streaming").await;
+    assert_eq!(harness.psql(standby, "SHOW cluster_name").await, standby);
+    assert_eq!(harness.psql(standby, "SHOW primary_slot_name").await, standby);
+}
+
+async fn until_logged<R: Runtime>(harness: &mut Harness<R>, part: &str) {
+    harness.until_true(part, |m| m.shared.journal.entries().any(|e| e.text.contains(part))).await;
+}
+
+fn last_handover(m: Model<'_>) -> &Handover {
+    m.group.handovers.last().unwrap()
+}
+
+fn last_rejoin(m: Model<'_>) -> &Rejoined {
+    &m.group.rejoins.last().unwrap().2
+}
+
+/// Asserts that all phases of the last handover are timed and add up.
+async fn check_timings<R: Runtime>(harness: &mut Harness<R>) -> f64 {
+    harness.until_true("the figures", |m| last_handover(m).reported).await;
+    let split = last_handover(harness.model()).phase_times();
+    let parts = [split.detection_ms, split.election_ms, split.promotion_ms, split.first_ack_ms];
+    let sum: f64 = parts.iter().map(|p| p.expect("every part is known")).sum();
+    let rto = split.rto_ms.unwrap();
+    println!("{}", last_handover(harness.model()).summary().unwrap());
+    assert!((sum - rto).abs() < 0.01, "{split:?}");
+    rto
+}
+
+async fn assert_rejoined<R: Runtime>(harness: &mut Harness<R>, standby: &str) {
+    assert_standby_of(harness, standby, "s1").await;
+    quiesce(harness).await;
+    let rows = harness.psql("s1", ROWS).await;
+    harness.until_psql(standby, ROWS, &rows).await;
+    harness.command("resume").await;
+}
+
+/// Where the last line of a history file says that its timeline forked off: 19 fills a position with zeros, 18 doesn't.
+fn fork_in(history: &str) -> Option<Lsn> {
+    history.trim().lines().last()?.split('\t').nth(1)?.parse().ok()
+}
+
+async fn failover_by_hand_and_by_itself<R: Runtime>(mut harness: Harness<R>) {
+    wait_for_writes(&mut harness, 100).await;
+    harness.command("kill p").await;
+    harness.command("failover").await;
+    check_timings(&mut harness).await;
+    let first = harness.model().primary.clone().unwrap();
+    assert_ne!(first, name("p"));
+    harness.command("rejoin p").await;
+    harness.command("auto-failover on timeout 1s").await;
+    let fresh = |m: Model| first_probe(m, first.as_str());
+    harness.until_true("the first probes", fresh).await;
+    wait_for_writes(&mut harness, 100).await;
+    harness.command(&format!("kill {first}")).await;
+    let next = |m: Model| m.handovers.len() == 2 && last_handover(m).reported;
+    harness.until_true("another primary", next).await;
+    let rto = check_timings(&mut harness).await;
+    assert!(last_handover(harness.model()).exact);
+    let detection = last_handover(harness.model()).phase_times().detection_ms.unwrap();
+    assert!(detection < 1_000.0, "a refused connection is death at once, and it took {detection} ms");
+    assert!(rto < 5_000.0, "{rto}");
+    wait_for_writes(&mut harness, 100).await;
+    let primary = harness.model().primary.clone().unwrap();
+    assert_eq!(harness.psql(primary.as_str(), "SELECT pg_is_in_recovery()").await, "f");
+    harness.command("auto-failover off").await;
+    assert_refused(&mut harness, "auto-failover off", "off already").await;
+    harness.command(&format!("rejoin {first}")).await;
+    assert_standby_of(&mut harness, first.as_str(), primary.as_str()).await;
+    harness.close().await;
+}
+
+fn first_probe(m: Model, node: &str) -> bool {
+    m.detector.last_good(&name(node)).is_some()
+}
+
+async fn an_election_waits_for_enough_answers<R: Runtime>(mut harness: Harness<R>) {
+    harness.command("sync any 1 (s1, s2)").await;
+    wait_for_writes(&mut harness, 100).await;
+    harness.command("stop s1").await;
+    wait_for_writes(&mut harness, 100).await;
+    // A primary that may still be running isn't fenced for an election that fails.
+    harness.command("freeze p").await;
+    assert_refused(&mut harness, "failover", "s1 is missing").await;
+    assert_eq!(harness.model().node(&name("p")).unwrap().state, NodeState::Frozen);
+    harness.command("thaw p").await;
+    wait_for_writes(&mut harness, 100).await;
+    assert_eq!(harness.psql("p", "SELECT pg_is_in_recovery()").await, "f");
+    harness.command("kill p").await;
+    assert_refused(&mut harness, "failover", "s1 is missing").await;
+    harness.command("auto-failover on timeout 500ms").await;
+    harness.command("start p").await;
+    harness.until_true("the first probe", |m| first_probe(m, "p")).await;
+    wait_for_writes(&mut harness, 100).await;
+    harness.command("kill p").await;
+    harness.until_true("a waiting election", |m| m.handover().is_some_and(|h| h.waits_for == ["s1"])).await;
+    assert_eq!(harness.psql("s2", "SELECT pg_is_in_recovery()").await, "t", "nobody is promoted meanwhile");
+    // A primary that returns meanwhile isn't killed, and remains the primary.
+    harness.command("start p").await;
+    until_logged(&mut harness, "p is back: no failover").await;
+    harness.until_true("the first probe", |m| first_probe(m, "p")).await;
+    wait_for_writes(&mut harness, 100).await;
+    harness.command("kill p").await;
+    harness.until_true("another waiting election", |m| m.handover().is_some_and(|h| h.waits_for == ["s1"])).await;
+    harness.command("start s1").await;
+    harness.until_true("another primary", |m| m.primary == Some(name("s2"))).await;
+    check_timings(&mut harness).await;
+    assert_eq!(harness.psql("s2", "SHOW synchronous_standby_names").await, "ANY 1 (s1)");
+    wait_for_writes(&mut harness, 100).await;
+    assert_eq!(lost(&mut harness).await, 0);
+    harness.command("stop s1").await;
+    harness.command("auto-failover off").await;
+    harness.command("kill s2").await;
+    assert_refused(&mut harness, "failover", "nobody to fail over to").await;
+    harness.close().await;
+}
+
+async fn silent_and_cut_off_primaries<R: Runtime>(mut harness: Harness<R>) {
+    harness.command("auto-failover on timeout 1s").await;
+    harness.until_true("the first probes", |m| ["p", "s1", "s2"].iter().all(|n| first_probe(m, n))).await;
+    wait_for_writes(&mut harness, 100).await;
+    harness.command("freeze p").await;
+    harness.until_true("another primary", |m| m.handovers.len() == 1 && last_handover(m).reported).await;
+    let rto = check_timings(&mut harness).await;
+    // Silence is counted from the last good answer, up to a probe (100 ms) before the fault.
+    assert!((850.0..5_000.0).contains(&rto), "{rto}");
+    let down = |m: Model| matches!(m.node(&name("p")).unwrap().state, NodeState::Exited(_));
+    harness.until_true("p to be fenced", down).await;
+    let now = harness.model().primary.clone().unwrap();
+    let other = if now == name("s1") { "s2" } else { "s1" };
+    harness.command("rejoin p").await;
+    harness.until_true("its probe", |m| first_probe(m, now.as_str()) && first_probe(m, "p")).await;
+    harness.command(&format!("cut {now} p")).await;
+    harness.command(&format!("cut {now} {other}")).await;
+    harness.until_true("a third primary", |m| m.handovers.len() == 2 && last_handover(m).reported).await;
+    check_timings(&mut harness).await;
+    let is_primary = |m: Model| m.primary_node().is_some_and(|n| n.role() == Some(Role::Primary) && n.answers());
+    harness.until_true("it to answer", is_primary).await;
+    wait_for_writes(&mut harness, 100).await;
+    let lost = lost(&mut harness).await;
+    harness.command("heal").await;
+    harness.command(&format!("rejoin {now}")).await;
+    let only = harness.model().rejoins.iter().map(|(_, _, how)| count(how.only.as_ref().unwrap())).sum::<u64>();
+    assert!(only >= lost, "{lost} lost, and only {only} were stranded where the primaries had been");
+    tokio::time::timeout(Duration::from_mins(1), harness.close()).await.unwrap();
+}
+
+/// The control file of a standby that followed a new primary still names the old timeline, and nobody streams to it any more: an
+/// election must not take it for one that stayed behind.
+async fn a_timeline_is_known_when_the_stream_has_ended<R: Runtime>(mut harness: Harness<R>) {
+    wait_for_writes(&mut harness, 50).await;
+    harness.command("switchover s1").await;
+    wait_for_writes(&mut harness, 50).await;
+    let control = "SELECT timeline_id FROM pg_control_checkpoint()";
+    let behind = harness.psql("s2", control).await;
+    assert_eq!(behind, "1", "the fact that this test stands on");
+    let timeline = |m: Model| m.node(&name("s2")).unwrap().sample.as_ref().unwrap().timeline;
+    harness.until_true("timeline 2", |m| timeline(m) == 2).await;
+    harness.command("kill s1").await;
+    harness.until_psql("s2", "SELECT count(*) FROM pg_stat_wal_receiver", "0").await;
+    let seen = |m: Model| m.node(&name("s2")).unwrap().sample.as_ref().is_some_and(|s| s.receiver.is_none());
+    harness.until_true("a look without a stream", seen).await;
+    assert_eq!(timeline(harness.model()), 2, "{}", harness.journal());
+    // After a restart only its files identify the timeline.
+    harness.command("stop s2").await;
+    harness.command("start s2").await;
+    harness.until_true("a look", seen).await;
+    assert_eq!(timeline(harness.model()), 2, "{}", harness.journal());
+    harness.close().await;
+}
+
+/// p is cut off from both standbys and its clients stay with it: replaced and not fenced, it continues acknowledging.
+async fn without_fencing_two_primaries_remain<R: Runtime>(mut harness: Harness<R>) {
+    harness.command("target p").await;
+    harness.command("auto-failover on timeout 1s no-fence").await;
+    harness.until_true("the first probes", |m| ["p", "s1", "s2"].iter().all(|n| first_probe(m, n))).await;
+    wait_for_writes(&mut harness, 100).await;
+    harness.command("cut p | s1 s2").await;
+    harness.until_true("another primary", |m| m.handovers.len() == 1 && m.handover().is_none()).await;
+    assert_eq!(last_handover(harness.model()).failed, None, "{}", harness.journal());
+    let now = harness.model().primary.clone().unwrap();
+    assert_ne!(now, name("p"));
+    until_logged(&mut harness, &format!("p is a primary too, beside {now}")).await;
+    for node in ["p", now.as_str()] {
+        assert_eq!(harness.psql(node, "SELECT pg_is_in_recovery()").await, "f");
+    }
+    wait_for_writes(&mut harness, 200).await;
+    harness.command("auto-failover off").await;
+    harness.command("target primary").await;
+    wait_for_writes(&mut harness, 200).await;
+    let lost = lost(&mut harness).await;
+    quiesce(&mut harness).await;
+    harness.command("verify").await;
+    let evaluated = harness.model().verification.clone().unwrap();
+    let (theirs, ours) = (&evaluated.sides[&name("p")], &evaluated.sides[&now]);
+    // A few of those counted above were in flight to p when the writer moved.
+    assert!(theirs.acked_only >= 150 && ours.acked_only >= 150, "{theirs:?} {ours:?}");
+    assert_eq!((lost, evaluated.lost), (theirs.acked_only, theirs.acked_only));
+    until_logged(&mut harness, &format!("Keep {now}: {lost} of p")).await;
+    let (p, new): (u64, u64) =
+        (harness.psql("p", ROWS).await.parse().unwrap(), harness.psql(now.as_str(), ROWS).await.parse().unwrap());
+    assert_eq!(p - count(&theirs.only), new - count(&ours.only), "the rest both have");
+    for command in ["fence p", "heal", "rejoin p", "resume"] {
+        harness.command(command).await;
+    }
+    assert_eq!(last_rejoin(harness.model()).only.as_ref().map(count), Ok(count(&theirs.only)));
+    harness.close().await;
+}
+
+/// ANY 1: all was acknowledged by s1 alone, and s1 is away. s2 takes over only when data loss is allowed.
+async fn allowed_loss_lets_the_election_proceed<R: Runtime>(mut harness: Harness<R>) {
+    harness.command("sync any 1 (s1, s2)").await;
+    wait_for_writes(&mut harness, 100).await;
+    harness.command("cut p s2").await;
+    wait_for_writes(&mut harness, 200).await;
+    quiesce(&mut harness).await;
+    let all: u64 = harness.psql("p", ROWS).await.parse().unwrap();
+    harness.command("stop s1").await;
+    harness.command("kill p").await;
+    assert_refused(&mut harness, "failover", "s1 is missing. `failover allow-loss` goes on without").await;
+    harness.command("start p").await;
+    // Automatic failover also waits until loss is allowed.
+    harness.command("auto-failover on timeout 500ms").await;
+    harness.until_true("the first probe", |m| first_probe(m, "p")).await;
+    harness.command("kill p").await;
+    until_logged(&mut harness, "could be lost (`failover allow-loss` goes on without them)").await;
+    harness.command("failover allow-loss").await;
+    harness.until_true("s2 to take over", |m| m.primary == Some(name("s2")) && m.handover().is_none()).await;
+    harness.command("auto-failover off").await;
+    until_logged(&mut harness, "acknowledged writes may be lost: only 1 of the 2 required standbys answered").await;
+    let kept: u64 = harness.psql("s2", ROWS).await.parse().unwrap();
+    let lost = lost(&mut harness).await;
+    assert!(lost >= 150 && lost == all - kept, "{lost} lost, {all} there were, {kept} are left");
+    until_logged(&mut harness, "No promise was broken: none covered that election (only 1 of the 2 required standbys answered")
+        .await;
+    // s1 returns with all of them: it is repointed, and can't follow.
+    until_logged(&mut harness, "s1 still follows p (it is down); it is told to follow s2").await;
+    harness.command("start s1").await;
+    until_logged(&mut harness, "s1 is back and still follows p").await;
+    until_logged(&mut harness, "s1 can't follow s2").await;
+    harness.command("rejoin s1").await;
+    assert_eq!(last_rejoin(harness.model()).method, RejoinedBy::Rewound);
+    assert_standby_of(&mut harness, "s1", "s2").await;
+    later_guarantee_is_enforced(&mut harness, "s2").await;
+    harness.close().await;
+}
+
+/// Deleting a guaranteed row outside the lab fails the verdict, whatever election came before.
+async fn later_guarantee_is_enforced<R: Runtime>(harness: &mut Harness<R>, primary: &str) {
+    wait_for_writes(harness, 50).await;
+    let some = |m: Model| m.ledger.guaranteed.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));
+    let (client, seq) = harness.until("a promised write", some).await;
+    quiesce(harness).await;
+    harness.psql(primary, &format!("DELETE FROM replab.writes WHERE client = {client} AND seq = {seq}")).await;
+    harness.command("verify").await;
+    let evaluated = harness.model().verification.clone().unwrap();
+    assert_eq!(evaluated.findings(), ["1 lost write was promised by the synchronous rule in force"]);
+}

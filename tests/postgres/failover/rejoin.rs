@@ -1,0 +1,149 @@
+//! How an old primary rejoins.
+
+use super::{ROWS, assert_rejoined, fork_in, last_rejoin, lost, assert_refused, quiesce, steady, wait_for_writes};
+use crate::support::harness::{Harness, name};
+use replab::model::Model;
+use replab::model::commands::Origin;
+use replab::model::failover::lineage::RejoinedBy;
+use replab::model::work::ledger::count;
+use replab::runtime::{NodePath, Runtime};
+
+everywhere! { steady();
+    ;
+    the_old_primary_is_rewound
+    what_a_rewind_cannot_mend_is_rebuilt
+}
+
+/// p is cut off with writes of its own, dies, and s1 takes its place; how many rows only p has.
+async fn diverged<R: Runtime>(harness: &mut Harness<R>) -> u64 {
+    wait_for_writes(harness, 100).await;
+    // In this order, so that s1 has all that s2 has.
+    harness.command("cut p s2").await;
+    harness.command("cut p s1").await;
+    wait_for_writes(harness, 300).await;
+    quiesce(harness).await;
+    let all: u64 = harness.psql("p", ROWS).await.parse().unwrap();
+    harness.command("kill p").await;
+    harness.command("promote s1").await;
+    let only = all - harness.psql("s1", ROWS).await.parse::<u64>().unwrap();
+    assert!(only >= 200, "{only}");
+    harness.command("follow all s1").await;
+    harness.command("resume").await;
+    wait_for_writes(harness, 100).await;
+    only
+}
+
+/// Runs `rejoin p` and checks that stranded writes are reported before pg_rewind has discarded them.
+async fn rejoin_reports_first<R: Runtime>(harness: &mut Harness<R>, only: u64) {
+    let finding = format!("{only} rows of the writer are only on p: stranded (");
+    let at = |m: Model, part: &str| m.shared.journal.entries().find(|e| e.text.contains(part)).map(|e| e.at);
+    harness.session.submit("rejoin p".parse().unwrap(), Origin::User);
+    let phase = |m: Model| m.node(&name("p")).unwrap().phase.clone();
+    let phase = harness.until("the finding", |m| at(m, &finding).map(|_| phase(m))).await;
+    assert!(["counting, cut off", "pg_rewind"].map(str::to_owned).map(Some).contains(&phase), "{phase:?}");
+    assert!(harness.model().rejoins.is_empty());
+    harness.until_true("the end of it", |m| m.shared.ops.is_empty()).await;
+    let text = harness.journal();
+    assert!(text.contains(&format!("{only} of them acknowledged")), "{text}");
+    assert!(at(harness.model(), &finding) < at(harness.model(), "are thrown away"), "{text}");
+}
+
+async fn the_old_primary_is_rewound<R: Runtime>(mut harness: Harness<R>) {
+    harness.command("set work_mem 7MB on p").await;
+    let only = diverged(&mut harness).await;
+    assert_refused(&mut harness, "rejoin p", "`heal p s1` first").await;
+    harness.command("heal").await;
+    rejoin_reports_first(&mut harness, only).await;
+    let found = last_rejoin(harness.model()).clone();
+    assert_eq!((found.method, found.fallback_reason, found.only.as_ref().map(count)), (RejoinedBy::Rewound, None, Ok(only)));
+    let acknowledged = replab::model::work::ledger::and(&found.only.unwrap(), &harness.model().ledger.acked);
+    assert_eq!(count(&acknowledged), only, "they were all acknowledged");
+    let fork = harness.psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')").await;
+    assert_eq!(fork_in(&fork), found.fork, "{fork}");
+    assert!(found.end > found.fork);
+    assert_rejoined(&mut harness, "p").await;
+    assert_eq!(harness.psql("p", "SHOW work_mem").await, "7MB");
+    assert_eq!(
+        harness
+            .psql("p", "SELECT count(*) FROM pg_hba_file_rules WHERE database = '{replication}' AND type = 'host'")
+            .await,
+        "1"
+    );
+    assert_eq!(lost(&mut harness).await, only, "what was thrown away is lost");
+    // Nothing of its own: then it simply follows.
+    harness.command("kill p").await;
+    harness.command("rejoin p").await;
+    assert_eq!(last_rejoin(harness.model()).method, RejoinedBy::Straight);
+    assert_eq!(last_rejoin(harness.model()).only.as_ref().map(count), Ok(0));
+    assert_rejoined(&mut harness, "p").await;
+    harness.close().await;
+}
+
+async fn node_is_rebuilt_when_rewind_fails<R: Runtime>(mut harness: Harness<R>) {
+    harness.command("set work_mem 7MB on p").await;
+    diverged(&mut harness).await;
+    harness.command("heal").await;
+    // pg_rewind may list the source's files, and is refused when it wants to copy them: it fails half-way.
+    let function = "pg_catalog.pg_read_binary_file(text, bigint, bigint, boolean)";
+    let revoke = format!("REVOKE EXECUTE ON FUNCTION {function} FROM replab_repl");
+    harness.psql_in("postgres", "s1", &revoke, |_| ()).await.unwrap();
+    // Nor may a base backup be made: p is left as pg_rewind left it, and nothing else is said of it.
+    harness.psql("s1", "ALTER ROLE replab_repl NOREPLICATION").await;
+    assert_refused(&mut harness, "rejoin p", "pg_rewind was at the data of p before, so what p has now is not what it had")
+        .await;
+    harness.psql("s1", "ALTER ROLE replab_repl REPLICATION").await;
+    assert_refused(&mut harness, "rejoin p rewind", "pg_rewind broke off in it").await;
+    assert_refused(&mut harness, "rejoin p rewind", "`rejoin p rebuild` makes it anew").await;
+    let signal = NodePath::Data("standby.signal".to_owned());
+    let there = harness.session.context.runtime.read(&name("p"), &signal).await.unwrap();
+    assert!(there.is_some(), "started as it is, it must not be a primary");
+    // Whatever state is left, it must not start as a second primary.
+    harness.session.context.runtime.start(&name("p")).await.unwrap();
+    let log = |m: Model| m.node(&name("p")).unwrap().logs.iter().any(|l| l.line.text.contains("entering standby mode"));
+    harness.until_true("p to enter standby mode", log).await;
+    assert_ne!(harness.try_psql("p", "SELECT pg_is_in_recovery()").await.as_deref(), Ok("f"));
+    assert_eq!(harness.model().rivals().count(), 0);
+    harness.command("kill p").await;
+    harness.command("rejoin p").await;
+    let found = last_rejoin(harness.model()).clone();
+    assert_eq!(found.method, RejoinedBy::Rebuilt);
+    assert!(found.fallback_reason.unwrap().contains("pg_rewind broke off in it") && found.only.is_err());
+    assert_rejoined(&mut harness, "p").await;
+    assert_eq!(harness.psql("p", "SHOW work_mem").await, "7MB", "a copy of s1, with its own settings");
+    // A requested rebuild, with no writes of its own.
+    harness.command("kill p").await;
+    harness.command("rejoin p rebuild").await;
+    let found = last_rejoin(harness.model()).clone();
+    assert_eq!((found.method, found.only.as_ref().map(count)), (RejoinedBy::Rebuilt, Ok(0)));
+    assert_rejoined(&mut harness, "p").await;
+    assert_eq!(harness.psql("p", "SHOW work_mem").await, "7MB");
+    assert_ne!(harness.psql("s1", "SHOW work_mem").await, "7MB", "which s1 hasn't");
+    // A data directory that no server can run in: nothing can be counted, and it is rebuilt.
+    harness.command("stop p").await;
+    harness.empty_data("p").await;
+    assert_refused(&mut harness, "rejoin p rewind", "there is no database in it").await;
+    harness.command("rejoin p").await;
+    assert_eq!(last_rejoin(harness.model()).method, RejoinedBy::Rebuilt);
+    assert!(last_rejoin(harness.model()).only.is_err());
+    assert_rejoined(&mut harness, "p").await;
+    failed_base_backup_keeps_settings(&mut harness).await;
+    harness.close().await;
+}
+
+/// A base backup that s1 refuses costs p nothing: it has its data and settings, and can be started, as a standby.
+async fn failed_base_backup_keeps_settings<R: Runtime>(harness: &mut Harness<R>) {
+    harness.command("set work_mem 9MB on p").await;
+    harness.command("stop p").await;
+    harness.psql("s1", "ALTER ROLE replab_repl NOREPLICATION").await;
+    assert_refused(harness, "rejoin p rebuild", "pg_basebackup: ").await;
+    assert_refused(harness, "rejoin p rebuild", "p keeps the data that it had. p stays down").await;
+    harness.command("start p").await;
+    assert_eq!(harness.psql("p", "SELECT pg_is_in_recovery(), current_setting('work_mem')").await, "t|9MB");
+    harness.command("stop p").await;
+    harness.psql("s1", "ALTER ROLE replab_repl REPLICATION").await;
+    harness.command("rejoin p rebuild").await;
+    assert_eq!(last_rejoin(harness.model()).method, RejoinedBy::Rebuilt);
+    assert_rejoined(harness, "p").await;
+    assert_eq!(harness.psql("p", "SHOW work_mem").await, "9MB");
+    assert_ne!(harness.psql("s1", "SHOW work_mem").await, "9MB", "which s1 hasn't");
+}

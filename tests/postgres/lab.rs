@@ -1,0 +1,446 @@
+//! Every command of the lab on real PostgreSQL, its effect confirmed by plain SQL.
+
+mod locks;
+mod memory;
+mod writers;
+
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use crate::support::harness::{DEADLINE, Harness, name};
+use replab::model::Model;
+use replab::model::commands::{Origin, Rate};
+use replab::model::lab::messages::WriterPlan;
+use replab::model::nodes::sample::NodeState;
+use replab::model::nodes::sql_result::SessionState;
+use replab::model::nodes::topology::Topology;
+use replab::model::replication::status::LinkStatus;
+use replab::model::work::ledger::WriteIds;
+use replab::runtime::Runtime;
+
+const IDENTIFIER: &str = "SELECT system_identifier FROM pg_control_system()";
+
+const ROWS: &str = "SELECT count(*) FROM replab.writes";
+
+const WAITING: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+
+fn steady() -> WriterPlan {
+    WriterPlan { clients: 4, rate: Rate::PerSecond(200), ..WriterPlan::default() }
+}
+
+everywhere! { steady();
+    rules_and_commits_that_wait
+    nodes_come_and_go
+    links_and_faults
+    lag_is_what_a_row_probe_sees
+    ;
+    reset_brings_back_the_first_state
+}
+
+fn acked(m: Model) -> u64 {
+    m.ledger.counts().acked
+}
+
+fn link(m: Model, standby: &str) -> LinkStatus {
+    m.standby_status(m.node(&name(standby)).unwrap()).link
+}
+
+fn silent(m: Model, standby: &str) -> bool {
+    matches!(link(m, standby), LinkStatus::LastKnown { .. })
+}
+
+fn sender(standby: &str, column: &str) -> String {
+    format!("SELECT {column} FROM pg_stat_replication WHERE application_name = '{standby}'")
+}
+
+/// How old the newest visible row is when it becomes visible here, in microseconds: the middle one of what a loop in the server sees.
+const ROW_PROBE: &str = "\
+DO $$ DECLARE seen timestamptz; now_seen timestamptz; ages float8[] := '{}';
+BEGIN
+    SELECT coalesce(max(at), '-infinity') INTO seen FROM replab.writes;
+    FOR turn IN 1..600 LOOP
+        SELECT max(at) INTO now_seen FROM replab.writes;
+        IF now_seen > seen THEN
+            ages := ages || date_part('epoch', clock_timestamp() - now_seen);
+            seen := now_seen;
+        END IF;
+        PERFORM pg_sleep(0.002);
+    END LOOP;
+    PERFORM set_config('probe.age',
+        (SELECT (1e6 * percentile_cont(0.5) WITHIN GROUP (ORDER BY age))::bigint FROM unnest(ages) age)::text, false);
+END $$;
+SELECT current_setting('probe.age')";
+
+/// Behind by a known time, shown lag and a row probe agree within 10 % (or 2 ms); level, it is 0.
+async fn lag_matches_a_row_probe<R: Runtime>(mut harness: Harness<R>) {
+    let lag = |m: Model| m.standby_status(m.node(&name("s1")).unwrap()).lag_us;
+    // The heartbeat alone makes a lag too: the probe needs rows.
+    harness.until_true("writes", |m| acked(m) > 100).await;
+    harness.command("set recovery_min_apply_delay 400ms on s1").await;
+    harness.until_true("s1 to be behind", |m| lag(m).is_some_and(|us| us > 350_000)).await;
+    let mut shown = Vec::new();
+    let probed = harness.psql_while("s1", ROW_PROBE, |m| shown.extend(lag(m))).await.unwrap();
+    shown.sort_unstable();
+    let (shown, probed) = (shown[shown.len() / 2] as f64, probed.parse::<f64>().unwrap());
+    println!("lag shown {:.1} ms, a row probe sees {:.1} ms", shown / 1e3, probed / 1e3);
+    assert!((shown - probed).abs() <= (0.1 * probed).max(2_000.0), "shown {shown} us, probed {probed} us");
+    harness.command("set recovery_min_apply_delay default on s1").await;
+    harness.command("pause").await;
+    harness.until_true("nothing to be behind", |m| lag(m) == Some(0)).await;
+    let level = "SELECT pg_wal_lsn_diff(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) < 1000";
+    harness.until_psql("s1", level, "t").await;
+    harness.close().await;
+}
+
+async fn all_clients_wait<R: Runtime>(harness: &mut Harness<R>) {
+    harness.until_true("all clients to wait", |m| m.waiting().len() == 4).await;
+    harness.until_psql("p", WAITING, "4").await;
+}
+
+async fn no_commit_waits<R: Runtime>(harness: &mut Harness<R>) {
+    let before = acked(harness.model());
+    harness.until_true("acknowledged writes", |m| acked(m) > before + 20).await;
+}
+
+/// Pauses the writer and checks the table against the ledger. Returns the number of acknowledged writes.
+async fn quiesce<R: Runtime>(harness: &mut Harness<R>) -> u64 {
+    harness.quiesce_writer().await;
+    let end = Instant::now() + DEADLINE;
+    loop {
+        let there = harness.psql("p", ROWS).await;
+        let counts = harness.model().ledger.counts();
+        // What was cancelled or terminated while it waited is on the primary, too.
+        let written = counts.acked + counts.acked_with_warning + counts.unknown;
+        if (counts.pending, written.to_string()) == (0, there.clone()) {
+            return counts.acked;
+        }
+        assert!(Instant::now() < end, "{there} rows, and the books say {counts:?}");
+    }
+}
+
+/// Runs a command and waits for its effect. Returns the time from request to observation.
+async fn seen_after<R: Runtime>(harness: &mut Harness<R>, command: &str, seen: impl Fn(Model) -> bool) -> Duration {
+    let began = Instant::now();
+    harness.session.submit(command.parse().unwrap(), Origin::User);
+    harness.until_true(command, seen).await;
+    let took = began.elapsed();
+    println!("{command}: seen after {} ms", took.as_millis());
+    harness.until_true("its end", |m| m.shared.ops.is_empty()).await;
+    took
+}
+
+/// How many of these rows a node has.
+async fn rows_of<R: Runtime>(harness: &mut Harness<R>, node: &str, ids: &WriteIds) -> String {
+    let ranges = ids.iter().flat_map(|(client, set)| {
+        set.as_slice().iter().map(move |(first, last)| format!("client = {client} AND seq BETWEEN {first} AND {last}"))
+    });
+    let these = ranges.collect::<Vec<_>>().join(" OR ");
+    harness.psql(node, &format!("SELECT count(*) FROM replab.writes WHERE {these}")).await
+}
+
+/// The median, so that outliers don't decide.
+fn median(mut times: Vec<Duration>) -> Duration {
+    times.sort_unstable();
+    times[times.len() / 2]
+}
+
+/// Changes the rule so that commits which wait are let go; from the reload, as the server tells it, to the lab showing them released.
+async fn released_after<R: Runtime>(harness: &mut Harness<R>, command: &str) -> Duration {
+    let waited = acked(harness.model());
+    harness.session.submit(command.parse().unwrap(), Origin::User);
+    harness.until_true(command, |m| acked(m) >= waited + 4).await;
+    let shown = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+    harness.until_true("its end", |m| m.shared.ops.is_empty()).await;
+    // A new session reports when the server last read its configuration.
+    let reload = harness.psql("p", "SELECT (1e6 * date_part('epoch', pg_conf_load_time()))::bigint").await;
+    let took = shown.saturating_sub(Duration::from_micros(reload.parse().unwrap()));
+    println!("{command}: released {} ms after the reload", took.as_millis());
+    took
+}
+
+async fn rules_and_commits_that_wait<R: Runtime>(mut harness: Harness<R>) {
+    let (mut released, mut moved) = (Vec::new(), Vec::new());
+    for _ in 0..5 {
+        harness.command("sync first 1 (s1)").await;
+        assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, "FIRST 1 (s1)");
+        harness.until_psql("p", &sender("s1", "sync_state"), "sync").await;
+        harness.command("freeze s1").await;
+        all_clients_wait(&mut harness).await;
+        moved.push(released_after(&mut harness, "sync first 1 (s2)").await);
+        harness.command("sync first 1 (s1)").await;
+        all_clients_wait(&mut harness).await;
+        released.push(released_after(&mut harness, "sync off").await);
+        assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, "");
+        harness.command("thaw s1").await;
+        harness.until_psql("s1", "SELECT 1", "1").await;
+    }
+    println!("released after the reload: {released:?}; where the rule moved on: {moved:?}");
+    // The best shows what the lab can do, the median that this is no luck; a slow moment of the machine decides neither.
+    assert!(released.iter().min() < Some(&Duration::from_millis(50)), "released only after {released:?}");
+    assert!(
+        moved.iter().min() < Some(&Duration::from_millis(150)),
+        "released only after {moved:?}, where the rule moved on"
+    );
+    assert!(median(released) < Duration::from_millis(250) && median(moved) < Duration::from_millis(400));
+    cancelled_and_terminated(&mut harness).await;
+    rules_that_hang(&mut harness).await;
+    harness.command("sync any 1 (s1, s2)").await;
+    assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, "ANY 1 (s1, s2)");
+    harness.until_psql("p", &sender("s2", "sync_state"), "quorum").await;
+    harness.command("freeze s1").await;
+    no_commit_waits(&mut harness).await;
+    harness.close().await;
+}
+
+async fn cancelled_and_terminated<R: Runtime>(harness: &mut Harness<R>) {
+    harness.command("sync first 1 (s1)").await;
+    harness.command("freeze s1").await;
+    all_clients_wait(harness).await;
+    harness.command("cancel").await;
+    harness.until_true("acks with a warning", |m| m.ledger.counts().acked_with_warning >= 4).await;
+    let warned = harness.model().ledger.warned.clone();
+    assert_eq!(rows_of(harness, "p", &warned).await, harness.model().ledger.counts().acked_with_warning.to_string());
+    all_clients_wait(harness).await;
+    harness.command("terminate").await;
+    harness.until_true("unknown outcomes", |m| m.ledger.counts().unknown >= 4).await;
+    let unknown = harness.model().ledger.unknown.clone();
+    assert_eq!(rows_of(harness, "p", &unknown).await, harness.model().ledger.counts().unknown.to_string());
+    harness.command("thaw s1").await;
+    no_commit_waits(harness).await;
+}
+
+async fn rules_that_hang<R: Runtime>(harness: &mut Harness<R>) {
+    harness.command("sync first 1 (nobody)").await;
+    assert!(harness.journal().contains("no standby is called nobody"), "{}", harness.journal());
+    all_clients_wait(harness).await;
+    harness.command("sync first 1 (s1)").await;
+    harness.command("commit remote_apply").await;
+    no_commit_waits(harness).await;
+    harness.command("replay pause s1").await;
+    assert_eq!(harness.psql("s1", "SELECT pg_is_wal_replay_paused()").await, "t");
+    all_clients_wait(harness).await;
+    harness.command("replay resume s1").await;
+    assert_eq!(harness.psql("s1", "SELECT pg_is_wal_replay_paused()").await, "f");
+    no_commit_waits(harness).await;
+    // Under `on` a standby that doesn't replay holds nobody up, under `local` not even a frozen one. The writer rests
+    // meanwhile: a commit that began at the old level would wait for ever, as it should.
+    for (level, fault) in [("commit on", "replay pause s1"), ("commit local", "freeze s1")] {
+        harness.command(level).await;
+        quiesce(harness).await;
+        harness.command(fault).await;
+        harness.command("resume").await;
+        no_commit_waits(harness).await;
+        harness.command("heal").await;
+    }
+    harness.command("commit on").await;
+}
+
+async fn nodes_come_and_go<R: Runtime>(mut harness: Harness<R>) {
+    let slots = |node: &str| format!("SELECT count(*) FROM pg_replication_slots WHERE slot_name = '{node}'");
+    let ours = harness.psql("p", IDENTIFIER).await;
+    harness.command("add s3").await;
+    assert_eq!(harness.psql("p", &sender("s3", "state")).await, "streaming");
+    assert_eq!(
+        (harness.psql("s3", IDENTIFIER).await, harness.psql("p", &slots("s3")).await),
+        (ours.clone(), "1".to_owned())
+    );
+    // A base backup brings a label, which the server sets aside when it has begun; a copy of the template has none.
+    for (node, labels) in [("s1", "0"), ("s2", "0"), ("s3", "1")] {
+        let label = "SELECT count(*) FROM pg_ls_dir('.') AS file WHERE file = 'backup_label.old'";
+        assert_eq!(harness.psql(node, label).await, labels, "{node}");
+    }
+    harness.command("add x fresh").await;
+    assert_ne!(harness.psql("x", IDENTIFIER).await, ours);
+    assert_eq!(harness.psql("x", "SELECT pg_is_in_recovery()").await, "f");
+    harness.command("remove x").await;
+    harness.command("remove s3").await;
+    assert!(harness.model().node(&name("s3")).is_none());
+    harness.until_psql("p", &slots("s3"), "0").await;
+    harness.until_psql("p", &sender("s3", "count(*)"), "0").await;
+    harness.command("follow s2 s1").await;
+    harness.until_psql("s1", &sender("s2", "state"), "streaming").await;
+    harness.until_psql("p", &sender("s2", "count(*)"), "0").await;
+    assert_eq!(harness.psql("p", &slots("s2")).await, "0", "the old upstream keeps no WAL for it");
+    harness.command("stop s2").await;
+    assert!(matches!(harness.model().node(&name("s2")).unwrap().state, NodeState::Exited(_)));
+    assert!(harness.try_psql("s2", "SELECT 1").await.is_err());
+    harness.command("start s2").await;
+    harness.until_psql("s1", &sender("s2", "state"), "streaming").await;
+    passwords_stay_secret(&mut harness).await;
+    killed_and_promoted(&mut harness).await;
+    harness.close().await;
+}
+
+/// The words of every process of this machine, those in containers too.
+fn command_lines() -> Vec<(String, String)> {
+    let processes = std::fs::read_dir("/proc").unwrap().flatten().map(|entry| entry.path().join("cmdline"));
+    let words = |file: std::path::PathBuf| Some((file.display().to_string(), std::fs::read(file).ok()?));
+    processes.filter_map(words).map(|(what, bytes)| (what, String::from_utf8_lossy(&bytes).into_owned())).collect()
+}
+
+/// No password appears in engine metadata, command lines or a standby's connection string.
+async fn passwords_stay_secret<R: Runtime>(harness: &mut Harness<R>) {
+    let passwords = harness.session.context.passwords.clone();
+    let mut summary = command_lines();
+    assert!(summary.iter().any(|(_, words)| words.contains("postgres")), "the servers' words are among them");
+    for node in ["p", "s1", "s2"] {
+        let way = harness.psql(node, "SHOW primary_conninfo").await;
+        assert_eq!(way.contains("passfile="), node != "p", "{node}: {way}");
+        summary.push((format!("primary_conninfo of {node}"), way));
+        if let Some(inspected) = harness.inspected(node).await {
+            assert!(inspected.contains(&harness.model().shared.lab), "{inspected}");
+            summary.push((format!("inspect {node}"), inspected));
+        }
+    }
+    summary.push(("the journal".to_owned(), harness.journal()));
+    for secret in [&passwords.control, &passwords.writer, &passwords.lesson, &passwords.replication] {
+        assert!(secret.reveal().len() > 10);
+        let tellers = summary.iter().filter(|(_, text)| text.contains(secret.reveal()));
+        let tellers: Vec<&String> = tellers.map(|(what, _)| what).collect();
+        assert!(tellers.is_empty(), "a password is in {tellers:?}");
+    }
+}
+
+async fn killed_and_promoted<R: Runtime>(harness: &mut Harness<R>) {
+    let down = |m: Model| matches!(m.node(&name("s1")).unwrap().state, NodeState::Exited(_));
+    let (mut shown, limit) = (Duration::MAX, Duration::from_millis(250));
+    // A slow moment of the machine doesn't decide: the best of a few.
+    for _ in 0..6 {
+        shown = shown.min(seen_after(harness, "kill s1", down).await);
+        assert!(harness.try_psql("s1", "SELECT 1").await.is_err());
+        harness.command("start s1").await;
+        harness.until_psql("p", &sender("s1", "state"), "streaming").await;
+        if shown < limit {
+            break;
+        }
+    }
+    assert!(shown < limit, "shown as down only after {} ms", shown.as_millis());
+    harness.command("kill p").await;
+    harness.command("promote s1").await;
+    assert_eq!(harness.psql("s1", "SELECT pg_is_in_recovery()").await, "f");
+    assert_eq!(harness.psql("s1", "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 8, 1)").await, "2");
+    no_commit_waits(harness).await;
+    harness.until_psql("s1", &sender("s2", "state"), "streaming").await;
+    harness.until_psql("s2", "SELECT received_tli FROM pg_stat_wal_receiver", "2").await;
+}
+
+/// Checks the time from the fault until the lab marks the standby's metrics as stale.
+async fn marked_stale<R: Runtime>(harness: &mut Harness<R>, fault: &str, fix: &str, standby: &str) {
+    let mut fastest = Duration::MAX;
+    for _ in 0..3 {
+        fastest = fastest.min(seen_after(harness, fault, |m| silent(m, standby)).await);
+        assert_eq!(harness.psql("p", &sender(standby, "state")).await, "streaming", "PostgreSQL knows nothing yet");
+        harness.command(fix).await;
+        harness.until_true("fresh figures", |m| matches!(link(m, standby), LinkStatus::Connected(_))).await;
+    }
+    assert!(fastest < Duration::from_secs(1), "{fault}: called old only after {} ms", fastest.as_millis());
+}
+
+async fn links_and_faults<R: Runtime>(mut harness: Harness<R>) {
+    let rows = "SELECT count(*) FROM probe";
+    harness.command("sql p CREATE TABLE probe (id int PRIMARY KEY)").await;
+    harness.psql("p", "INSERT INTO probe VALUES (1)").await;
+    harness.until_psql("s1", rows, "1").await;
+    harness.command("cut p s1").await;
+    harness.psql("p", "INSERT INTO probe VALUES (2)").await;
+    harness.until_psql("s2", rows, "2").await;
+    harness.until_true("s1 to be silent", |m| silent(m, "s1")).await;
+    assert_eq!(harness.psql("s1", rows).await, "1", "the row must not get through a cut");
+    harness.command("heal p s1").await;
+    let took = harness.until_psql("s1", rows, "2").await;
+    println!("the row arrived {} ms after the heal", took.as_millis());
+    // Faults belong to pairs, whether there is a link now or not.
+    harness.command("cut s1 s2").await;
+    harness.command("heal s1 s2").await;
+    harness.until_true("s1 to stream", |m| matches!(link(m, "s1"), LinkStatus::Connected(_))).await;
+    marked_stale(&mut harness, "cut p s1", "heal", "s1").await;
+    marked_stale(&mut harness, "freeze s2", "thaw s2", "s2").await;
+    harness.command("freeze p").await;
+    assert!(harness.try_command("sync off").await.unwrap_err().contains("frozen"));
+    harness.command("thaw p").await;
+    no_commit_waits(&mut harness).await;
+    many_faults_at_once(&mut harness).await;
+    harness.close().await;
+}
+
+/// `heal` undoes all of them.
+async fn many_faults_at_once<R: Runtime>(harness: &mut Harness<R>) {
+    harness.command("replay pause s1").await;
+    harness.command("cut p s1").await;
+    harness.command("kill s2").await;
+    harness.command("heal").await;
+    assert!(harness.model().faults().is_empty(), "{:?}", harness.model().faults());
+    assert_eq!(harness.psql("s1", "SELECT pg_is_wal_replay_paused()").await, "f");
+    harness.psql("p", "INSERT INTO probe VALUES (3)").await;
+    for standby in ["s1", "s2"] {
+        harness.until_psql(standby, "SELECT count(*) FROM probe", "3").await;
+    }
+}
+
+async fn reset_restores_the_initial_state<R: Runtime>(mut harness: Harness<R>) {
+    let old = harness.psql("p", "SELECT pg_postmaster_start_time()").await;
+    for command in ["add s3", "sync first 1 (s1)", "sql p CREATE TABLE junk ()", "cut p s2", "kill s3", "kill p"] {
+        harness.command(command).await;
+    }
+    for command in ["clients 1", "commit local", "pause", "heartbeat off"] {
+        harness.command(command).await;
+    }
+    harness.command("promote s1").await;
+    let spoiled = harness.command("reset").await;
+    let first = harness.model().shared.bring_up_ms.unwrap();
+    let reported = harness.journal();
+    assert!(reported.contains("back in its first state after"), "{reported}");
+    assert!(!reported.contains("went down by itself"), "{reported}");
+    let names: Vec<String> = harness.model().nodes.iter().map(|n| n.name.to_string()).collect();
+    assert_eq!((names.join(" "), harness.model().primary.clone()), ("p s1 s2".to_owned(), Some(name("p"))));
+    assert!(harness.model().faults().is_empty());
+    assert!(harness.model().heartbeat);
+    let plan = WriterPlan { target: Some(name("p")), ..steady() };
+    assert_eq!(harness.model().writer.plan, plan, "the writer begins anew");
+    assert_ne!(harness.psql("p", "SELECT pg_postmaster_start_time()").await, old);
+    assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, "");
+    assert_eq!(harness.psql("p", "SELECT to_regclass('junk') IS NULL").await, "t");
+    let streaming = "SELECT string_agg(application_name, ' ' ORDER BY application_name) FROM pg_stat_replication WHERE state = 'streaming'";
+    harness.until_psql("p", streaming, "s1 s2").await;
+    no_commit_waits(&mut harness).await;
+    quiesce(&mut harness).await;
+    let tried: Vec<u32> = harness.model().ledger.tried.keys().copied().collect();
+    assert!(!tried.is_empty() && tried.iter().all(|c| *c <= steady().clients), "clients count from 1: {tried:?}");
+    harness.command("verify").await;
+    assert_eq!(harness.model().verification.clone().unwrap().verdict.word(), "sound");
+    // A reset costs no more than the corresponding startups. Both measurements include the machine's speed.
+    let again = harness.command("reset").await;
+    let up = harness.model().shared.bring_up_ms.unwrap();
+    println!("reset took {spoiled:?}, and {again:?} with nothing broken; {first} and {up} ms of that to come up again");
+    let close = [(spoiled, first), (again, up)].iter().any(|(took, up)| *took < Duration::from_millis(up * 3));
+    assert!(close, "reset took {spoiled:?}, and {again:?} again; coming up {first} and {up} ms");
+    harness.close().await;
+}
+
+/// A killed backend sends no message, the server's other backends get the reason if there is time, and a killed server isn't said to have
+/// terminated anything.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn session_end_reason_comes_from_the_server() {
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with(1), steady()).await else { return };
+    for session in ["a", "b"] {
+        harness.command(&format!("sql p:{session} SELECT pg_backend_pid()")).await;
+    }
+    let closed = |m: Model, session: &str| m.shared.sessions[&name(session)].state == SessionState::Closed;
+    let pid = harness.model().shared.sessions[&name("a")].result.as_ref().unwrap().rows[0][0].clone().unwrap();
+    harness.kill_process_of("p", pid.parse().unwrap()).await;
+    harness.until_true("both to be over", |m| closed(m, "a") && closed(m, "b")).await;
+    let text = harness.journal();
+    let gone = |session: &str| {
+        format!("the session {session} is gone: its connection to p ended without a word. A server process")
+    };
+    let warned =
+        "p has ended the session b: WARNING 57P02: terminating connection because of crash of another server process";
+    assert!(text.contains(&gone("a")), "{text}");
+    // A server that is exiting this fast may not send the message.
+    assert!(text.contains(warned) || text.contains(&gone("b")), "{text}");
+    harness.until_psql("p", "SELECT 1", "1").await;
+    harness.command("sql p:c SELECT 1").await;
+    harness.command("kill p").await;
+    harness.until_true("the third to be over", |m| closed(m, "c")).await;
+    assert!(!harness.journal().contains("has ended the session c"), "{}", harness.journal());
+    harness.close().await;
+}

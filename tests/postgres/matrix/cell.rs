@@ -1,0 +1,460 @@
+//! One fault in one mode, from a fresh lab to the verdict, with the assertions for each.
+
+use std::cell::RefCell;
+use std::collections::HashSet;
+use std::time::{Duration, Instant};
+
+use crate::support::env::Backend;
+use crate::support::harness::Harness;
+use crate::support::engine_proxy::EngineProxy;
+use replab::model::basics::terms::SyncState;
+use replab::model::commands::{Origin, Rate};
+use replab::model::lab::journal::{Tone, Actor};
+use replab::model::lab::messages::WriterPlan;
+use replab::model::lessons::condition::Condition;
+use replab::model::nodes::sample::Role;
+use replab::model::nodes::topology::Topology;
+use replab::model::replication::status::LinkStatus;
+use replab::model::work::ledger::{WriteIds, or};
+use replab::model::{Model, Stamp};
+use replab::runtime::Runtime;
+use serde::{Deserialize, Serialize};
+
+use super::faults::{MatrixFault, HEAL, Mode, Indication, Symptom, Injection, fault, mode};
+use super::page;
+
+const CLIENTS: u32 = 4;
+/// Sender and receiver timeouts of the lab: what a silent standby costs under FIRST.
+const TIMEOUT: &str = "3s";
+/// Clients are observed for this long, or until commits resume if they stall while the primary is healthy.
+const WINDOW: Duration = Duration::from_millis(1_500);
+/// But no longer than this.
+const MAX_WINDOW: Duration = Duration::from_secs(8);
+/// A gap in acknowledgements that machine load doesn't explain.
+const GAP_MS: u64 = 1_200;
+/// Recovery deadline on a busy machine, including a new base backup. The extended suite runs alone and allows [`RECOVERY_LIMIT_MS`].
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// What the extended suite allows.
+pub const RECOVERY_LIMIT_MS: u64 = 10_000;
+/// Timeout for a whole cell.
+const CELL_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The result of one fault in one mode.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Cell {
+    pub fault: String,
+    pub mode: String,
+    #[serde(rename = "ground")]
+pub backend: String,
+    #[serde(rename = "sight")]
+pub symptom: Symptom,
+    /// The longest time without an acknowledgement while the clients were watched.
+    pub silence_ms: u64,
+    /// Acknowledged in all.
+    pub acked: u64,
+    /// Writes without an answer.
+    pub unknown: u64,
+    /// Acknowledged and not on the primary afterwards: as the lab says, and as `psql` counts.
+    pub lost: u64,
+    /// The lab's messages before recovery, with numbers removed.
+    #[serde(rename = "said")]
+pub messages: Vec<String>,
+    /// From the fault to its being shown.
+    pub shown_ms: u64,
+    /// From the first recovery command to streaming standbys and acknowledged writes.
+    #[serde(rename = "mended_ms")]
+pub recovery_ms: u64,
+}
+
+pub fn backend_name(backend: Backend) -> String {
+    match backend {
+        Backend::Process => "processes".to_owned(),
+        Backend::Docker(major) => format!("docker-{major}"),
+    }
+}
+
+/// Plays one, on a lab of its own; None where this backend hasn't what the fault needs.
+pub async fn play(backend: Backend, fault_key: &str, mode_name: &str) -> Option<Cell> {
+    let mode = mode(mode_name);
+    let row = fault(fault_key, mode)?;
+    let topology = || {
+        let mut topology = if mode.has_masters() { Topology::with_primaries(3, 0) } else { Topology::primary_with(2) };
+        for setting in ["wal_sender_timeout", "wal_receiver_timeout"] {
+            topology.settings.insert(setting.to_owned(), TIMEOUT.to_owned());
+        }
+        if matches!(row.injection, Injection::Slot) {
+            let limits = [("wal_keep_size", "0"), ("max_slot_wal_keep_size", "16MB")];
+            topology.settings.extend(limits.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        }
+        topology
+    };
+    let writer = || WriterPlan { clients: CLIENTS, rate: Rate::PerSecond(200), ..WriterPlan::default() };
+    let mut on = CellRun { backend, row, mode, proxy: None, client: RefCell::default(), sessions: None };
+    match (backend, &row.injection) {
+        _ if !page::exists(backend, row, mode) => None,
+        (Backend::Process, _) => {
+            let harness = Harness::of_processes(topology(), writer()).await?;
+            Some(with_timeout(on.run(harness)).await)
+        }
+        (Backend::Docker(major), Injection::Engine) => {
+            let (harness, proxy) = Harness::in_docker_via_proxy(major, topology(), writer()).await?;
+            on.proxy = Some(proxy);
+            Some(with_timeout(on.run(harness)).await)
+        }
+        (Backend::Docker(major), _) => {
+            let harness = Harness::in_docker(major, topology(), writer()).await?;
+            Some(with_timeout(on.run(harness)).await)
+        }
+    }
+}
+
+async fn with_timeout(cell: impl Future<Output = Cell>) -> Cell {
+    tokio::time::timeout(CELL_TIMEOUT, cell).await.expect("something hangs")
+}
+
+/// A cell as it is played.
+struct CellRun {
+    backend: Backend,
+    row: &'static MatrixFault,
+    mode: &'static Mode,
+    proxy: Option<EngineProxy>,
+    client: RefCell<ClientObserver>,
+    /// The clients' sessions before a backend was killed.
+    sessions: Option<String>,
+}
+
+const SESSIONS: &str =
+    "SELECT string_agg(pid::text, ' ' ORDER BY pid) FROM pg_stat_activity WHERE application_name LIKE 'replab writer%'";
+
+impl CellRun {
+    async fn run<R: Runtime>(&mut self, mut harness: Harness<R>) -> Cell {
+        let mode = self.mode;
+        self.apply_mode(&mut harness, mode).await;
+        let began = harness.model().shared.now;
+        let shown_ms = self.inject(&mut harness).await;
+        let sight = self.watch(&mut harness).await;
+        let client = self.client.take();
+
+        let said = warnings_since(harness.model(), began);
+        let mended_ms = self.recover(&mut harness).await;
+        let lost =
+            if mode.has_masters() { self.verify_copies(&mut harness).await } else { self.verify(&mut harness, mode).await };
+        let counts = harness.model().ledger.counts();
+        let cell = Cell {
+            fault: self.row.key.to_owned(),
+            mode: mode.name.to_owned(),
+            backend: backend_name(self.backend),
+            symptom: sight,
+            silence_ms: client.silence_ms,
+            acked: counts.acked,
+            unknown: counts.unknown,
+            lost,
+            messages: said,
+            shown_ms,
+            recovery_ms: mended_ms,
+        };
+        println!("{cell:?}");
+        assert_eq!(sight, self.row.symptom(mode), "{}, {}: {cell:#?}", self.row.key, mode.name);
+        self.assert_messages(&cell, mode);
+        let is_logged = |group: Model| group.fault_log.iter().any(|span| span.from >= began);
+        assert!(harness.session.lab.iter().any(is_logged), "no fault for the report\n{}", harness.journal());
+        harness.close().await;
+        cell
+    }
+
+    /// Asserts that the required messages appeared, and that waiting commits are reported only where possible.
+    fn assert_messages(&self, cell: &Cell, mode: &Mode) {
+        let said = |words: &str| cell.messages.iter().any(|text| text.contains(words));
+        for words in self.row.says {
+            assert!(said(words), "{}, {}: \"{words}\" isn't said: {:#?}", cell.fault, mode.name, cell.messages);
+        }
+        assert!(!said("can't apply a change"), "no primary wrote what another can't have: {:#?}", cell.messages);
+        let waits = said("wait for a synchronous standby");
+        assert!(mode.guarantees || !waits, "{}, {}: {:#?}", cell.fault, mode.name, cell.messages);
+        // Of a primary that is frozen or away itself nothing can be known.
+        let known = self.row.mend == HEAL || self.row.loses;
+        let must = known && mode.guarantees && matches!(cell.symptom, Symptom::Waits | Symptom::Pauses);
+        assert!(waits || !must, "{}, {}: {:#?}", cell.fault, mode.name, cell.messages);
+    }
+
+    /// Applies the mode and waits until the lab is healthy.
+    async fn apply_mode<R: Runtime>(&self, harness: &mut Harness<R>, mode: &Mode) {
+        for command in mode.commands {
+            harness.command(command).await;
+        }
+        // The heartbeat must have come for a while before silence means anything.
+        harness.until_true("the heart to be warm", |m| m.shared.now.ms_since(m.heartbeat_since) > 1_600).await;
+        self.until_healthy(harness, mode.guarantees || mode.name == "local").await;
+    }
+
+    /// The node that the observed clients write to, and the node that receives those writes.
+    fn nodes(&self) -> [&'static str; 2] {
+        if self.mode.has_masters() { ["a", "b"] } else { ["p", "s1"] }
+    }
+
+    async fn until_healthy<R: Runtime>(&self, harness: &mut Harness<R>, counts: bool) {
+        if self.mode.has_masters() {
+            let flows = |m: Model| {
+                m.shared.subscription_status.len() == 6
+                    && m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy())
+            };
+            harness.until_true("all primaries to get each other's writes", flows).await;
+        } else {
+            all_stream(harness, counts).await;
+        }
+        let before = harness.model().ledger.counts().acked;
+        harness.until_true("acknowledged writes", |m| m.ledger.counts().acked > before + 60).await;
+    }
+
+    /// Injects the fault. Returns the time from its last action until it is shown.
+    async fn inject<R: Runtime>(&mut self, harness: &mut Harness<R>) -> u64 {
+        if matches!(self.row.injection, Injection::Slot) {
+            self.fill_up(harness).await;
+        }
+        if matches!(self.row.injection, Injection::Backend) {
+            self.sessions = Some(harness.psql(self.nodes()[0], SESSIONS).await);
+        }
+        self.client = RefCell::new(ClientObserver::new(harness.model()));
+        let began = Instant::now();
+        match &self.row.injection {
+            Injection::Commands(commands) => {
+                for command in *commands {
+                    harness.session.submit(command.parse().unwrap(), Origin::User);
+                }
+            }
+            Injection::Backend => {
+                let sessions = self.sessions.as_deref().unwrap_or_default();
+                harness.kill_process_of(self.nodes()[0], sessions.split(' ').next().unwrap().parse().unwrap()).await;
+            }
+            Injection::Slot => {
+                let look = |m: Model| self.client.borrow_mut().observe(m);
+                drop(harness.psql_while(self.nodes()[0], "CHECKPOINT", look).await.unwrap());
+            }
+            Injection::Engine => self.proxy.as_mut().expect("a way").cut(),
+        }
+        let condition: Option<Condition> = match self.row.shown {
+            Indication::Holds(text) => Some(text.parse().unwrap()),
+            _ => None,
+        };
+        let is_shown = |m: Model| match (&self.row.shown, &condition) {
+            (Indication::Logged(part), _) => m.shared.journal.entries().any(|e| e.text.contains(part)),
+            (Indication::Engine, _) => m.shared.engine_down.is_some(),
+            (Indication::Holds(_), condition) => condition.as_ref().is_some_and(|c| c.check(m).0),
+        };
+        let look = |m: Model| {
+            self.client.borrow_mut().observe(m);
+            is_shown(m)
+        };
+        harness.until_true("the fault to be shown", look).await;
+        let took = began.elapsed();
+        harness.until_true("the act to end", |m| m.shared.ops.is_empty()).await;
+        took.as_millis() as u64
+    }
+
+    /// Observes the clients for a while.
+    async fn watch<R: Runtime>(&self, harness: &mut Harness<R>) -> Symptom {
+        let look = |m: Model| self.client.borrow_mut().observe(m);
+        harness.during(tokio::time::sleep(WINDOW), look).await;
+        // Where the primary itself is healthy and a standby is left, PostgreSQL gives up on the silent one in the end.
+        let hopeless = self.row.mend.first() == Some(&"failover");
+        let end = Instant::now() + MAX_WINDOW;
+        while !hopeless && !self.client.borrow().is_served() && Instant::now() < end {
+            harness.during(tokio::time::sleep(Duration::from_millis(20)), look).await;
+        }
+        let mut sight = self.client.borrow().symptom();
+        if let Some(before) = &self.sessions
+            && matches!(sight, Symptom::GoesOn | Symptom::Pauses)
+            && harness.psql(self.nodes()[0], SESSIONS).await != *before
+        {
+            // So short that the writer's reports didn't catch it.
+            sight = Symptom::ComesBack;
+        }
+        sight
+    }
+
+    async fn recover<R: Runtime>(&mut self, harness: &mut Harness<R>) -> u64 {
+        let began = Instant::now();
+        if let Some(proxy) = &mut self.proxy {
+            proxy.open(true);
+            harness.until_true("the engine", |m| m.shared.engine_down.is_none()).await;
+        }
+        for command in self.row.mend {
+            harness.command(command).await;
+        }
+        self.until_healthy(harness, false).await;
+        let took = began.elapsed();
+        assert!(took < RECOVERY_TIMEOUT, "mended only after {} ms\n{}", took.as_millis(), harness.journal());
+        assert_eq!(harness.model().faults(), [], "nothing is left of it");
+        took.as_millis() as u64
+    }
+
+    /// Verifies the rows: the verdict is sound, and the lab's count matches the independent reader's.
+    async fn verify<R: Runtime>(&self, harness: &mut Harness<R>, mode: &Mode) -> u64 {
+        harness.quiesce_writer().await;
+        harness.command("verify").await;
+        let evaluated = harness.model().verification.clone().unwrap();
+        assert_eq!(evaluated.verdict.word(), "sound", "{:?}\n{}", evaluated.verdict, harness.journal());
+        let acked = flat(&or(&harness.model().ledger.acked, &harness.model().ledger.warned));
+        let primary = harness.model().primary.clone().unwrap();
+        let text = harness.psql(primary.as_str(), "SELECT client, seq FROM replab.writes").await;
+        let there: HashSet<(u32, u64)> = text.lines().map(id).collect();
+        let missing = acked.iter().filter(|id| !there.contains(*id)).count() as u64;
+        assert_eq!(evaluated.lost, missing, "the lab and the reader differ");
+        assert!(!mode.guarantees || evaluated.lost == 0, "{} lost under {}", evaluated.lost, mode.name);
+        assert!(mode.guarantees || !self.row.loses || evaluated.lost > 0, "acknowledged behind a cut, and nothing is lost");
+        evaluated.lost
+    }
+
+    /// Each primary has the writes acknowledged to a's clients, by the lab's count and by `psql`. Only a lost slot loses writes; returns the
+    /// largest number missing on a primary.
+    async fn verify_copies<R: Runtime>(&self, harness: &mut Harness<R>) -> u64 {
+        for name in ["a", "b", "c"] {
+            harness.command(&format!("pause by {name}")).await;
+        }
+        harness.until_true("no write under way", |m| m.ledger.counts().pending == 0).await;
+        for other in ["b", "c"] {
+            harness.command(&format!("diff a {other}")).await;
+            let copies = &harness.model().shared.copies.as_ref().expect("a comparison").1;
+            assert_eq!(copies.word(), "converged", "a and {other}\n{}", harness.journal());
+        }
+        harness.command("verify").await;
+        for number in 0..3 {
+            let evaluated = harness.session.lab.nth(number).verification.clone().unwrap();
+            assert_eq!(evaluated.verdict.word(), "sound", "{:?}\n{}", evaluated.verdict, harness.journal());
+        }
+        let acked = flat(&or(&harness.model().ledger.acked, &harness.model().ledger.warned));
+        let mut most = 0;
+        for other in ["b", "c"] {
+            let text = harness.psql(other, "SELECT client, seq FROM replab.writes").await;
+            let there: HashSet<(u32, u64)> = text.lines().map(id).collect();
+            let missing = acked.iter().filter(|id| !there.contains(*id)).count() as u64;
+            let flow = harness
+                .model()
+                .shared
+                .subscription_status
+                .iter()
+                .find(|flow| flow.name() == format!("a_to_{other}"))
+                .unwrap();
+            assert_eq!(flow.missing.unwrap().1, missing, "the lab and the reader differ about {other}");
+            most = most.max(missing);
+        }
+        assert_eq!(most > 0, self.row.loses, "{most} are missing\n{}", harness.journal());
+        most
+    }
+
+    /// WAL beyond the limit is written while a slot has no reader: at the next checkpoint it is lost.
+    async fn fill_up<R: Runtime>(&self, harness: &mut Harness<R>) {
+        let [primary, reader] = self.nodes();
+        harness.command(&format!("stop {reader}")).await;
+        let wal =
+            "SELECT count(pg_logical_emit_message(false, 'replab', repeat('x', 1000000))) FROM generate_series(1, 24)";
+        harness.psql(primary, wal).await;
+        if self.mode.has_masters() {
+            // The slot of c is to stay: it moves only where PostgreSQL has logged which transactions run.
+            let is_near = "SELECT pg_log_standby_snapshot() IS NOT NULL AND pg_wal_lsn_diff(pg_current_wal_lsn(), restart_lsn) < 4000000 \
+                           FROM pg_replication_slots WHERE slot_name = 'a_to_c'";
+            harness.until_psql(primary, is_near, "t").await;
+        }
+    }
+}
+
+fn id(line: &str) -> (u32, u64) {
+    let (client, seq) = line.split_once('|').unwrap();
+    (client.parse().unwrap(), seq.parse().unwrap())
+}
+
+fn flat(ids: &WriteIds) -> Vec<(u32, u64)> {
+    let one = |(client, set): (&u32, &replab::model::basics::ranges::Ranges)| {
+        let client = *client;
+        set.as_slice().iter().flat_map(move |(a, b)| (*a..=*b).map(move |seq| (client, seq))).collect::<Vec<_>>()
+    };
+    ids.iter().flat_map(one).collect()
+}
+
+/// Every standby streams from the primary (and counts, where a rule is to be in force), and the primary answers.
+async fn all_stream<R: Runtime>(harness: &mut Harness<R>, counts: bool) {
+    let streams = move |m: Model| {
+        let primary = m.primary.clone();
+        let ladder = m.replication_status();
+        let one = |r: &replab::model::replication::status::StandbyStatus| {
+            r.upstream == primary
+                && r.link == LinkStatus::Connected("streaming".into())
+                && (!counts || r.sync_state != Some(SyncState::Async))
+        };
+        ladder.len() == 2 && ladder.iter().all(one)
+    };
+    harness.until_true("both standbys to stream", streams).await;
+    let is_primary = |m: Model| m.primary_node().is_some_and(|n| n.answers() && n.role() == Some(Role::Primary));
+    harness.until_true("the primary to answer", is_primary).await;
+}
+
+/// The lab's warnings since then, with numbers removed so that runs are comparable.
+fn warnings_since(model: Model, since: Stamp) -> Vec<String> {
+    let amiss = |e: &&replab::model::lab::journal::JournalEntry| {
+        e.at >= since && e.actor == Actor::Lab && matches!(e.tone, Tone::Warn | Tone::Bad | Tone::Good)
+    };
+    let mut said: Vec<String> = Vec::new();
+    for text in model.shared.journal.entries().filter(amiss).map(|e| without_numbers(&e.text)) {
+        if !said.contains(&text) {
+            said.push(text);
+        }
+    }
+    said
+}
+
+/// Numbers that stand alone become an ellipsis; those of names stay.
+fn without_numbers(text: &str) -> String {
+    let number = |word: &str| word.starts_with(|c: char| c.is_ascii_digit());
+    text.split(' ').map(|word| if number(word) { "…" } else { word }).collect::<Vec<_>>().join(" ")
+}
+
+/// What the clients observed.
+struct ClientObserver {
+    unknown_before: u64,
+    acked: u64,
+    at: Instant,
+    silence_ms: u64,
+    /// Some write got no answer. Rerouting the clients doesn't in itself count as a disconnect.
+    unanswered: bool,
+    /// A client can't connect.
+    trouble: bool,
+}
+
+impl Default for ClientObserver {
+    fn default() -> Self {
+        Self::new(replab::model::Lab::default().first())
+    }
+}
+
+impl ClientObserver {
+    fn new(model: Model) -> Self {
+        let counts = model.ledger.counts();
+        let (unknown_before, acked) = (counts.unknown, counts.acked);
+        Self { unknown_before, acked, at: Instant::now(), silence_ms: 0, unanswered: false, trouble: false }
+    }
+
+    fn observe(&mut self, model: Model) {
+        let counts = model.ledger.counts();
+        self.unanswered |= counts.unknown > self.unknown_before;
+        self.trouble |= model.writer.pulse.last_error.is_some();
+        self.silence_ms = self.silence_ms.max(self.at.elapsed().as_millis() as u64);
+        if counts.acked > self.acked {
+            (self.acked, self.at) = (counts.acked, Instant::now());
+        }
+    }
+
+    /// Whether acknowledgements come now.
+    fn is_served(&self) -> bool {
+        self.at.elapsed() < Duration::from_millis(300)
+    }
+
+    fn symptom(&self) -> Symptom {
+        match self.is_served() {
+            false if self.trouble => Symptom::Ends,
+            false => Symptom::Waits,
+            true if self.trouble || self.unanswered => Symptom::ComesBack,
+            true if self.silence_ms > GAP_MS => Symptom::Pauses,
+            true => Symptom::GoesOn,
+        }
+    }
+}

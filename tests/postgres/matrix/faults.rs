@@ -1,0 +1,372 @@
+//! The fault matrix: how each fault is injected and healed, the commit modes, and what a client must observe in each pair.
+
+/// How commits are acknowledged.
+pub struct Mode {
+    pub name: &'static str,
+    pub commands: &'static [&'static str],
+    /// What it is, for the page.
+    pub what: &'static str,
+    /// Whether an acknowledged write is on a standby too, so that a right failover loses none.
+    pub guarantees: bool,
+}
+
+pub const MODES: &[Mode] = &[
+    Mode { name: "async", commands: &["sync off"], what: "no synchronous rule", guarantees: false },
+    Mode { name: "FIRST", commands: &["sync first 1 (s1, s2)"], what: "`FIRST 1 (s1, s2)`", guarantees: true },
+    Mode { name: "ANY", commands: &["sync any 1 (s1, s2)"], what: "`ANY 1 (s1, s2)`", guarantees: true },
+    Mode {
+        name: "local",
+        commands: &["sync first 1 (s1, s2)", "commit local"],
+        what: "`FIRST 1 (s1, s2)`, and clients with `synchronous_commit = local`",
+        guarantees: false,
+    },
+    Mode {
+        name: "masters",
+        commands: &[],
+        what: "three primaries `a`, `b` and `c` that get each other's writes; the clients of `a` are watched",
+        guarantees: false,
+    },
+];
+
+impl Mode {
+    /// Whether the lab has several primaries instead of standbys: then faults are those of [`BETWEEN_MASTERS`].
+    pub fn has_masters(&self) -> bool {
+        self.name == "masters"
+    }
+}
+
+/// How a fault is injected.
+pub enum Injection {
+    /// These commands of the lab.
+    Commands(&'static [&'static str]),
+    /// SIGKILL to the backend of one client.
+    Backend,
+    /// s1 is stopped, WAL is written beyond max_slot_wal_keep_size, a checkpoint comes.
+    Slot,
+    /// The connection to the engine is cut.
+    Engine,
+}
+
+/// How the lab shows it.
+pub enum Indication {
+    /// This condition of the scenario format holds.
+    Holds(&'static str),
+    /// The journal says this.
+    Logged(&'static str),
+    /// The engine is shown as silent.
+    Engine,
+}
+
+/// What the client sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum Symptom {
+    /// Commits continue.
+    GoesOn,
+    /// Commits stall, then resume automatically.
+    Pauses,
+    /// Commits block until the user intervenes.
+    Waits,
+    /// Its connections end, and new ones are refused.
+    Ends,
+    /// Connections close, and the client reconnects automatically.
+    ComesBack,
+}
+
+impl Symptom {
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::GoesOn => "commits go on",
+            Self::Pauses => "commits wait, then go on by themselves",
+            Self::Waits => "commits wait",
+            Self::Ends => "connections end, new ones are refused",
+            Self::ComesBack => "connections end; the clients come back",
+        }
+    }
+}
+
+/// A row of the table.
+pub struct MatrixFault {
+    /// For the command line and file names.
+    pub key: &'static str,
+    /// The display name.
+    pub name: &'static str,
+    pub injection: Injection,
+    pub shown: Indication,
+    /// What the lab must say of it, in every mode; numbers left out.
+    pub says: &'static [&'static str],
+    pub mend: &'static [&'static str],
+    /// What the clients see under async, FIRST, ANY and local, in the order of [`MODES`]; between primaries all are the same.
+    pub symptoms: [Symptom; 4],
+    /// Whether the clients get acknowledgements of writes that no standby has: then async and local lose some at the failover.
+    pub loses: bool,
+}
+
+impl MatrixFault {
+    /// What the clients see in this mode.
+    pub fn symptom(&self, mode: &Mode) -> Symptom {
+        let place = MODES.iter().position(|one| one.name == mode.name).unwrap_or_default();
+        self.symptoms.get(place).copied().unwrap_or(self.symptoms[0])
+    }
+}
+
+use Symptom::{ComesBack, Ends, GoesOn, Pauses, Waits};
+
+const FAILOVER: &[&str] = &["failover", "rejoin p"];
+/// p answers still, but for its links.
+const FAILOVER_AND_HEAL: &[&str] = &["failover", "heal", "rejoin p"];
+const SILENT: &str = "s1 has not answered p for … s; PostgreSQL still calls it \"streaming\"";
+/// Undone by `heal`; the primary stayed healthy throughout.
+pub const HEAL: &[&str] = &["heal"];
+
+const fn of_links(
+    key: &'static str,
+    name: &'static str,
+    cut: &'static [&'static str],
+    says: &'static [&'static str],
+) -> MatrixFault {
+    MatrixFault {
+        key,
+        name,
+        injection: Injection::Commands(cut),
+        shown: Indication::Holds("link(s1) = last-known"),
+        says,
+        mend: HEAL,
+        symptoms: [GoesOn, Pauses, GoesOn, GoesOn],
+        loses: false,
+    }
+}
+
+const fn of_primary(
+    key: &'static str,
+    name: &'static str,
+    injection: &'static [&'static str],
+    sight: Symptom,
+    says: &'static [&'static str],
+) -> MatrixFault {
+    MatrixFault {
+        key,
+        name,
+        injection: Injection::Commands(injection),
+        shown: Indication::Holds("link(s1) = last-known"),
+        says,
+        mend: FAILOVER,
+        symptoms: [sight; 4],
+        loses: false,
+    }
+}
+
+pub const FAULTS: &[MatrixFault] = &[
+    MatrixFault {
+        shown: Indication::Holds("state(p) = down"),
+        ..of_primary(
+            "kill-primary",
+            "The primary is killed",
+            &["kill p"],
+            Ends,
+            &["p is killed: no server accepts writes until"],
+        )
+    },
+    MatrixFault {
+        shown: Indication::Holds("state(p) = frozen"),
+        ..of_primary(
+            "freeze-primary",
+            "The primary is frozen",
+            &["freeze p"],
+            Waits,
+            &["p is frozen: connected but silent"],
+        )
+    },
+    MatrixFault {
+        mend: FAILOVER_AND_HEAL,
+        ..of_primary(
+            "cut-primary",
+            "The primary is cut off from everybody, its clients too",
+            &["isolate p"],
+            Waits,
+            &["every link of p is cut, silently", SILENT],
+        )
+    },
+    MatrixFault {
+        shown: Indication::Holds("state(s1) = down"),
+        symptoms: [GoesOn; 4],
+        ..of_links(
+            "kill-standby",
+            "A standby is killed",
+            &["kill s1"],
+            &["s1 is killed", "s1 is not connected to p any more"],
+        )
+    },
+    of_links(
+        "freeze-standby",
+        "A standby is frozen",
+        &["freeze s1"],
+        &["s1 is frozen: connected but silent", "s1 is silent, and on p PostgreSQL still calls it \"streaming\""],
+    ),
+    of_links(
+        "cut-standby",
+        "A standby is cut off",
+        &["cut p s1"],
+        &["the link between p and s1 is cut, silently", SILENT],
+    ),
+    MatrixFault {
+        mend: FAILOVER_AND_HEAL,
+        symptoms: [GoesOn, Waits, Waits, GoesOn],
+        loses: true,
+        ..of_links(
+            "cut-group",
+            "The primary and its clients are cut off from both standbys",
+            &["cut p | s1 s2"],
+            &["every link between p and s1, s2 is cut, silently", SILENT],
+        )
+    },
+    of_links(
+        "cut-one-way",
+        "A standby hears, and isn't heard",
+        &["cut s1 -> p"],
+        &["p hears nothing from s1, and s1 still hears p", SILENT],
+    ),
+    MatrixFault {
+        key: "kill-backend",
+        name: "One backend of the primary is killed",
+        injection: Injection::Backend,
+        shown: Indication::Logged("a server process of p was killed"),
+        says: &["a server process of p was killed: PostgreSQL ends all its sessions and recovers"],
+        mend: &[],
+        symptoms: [ComesBack; 4],
+        loses: false,
+    },
+    MatrixFault {
+        key: "lose-slot",
+        name: "A standby's slot is lost",
+        injection: Injection::Slot,
+        shown: Indication::Holds("slot_status(s1) = lost"),
+        says: &["s1 is not connected to p any more", "the slot s1 on p is lost"],
+        mend: &["remove s1", "add s1"],
+        symptoms: [GoesOn; 4],
+        loses: false,
+    },
+    MatrixFault {
+        key: "pause-replay",
+        name: "Replay is paused on a standby",
+        injection: Injection::Commands(&["replay pause s1"]),
+        shown: Indication::Holds("replay_paused(s1) = yes"),
+        says: &["replay on s1 is paused: it receives and flushes, but shows nothing new"],
+        mend: HEAL,
+        symptoms: [GoesOn; 4],
+        loses: false,
+    },
+    MatrixFault {
+        key: "lose-engine",
+        name: "The engine stops answering",
+        injection: Injection::Engine,
+        shown: Indication::Engine,
+        says: &["the engine stopped answering", "what is shown is the last known"],
+        mend: &[],
+        symptoms: [GoesOn; 4],
+        loses: false,
+    },
+];
+
+/// A fault between primaries: whatever it is, `heal` undoes it.
+const fn between(
+    key: &'static str,
+    name: &'static str,
+    injection: &'static [&'static str],
+    (shown, sight): (&'static str, Symptom),
+    says: &'static [&'static str],
+) -> MatrixFault {
+    MatrixFault {
+        key,
+        name,
+        injection: Injection::Commands(injection),
+        shown: Indication::Holds(shown),
+        says,
+        mend: HEAL,
+        symptoms: [sight; 4],
+        loses: false,
+    }
+}
+
+/// The same faults where `a`, `b` and `c` are primaries that get each other's writes. Replay can't be paused there.
+pub const BETWEEN_MASTERS: &[MatrixFault] = &[
+    between("kill-primary", "a is killed", &["kill a"], ("state(a) = down", Ends), &["a is killed"]),
+    between("freeze-primary", "a is frozen", &["freeze a"], ("state(a) = frozen", Waits), &["a is frozen"]),
+    between(
+        "cut-primary",
+        "a is cut off from everybody, its clients too",
+        &["isolate a"],
+        ("streaming_subscriptions(a) = 0", Waits),
+        &["every link of a is cut"],
+    ),
+    MatrixFault {
+        shown: Indication::Logged("b is killed"),
+        ..between("kill-standby", "b is killed", &["kill b"], ("", GoesOn), &["no server of group b accepts writes"])
+    },
+    MatrixFault {
+        shown: Indication::Logged("b is frozen"),
+        ..between(
+            "freeze-standby",
+            "b is frozen",
+            &["freeze b"],
+            ("", GoesOn),
+            &["nothing that b writes reaches a any more"],
+        )
+    },
+    between(
+        "cut-standby",
+        "b is cut off from a",
+        &["cut a b"],
+        ("streaming_subscriptions(a) = 1", GoesOn),
+        &["nothing that a writes reaches b any more"],
+    ),
+    between(
+        "cut-group",
+        "a and its clients are cut off from b and c",
+        &["cut a | b c"],
+        ("streaming_subscriptions(a) = 0", GoesOn),
+        &[],
+    ),
+    between(
+        "cut-one-way",
+        "b hears a, and a doesn't hear b",
+        &["cut b -> a"],
+        ("streaming_subscriptions(a) = 1", GoesOn),
+        &["nothing that b writes reaches a any more"],
+    ),
+    MatrixFault {
+        injection: Injection::Backend,
+        shown: Indication::Logged("a server process of a was killed"),
+        mend: &[],
+        ..between(
+            "kill-backend",
+            "One backend of a is killed",
+            &[],
+            ("", ComesBack),
+            &["a server process of a was killed"],
+        )
+    },
+    MatrixFault {
+        injection: Injection::Slot,
+        shown: Indication::Logged("the slot a_to_b on a is lost"),
+        mend: &["start b", "leave b", "join a b", "join b c"],
+        loses: true,
+        ..between("lose-slot", "b's slot on a is lost", &[], ("", GoesOn), &["b gets nothing more of what a writes"])
+    },
+    MatrixFault {
+        injection: Injection::Engine,
+        shown: Indication::Engine,
+        mend: &[],
+        ..between("lose-engine", "The engine stops answering", &[], ("", GoesOn), &["the engine stopped answering"])
+    },
+];
+
+/// The row of this key; None where that mode has no such fault.
+pub fn fault(key: &str, mode: &Mode) -> Option<&'static MatrixFault> {
+    let table = if mode.has_masters() { BETWEEN_MASTERS } else { FAULTS };
+    table.iter().find(|f| f.key == key)
+}
+
+/// The mode of this name.
+pub fn mode(name: &str) -> &'static Mode {
+    MODES.iter().find(|m| m.name == name).unwrap_or_else(|| panic!("there is no mode {name}"))
+}

@@ -1,0 +1,13 @@
+//! A test oracle for the screen: its values at random moments of chaos are compared with each server's answers to plain `psql` just before and
+//! after. Whatever both answers contradict is a finding, reported with the seed.
+
+#![allow(dead_code, reason = "each test program uses its part")]
+
+pub mod compare;
+pub mod mesh;
+pub mod injected;
+pub mod play;
+pub mod applications;
+pub mod readers;
+pub mod screen;
+pub mod servers;

@@ -1,0 +1,112 @@
+//! Settings that must not be lower on a standby than on its primary: PostgreSQL pauses replay or fails to start, and the lab explains and fixes
+//! it. Confirmed with `psql` on real PostgreSQL.
+
+use crate::support::harness::{Harness, name};
+use replab::model::Fault;
+use replab::model::lab::messages::WriterPlan;
+use replab::model::lessons::condition::Condition;
+use replab::model::nodes::standby_settings::AT_LEAST;
+use replab::runtime::Runtime;
+
+everywhere! { WriterPlan { clients: 1, ..WriterPlan::default() };
+    a_pause_by_the_person_is_another_thing
+    ;
+    each_setting_that_is_too_low_is_told_and_mended
+    a_standby_that_starts_with_too_low_a_setting
+}
+
+const PAUSED: &str = "SELECT pg_get_wal_replay_pause_state()";
+
+async fn until<R: Runtime>(harness: &mut Harness<R>, condition: &str) {
+    let condition: Condition = condition.parse().unwrap();
+    harness.until_true(&condition.text, |m| condition.check(m).0).await;
+}
+
+/// Raises the setting on the primary first, the common mistake. Returns the old and new values.
+async fn raised_on_p<R: Runtime>(harness: &mut Harness<R>, setting: &str) -> (u64, u64) {
+    let old: u64 = harness.psql("p", &format!("SHOW {setting}")).await.parse().unwrap();
+    let new = old + 5;
+    harness.psql("p", &format!("ALTER SYSTEM SET {setting} = {new}")).await;
+    harness.command("stop p").await;
+    harness.command("start p").await;
+    (old, new)
+}
+
+async fn both_replay<R: Runtime>(harness: &mut Harness<R>) {
+    for standby in ["s1", "s2"] {
+        until(harness, &format!("link({standby}) = streaming")).await;
+        until(harness, &format!("replay_paused_by({standby}) = nobody")).await;
+        assert_eq!(harness.psql(standby, PAUSED).await, "not paused");
+    }
+    until(harness, "faults = 0").await;
+}
+
+async fn each_setting_too_low_is_reported_and_fixed<R: Runtime>(mut harness: Harness<R>) {
+    for setting in AT_LEAST {
+        let (old, new) = raised_on_p(&mut harness, setting).await;
+        for standby in ["s1", "s2"] {
+            until(&mut harness, &format!("replay_paused_by({standby}) = postgresql")).await;
+            harness.until_psql(standby, PAUSED, "paused").await;
+            let why = format!("{setting} {old} < {new} on p");
+            let text = format!("{standby} has stopped replaying: {why}");
+            harness.until_true(&text, |m| m.shared.journal.entries().any(|e| e.text.starts_with(&text))).await;
+            let fault = Fault::ReplayStopped(name(standby), why.clone());
+            assert!(harness.model().faults().contains(&fault), "{:?}", harness.model().faults());
+            assert!(harness.try_command(&format!("promote {standby}")).await.unwrap_err().contains(&why));
+        }
+        let refused = harness.try_command("replay resume s1").await.unwrap_err();
+        assert!(refused.contains("resumed, it would shut down. `raise s1` mends it"), "{refused}");
+        harness.command("heal").await;
+        both_replay(&mut harness).await;
+        for standby in ["s1", "s2"] {
+            assert_eq!(harness.psql(standby, &format!("SHOW {setting}")).await, new.to_string());
+        }
+    }
+    let by_person = harness.model().fault_log.iter().any(|f| f.kind == "replay-paused");
+    assert!(!by_person, "nobody paused it: {:?}", harness.model().fault_log);
+    // A standby added later gets them too, and starts.
+    harness.command("add s3").await;
+    until(&mut harness, "link(s3) = streaming").await;
+    harness.close().await;
+}
+
+async fn manual_pause_is_distinguished<R: Runtime>(mut harness: Harness<R>) {
+    harness.command("replay pause s1").await;
+    assert_eq!(harness.model().faults(), [Fault::ReplayPaused(name("s1"))]);
+    harness.psql("s2", "SELECT pg_wal_replay_pause()").await;
+    for standby in ["s1", "s2"] {
+        until(&mut harness, &format!("replay_paused_by({standby}) = person")).await;
+    }
+    // They haven't replayed p's new value, so this is still a manual pause. On resume s2 sees it.
+    raised_on_p(&mut harness, "max_connections").await;
+    until(&mut harness, "replay_paused_by(s1) = person").await;
+    harness.command("replay resume s2").await;
+    until(&mut harness, "replay_paused_by(s2) = postgresql").await;
+    until(&mut harness, "replay_paused_by(s1) = person").await;
+    harness.command("heal").await;
+    both_replay(&mut harness).await;
+    assert!(!harness.journal().contains("s1 has stopped replaying"), "{}", harness.journal());
+    harness.close().await;
+}
+
+async fn a_standby_that_starts_with_too_low_a_setting<R: Runtime>(mut harness: Harness<R>) {
+    let (old, new) = raised_on_p(&mut harness, "max_wal_senders").await;
+    until(&mut harness, "replay_paused_by(s1) = postgresql").await;
+    harness.command("stop s1").await;
+    let why = format!("max_wal_senders {old} < {new} on p");
+    let failed = harness.try_command("start s1").await.unwrap_err();
+    assert!(failed.contains("ended while it started"), "{failed}");
+    let text = format!("(s1: recovery aborted because of insufficient parameter settings: {why}; `raise s1` mends it)");
+    assert!(harness.journal().contains(&text), "{}", harness.journal());
+    let text = format!("s1 shuts down, because it can't replay: {why}. `raise s1`");
+    assert!(harness.journal().contains(&text), "{}", harness.journal());
+    harness.command("raise s1").await;
+    until(&mut harness, "replay_paused_by(s1) = nobody").await;
+    assert!(harness.try_command("raise s1").await.unwrap_err().contains("no setting of s1 is known to be lower"));
+    // Resumed outside the lab it goes down.
+    drop(harness.try_psql("s2", "SELECT pg_wal_replay_resume()").await);
+    until(&mut harness, "state(s2) = down").await;
+    harness.command("heal").await;
+    both_replay(&mut harness).await;
+    harness.close().await;
+}

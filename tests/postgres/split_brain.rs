@@ -1,0 +1,143 @@
+//! Two primaries, cuts and rapid commands on real servers: the lab's reports against `psql` on the same server.
+
+use std::cell::Cell;
+
+use crate::support::harness::{Harness, name};
+use replab::model::lab::messages::WriterPlan;
+use replab::model::nodes::topology::Topology;
+use replab::model::replication::status::LinkStatus;
+use replab::model::{Lab, Model};
+use replab::runtime::process::ProcessRuntime;
+use replab::ui::view::View;
+use replab::ui::{self, ColourMode, Shade};
+
+const WAITING: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+
+async fn lab() -> Option<Harness<ProcessRuntime>> {
+    let harness = Harness::of_processes(Topology::primary_with(2), WriterPlan::default()).await;
+    let mut harness = harness?;
+    harness.until_true("acked writes", |m| m.ledger.counts().acked > 20).await;
+    Some(harness)
+}
+
+fn link(model: Model, node: &str) -> LinkStatus {
+    model.standby_status(model.node(&name(node)).unwrap()).link
+}
+
+fn picture(model: Model, width: u16, height: u16) -> String {
+    let lab = Lab { shared: model.shared.clone(), groups: vec![model.group.clone()] };
+    let mut terminal = ratatui::Terminal::new(ratatui::backend::TestBackend::new(width, height)).unwrap();
+    terminal.draw(|frame| ui::render(frame, &lab, &View::new(ColourMode::Full, Shade::Dark))).unwrap();
+    terminal.backend().buffer().content.iter().map(ratatui::buffer::Cell::symbol).collect()
+}
+
+/// The clients stay on p under its rule, cut off from both standbys, and s1 is promoted over there.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: the extended suite runs it"]
+async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
+    let Some(mut harness) = lab().await else { return };
+    for command in ["sync any 1 (s1, s2)", "target p", "cut p | s1 s2"] {
+        harness.command(command).await;
+    }
+    harness.until_true("all clients to wait", |m| m.blocked_commits().iter().filter(|w| w.listed).count() == 4).await;
+    harness.command("promote s1").await;
+    let from = harness.model().shared.now;
+    let sampled = |m: Model| ["p", "s1", "s2"].iter().all(|n| m.node(&name(n)).unwrap().seen > Some(from));
+    harness.until_true("a look at each", sampled).await;
+    harness.until_true("silence to be known", |m| matches!(link(m, "s2"), LinkStatus::LastKnown { ms, .. } if ms > 1_500)).await;
+    let model = harness.model();
+    assert_eq!((model.primary.as_ref(), model.serving()), (Some(&name("s1")), Some(&name("p"))));
+    assert_eq!((model.required_standbys().describe(), model.required_standbys().blocked), ("1 of s1, s2".to_owned(), true));
+    assert_eq!(model.blocked_commits().iter().filter(|w| w.listed).count(), 4, "{}", harness.journal());
+    let rule = model.serving_rule_text().unwrap().to_owned();
+    for (width, height) in [(160, 45), (80, 24)] {
+        let drawn = picture(model, width, height);
+        assert!(drawn.contains("p: ANY 1 (s1, s2)") && drawn.contains("Commits waiting on p: 4"), "{drawn}");
+        assert!(!drawn.contains("waits for an answer"), "{drawn}");
+    }
+    assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, rule);
+    assert_eq!(harness.psql("p", WAITING).await, "4");
+    assert_eq!(harness.psql("s1", WAITING).await, "0");
+    // Only s1 gets heartbeats now: no standby may be shown as streaming from p, even while p's walsender still says so.
+    let until = harness.model().shared.now.0 + 3_000_000;
+    harness.until_true("three seconds more", |m| m.shared.now.0 > until).await;
+    assert!(matches!(link(harness.model(), "s2"), LinkStatus::LastKnown { .. }));
+    assert!(!harness.journal().contains("s2 streams from p"), "{}", harness.journal());
+    // The panel's key acts on what the panel tells.
+    harness.command("cancel").await;
+    harness.until_true("answers with a warning", |m| m.ledger.counts().acked_with_warning >= 4).await;
+    harness.command("sync off").await;
+    assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, "");
+    harness.close().await;
+}
+
+/// ANY 1 with one of two cut off continues: a hundred writes a second, and nobody is said to wait, or to wait for the one that is gone.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: the extended suite runs it"]
+async fn commits_that_a_healthy_standby_confirms_are_not_said_to_wait() {
+    let Some(mut harness) = lab().await else { return };
+    for command in ["sync any 1 (s1, s2)", "rate 100", "cut p s2"] {
+        harness.command(command).await;
+    }
+    let (before, listed, samples) = (harness.model().ledger.counts().acked, Cell::new(0_usize), Cell::new(0_usize));
+    // What a busy machine really makes wait is long; everything else is not to be shown.
+    let judge = |m: Model| {
+        // A machine that is stalled for half a second makes s1 silent: then commits are held.
+        if matches!(link(m, "s1"), LinkStatus::Connected(_)) {
+            assert_eq!((m.required_standbys().describe(), m.required_standbys().blocked), ("s1".to_owned(), false));
+            let long = m.waiting().iter().any(|w| w.age_us > 400_000)
+                || m.writer.pulse.waiting.iter().any(|flight| flight.age_us > 400_000);
+            assert!(long || m.blocked_commits().is_empty(), "{:?}", m.blocked_commits());
+        }
+        listed.set(listed.get() + m.waiting().len());
+        samples.set(samples.get() + 1);
+        m.ledger.counts().acked > before + 400
+    };
+    harness.until_true("400 writes more", judge).await;
+    println!("{} looks at the model, {} commits listed in all of them", samples.get(), listed.get());
+    assert!(!harness.journal().contains("waits for 1 of s2"));
+    harness.close().await;
+}
+
+/// Killed behind a cut: the upstream isn't notified, and continues listing it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn standby_killed_behind_a_cut_is_not_reported_as_noticed() {
+    let Some(mut harness) = lab().await else { return };
+    let row = "SELECT state FROM pg_stat_replication WHERE application_name = 's1'";
+    harness.command("cut p s1").await;
+    harness.command("kill s1").await;
+    let text =
+        "s1 is killed: behind the cut p isn't told, and goes on counting it as connected until wal_sender_timeout";
+    assert!(harness.journal().contains(text), "{}", harness.journal());
+    assert_eq!(harness.psql("p", row).await, "streaming");
+    // Where the close can be seen, it is reported correctly.
+    harness.command("kill s2").await;
+    assert!(
+        harness.journal().contains("s2 is killed: its connections closed at once, so p knows"),
+        "{}",
+        harness.journal()
+    );
+    harness.until_psql("p", "SELECT count(*) FROM pg_stat_replication WHERE application_name = 's2'", "0").await;
+    assert_eq!(harness.psql("p", row).await, "streaming");
+    harness.close().await;
+}
+
+/// There and back again, as fast as commands can be given: what was seen before the first doesn't refuse the second.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_switchover_is_undone_at_once() {
+    let Some(mut harness) = lab().await else { return };
+    for (to, from) in [("s1", "p"), ("p", "s1"), ("s2", "p"), ("p", "s2")] {
+        harness.command(&format!("switchover {to}")).await;
+        assert_eq!(harness.model().primary, Some(name(to)), "{}", harness.journal());
+        assert_eq!(harness.model().node(&name(from)).unwrap().upstream, Some(name(to)));
+    }
+    assert_eq!(harness.psql("p", "SELECT pg_is_in_recovery()").await, "f");
+    // Paused and resumed outside the lab, then immediately by command.
+    harness.command("sql s1 SELECT pg_wal_replay_pause()").await;
+    harness.command("replay resume s1").await;
+    harness.command("replay pause s1").await;
+    assert_eq!(harness.psql("s1", "SELECT pg_get_wal_replay_pause_state() <> 'not paused'").await, "t");
+    harness.command("replay resume s1").await;
+    assert_eq!(harness.psql("s1", "SELECT pg_get_wal_replay_pause_state()").await, "not paused");
+    harness.close().await;
+}

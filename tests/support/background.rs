@@ -1,0 +1,64 @@
+//! A headless lab running in the background until it is signalled.
+
+#![allow(dead_code, reason = "each test program uses another part")]
+
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::path::PathBuf;
+use std::process::{Child, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::env::TestEnv;
+
+/// Terminated and awaited on drop.
+pub struct BackgroundLab {
+    child: Child,
+    /// The lab's id.
+    pub lab: String,
+}
+
+impl BackgroundLab {
+    /// `replab up --headless` with these options, once its nodes are up.
+    pub fn start(env: &TestEnv, options: &[&str]) -> Self {
+        let mut command = env.replab(&[&["up", "--headless"], options].concat());
+        let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap());
+        let mut line = String::new();
+        while !line.contains("nodes are up") {
+            line.clear();
+            assert!(lines.read_line(&mut line).unwrap() > 0, "the lab beside did not come up");
+        }
+        // What else it says is read until it ends.
+        std::thread::spawn(move || drop(lines.read_to_end(&mut Vec::new())));
+        let lab = env.labs_of(child.id()).into_iter().next().expect("a lab");
+        Self { child, lab }
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// The lab's socket.
+    pub fn socket(&self, env: &TestEnv) -> PathBuf {
+        env.path().join("state/replab/run").join(format!("{}.sock", self.lab))
+    }
+
+    /// Whether it still runs.
+    pub fn is_running(&mut self) -> bool {
+        self.child.try_wait().is_ok_and(|status| status.is_none())
+    }
+
+    /// Its exit code after this signal; None if the signal killed it.
+    pub fn terminate(&mut self, signal: Signal) -> Option<i32> {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
+        self.child.wait().unwrap().code()
+    }
+}
+
+impl Drop for BackgroundLab {
+    fn drop(&mut self) {
+        if self.is_running() {
+            self.terminate(Signal::TERM);
+        }
+    }
+}

@@ -1,0 +1,267 @@
+//! An isolated environment for the program under test, and leak detection by labels, names and /proc, independent of the program.
+
+#![allow(dead_code, reason = "each test program uses another part")]
+
+use std::collections::BTreeSet;
+use std::collections::HashMap;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Mutex, PoisonError};
+
+use bollard::models::ContainerCreateBody;
+use bollard::query_parameters::{
+    CreateContainerOptionsBuilder, ListContainersOptionsBuilder, ListNetworksOptionsBuilder, ListVolumesOptionsBuilder,
+    RemoveContainerOptionsBuilder,
+};
+use replab::runtime::docker::{self, Engine};
+use replab::runtime::process::clean;
+use replab::runtime::{Dirs, owner};
+use tempfile::TempDir;
+
+/// Where a test's nodes run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Backend {
+    /// Processes of this machine.
+    Process,
+    /// Containers from `replab/postgres:MAJOR`.
+    Docker(u32),
+}
+
+impl Backend {
+    /// Whether the backend is available. Reports a skip if not, and fails if `CI` is true.
+    pub fn is_available(self) -> bool {
+        match self {
+            Self::Process => support::pgserver::programs_or_skip().is_some(),
+            Self::Docker(major) => block_on(support::images::engine_or_skip(major)).is_some(),
+        }
+    }
+
+    /// The options that choose it.
+    pub fn args(self) -> Vec<String> {
+        let words = match self {
+            Self::Process => "--runtime process".to_owned(),
+            Self::Docker(major) => format!("--runtime docker --image replab/postgres:{major}"),
+        };
+        words.split(' ').map(str::to_owned).collect()
+    }
+}
+
+/// Runs a future to its end, in a test that isn't async.
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(future)
+}
+
+/// Directories for one test. The cache (templates) is shared by all tests of this build; what labs keep is not.
+pub struct TestEnv {
+    dir: TempDir,
+    pub backend: Backend,
+    /// Known labs, removed if the test fails.
+    labs: Mutex<BTreeSet<String>>,
+}
+
+impl TestEnv {
+    /// Creates an environment if the backend is available.
+    pub fn on(backend: Backend) -> Option<Self> {
+        backend.is_available().then(|| Self::prepared(backend))
+    }
+
+    /// Creates an environment for a backend known to be available.
+    pub fn prepared(backend: Backend) -> Self {
+        let dir = tempfile::Builder::new().prefix("replab-e2e-").tempdir().unwrap();
+        // Root drops privileges, so the servers' user needs access.
+        fs::set_permissions(dir.path(), Permissions::from_mode(0o711)).unwrap();
+        Self { dir, backend, labs: Mutex::default() }
+    }
+
+    /// Registers a lab for removal if the test fails.
+    pub fn register_lab(&self, lab: &str) {
+        self.labs.lock().unwrap().insert(lab.to_owned());
+    }
+
+    pub fn path(&self) -> &Path {
+        self.dir.path()
+    }
+
+    /// Where the program's own cache is.
+    pub fn cache() -> PathBuf {
+        Path::new(env!("CARGO_TARGET_TMPDIR")).join("e2e-cache")
+    }
+
+    /// The environment of the program.
+    pub fn env(&self) -> Vec<(&'static str, PathBuf)> {
+        vec![
+            ("XDG_STATE_HOME", self.path().join("state")),
+            ("XDG_CACHE_HOME", Self::cache()),
+            ("TERM", "xterm-256color".into()),
+            ("LC_ALL", "C.UTF-8".into()),
+            ("NO_COLOR", "".into()),
+        ]
+    }
+
+    /// The directories as the library wants them.
+    pub fn dirs(&self) -> Dirs {
+        Dirs { cache: Self::cache().join("replab"), state: self.path().join("state/replab") }
+    }
+
+    /// The program with these arguments.
+    pub fn replab(&self, words: &[&str]) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
+        command.envs(self.env()).args(words).args(self.backend.args());
+        command
+    }
+
+    /// The ids of labs that a process owns.
+    pub fn labs_of(&self, pid: u32) -> BTreeSet<String> {
+        let mut labs = BTreeSet::new();
+        for dir in self.lab_dirs().iter().flat_map(|f| fs::read_dir(f).into_iter().flatten().flatten()) {
+            let text = fs::read_to_string(dir.path().join("lab.json")).unwrap_or_default();
+            if text.split([',', '}']).any(|part| part.replace(' ', "").trim().ends_with(&format!("\"pid\":{pid}"))) {
+                labs.insert(dir.file_name().to_string_lossy().into_owned());
+            }
+        }
+        labs.extend(on_engine(&format!("replab.owner={pid}")).into_iter().filter_map(|(_, lab)| lab));
+        self.labs.lock().unwrap().extend(labs.clone());
+        labs
+    }
+
+    fn lab_dirs(&self) -> [PathBuf; 2] {
+        let uid = rustix::process::geteuid().as_raw();
+        [self.path().join("state/replab/labs"), PathBuf::from(format!("/var/tmp/replab-{uid}/state/labs"))]
+    }
+
+    /// Creates an unrelated resource with a lab-like name: an unlabelled container, or a sibling directory.
+    pub fn decoy(&self, lab: &str) -> Decoy {
+        if self.backend == Backend::Process {
+            let dir = self.lab_dirs()[0].join("stranger");
+            fs::create_dir(&dir).unwrap();
+            return Decoy::Folder(dir);
+        }
+        let name = format!("replab-{lab}-stranger");
+        let asked = std::thread::spawn(move || block_on(create_decoy(&name)));
+        Decoy::Container(asked.join().expect("a stranger"))
+    }
+
+    /// Whether no lab has a directory in this environment.
+    pub fn lab_dirs_are_empty(&self) -> bool {
+        fs::read_dir(&self.lab_dirs()[0]).map_or(true, |mut inside| inside.next().is_none())
+    }
+
+    /// Everything there still is of a lab: containers, networks, volumes, directories, processes.
+    pub fn leftovers(&self, lab: &str) -> Vec<String> {
+        let mut found: Vec<String> =
+            on_engine(&format!("replab.lab={lab}")).into_iter().map(|(what, _)| what).collect();
+        for dir in self.lab_dirs() {
+            let inside = fs::read_dir(dir).into_iter().flatten().flatten();
+            found.extend(inside.filter(|e| e.file_name().to_string_lossy().contains(lab)).map(|e| format!("{e:?}")));
+        }
+        for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
+            let cwd = fs::read_link(process.path().join("cwd")).unwrap_or_default();
+            let words = fs::read(process.path().join("cmdline")).unwrap_or_default();
+            if format!("{} {}", cwd.display(), String::from_utf8_lossy(&words)).contains(lab) {
+                found.push(format!("process {} in {}", process.path().display(), cwd.display()));
+            }
+        }
+        found
+    }
+
+    /// Fails when something is left of a lab.
+    #[track_caller]
+    pub fn assert_gone(&self, labs: &BTreeSet<String>) {
+        for lab in labs {
+            let remains = self.leftovers(lab);
+            assert!(remains.is_empty(), "left of lab {lab}: {remains:#?}");
+        }
+    }
+}
+
+/// See [`TestEnv::decoy`].
+#[derive(Debug)]
+pub enum Decoy {
+    Folder(PathBuf),
+    Container(String),
+}
+
+impl Decoy {
+    pub fn exists(&self) -> bool {
+        match self {
+            Self::Folder(dir) => dir.is_dir(),
+            Self::Container(id) => block_on(async { raw_engine().await.unwrap().inspect_container(id, None).await.is_ok() }),
+        }
+    }
+
+    pub fn remove(self) {
+        match self {
+            Self::Folder(dir) => fs::remove_dir(dir).unwrap(),
+            Self::Container(id) => block_on(async {
+                let options = RemoveContainerOptionsBuilder::new().force(true).v(true).build();
+                raw_engine().await.unwrap().remove_container(&id, Some(options)).await.unwrap();
+            }),
+        }
+    }
+}
+
+async fn create_decoy(name: &str) -> String {
+    let options = CreateContainerOptionsBuilder::new().name(name).build();
+    let body = ContainerCreateBody { image: Some("replab/postgres:18".to_owned()), ..ContainerCreateBody::default() };
+    raw_engine().await.unwrap().create_container(Some(options), body).await.unwrap().id
+}
+
+/// A direct engine client, independent of the lab; None if there is no engine.
+pub async fn raw_engine() -> Option<bollard::Docker> {
+    let engine = Engine::connect().await.ok()?;
+    let socket = engine.socket().to_string_lossy().into_owned();
+    let bare = bollard::Docker::connect_with_unix(&socket, 60, bollard::API_DEFAULT_VERSION).unwrap();
+    Some(bare.negotiate_version().await.unwrap())
+}
+
+/// Removes only what a failed test left behind.
+impl Drop for TestEnv {
+    fn drop(&mut self) {
+        for left in clean::leftovers(&self.dirs()).iter().filter(|l| Path::new(&l.id).starts_with(self.path())) {
+            drop(clean::remove(left));
+        }
+        let labs = std::mem::take(&mut *self.labs.lock().unwrap_or_else(PoisonError::into_inner));
+        if self.backend != Backend::Process && std::thread::panicking() {
+            drop(std::thread::spawn(move || block_on(remove_from_engine(labs))).join());
+        }
+    }
+}
+
+async fn remove_from_engine(labs: BTreeSet<String>) {
+    let Ok(engine) = Engine::connect().await else { return };
+    for left in docker::leftovers(&engine, owner::alive).await.unwrap_or_default() {
+        if left.owner.as_ref().is_some_and(|o| labs.contains(&o.lab)) {
+            drop(docker::remove(&engine, &left).await);
+        }
+    }
+}
+
+/// Containers, networks and volumes with this label, each with its lab; none where there is no engine.
+fn on_engine(label: &str) -> Vec<(String, Option<String>)> {
+    let label = label.to_owned();
+    let sampled = std::thread::spawn(move || block_on(async move { list_on_engine(&label).await }));
+    sampled.join().expect("the engine was asked")
+}
+
+async fn list_on_engine(label: &str) -> Vec<(String, Option<String>)> {
+    let Some(bare) = raw_engine().await else { return Vec::new() };
+    let filters = HashMap::from([("label".to_owned(), vec![label.to_owned()])]);
+    let lab = |labels: Option<HashMap<String, String>>| labels.unwrap_or_default().remove("replab.lab");
+    let containers = ListContainersOptionsBuilder::new().all(true).filters(&filters).build();
+    let networks = ListNetworksOptionsBuilder::new().filters(&filters).build();
+    let volumes = ListVolumesOptionsBuilder::new().filters(&filters).build();
+    let mut found = Vec::new();
+    for one in bare.list_containers(Some(containers)).await.unwrap() {
+        found.push((format!("container {:?}", one.names), lab(one.labels)));
+    }
+    for one in bare.list_networks(Some(networks)).await.unwrap() {
+        found.push((format!("network {:?}", one.name), lab(one.labels)));
+    }
+    for one in bare.list_volumes(Some(volumes)).await.unwrap().volumes.unwrap_or_default() {
+        found.push((format!("volume {}", one.name), Some(one.labels).and_then(|l| lab(Some(l)))));
+    }
+    found
+}

@@ -1,0 +1,472 @@
+//! Drives a real lab from a test as the program does: sends commands, processes messages, and waits for conditions with a deadline. Also runs
+//! `psql`, which shares no code with the lab.
+
+#![allow(dead_code, reason = "each test program uses another part")]
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use super::firewall::Firewall;
+use super::env::{Backend, TestEnv};
+use super::engine_proxy::EngineProxy;
+
+use bollard::exec::{CreateExecOptions, StartExecOptions};
+use replab::app::headless::{self, RunMode};
+use replab::app::recorder::{Recorder, RecordingTarget};
+use replab::app::session::{LabSession, TICK};
+use replab::app::signals;
+use replab::model::basics::ids::OpId;
+use replab::model::commands::admit::admit;
+use replab::model::commands::{Command, Origin};
+use replab::model::lab::messages::{Msg, LabConfig, WriterPlan};
+use replab::model::nodes::topology::Topology;
+use replab::model::{Model, NodeName, LabStage};
+use replab::pg::TemplateKey;
+use replab::recording::{FORMAT, Header};
+use replab::runtime::docker::{DockerRuntime, Engine, Image, RelayMode};
+use replab::runtime::process::{ProcessRuntime, Programs};
+use replab::runtime::{NodeJob, NodePath, Runtime, owner};
+use rustix::process::{Pid, Signal};
+use tokio::time::{MissedTickBehavior, interval};
+
+/// How long something may take on a busy machine.
+pub const DEADLINE: Duration = Duration::from_mins(1);
+
+/// A running lab and its test environment.
+pub struct Harness<R: Runtime> {
+    pub session: LabSession<R>,
+    env: TestEnv,
+}
+
+pub fn name(text: &str) -> NodeName {
+    text.parse().unwrap()
+}
+
+impl Harness<ProcessRuntime> {
+    /// A lab of processes.
+    pub async fn of_processes(topology: Topology, writer: WriterPlan) -> Option<Self> {
+        let env = TestEnv::on(Backend::Process)?;
+        let programs = Programs::find(None, None).expect("they are there");
+        let lab = owner::new_lab_id();
+        let runtime = ProcessRuntime::new(owner::current(lab.clone()), &env.dirs(), programs).unwrap();
+        Some(Self::open(env, runtime, lab, (topology, writer)).await)
+    }
+
+    /// The same, recorded into a file.
+    pub async fn of_processes_recorded(topology: Topology, writer: WriterPlan, file: &Path) -> Option<Self> {
+        let env = TestEnv::on(Backend::Process)?;
+        let programs = Programs::find(None, None).expect("they are there");
+        let lab = owner::new_lab_id();
+        let header = Header { replab_recording: FORMAT, lab: lab.clone(), ..Header::default() };
+        let recorder = Recorder::start(&RecordingTarget::File(file.to_owned()), header).unwrap();
+        let runtime = ProcessRuntime::new(owner::current(lab.clone()), &env.dirs(), programs).unwrap();
+        Some(Self::open_recorded(env, runtime, lab, (topology, writer), Some(recorder)).await)
+    }
+}
+
+impl Harness<DockerRuntime> {
+    /// A lab of containers.
+    pub async fn in_docker(major: u32, topology: Topology, writer: WriterPlan) -> Option<Self> {
+        support::pgserver::programs_or_skip()?;
+        let (engine, image) = support::images::engine_or_skip(major).await?;
+        Some(Self::on(engine, image, (owner::new_lab_id(), RelayMode::Auto), topology, writer).await)
+    }
+
+    /// A container lab whose engine connection goes through a proxy that can be cut.
+    pub async fn in_docker_via_proxy(major: u32, topology: Topology, writer: WriterPlan) -> Option<(Self, EngineProxy)> {
+        support::pgserver::programs_or_skip()?;
+        let (engine, image) = support::images::engine_or_skip(major).await?;
+        let mut proxy = EngineProxy::new(engine.socket());
+        proxy.open(true);
+        let through = Engine::at(&proxy.socket()).await.expect("the engine behind the way");
+        Some((Self::on(through, image, (owner::new_lab_id(), RelayMode::Auto), topology, writer).await, proxy))
+    }
+
+    /// A container lab with sidecar relays.
+    pub async fn in_docker_with_sidecar(major: u32, topology: Topology, writer: WriterPlan) -> Option<Self> {
+        support::pgserver::programs_or_skip()?;
+        let (engine, image) = support::images::engine_or_skip(major).await?;
+        Some(Self::on(engine, image, (owner::new_lab_id(), RelayMode::Sidecar), topology, writer).await)
+    }
+
+    /// The same behind a firewall that was there before anything was done in the lab's network.
+    pub async fn in_docker_firewalled(
+        major: u32,
+        relays: RelayMode,
+        topology: Topology,
+        writer: WriterPlan,
+    ) -> Option<(Self, EngineProxy, Firewall)> {
+        support::pgserver::programs_or_skip()?;
+        let (engine, image) = support::images::engine_or_skip(major).await?;
+        let mut proxy = EngineProxy::new(engine.socket());
+        let gate = proxy.open_gated();
+        let through = Engine::at(&proxy.socket()).await.expect("the engine behind the way");
+        let lab = owner::new_lab_id();
+        let walled = async {
+            let firewall = Firewall::around(&lab).await;
+            gate.cancel();
+            firewall
+        };
+        let (harness, firewall) = tokio::join!(Self::on(through, image, (lab.clone(), relays), topology, writer), walled);
+        Some((harness, proxy, firewall))
+    }
+
+    async fn on(
+        engine: Engine,
+        image: Image,
+        (lab, relays): (String, RelayMode),
+        topology: Topology,
+        writer: WriterPlan,
+    ) -> Self {
+        let env = TestEnv::prepared(Backend::Docker(image.major));
+        let runtime = DockerRuntime::new(owner::current(lab.clone()), engine, image).with_relays(relays);
+        let runtime = runtime.with_program(env!("CARGO_BIN_EXE_replab").into());
+        if relays == RelayMode::Sidecar {
+            runtime.check_connectivity(true).await.expect("a helper can be made");
+        }
+        Self::open(env, runtime, lab, (topology, writer)).await
+    }
+}
+
+impl<R: Runtime> Harness<R> {
+    async fn open(env: TestEnv, runtime: R, lab: String, shape: (Topology, WriterPlan)) -> Self {
+        Self::open_recorded(env, runtime, lab, shape, None).await
+    }
+
+    async fn open_recorded(
+        env: TestEnv,
+        runtime: R,
+        lab: String,
+        (topology, writer): (Topology, WriterPlan),
+        recorder: Option<Recorder>,
+    ) -> Self {
+        env.register_lab(&lab);
+        let key = TemplateKey::load_or_create(&env.dirs().cache).unwrap();
+        let opening = LabConfig {
+            runtime: if runtime.command_line().is_some() { "docker" } else { "process" }.to_owned(),
+            lab,
+            source: String::new(),
+            topology,
+            script: None,
+            read_only: false,
+            writer,
+            disk_floor: 0,
+        };
+        let mut harness = Self { session: LabSession::open(runtime, key, opening, recorder).unwrap(), env };
+        harness.until("the lab to live", |m| (m.shared.stage != LabStage::Starting).then_some(())).await;
+        assert_eq!(harness.session.lab.shared.stage, LabStage::Live);
+        assert!(harness.model().nodes.iter().all(|n| n.seen.is_some()), "it is live only when every node has been seen");
+        println!("up after {} ms", harness.model().shared.bring_up_ms.unwrap_or_default());
+        harness
+    }
+
+    pub fn model(&self) -> Model<'_> {
+        self.session.lab.first()
+    }
+
+    /// Opens the lab's socket in its own home.
+    pub fn listen(&mut self) {
+        self.session.listen(&self.env.dirs().state.join("run")).unwrap();
+    }
+
+    /// `replab run` against a listening lab: this shell script finds the lab's servers.
+    pub fn run(&self, script: &str) -> std::process::Command {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_replab"));
+        command.envs(self.env.env()).args([
+            "run",
+            "--quiet",
+            "--lab",
+            &self.model().shared.lab,
+            "--",
+            "sh",
+            "-c",
+            script,
+        ]);
+        command
+    }
+
+    /// Processes messages until the probe returns a value.
+    pub async fn until<T>(&mut self, what: &str, probe: impl Fn(Model) -> Option<T>) -> T {
+        let end = Instant::now() + DEADLINE;
+        let mut clock = interval(TICK);
+        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            if let Some(found) = probe(self.session.lab.first()) {
+                return found;
+            }
+            assert!(Instant::now() < end, "waited in vain for {what}\n{}", self.journal());
+            tokio::select! {
+                _ = self.session.next() => {}
+                _ = clock.tick() => self.session.handle(Msg::Tick),
+            }
+        }
+    }
+
+    /// The same for a condition.
+    pub async fn until_true(&mut self, what: &str, holds: impl Fn(Model) -> bool) {
+        self.until(what, |m| holds(m).then_some(())).await;
+    }
+
+    /// Runs the lab during `work`, inspecting the model throughout.
+    pub async fn during<T>(&mut self, work: impl Future<Output = T>, mut inspect: impl FnMut(Model)) -> T {
+        tokio::pin!(work);
+        let mut clock = interval(TICK);
+        loop {
+            tokio::select! {
+                done = &mut work => return done,
+                _ = self.session.next() => {}
+                _ = clock.tick() => self.session.handle(Msg::Tick),
+            }
+            inspect(self.session.lab.first());
+        }
+    }
+
+    /// Sends a command and waits for all its operations to succeed. Returns the elapsed time.
+    pub async fn command(&mut self, text: &str) -> Duration {
+        let why = self.try_command(text).await;
+        why.unwrap_or_else(|why| panic!("{text}: {why}\n{}", self.journal()))
+    }
+
+    /// The same for one that may fail.
+    pub async fn try_command(&mut self, text: &str) -> Result<Duration, String> {
+        let command: Command = text.parse().unwrap_or_else(|e| panic!("{text}: {e}"));
+        // Each group validates the command separately; a refusal then appears in the journal.
+        if self.session.lab.count() == 1 {
+            admit(self.model(), &command)?;
+        }
+        let (first, began) = (self.model().shared.next_op, Instant::now());
+        self.session.submit(command, Origin::User);
+        let ids: Vec<OpId> = (first..self.model().shared.next_op).map(OpId).collect();
+        self.until_true(text, |m| ids.iter().all(|id| !m.shared.ops.contains_key(id))).await;
+        let failed = ids.iter().find_map(|id| self.model().shared.finished_ops.get(id).cloned().flatten());
+        println!("{text}: {} ms", began.elapsed().as_millis());
+        failed.map_or(Ok(began.elapsed()), Err)
+    }
+
+    /// Waits until the ledger has all writes so far. A pulse follows the writer's updates, but the first pulse may already have been in flight.
+    pub async fn sync_ledger(&mut self) {
+        for _ in 0..2 {
+            let last = self.model().writer.pulse_at;
+            self.until_true("a pulse of the writer", |m| m.writer.pulse_at > last).await;
+        }
+    }
+
+    /// Pauses the writer and waits until no write is in flight.
+    pub async fn quiesce_writer(&mut self) {
+        self.command("pause").await;
+        self.sync_ledger().await;
+        self.until_true("no write under way", |m| m.ledger.counts().pending == 0).await;
+    }
+
+    /// What plain `psql` says of a node, in database `lab`. Without a node's commits waiting for any standby.
+    pub async fn psql(&mut self, node: &str, sql: &str) -> String {
+        match self.try_psql(node, sql).await {
+            Ok(text) => text,
+            Err(why) => panic!("{sql} on {node}: {why}\n{}", self.journal()),
+        }
+    }
+
+    /// The same for what may fail.
+    pub async fn try_psql(&mut self, node: &str, sql: &str) -> Result<String, String> {
+        self.psql_while(node, sql, |_| ()).await
+    }
+
+    /// The same, looking at the lab meanwhile.
+    pub async fn psql_while(&mut self, node: &str, sql: &str, inspect: impl FnMut(Model)) -> Result<String, String> {
+        // A separately initialised server (the tests call it x) has no database of the lab's.
+        self.psql_in(if node == "x" { "postgres" } else { "lab" }, node, sql, inspect).await
+    }
+
+    /// Everything that `psql` prints within a time: answers, notices and errors. None: it was not done by then, and is ended.
+    pub async fn psql_within(&mut self, limit: Duration, node: &str, sql: &str) -> Option<String> {
+        let mut psql = self.psql_for("lab", node, sql).await.unwrap();
+        let output = self.during(tokio::time::timeout(limit, psql.output()), |_| ()).await.ok()?.unwrap();
+        Some([output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat())
+    }
+
+    /// The same of several nodes at once, each with this much time; one that fails or doesn't answer by then is left out.
+    pub async fn psql_of_all(&mut self, nodes: &[String], sql: &str, limit: Duration) -> Vec<(String, String)> {
+        let mut asked = Vec::new();
+        for node in nodes {
+            if let Ok(mut psql) = self.psql_for("lab", node, sql).await {
+                let node = node.clone();
+                asked.push(async move { Some((node, tokio::time::timeout(limit, psql.output()).await.ok()?.ok()?)) });
+            }
+        }
+        let ended = self.during(futures_util::future::join_all(asked), |_| ()).await;
+        let good = ended.into_iter().flatten().filter(|(_, output)| output.status.success());
+        good.map(|(node, output)| (node, String::from_utf8_lossy(&output.stdout).trim().to_owned())).collect()
+    }
+
+    /// The same in a database of one's choice.
+    pub async fn psql_in(
+        &mut self,
+        database: &str,
+        node: &str,
+        sql: &str,
+        look: impl FnMut(Model),
+    ) -> Result<String, String> {
+        let mut psql = self.psql_for(database, node, sql).await?;
+        let output = self.during(psql.output(), look).await.map_err(|e| e.to_string())?;
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    }
+
+    async fn psql_for(&self, database: &str, node: &str, sql: &str) -> Result<tokio::process::Command, String> {
+        let address = self.session.context.runtime.control_address(&name(node)).await.map_err(|e| e.to_string())?;
+        let programs = support::pgserver::programs().expect("they are there");
+        let mut psql = tokio::process::Command::new(programs.join("psql"));
+        psql.args(["-X", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1", "-U", "replab", "-d", database, "-h"]);
+        psql.arg(address.ip().to_string()).arg("-p").arg(address.port().to_string()).args(["-c", sql]);
+        psql.env("PGPASSWORD", self.session.context.passwords.control.reveal());
+        psql.env("PGOPTIONS", "-c synchronous_commit=local").env("PGCONNECT_TIMEOUT", "5").stdin(Stdio::null());
+        psql.kill_on_drop(true);
+        Ok(psql)
+    }
+
+    /// Polls `psql` until it returns `wanted`. Returns the elapsed time.
+    pub async fn until_psql(&mut self, node: &str, sql: &str, wanted: &str) -> Duration {
+        let began = Instant::now();
+        loop {
+            let printed = self.try_psql(node, sql).await;
+            if printed.as_deref() == Ok(wanted) {
+                return began.elapsed();
+            }
+            assert!(began.elapsed() < DEADLINE, "{sql} on {node} says {printed:?}, not {wanted}\n{}", self.journal());
+        }
+    }
+
+    /// SIGKILL to one server process of a node, as the kernel sends it to one that took too much memory.
+    pub async fn kill_process_of(&self, node: &str, pid: i32) {
+        if self.env.backend == Backend::Process {
+            return rustix::process::kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
+        }
+        let container = format!("replab-{}-{node}", self.session.lab.shared.lab);
+        let cmd = vec!["sh".to_owned(), "-c".to_owned(), format!("kill -9 {pid}")];
+        let options = CreateExecOptions { cmd: Some(cmd), ..CreateExecOptions::default() };
+        let engine = support::env::raw_engine().await.expect("an engine");
+        let exec = engine.create_exec(&container, options).await.unwrap();
+        let detached = StartExecOptions { detach: true, ..StartExecOptions::default() };
+        engine.start_exec(&exec.id, Some(detached)).await.unwrap();
+    }
+
+    /// Empties the data directory of a node that isn't running, outside the lab.
+    pub async fn empty_data(&self, node: &str) {
+        let runtime = &self.session.context.runtime;
+        let args = |data: &str| [data, "-mindepth", "1", "-delete"].map(str::to_owned);
+        if self.env.backend == Backend::Process {
+            let version = runtime.path(&name(node), &NodePath::Data("PG_VERSION".to_owned()));
+            let data = Path::new(&version).parent().unwrap().to_str().unwrap();
+            assert!(std::process::Command::new("find").args(args(data)).status().unwrap().success());
+            return;
+        }
+        let job = NodeJob { program: "find".to_owned(), args: args("{data}").into(), limit: DEADLINE, ..NodeJob::default() };
+        assert_eq!(runtime.run(&name(node), &job).await.unwrap().code, Some(0));
+    }
+
+    /// The engine's inspect output for a node, as JSON; None without an engine.
+    pub async fn inspected(&self, node: &str) -> Option<String> {
+        if self.env.backend == Backend::Process {
+            return None;
+        }
+        let engine = support::env::raw_engine().await.expect("an engine");
+        let container = format!("replab-{}-{node}", self.session.lab.shared.lab);
+        let found = engine.inspect_container(&container, None).await.expect("its container");
+        Some(serde_json::to_string(&found).unwrap())
+    }
+
+    /// The journal, for a test that failed.
+    pub fn journal(&self) -> String {
+        let line = |e: &replab::model::lab::journal::JournalEntry| format!("  {:8.3} {}\n", e.at.0 as f64 / 1e6, e.text);
+        let text: String = self.model().shared.journal.entries().map(line).collect();
+        let logs = self.model().group.nodes.iter().flat_map(|n| {
+            n.logs
+                .iter()
+                .rev()
+                .take(8)
+                .rev()
+                .map(move |l| format!("  {}: {} {}\n", n.name, l.line.severity, l.line.text))
+        });
+        text + &logs.collect::<String>()
+    }
+
+    /// Plays on as `up --headless` does, until the run is over; its exit code. Nothing of the lab may be left then.
+    pub async fn run_to_end(self) -> u8 {
+        let lab = self.session.lab.shared.lab.clone();
+        let mode = RunMode::silent();
+        let mut ended: signals::ShutdownSignal = Box::pin(std::future::pending());
+        let played = tokio::time::timeout(DEADLINE, headless::play(self.session, &mode, &mut ended)).await;
+        let code = played.expect("it comes to an end").unwrap();
+        Self::assert_no_leftovers(self.env, lab).await;
+        code
+    }
+
+    /// Ends the lab; nothing of it may be left.
+    pub async fn close(self) {
+        let lab = self.session.lab.shared.lab.clone();
+        let began = Instant::now();
+        self.session.close().await.unwrap();
+        println!("closed in {} ms", began.elapsed().as_millis());
+        Self::assert_no_leftovers(self.env, lab).await;
+    }
+
+    async fn assert_no_leftovers(env: TestEnv, lab: String) {
+        let left = tokio::task::spawn_blocking(move || env.leftovers(&lab)).await.unwrap();
+        assert!(left.is_empty(), "left: {left:#?}");
+    }
+}
+
+/// Tests on every backend: `everywhere! { writer; name ... ; name ... }`, each an `async fn name<R: Runtime>(stage: Stage<R>)`, on a primary
+/// with two standbys and this writer. `cargo test` plays the first ones as processes. The extended suite plays all of them, on 17, 18 and 19, too.
+#[macro_export]
+macro_rules! everywhere {
+    ($writer:expr; $($name:ident)*; $($long:ident)*) => {
+        $crate::on_backends! { (cfg(all())) $writer; $($name)* }
+        $crate::on_backends! { (ignore = "long: the extended suite runs it") $writer; $($long)* }
+    };
+}
+
+/// How both are written: the attribute is that of the tests as processes.
+#[macro_export]
+macro_rules! on_backends {
+    (($processes:meta) $writer:expr; $($name:ident)*) => {$(
+        mod $name {
+            use super::*;
+            use $crate::support::stage::Stage;
+            use replab::model::nodes::topology::Topology;
+
+            #[$processes]
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn as_processes() {
+                if let Some(stage) = Stage::of_processes(Topology::primary_with(2), $writer).await {
+                    super::$name(stage).await;
+                }
+            }
+
+            #[ignore = "long: the extended suite runs it"]
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn in_docker_17() {
+                if let Some(stage) = Stage::in_docker(17, Topology::primary_with(2), $writer).await {
+                    super::$name(stage).await;
+                }
+            }
+
+            #[ignore = "long: the extended suite runs it"]
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn in_docker_18() {
+                if let Some(stage) = Stage::in_docker(18, Topology::primary_with(2), $writer).await {
+                    super::$name(stage).await;
+                }
+            }
+
+            #[ignore = "long: the extended suite runs it"]
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn in_docker_19() {
+                if let Some(stage) = Stage::in_docker(19, Topology::primary_with(2), $writer).await {
+                    super::$name(stage).await;
+                }
+            }
+        }
+    )*};
+}

@@ -1,0 +1,23 @@
+//! What the tests of the lessons and the extended suite share.
+
+#![allow(dead_code, reason = "each test program uses another part")]
+
+use std::path::Path;
+
+use replab::recording::RecordingIndex;
+use replab::report::Report;
+use replab::scenario;
+
+/// Whether a lesson can be played as processes: Debian 12 has the programs of 15, and processes have no share of the processors.
+pub fn runs_as_processes(lesson: &str) -> bool {
+    let scenario = scenario::load(lesson).unwrap();
+    scenario.requires.is_none_or(|least| least <= 15) && !scenario.script.shares_processors()
+}
+
+/// Panics unless the recording, played again from its messages alone, gives this report.
+pub fn replays_to(recording: &Path, report: &Report) {
+    let (reel, model) = RecordingIndex::load(&std::fs::read(recording).unwrap()).unwrap();
+    assert_eq!(reel.damage, None);
+    let again = Report::from_lab(&model);
+    assert_eq!(serde_json::to_value(again).unwrap(), serde_json::to_value(report).unwrap(), "the replay differs");
+}

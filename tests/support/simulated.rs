@@ -1,0 +1,193 @@
+//! A lab driven by messages alone: nothing runs, and time advances with each message. Test binaries add their own accessors.
+
+#![allow(dead_code, reason = "each test program uses another part")]
+
+use replab::model::basics::ids::OpId;
+use replab::model::commands::Origin;
+use replab::model::lab::messages::{Effect, OpOutput, Msg, LabConfig, OpOutcome, Platform, WriterPlan};
+use replab::model::nodes::sample::{
+    NodeObservation, NodeSettings, NodeState, Observation, ReceiverRow, Role, Sample, SenderRow, WaitingCommit,
+};
+use replab::model::nodes::topology::Topology;
+use replab::model::{self, Group, Lsn, NodeName, Stamp, update};
+
+pub fn name(text: &str) -> NodeName {
+    text.parse().unwrap()
+}
+
+/// Startup or a reset is done; each group has one of these system identifiers.
+pub fn brought_up(identifiers: impl IntoIterator<Item = u64>) -> OpOutput {
+    let mut all = identifiers.into_iter();
+    OpOutput::BroughtUp {
+        ms: 500,
+        postgres: "18.6".into(),
+        system_identifier: all.next().unwrap(),
+        others: all.collect(),
+        platform: Platform::default(),
+    }
+}
+
+pub struct Lab {
+    pub model: model::Lab,
+    pub at: u64,
+}
+
+impl Lab {
+    /// A lab that is starting.
+    pub fn opened(standbys: u32, script: Option<&str>, disk_floor: u64) -> Self {
+        Self::of(Topology::primary_with(standbys), script, disk_floor)
+    }
+
+    /// The same with any topology.
+    pub fn of(topology: Topology, script: Option<&str>, disk_floor: u64) -> Self {
+        let script = script.map(|text| replab::scenario::parse("test", text).unwrap().script);
+        let mut lab = Self { model: model::Lab::default(), at: 0 };
+        let opening = LabConfig {
+            lab: "lab".into(),
+            runtime: "fake".into(),
+            source: String::new(),
+            topology,
+            script,
+            read_only: false,
+            writer: WriterPlan::default(),
+            disk_floor,
+        };
+        lab.msg(Msg::Open(Box::new(opening)));
+        lab
+    }
+
+    /// Starts all servers and completes startup; no node has been sampled yet.
+    pub fn finish_startup(&mut self) {
+        let names: Vec<String> = self.model.groups.iter().flat_map(Group::names).map(ToString::to_string).collect();
+        for node in &names {
+            self.state(node, NodeState::Running);
+        }
+        self.done(0, Ok(brought_up(7..7 + self.model.count() as u64)));
+    }
+
+    pub fn msg(&mut self, msg: Msg) -> Vec<Effect> {
+        self.at += 1_000;
+        update(&mut self.model, Stamp(self.at), msg)
+    }
+
+    pub fn wait_ms(&mut self, ms: u64) {
+        self.at += ms * 1_000;
+        self.msg(Msg::Tick);
+    }
+
+    pub fn command(&mut self, text: &str) -> Vec<Effect> {
+        self.msg(Msg::Command(text.parse().unwrap(), Origin::User))
+    }
+
+    pub fn done(&mut self, id: u64, result: Result<OpOutput, String>) -> Vec<Effect> {
+        self.msg(Msg::Done(OpId(id), OpOutcome { result, steps: Vec::new() }))
+    }
+
+    /// The last command's operation ends.
+    pub fn complete_last(&mut self, happened: OpOutput) -> Vec<Effect> {
+        self.done(self.model.shared.next_op - 1, Ok(happened))
+    }
+
+    /// Issues a command and completes it successfully.
+    pub fn command_ok(&mut self, text: &str) {
+        let begun = self.model.shared.next_op;
+        self.command(text);
+        assert!(self.model.shared.next_op > begun, "{text}: {}", self.last_message());
+        self.complete_last(OpOutput::Plain);
+    }
+
+    pub fn state(&mut self, node: &str, state: NodeState) {
+        self.msg(Msg::Observed(Observation::Node(name(node), NodeObservation::State(state))));
+    }
+
+    pub fn observe(&mut self, node: &str, sample: Sample) -> Vec<Effect> {
+        self.msg(Msg::Observed(Observation::Node(name(node), NodeObservation::Sample(Box::new(sample)))))
+    }
+
+    pub fn last_message(&self) -> String {
+        self.model.shared.journal.entries().next_back().map(|e| e.text.clone()).unwrap_or_default()
+    }
+
+    pub fn log_count(&self, part: &str) -> usize {
+        self.model.shared.journal.entries().filter(|e| e.text.contains(part)).count()
+    }
+
+    pub fn logged(&self, part: &str) -> bool {
+        self.log_count(part) > 0
+    }
+}
+
+pub fn sample(role: Role, wal: u64) -> Sample {
+    Sample {
+        role,
+        timeline: 1,
+        system_identifier: 7,
+        lab_marker: Some("lab".into()),
+        wal: Lsn(wal),
+        flushed: Some(Lsn(wal)),
+        replayed: (role == Role::Standby).then_some(Lsn(wal)),
+        replay_paused: false,
+        replay_age_us: None,
+        start_epoch_us: 1,
+        senders: Vec::new(),
+        receiver: None,
+        slots: Vec::new(),
+        waiting: Vec::new(),
+        limits: None,
+        settings: NodeSettings {
+            synchronous_commit: "on".into(),
+            wal_sender_timeout_ms: 60_000,
+            wal_receiver_timeout_ms: 60_000,
+            wal_receiver_status_interval_ms: 10_000,
+            ..NodeSettings::default()
+        },
+        took_us: 0,
+    }
+}
+
+/// A primary at 100 with this rule, and nobody connected.
+pub fn primary_with_rule(rule: &str) -> Sample {
+    let mut sample = sample(Role::Primary, 100);
+    rule.clone_into(&mut sample.settings.synchronous_standby_names);
+    sample
+}
+
+pub fn standby(wal: u64) -> Sample {
+    let receiver = ReceiverRow {
+        status: "streaming".into(),
+        sender: String::new(),
+        slot: None,
+        received_tli: Some(1),
+        last_msg_age_us: None,
+    };
+    Sample { receiver: Some(receiver), ..sample(Role::Standby, wal) }
+}
+
+/// A standby that has all up to here, of what a primary at 100 has sent.
+pub fn sender(name: &str, sync: &str, at: u64, reply_age_ms: i64) -> SenderRow {
+    let at = Some(Lsn(at));
+    SenderRow {
+        name: name.to_owned(),
+        pid: 1,
+        state: "streaming".into(),
+        sync_state: sync.into(),
+        sent: Some(Lsn(100)),
+        write: at,
+        flush: at,
+        replay: at,
+        write_lag_us: None,
+        flush_lag_us: None,
+        replay_lag_us: None,
+        reply_age_us: Some(reply_age_ms * 1_000),
+    }
+}
+
+/// The n-th commit that waits.
+pub fn waiting(n: i32, age_ms: i64) -> WaitingCommit {
+    WaitingCommit {
+        pid: 4_000 + n,
+        age_us: age_ms * 1_000,
+        application: format!("replab writer {n}"),
+        query: "INSERT".into(),
+    }
+}

@@ -1,0 +1,474 @@
+//! The program in a pseudo-terminal: keys in, the screen read as a user would see it. Waits for what is on the screen,
+//! with a deadline, never for a time.
+
+#![allow(dead_code, reason = "each test program uses another part")]
+
+use std::fs::OpenOptions;
+use std::io::{Read as _, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::PathBuf;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use portable_pty::{CommandBuilder, ExitStatus, MasterPty, PtySize, native_pty_system};
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::style::{Color, Modifier, Style};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::OFlags;
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::env::TestEnv;
+
+/// How long something may take on a busy machine.
+pub const DEADLINE: Duration = Duration::from_secs(90);
+
+/// What the program put into the terminal's clipboard last (OSC 52).
+#[derive(Default)]
+struct Clipboard(Option<String>);
+
+impl vt100::Callbacks for Clipboard {
+    fn copy_to_clipboard(&mut self, _: &mut vt100::Screen, _: &[u8], data: &[u8]) {
+        let bytes = base64::prelude::BASE64_STANDARD.decode(data).expect("base64");
+        self.0 = Some(String::from_utf8(bytes).expect("text"));
+    }
+}
+
+struct TerminalState {
+    parser: vt100::Parser<Clipboard>,
+    /// The terminal is gone: nothing more will come.
+    ended: bool,
+    /// Tells the reader thread to exit after its next read.
+    closing: bool,
+    reading: Reading,
+}
+
+/// Whether the terminal reads what the program writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reading {
+    GoesOn,
+    /// It ends with what comes next.
+    Ends,
+    Stopped,
+}
+
+/// A terminal with the program in it.
+pub struct Terminal {
+    master: Option<Box<dyn MasterPty + Send>>,
+    keys: Option<Box<dyn Write + Send>>,
+    seen: Arc<(Mutex<TerminalState>, Condvar)>,
+    pid: u32,
+    /// Of one that is a shell's job: the file that tells the shell to let it continue.
+    go_on: Option<PathBuf>,
+    exit: mpsc::Receiver<ExitStatus>,
+    over: bool,
+    /// What is typed before this belongs to what was typed last.
+    hands_free: Instant,
+}
+
+fn colour(of: vt100::Color) -> Color {
+    match of {
+        vt100::Color::Default => Color::Reset,
+        vt100::Color::Idx(n) => Color::Indexed(n),
+        vt100::Color::Rgb(r, g, b) => Color::Rgb(r, g, b),
+    }
+}
+
+fn pty(rows: u16, cols: u16) -> PtySize {
+    PtySize { rows, cols, ..PtySize::default() }
+}
+
+impl Terminal {
+    /// Starts the program in a terminal of this size (columns, rows).
+    pub fn start(env: &TestEnv, words: &[&str], size: (u16, u16)) -> Self {
+        Self::start_in(env, &[], words, size)
+    }
+
+    /// The same with more in its environment.
+    pub fn start_in(env: &TestEnv, more: &[(&str, &str)], words: &[&str], size: (u16, u16)) -> Self {
+        let backend = env.backend.args();
+        let words: Vec<&str> = words.iter().copied().chain(backend.iter().map(String::as_str)).collect();
+        Self::start_anywhere(env, more, &words, size)
+    }
+
+    /// Starts the program as a shell job, so that it can be resumed after a stop.
+    pub fn start_as_job(env: &TestEnv, words: &[&str], size: (u16, u16)) -> Self {
+        let backend = env.backend.args();
+        let go_on = env.path().join("go-on");
+        let mut command = CommandBuilder::new("bash");
+        command.args(["-c", SHELL, "bash", env!("CARGO_BIN_EXE_replab")]);
+        command.args(words.iter().copied().chain(backend.iter().map(String::as_str)));
+        command.env("GO_ON", &go_on);
+        let mut terminal = Self::run(env, &[], command, size);
+        let end = Instant::now() + DEADLINE;
+        terminal.pid = loop {
+            // Until its job is there, the shell is what a failed test ends.
+            if let Some(job) = child_of(terminal.pid) {
+                break job;
+            }
+            assert!(Instant::now() < end, "the shell has no job");
+            std::thread::sleep(Duration::from_millis(5));
+        };
+        terminal.go_on = Some(go_on);
+        terminal
+    }
+
+    /// Starts the program with only these arguments, which must select the runtime.
+    pub fn start_anywhere(env: &TestEnv, more: &[(&str, &str)], words: &[&str], size: (u16, u16)) -> Self {
+        let mut command = CommandBuilder::new(env!("CARGO_BIN_EXE_replab"));
+        command.args(words);
+        Self::run(env, more, command, size)
+    }
+
+    /// Another program, which starts the lab's in this terminal.
+    pub fn start_program(env: &TestEnv, more: &[(&str, &str)], words: Vec<String>, size: (u16, u16)) -> Self {
+        Self::run(env, more, CommandBuilder::from_argv(words.into_iter().map(Into::into).collect()), size)
+    }
+
+    fn run(env: &TestEnv, more: &[(&str, &str)], mut command: CommandBuilder, (cols, rows): (u16, u16)) -> Self {
+        let pair = native_pty_system().openpty(pty(rows, cols)).unwrap();
+        command.cwd("/");
+        // What the terminal that the tests run in says of itself isn't said of this one.
+        command.env_remove("COLORTERM");
+        for (name, value) in env.env() {
+            command.env(name, value);
+        }
+        for (name, value) in more {
+            command.env(name, value);
+        }
+        let mut child = pair.slave.spawn_command(command).unwrap();
+        let pid = child.process_id().unwrap();
+        drop(pair.slave);
+        // What comes to a terminal without a size is read all the same.
+        let (height, width) = if rows == 0 || cols == 0 { (45, 160) } else { (rows, cols) };
+        let seen = TerminalState {
+            parser: vt100::Parser::new_with_callbacks(height, width, 0, Clipboard::default()),
+            ended: false,
+            closing: false,
+            reading: Reading::GoesOn,
+        };
+        let seen = Arc::new((Mutex::new(seen), Condvar::new()));
+        read(pair.master.try_clone_reader().unwrap(), Arc::clone(&seen));
+        let (text, exit) = mpsc::channel();
+        std::thread::spawn(move || text.send(child.wait().unwrap()));
+        let keys = pair.master.take_writer().unwrap();
+        let (master, keys, hands_free) = (Some(pair.master), Some(keys), Instant::now());
+        Self { master, keys, seen, pid, go_on: None, exit, over: false, hands_free }
+    }
+
+    /// Resumes a stopped shell job, as `fg` does.
+    pub fn resume(&self) {
+        std::fs::write(self.go_on.as_ref().expect("a job of a shell"), "").unwrap();
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.pid
+    }
+
+    fn seen(&self) -> MutexGuard<'_, TerminalState> {
+        self.seen.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The screen as text.
+    pub fn text(&self) -> String {
+        self.seen().parser.screen().contents()
+    }
+
+    /// The screen with its colours.
+    pub fn picture(&self) -> Buffer {
+        let seen = self.seen();
+        let screen = seen.parser.screen();
+        let (rows, cols) = screen.size();
+        let mut picture = Buffer::empty(Rect::new(0, 0, cols, rows));
+        for (x, y) in (0..rows).flat_map(|y| (0..cols).map(move |x| (x, y))) {
+            let Some(cell) = screen.cell(y, x) else { continue };
+            let mut style = Style::new().fg(colour(cell.fgcolor())).bg(colour(cell.bgcolor()));
+            for (is_so, kind) in [
+                (cell.bold(), Modifier::BOLD),
+                (cell.dim(), Modifier::DIM),
+                (cell.italic(), Modifier::ITALIC),
+                (cell.underline(), Modifier::UNDERLINED),
+                (cell.inverse(), Modifier::REVERSED),
+            ] {
+                style = if is_so { style.add_modifier(kind) } else { style };
+            }
+            let text = if cell.has_contents() { cell.contents() } else { " " };
+            picture[(x, y)].set_symbol(text).set_style(style);
+        }
+        picture
+    }
+
+    /// Whether anything on the screen has a colour.
+    pub fn has_colours(&self) -> bool {
+        let seen = self.seen();
+        let screen = seen.parser.screen();
+        let (rows, cols) = screen.size();
+        let mut cells = (0..rows).flat_map(|row| (0..cols).filter_map(move |col| screen.cell(row, col)));
+        cells.any(|cell| [cell.fgcolor(), cell.bgcolor()].iter().any(|colour| *colour != vt100::Color::Default))
+    }
+
+    /// Whether anything on the screen has a colour of 24 bits.
+    pub fn has_full_colours(&self) -> bool {
+        let seen = self.seen();
+        let screen = seen.parser.screen();
+        let (rows, cols) = screen.size();
+        let mut cells = (0..rows).flat_map(|row| (0..cols).filter_map(move |col| screen.cell(row, col)));
+        cells.any(|cell| [cell.fgcolor(), cell.bgcolor()].iter().any(|c| matches!(c, vt100::Color::Rgb(..))))
+    }
+
+    /// Waits until the screen gives something.
+    #[track_caller]
+    pub fn until<T>(&self, what: &str, probe: impl Fn(&str) -> Option<T>) -> T {
+        self.until_parser(what, |parser| probe(&parser.screen().contents()))
+    }
+
+    /// Waits until the program asks for the mouse, or lets it go.
+    #[track_caller]
+    pub fn until_mouse(&self, taken: bool) {
+        let mode = |parser: &vt100::Parser<Clipboard>| parser.screen().mouse_protocol_mode();
+        let is_so = |parser: &_| (mode(parser) != vt100::MouseProtocolMode::None) == taken;
+        self.until_parser("the mouse", |parser| is_so(parser).then_some(()));
+    }
+
+    /// Waits until the program has the terminal: its own screen, and keys as they are pressed.
+    #[track_caller]
+    pub fn until_raw_mode(&self) {
+        let modes = || self.master.as_ref().and_then(|m| m.get_termios()).map(|m| format!("{:?}", m.local_flags));
+        let raw = || modes().is_none_or(|modes| !modes.contains("ICANON"));
+        let taken = |screen: &vt100::Screen| screen.alternate_screen() && raw();
+        self.until_parser("its own screen, and raw keys", |parser| taken(parser.screen()).then_some(()));
+    }
+
+    /// Waits until the program has put something with this in it into the clipboard.
+    #[track_caller]
+    pub fn until_copied(&self, part: &str) {
+        let has = |parser: &vt100::Parser<Clipboard>| parser.callbacks().0.as_ref().is_some_and(|t| t.contains(part));
+        self.until_parser(&format!("a copy of {part}"), |parser| has(parser).then_some(()));
+    }
+
+    #[track_caller]
+    fn until_parser<T>(&self, what: &str, probe: impl Fn(&vt100::Parser<Clipboard>) -> Option<T>) -> T {
+        let end = Instant::now() + DEADLINE;
+        let mut seen = self.seen();
+        loop {
+            if let Some(found) = probe(&seen.parser) {
+                return found;
+            }
+            let text = seen.parser.screen().contents();
+            assert!(!seen.ended, "the program ended before {what}:\n{text}");
+            let left = end.saturating_duration_since(Instant::now());
+            assert!(!left.is_zero(), "waited in vain for {what}:\n{text}");
+            seen = self.seen.1.wait_timeout(seen, left).unwrap_or_else(PoisonError::into_inner).0;
+        }
+    }
+
+    /// Waits until this is on the screen.
+    #[track_caller]
+    pub fn until_text(&self, text: &str) {
+        self.until(text, |screen| screen.contains(text).then_some(()));
+    }
+
+    /// Waits until this is no longer on the screen.
+    #[track_caller]
+    pub fn until_no(&self, text: &str) {
+        self.until(&format!("no more {text}"), |screen| (!screen.contains(text)).then_some(()));
+    }
+
+    /// Types; all of it at once, so that several keys that type something are text.
+    pub fn keys(&mut self, text: &str) {
+        // A user doesn't press a key in the twentieth of a second after an escape, nor after having pasted something.
+        std::thread::sleep(self.hands_free.saturating_duration_since(Instant::now()));
+        let keys = self.keys.as_mut().unwrap();
+        keys.write_all(text.as_bytes()).and_then(|()| keys.flush()).unwrap();
+        let is_key = text.chars().count() == 1 && text != "\x1b";
+        // Two keys at once are no keys for the program, but pasted text.
+        self.hands_free = Instant::now() + Duration::from_millis(if is_key { 60 } else { 200 });
+    }
+
+    /// Gives a command at the `:` prompt, and waits until the prompt has gone.
+    #[track_caller]
+    pub fn command(&mut self, text: &str) {
+        self.keys(":");
+        self.until_text("type a command");
+        self.keys(text);
+        self.until_text(&format!(": {text}"));
+        self.keys("\r");
+        self.until_no("Tab completes");
+    }
+
+    /// Makes the terminal this large (columns, rows).
+    pub fn resize(&self, cols: u16, rows: u16) {
+        {
+            // What was there is gone: the program draws everything again, and nothing old is taken for new.
+            let mut seen = self.seen();
+            seen.parser.screen_mut().set_size(rows, cols);
+            seen.parser.process(b"\x1b[2J");
+        }
+        self.master.as_ref().unwrap().resize(pty(rows, cols)).unwrap();
+    }
+
+    /// The terminal reads no more, as in screen's copy mode. Returns when no more bytes can be written to it.
+    pub fn stop_reading(&self) {
+        let name = self.master.as_ref().and_then(|master| master.tty_name()).expect("a name");
+        let flags = (OFlags::NONBLOCK | OFlags::NOCTTY).bits().cast_signed();
+        let mut tty = OpenOptions::new().write(true).custom_flags(flags).open(name).unwrap();
+        self.seen().reading = Reading::Ends;
+        let end = Instant::now() + DEADLINE;
+        let room = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
+        // The first of these the reader still takes.
+        while self.seen().reading != Reading::Stopped
+            || poll(&mut [PollFd::new(&tty, PollFlags::OUT)], Some(&room)).unwrap() > 0
+        {
+            assert!(Instant::now() < end, "the terminal is never full");
+            drop(tty.write(&[0; 256]));
+        }
+    }
+
+    /// It reads again.
+    pub fn resume_reading(&self) {
+        self.seen().reading = Reading::GoesOn;
+        self.seen.1.notify_all();
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_raw(self.pid.cast_signed()).unwrap(), signal).unwrap();
+    }
+
+    /// The terminal's window is closed: the program gets SIGHUP and no more input.
+    pub fn close_window(&mut self) {
+        self.close_window_after("", 0);
+    }
+
+    /// The same right after this key was typed this many times, about as fast as the program takes them.
+    pub fn close_window_after(&mut self, key: &str, times: usize) {
+        // The clock on the screen continues, so something comes; the reader's end of the terminal is closed with it.
+        self.seen().closing = true;
+        self.until_ended();
+        self.master = None;
+        for _ in 0..times {
+            self.keys(key);
+            std::thread::sleep(Duration::from_micros(100));
+        }
+        // The last that holds the terminal. It types Enter and ^D (portable-pty does that).
+        self.keys = None;
+    }
+
+    /// Waits for the end; the exit code. A terminal that doesn't read does so only after that.
+    #[track_caller]
+    pub fn exit(&mut self) -> u32 {
+        let Ok(status) = self.exit.recv_timeout(DEADLINE) else { panic!("it doesn't end:\n{}", self.text()) };
+        self.over = true;
+        self.resume_reading();
+        self.until_ended();
+        assert!(!self.text().contains("panicked"), "{}", self.text());
+        if status.signal().is_some() { 255 } else { status.exit_code() }
+    }
+
+    fn until_ended(&self) {
+        let end = Instant::now() + DEADLINE;
+        let mut seen = self.seen();
+        while !seen.ended {
+            let left = end.saturating_duration_since(Instant::now());
+            assert!(!left.is_zero(), "somebody still holds the terminal");
+            seen = self.seen.1.wait_timeout(seen, left).unwrap_or_else(PoisonError::into_inner).0;
+        }
+    }
+
+    /// The terminal is as it was before: main screen, cursor, no mouse, no raw mode.
+    #[track_caller]
+    pub fn assert_restored(&self) {
+        let seen = self.seen();
+        let screen = seen.parser.screen();
+        assert!(!screen.alternate_screen(), "still on the alternate screen");
+        assert!(!screen.hide_cursor(), "the cursor is still hidden");
+        assert!(!screen.bracketed_paste(), "bracketed paste is still on");
+        assert_eq!(screen.mouse_protocol_mode(), vt100::MouseProtocolMode::None);
+        if let Some(modes) = self.master.as_ref().and_then(|m| m.get_termios()) {
+            let modes = format!("{:?}", modes.local_flags);
+            assert!(modes.contains("ICANON") && modes.contains("ECHO"), "still raw: {modes}");
+        }
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        if self.over {
+            return;
+        }
+        // A failed test: the program is asked to end, and given the time to take its lab along.
+        let Some(pid) = Pid::from_raw(self.pid.cast_signed()) else { return };
+        let _ = kill_process(pid, Signal::TERM);
+        let _ = kill_process(pid, Signal::CONT);
+        if self.exit.recv_timeout(Duration::from_secs(30)).is_err() {
+            let _ = kill_process(pid, Signal::KILL);
+            drop(self.exit.recv_timeout(Duration::from_secs(5)));
+        }
+    }
+}
+
+/// A shell with one job. When that stops it waits for a word, and then says `fg`; it ends as the job does.
+const SHELL: &str = r#"set -m
+"$@"
+status=$?
+while [ $status = 147 ] || [ $status = 148 ]; do
+    while [ ! -e "$GO_ON" ] && kill -0 %1 2>/dev/null; do sleep 0.05; done
+    rm -f "$GO_ON"
+    fg %1 >/dev/null
+    status=$?
+done
+exit $status"#;
+
+/// The program that a shell has started, once it runs.
+fn child_of(shell: u32) -> Option<u32> {
+    let children = std::fs::read_to_string(format!("/proc/{shell}/task/{shell}/children")).ok()?;
+    let program =
+        |pid: &u32| std::fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name.trim() == "replab");
+    children.split_whitespace().filter_map(|pid| pid.parse().ok()).find(program)
+}
+
+/// Reads the program's output until it exits.
+fn read(mut from: Box<dyn std::io::Read + Send>, seen: Arc<(Mutex<TerminalState>, Condvar)>) {
+    std::thread::spawn(move || {
+        let mut bytes = [0; 16 * 1024];
+        loop {
+            // Linux says EIO when the last program has closed the terminal.
+            let count = from.read(&mut bytes).unwrap_or(0);
+            let mut now = seen.0.lock().unwrap_or_else(PoisonError::into_inner);
+            now.parser.process(&bytes[..count]);
+            if now.reading == Reading::Ends {
+                now.reading = Reading::Stopped;
+                now = seen
+                    .1
+                    .wait_while(now, |now| now.reading == Reading::Stopped)
+                    .unwrap_or_else(PoisonError::into_inner);
+            }
+            if count == 0 || now.closing {
+                drop(from);
+                now.ended = true;
+                seen.1.notify_all();
+                return;
+            }
+            seen.1.notify_all();
+        }
+    });
+}
+
+/// The number that follows a word on the screen: `acked   48,203`.
+pub fn number_after(screen: &str, word: &str) -> Option<u64> {
+    let rest = &screen[screen.find(word)? + word.len()..];
+    let text: String =
+        rest.trim_start_matches([' ', ':']).chars().take_while(|c| c.is_ascii_digit() || *c == ',').collect();
+    text.replace(',', "").parse().ok()
+}
+
+/// All LSNs on the screen.
+pub fn lsns(screen: &str) -> Vec<u64> {
+    let tokens = screen.split(|c: char| !(c.is_ascii_hexdigit() || c == '/'));
+    let lsn = |token: &str| {
+        let (high, low) = token.split_once('/')?;
+        let part = |text: &str| u64::from_str_radix(text, 16).ok();
+        (low.len() >= 5).then_some((part(high)? << 32) + part(low)?)
+    };
+    tokens.filter_map(lsn).collect()
+}
