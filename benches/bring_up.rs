@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use crate::common::lab::{StartupTimes, drive};
-use crate::common::{Bench, Goal, BenchError, Run, Spread, docker, processes};
+use crate::common::{Bench, BenchError, Goal, Run, Spread, docker, processes};
 use futures_util::future::join_all;
 use replab::model::nodes::topology::Topology;
 use replab::pg::TemplateKey;
@@ -202,7 +202,8 @@ impl Processes {
         let mut backend = Self { programs, dirs, key, template: PathBuf::new() };
         backend.ours(1).await?;
         let template = clean::leftovers(&backend.dirs).into_iter().find(|one| one.kind == "template");
-        backend.template = Path::new(&template.ok_or_else(|| BenchError::from("no template was made"))?.id).join("data");
+        backend.template =
+            Path::new(&template.ok_or_else(|| BenchError::from("no template was made"))?.id).join("data");
         Ok(backend)
     }
 

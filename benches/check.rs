@@ -21,7 +21,7 @@ async fn files(bench: &mut Bench) -> Run<()> {
     let mut bases: Vec<String> = paths.filter_map(|path| fs::read_to_string(path).ok()).collect();
     bases.push(crate::damage::FULL.to_owned());
     let count = bench.rounds(FILES);
-    slowest(bench, "damaged files", (0..count).map(|_| crate::damage::damaged(&bases, &mut rng)));
+    slowest(bench, "damaged files", (0..count).map(|_| crate::damage::mutated(&bases, &mut rng)));
     let lessons = SHIPPED.iter().map(|(_, text)| (*text).to_owned());
     slowest(bench, "shipped lessons", lessons);
     let head = "title = \"T\"\nsummary = \"S\"\n";

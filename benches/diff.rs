@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, Goal, BenchError, Run, docker, ms, processes};
+use crate::common::{Bench, BenchError, Goal, Run, docker, ms, processes};
 use futures_util::future::try_join_all;
 use replab::app::session::{LabSession, TICK};
 use replab::model::commands::{Command, Origin, Rate};
-use replab::model::lab::messages::{Msg, LabConfig, WriterPlan};
+use replab::model::lab::messages::{LabConfig, Msg, WriterPlan};
 use replab::model::nodes::topology::Topology;
-use replab::model::{Model, LabStage};
+use replab::model::{LabStage, Model};
 use replab::pg::TemplateKey;
 use replab::pg::sql::{CONTROL_ROLE, DATABASE};
 use replab::runtime::docker::DockerRuntime;
@@ -180,7 +180,11 @@ async fn compare(lab: &mut Lab) -> Run<()> {
     command(lab, "diff a b big").await?;
     let found = lab.lab.shared.copies.as_ref().map(|(_, copies)| (copies.identical, copies.differing));
     let printed = || lab.lab.shared.journal.entries().last().map_or(String::new(), |entry| entry.text.clone());
-    if found == Some((u64::from(ROWS) - 3, 3)) { Ok(()) } else { Err(format!("it found {found:?}: {}", printed()).into()) }
+    if found == Some((u64::from(ROWS) - 3, 3)) {
+        Ok(())
+    } else {
+        Err(format!("it found {found:?}: {}", printed()).into())
+    }
 }
 
 /// Processes messages until the condition holds.

@@ -11,12 +11,12 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, Goal, BenchError, Run, ms, processes};
+use crate::common::{Bench, BenchError, Goal, Run, ms, processes};
 use replab::app::session::{LabSession, TICK};
 use replab::model::commands::{Command, LabCommand, Origin, Rate, WorkloadCommand};
-use replab::model::lab::messages::{Msg, LabConfig, WriterPlan};
+use replab::model::lab::messages::{LabConfig, Msg, WriterPlan};
 use replab::model::nodes::topology::Topology;
-use replab::model::{Model, NodeName, LabStage};
+use replab::model::{LabStage, Model, NodeName};
 use replab::pg::TemplateKey;
 use replab::pg::sql::{CONTROL_ROLE, DATABASE, INSERT};
 use replab::runtime::process::{ProcessRuntime, Programs};
@@ -131,8 +131,8 @@ impl Fixture {
             disk_floor: 0,
             writer: WriterPlan { clients: 4, rate: Rate::PerSecond(400), ..WriterPlan::default() },
         };
-        let mut lab =
-            LabSession::open(runtime, self.key.clone(), opening, None).map_err(|why| BenchError::from(why.to_string()))?;
+        let mut lab = LabSession::open(runtime, self.key.clone(), opening, None)
+            .map_err(|why| BenchError::from(why.to_string()))?;
         until(&mut lab, "the lab", |m| m.shared.stage == LabStage::Live && m.ledger.counts().acked >= 100).await?;
         Ok(lab)
     }
@@ -160,7 +160,8 @@ impl Fixture {
             .and_then(|h| h.repointed.zip(Some(h.started_at)))
             .map_or(all, |(to, from)| to.0.saturating_sub(from.0) as f64 / 1e3);
         if let Some(h) = lab.lab.first().handovers.last() {
-            let moments = [Some(h.started_at), h.detected, h.elected, h.promoted, h.acked].map(Option::unwrap_or_default);
+            let moments =
+                [Some(h.started_at), h.detected, h.elected, h.promoted, h.acked].map(Option::unwrap_or_default);
             let part = |n: usize| moments[n + 1].0.saturating_sub(moments[n].0) as f64 / 1e3;
             self.splits.borrow_mut().push([0, 1, 2, 3].map(part));
         }

@@ -4,8 +4,8 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, Goal, BenchError, Run};
-use crate::pgserver::{Lab, Server};
+use crate::common::{Bench, BenchError, Goal, Run};
+use crate::pgserver::{Lab, TestServer};
 use replab::model::lab::messages::Msg;
 use replab::workload::{ReadPlan, ReaderPool, WriterConfig, Writers, forward, forward_reads};
 use tokio::sync::mpsc;
@@ -63,7 +63,7 @@ async fn readers(bench: &mut Bench) -> Run<()> {
     Ok(())
 }
 
-async fn pgbench(p: &Server, args: &[&str]) -> Run<String> {
+async fn pgbench(p: &TestServer, args: &[&str]) -> Run<String> {
     let mut pgbench = p.program("pgbench");
     pgbench.args(args).args(["-U", "replab", "-h", "127.0.0.1", "-p"]).arg(p.address.port().to_string()).arg("lab");
     let output = tokio::process::Command::from(pgbench).kill_on_drop(true).output().await?;

@@ -4,7 +4,7 @@
 //! do nothing else. What that one costs, any proxy costs (docs/decisions, speed limits).
 
 use crate::common::lab::drive;
-use crate::common::{Bench, Goal, BenchError, Run, Spread, sidecar, docker, processes};
+use crate::common::{Bench, BenchError, Goal, Run, Spread, docker, processes, sidecar};
 use replab::drive::{Context, Endpoint, RoleHolders};
 use replab::model::NodeName;
 use replab::model::basics::terms::Stream;
@@ -16,7 +16,7 @@ use replab::relay::DialTarget;
 use replab::runtime::docker::{DockerRuntime, Engine, Image, RelayMode};
 use replab::runtime::process::{ProcessRuntime, Programs};
 use replab::runtime::{Dirs, NodePath, Nodes as _, Runtime, owner};
-use replab::workload::{WriterEvent, WriterConfig, Writers};
+use replab::workload::{WriterConfig, WriterEvent, Writers};
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::process::ExitCode;
@@ -100,7 +100,11 @@ async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context
         }
         let rounds = bench.rounds(ROUNDS);
         let turns = bench.alternate::<2>(rounds, async |side| {
-            let took = if side == 0 { echo.message_interval(clients).await? } else { sidecar::queries(lab, port, clients).await? };
+            let took = if side == 0 {
+                echo.message_interval(clients).await?
+            } else {
+                sidecar::queries(lab, port, clients).await?
+            };
             Ok(1e6 / took)
         });
         let [bare, ours] = turns.await?;
@@ -110,13 +114,9 @@ async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context
     }
     if bench.wants("beside stream volume") {
         let rounds = bench.rounds(ROUNDS);
-        let turns =
-            bench.alternate::<2>(
-                rounds,
-                async |side| {
-                    if side == 0 { echo.throughput().await } else { sidecar::result_throughput(lab, port).await }
-                },
-            );
+        let turns = bench.alternate::<2>(rounds, async |side| {
+            if side == 0 { echo.throughput().await } else { sidecar::result_throughput(lab, port).await }
+        });
         let [bare, ours] = turns.await?;
         bench.compare("beside stream volume", "MB/s", ("echo", &bare), &ours, Goal::AtLeast(STREAM_LIMIT));
     }

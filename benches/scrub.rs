@@ -31,7 +31,10 @@ async fn scrub(bench: &mut Bench) -> Run<()> {
         let long = real(bench, dir.path(), "1000")?;
         let (recorder, took) = record(&long, HOUR_US, &dir.path().join("hour.replab"))?;
         let bytes = fs::metadata(&recorder.path)?.len();
-        bench.report(size, &format!("made in {took:.0} ms, keyframes {:.1} MB", recorder.index.keyframe_bytes() as f64 / MB));
+        bench.report(
+            size,
+            &format!("made in {took:.0} ms, keyframes {:.1} MB", recorder.index.keyframe_bytes() as f64 / MB),
+        );
         bench.goal(size, bytes as f64 / MB, Goal::AtMost(20.0));
         let slowest = jumps(bench, jump, &recorder)?;
         bench.goal(jump, slowest, Goal::AtMost(100.0));

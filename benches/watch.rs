@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, Goal, BenchError, Run, Spread, cpu, processes, program};
-use crate::pgserver::{Lab, Server};
+use crate::common::{Bench, BenchError, Goal, Run, Spread, cpu, processes, program};
+use crate::pgserver::{Lab, TestServer};
 use replab::observe::every;
 use replab::pg::Control;
-use replab::workload::{WriterEvent, WriterConfig, Writers};
+use replab::workload::{WriterConfig, WriterEvent, Writers};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -61,7 +61,7 @@ async fn watch(bench: &mut Bench) -> Run<()> {
     Ok(())
 }
 
-async fn sampling_cpu(bench: &mut Bench, case: &str, p: &Server) -> Run<()> {
+async fn sampling_cpu(bench: &mut Bench, case: &str, p: &TestServer) -> Run<()> {
     let rounds = bench.rounds(WATCH_ROUNDS);
     let [theirs, ours] =
         bench.alternate::<2>(rounds, async |side| if side == 0 { psql(p).await } else { sample(p).await }).await?;
@@ -80,7 +80,7 @@ impl Drop for KillOnDrop {
     }
 }
 
-async fn psql(p: &Server) -> Run<f64> {
+async fn psql(p: &TestServer) -> Run<f64> {
     let mut psql = p.program("psql");
     psql.args(["-X", "-U", "replab", "-d", "lab", "-h", "127.0.0.1", "-p"]).arg(p.address.port().to_string());
     psql.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -91,7 +91,7 @@ async fn psql(p: &Server) -> Run<f64> {
 }
 
 /// CPU of a client and of its backend, in microseconds a second.
-async fn share(client: u32, p: &Server, application: &str) -> Run<f64> {
+async fn share(client: u32, p: &TestServer, application: &str) -> Run<f64> {
     sleep(WARM).await;
     let sql = format!(
         "select pid from pg_stat_activity where application_name = '{application}' and pid <> pg_backend_pid()"
@@ -104,7 +104,7 @@ async fn share(client: u32, p: &Server, application: &str) -> Run<f64> {
 }
 
 /// Our sampler, on its own thread and runtime, so that the thread's CPU time is the client's.
-async fn sample(p: &Server) -> Run<f64> {
+async fn sample(p: &TestServer) -> Run<f64> {
     let control = p.fresh_control();
     let (stop, looks) = (CancellationToken::new(), Arc::new(AtomicU64::new(0)));
     let (text, used) = std::sync::mpsc::channel();
@@ -151,7 +151,7 @@ async fn keep_sampling(control: Control, stop: CancellationToken, samples: Arc<A
 }
 
 /// Eight writers run continuously; windows with and without sampling every node at 10 Hz alternate.
-async fn throughput(bench: &mut Bench, case: &str, lab: &Lab, nodes: &[Server; 3]) -> Run<()> {
+async fn throughput(bench: &mut Bench, case: &str, lab: &Lab, nodes: &[TestServer; 3]) -> Run<()> {
     let (tx, mut events) = mpsc::channel(16);
     let writers = Writers::spawn(lab.passwords.writer.clone(), 1, tx)?;
     writers.set(WriterConfig { target: Some(nodes[0].address), clients: WRITERS, ..WriterConfig::default() });

@@ -7,9 +7,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use crate::common::{Bench, Goal, BenchError, Run};
-use crate::pgserver::{Lab, Server};
-use replab::model::lab::messages::{Msg, LabConfig, WriterPlan as Wanted};
+use crate::common::{Bench, BenchError, Goal, Run};
+use crate::pgserver::{Lab, TestServer};
+use replab::model::lab::messages::{LabConfig, Msg, WriterPlan as Wanted};
 use replab::model::nodes::topology::Topology;
 use replab::model::{self, Stamp, update};
 use replab::workload::{WriterConfig, Writers, forward};
@@ -67,7 +67,7 @@ async fn writer(bench: &mut Bench) -> Run<()> {
     Ok(())
 }
 
-async fn pgbench(p: &Server, clients: u32, level: &str) -> Run<f64> {
+async fn pgbench(p: &TestServer, clients: u32, level: &str) -> Run<f64> {
     let script = tempfile::NamedTempFile::new()?;
     let payload = "x".repeat(PAYLOAD_BYTES);
     let text = format!(
@@ -87,7 +87,7 @@ async fn pgbench(p: &Server, clients: u32, level: &str) -> Run<f64> {
 }
 
 /// Acknowledged writes a second, by the model's ledger.
-async fn ours(lab: &Lab, p: &Server, clients: u32, level: &str, first_client: u32) -> Run<f64> {
+async fn ours(lab: &Lab, p: &TestServer, clients: u32, level: &str, first_client: u32) -> Run<f64> {
     let (out, inbox) = mpsc::channel(INBOX);
     let (tell, mut acked) = watch::channel(0);
     let desk = tokio::spawn(update_ledger(inbox, tell));

@@ -8,60 +8,48 @@ use clap::FromArgMatches as _;
 use color_eyre::eyre::{Result, eyre};
 use tokio_util::task::TaskTracker;
 
-use crate::cli::{CleanArgs, Cli, GlobalOptions, EarlyExit, ImageCommand, UsageError, CliCommand, exit};
+use crate::cli::{CleanArgs, Cli, CliCommand, EarlyExit, GlobalOptions, ImageCommand, UsageError, exit};
 use crate::keys::{self, QuitMode};
 use crate::model::lab::journal::Tone;
 use crate::model::nodes::topology::Topology;
-use crate::model::{POSTGRES, LabStage};
+use crate::model::{LabStage, POSTGRES};
 use crate::relay::helper;
 use crate::report::Report;
 use crate::runtime::{Runtime, versions};
 use crate::scenario::{self, LoadError};
 use crate::ui::start_menu::MenuTarget;
-use lab_spec::{LabSpec, Purpose};
+use cmd::{
+    chaos, check, class, clean, course, doctor, eject, exam, export, list, man, notes, price, replay, run, send,
+};
 use headless::RunMode;
+use lab_spec::{LabSpec, Purpose};
 use recorder::Recorder;
 use session::LabSession;
-use setup::{RuntimeInfo, RuntimeTask, clean, doctor};
+use setup::{RuntimeInfo, RuntimeTask};
 use share::Classroom;
 use signals::ShutdownSignal;
+use terminal::tty;
 
-mod catalog;
-pub mod chaos;
-mod check;
-mod class;
-mod client_programs;
-mod course;
-mod eject;
-mod exam;
+pub mod cmd;
 mod examiner;
-mod export;
 mod files;
-mod inputs;
+pub mod headless;
 mod lab_spec;
-mod man_page;
 pub mod page;
 mod panics;
-pub mod playhead;
 pub mod paths;
-pub mod headless;
-mod presenter;
-mod price;
+pub mod playhead;
 mod print;
 mod progress;
 pub mod recorder;
-mod replay;
 mod reports;
-mod screen;
 pub mod session;
 mod setup;
 mod share;
 pub mod signals;
 mod socket;
 mod socket_client;
-mod suspend;
 mod terminal;
-mod tty;
 
 pub use socket::Reply;
 
@@ -131,38 +119,42 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Class { lessons, length, headless } => class::run(common, &lessons, length, headless).await,
         CliCommand::Course { dir, lessons, from } => course::run(common, &dir, &lessons, from.as_deref()).await,
         CliCommand::Share { address, lab } => {
-            socket_client::run_command(common, lab.as_deref(), format!("{} {}", keys::SHARE, address.unwrap_or_default())).await
+            send::run(common, lab.as_deref(), format!("{} {}", keys::SHARE, address.unwrap_or_default())).await
         }
         CliCommand::Replay { recording, headless, reports } => {
             replay::run(common, recording, &RunMode { reports, ..RunMode::from_args(common, headless) }).await
         }
         CliCommand::Export(args) => export::run(common, &args),
-        CliCommand::Price { standbys, topology } => price::run(common, resolve_topology(topology.as_deref(), standbys)?).await,
+        CliCommand::Price { standbys, topology } => {
+            price::run(common, resolve_topology(topology.as_deref(), standbys)?).await
+        }
         CliCommand::Eject { dir, standbys, topology, sync } => {
             eject::run(common, &dir, resolve_topology(topology.as_deref(), standbys)?, &sync)
         }
         CliCommand::Exam(args) => exam::run(common, args).await,
         CliCommand::Chaos(args) => chaos::run(common, args).await,
-        CliCommand::Do { argv, .. } if argv == ["help"] => Ok(print::print(&crate::cli::lab_commands()).map(|()| exit::OK)?),
-        CliCommand::Do { argv: words, lab } => socket_client::run_command(common, lab.as_deref(), words.join(" ")).await,
-        CliCommand::Env { lab } => client_programs::env(common, lab.as_deref()).await,
+        CliCommand::Do { argv, .. } if argv == ["help"] => {
+            Ok(print::print(&crate::cli::lab_commands()).map(|()| exit::OK)?)
+        }
+        CliCommand::Do { argv: words, lab } => send::run(common, lab.as_deref(), words.join(" ")).await,
+        CliCommand::Env { lab } => run::env(common, lab.as_deref()).await,
         CliCommand::Run { fresh: true, standbys, topology, argv: words, .. } => {
             let spec = LabSpec::for_program(resolve_topology(topology.as_deref(), standbys)?, Purpose::Program(words));
             open(common, spec, &RunMode::silent()).await
         }
-        CliCommand::Run { lab, argv: words, .. } => client_programs::run(common, lab.as_deref(), &words).await,
-        CliCommand::Psql { node, lab } => client_programs::psql(lab.as_deref(), node.as_deref()).await,
-        CliCommand::Notes { lab } => presenter::notes(common, lab.as_deref()).await,
+        CliCommand::Run { lab, argv: words, .. } => run::run(common, lab.as_deref(), &words).await,
+        CliCommand::Psql { node, lab } => run::psql(lab.as_deref(), node.as_deref()).await,
+        CliCommand::Notes { lab } => notes::notes(common, lab.as_deref()).await,
         CliCommand::Check { files } => check::run(common, &files),
         CliCommand::Schema => print::print_json(&scenario::schema()).map(|()| exit::OK),
-        CliCommand::List { recordings: true, .. } => catalog::list_recordings(common),
-        CliCommand::List { progress, .. } => catalog::list_lessons(common, progress),
+        CliCommand::List { recordings: true, .. } => list::list_recordings(common),
+        CliCommand::List { progress, .. } => list::list_lessons(common, progress),
         CliCommand::Doctor => doctor::run(common).await,
         CliCommand::Clean(args) => clean::run(common, &args).await,
         CliCommand::Image { command: ImageCommand::Build } => doctor::build_image(common).await,
         CliCommand::Image { command: ImageCommand::List } => doctor::list_images(common).await,
-        CliCommand::Completions { shell } => man_page::print_completions(shell),
-        CliCommand::Man => man_page::print_page(),
+        CliCommand::Completions { shell } => man::print_completions(shell),
+        CliCommand::Man => man::print_page(),
         CliCommand::Relay => Ok(exit::OK),
     }
 }
@@ -182,7 +174,7 @@ async fn start_screen(common: &GlobalOptions, classroom: &Classroom) -> Result<u
     let mode = RunMode { classroom: classroom.clone(), ..RunMode::from_args(common, false) };
     let mut notices = Vec::new();
     loop {
-        let menu = catalog::menu(common, std::mem::take(&mut notices)).await?;
+        let menu = list::menu(common, std::mem::take(&mut notices)).await?;
         let Some(chosen) = terminal::choose(common, menu, &mut signals::shutdown()).await? else { return Ok(exit::OK) };
         match open_chosen(common, chosen, &mode, &mut notices).await {
             Ok((_, NextScreen::Start)) => {}
@@ -311,7 +303,7 @@ impl RuntimeTask for Launch<'_> {
                 }
                 (Purpose::Exam(exam), _) => ended = exam.start(session.lab_handle(), ended),
                 (Purpose::Program(words), Some(primary)) => {
-                    ended = client_programs::run_until_exit(words, info.lab, primary.clone(), ended);
+                    ended = run::run_until_exit(words, info.lab, primary.clone(), ended);
                 }
                 _ => {}
             }

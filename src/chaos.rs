@@ -5,11 +5,11 @@
 //! Which node a fault hits depends on which one is the primary at that time, and an election on a real cluster
 //! decides that. What a fault interrupts (a write or a reply in flight) also depends on that cluster.
 
-pub mod rng;
 pub mod invariants;
 pub mod kinds;
-pub mod repair;
 pub mod primaries;
+pub mod repair;
+pub mod rng;
 pub mod scenario;
 
 use crate::model::basics::terms::CommitLevel;
@@ -18,8 +18,8 @@ use crate::model::nodes::topology::Topology;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Model, NodeName};
 
-use rng::SeededRng;
 use kinds::ChaosFaultKind;
+use rng::SeededRng;
 
 /// Commits at these levels wait for standbys, so they can violate a durability guarantee. They are chosen twice as often as the others.
 const WAITING_LEVELS: [CommitLevel; 3] = [CommitLevel::RemoteWrite, CommitLevel::On, CommitLevel::RemoteApply];
@@ -122,8 +122,12 @@ impl Chaos {
     fn faults(&self, rng: &mut SeededRng) -> Vec<&'static ChaosFaultKind> {
         let mut chosen: Vec<&'static ChaosFaultKind> = Vec::new();
         for _ in 0..rng.between(FAULTS_PER_ROUND.0, FAULTS_PER_ROUND.1) {
-            let open: Vec<&'static ChaosFaultKind> =
-                self.kinds.iter().copied().filter(|k| !k.changes_primary || !chosen.iter().any(|c| c.changes_primary)).collect();
+            let open: Vec<&'static ChaosFaultKind> = self
+                .kinds
+                .iter()
+                .copied()
+                .filter(|k| !k.changes_primary || !chosen.iter().any(|c| c.changes_primary))
+                .collect();
             chosen.extend(rng.pick(&open));
         }
         chosen
@@ -211,7 +215,11 @@ mod tests {
             let chaos = Chaos::new(1, vec![kind]);
             let actions = (1..200).flat_map(|n| chaos.round(n, &roles("p", 3)).actions);
             let freezes = actions.into_iter().any(|action| {
-                action.command.facts().process_effect.is_some_and(|(fate, _)| fate == crate::model::commands::ProcessEffect::Freezes)
+                action
+                    .command
+                    .facts()
+                    .process_effect
+                    .is_some_and(|(fate, _)| fate == crate::model::commands::ProcessEffect::Freezes)
             });
             assert_eq!(kind.freezes(), freezes, "{}", kind.name);
         }

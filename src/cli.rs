@@ -16,7 +16,7 @@ mod values;
 
 pub use exam::{ExamArgs, ExamLimits};
 pub use help::{definition, lab_commands};
-use values::{columns_and_rows, fault_kinds, duration, timestamp, report_file, setting, size, writable};
+use values::{columns_and_rows, duration, fault_kinds, report_file, setting, size, timestamp, writable};
 
 /// Exit codes, as documented in docs/commands.md.
 pub mod exit {

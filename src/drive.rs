@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use crate::model::OpId;
 use crate::model::commands::action::Action;
-use crate::model::lab::messages::{OpOutput, Msg, OpOutcome};
+use crate::model::lab::messages::{Msg, OpOutcome, OpOutput};
 use crate::runtime::Runtime;
 
 mod compare;
@@ -37,7 +37,7 @@ pub use lab::consoles::close_all as close_sql;
 pub use lab::keep_running::keep_servers;
 pub use link::endpoints::{Endpoint, RoleHolders};
 pub use link::firewall_check::watch as watch_walls;
-pub use link::{spawn_traffic_reporter, redial};
+pub use link::{redial, spawn_traffic_reporter};
 use member::rejoin::{self, Rejoin};
 use operation::Operation;
 use subscriptions::ddl::Ddl;
@@ -74,7 +74,9 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
             sleep(Duration::from_millis(*after_ms)).await;
             handover::poll_standbys::poll(op, standbys, fence.as_ref(), *counts).await
         }
-        Action::Failover { node, rule, standbys: followers } => handover::take_over(op, node, rule.as_ref(), followers).await,
+        Action::Failover { node, rule, standbys: followers } => {
+            handover::take_over(op, node, rule.as_ref(), followers).await
+        }
         Action::Switchover { old, node, rule, standbys: followers } => {
             handover::switch_over(op, old, node, rule.as_ref(), followers).await
         }
@@ -104,10 +106,14 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
         Action::Join(placed, settling) => subscriptions::join(op, placed, *settling).await,
         Action::Leave(placed) => subscriptions::leave(op, placed).await,
         Action::Reconnect { node, placed } => subscriptions::failover::reconnect(op, node, placed).await,
-        Action::SetConflictPolicy { nodes, policy: settling } => subscriptions::set_conflict_policy(op, nodes, *settling).await,
+        Action::SetConflictPolicy { nodes, policy: settling } => {
+            subscriptions::set_conflict_policy(op, nodes, *settling).await
+        }
         Action::DisableOnError(placed, on) => subscriptions::disable_on_error(op, placed, *on).await,
         Action::Skip { subscription, node, end } => subscriptions::skip(op, subscription, node, *end).await,
-        Action::Ddl { text, nodes, placed, lesson } => Ddl { op, text, nodes, placed, lesson: *lesson }.apply_to_all().await,
+        Action::Ddl { text, nodes, placed, lesson } => {
+            Ddl { op, text, nodes, placed, lesson: *lesson }.apply_to_all().await
+        }
 
         Action::Compare(subject, bench) => compare::measure(op, *subject, bench).await,
 

@@ -1,4 +1,4 @@
-//! An exam of a program: the order of its trials, the events seen on the wire, and the results. `app::exam` runs it.
+//! An exam of a program: the order of its trials, the events seen on the wire, and the results. `app::cmd::exam` runs it.
 
 use std::collections::BTreeMap;
 

@@ -135,13 +135,9 @@ pub enum Seek {
     /// To the next event.
     Step,
     /// To the next thing that a user or a lesson did, or the one before.
-    Mark {
-        forward: bool,
-    },
+    Mark { forward: bool },
     /// Faster or slower.
-    Pace {
-        faster: bool,
-    },
+    Pace { faster: bool },
     /// To the beginning.
     Home,
     /// To the end.

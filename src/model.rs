@@ -67,7 +67,7 @@ pub struct Group {
     pub number: usize,
     /// Its name; None if the lab has one group.
     #[serde(rename = "called")]
-pub group_name: Option<GroupName>,
+    pub group_name: Option<GroupName>,
     /// The nodes, in the order they are shown.
     pub nodes: Vec<Node>,
     /// The node that the lab treats as the primary: the one created or promoted last.
@@ -84,12 +84,12 @@ pub group_name: Option<GroupName>,
     pub heartbeat: bool,
     /// Since when the heartbeat has run on the present primary without a break.
     #[serde(rename = "heart_since")]
-pub heartbeat_since: Stamp,
+    pub heartbeat_since: Stamp,
     /// The tried and acknowledged writes.
     pub ledger: Ledger,
     /// The rule at the last sample of the primary, for the durability guarantee; None while it may be changing.
     #[serde(rename = "rule_seen")]
-pub sampled_rule: Option<String>,
+    pub sampled_rule: Option<String>,
     /// Whether the rule now in force covers what earlier rules guaranteed.
     pub rule_coverage: durability_guarantee::RuleCoverage,
     /// Why a standby promoted since the last reset may not have been the most advanced; the first such reason. Which guarantees ended with

@@ -40,7 +40,8 @@ pub fn watch(node: NodeName, control: Control, subscribes: bool, out: mpsc::Send
         let (mut clock, mut turn) = (every(SAMPLE_INTERVAL), 0_u32);
         while tick(&mut clock, &stop).await {
             turn += 1;
-            let observations = stop.run_until_cancelled(sample_node(&control, subscribes, turn % LOCKS_EVERY == 0)).await;
+            let observations =
+                stop.run_until_cancelled(sample_node(&control, subscribes, turn % LOCKS_EVERY == 0)).await;
             for observation in observations.filter(|_| !stop.is_cancelled()).into_iter().flatten() {
                 if out.send(Msg::Observed(Observation::Node(node.clone(), observation))).await.is_err() {
                     return;
@@ -55,7 +56,9 @@ async fn sample_node(control: &Control, subscriptions: bool, with_locks: bool) -
     let mut observations = match timeout(SAMPLE_TIMEOUT, control.sample()).await {
         Ok(Ok(sample)) => vec![NodeObservation::Sample(Box::new(sample))],
         Ok(Err(why)) => return vec![NodeObservation::Unreachable(why.to_string())],
-        Err(_) => return vec![NodeObservation::Unreachable(format!("no answer within {} ms", SAMPLE_TIMEOUT.as_millis()))],
+        Err(_) => {
+            return vec![NodeObservation::Unreachable(format!("no answer within {} ms", SAMPLE_TIMEOUT.as_millis()))];
+        }
     };
     if subscriptions && let Ok(Ok(found)) = timeout(SAMPLE_TIMEOUT, control.subscribed()).await {
         observations.push(NodeObservation::Subscriptions(found));

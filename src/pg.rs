@@ -15,7 +15,7 @@ pub mod sql;
 pub mod wire;
 
 pub use classify::{Classifier, WriteOutcome};
-pub use console::{QueryResponse, Console, QueryLimits, Privileges, ServerMessage};
+pub use console::{Console, Privileges, QueryLimits, QueryResponse, ServerMessage};
 pub use control::{Control, ControlError, ServerError};
 pub use secret::{Passwords, Secret, TemplateKey};
 pub use wire::{Insert, Login, Wire, WireError};

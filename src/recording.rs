@@ -20,7 +20,7 @@ pub mod format_1;
 pub mod keyframes;
 pub mod shipped;
 
-pub use keyframes::{RecordingPlayer, RecordingIndex};
+pub use keyframes::{RecordingIndex, RecordingPlayer};
 
 /// The version of the format. It is incremented when an older replab could not read what a newer one writes.
 pub const FORMAT: u32 = 2;
@@ -46,7 +46,7 @@ pub struct Header {
     pub title: Option<String>,
     /// When it started, in RFC 3339.
     #[serde(rename = "began")]
-pub started: String,
+    pub started: String,
     /// The seed of a chaos run.
     pub seed: Option<u64>,
 }
@@ -74,9 +74,7 @@ impl ChainLink {
     fn check(&self, found: &Self) -> Result<(), String> {
         let (expected, chunk) = (self.member, found.member);
         if chunk != expected {
-            Err(format!(
-                "found part {chunk} where part {expected} belongs: one is missing, duplicated or out of order"
-            ))
+            Err(format!("found part {chunk} where part {expected} belongs: one is missing, duplicated or out of order"))
         } else if found.after != self.after {
             Err(format!("the data before part {chunk} is not what was written there"))
         } else {

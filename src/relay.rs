@@ -21,10 +21,10 @@ mod dial;
 mod faults;
 pub mod helper;
 mod listener;
+mod protocol;
 mod pump;
 pub mod sockets;
 mod streams;
-mod protocol;
 pub mod tap;
 mod throttle;
 

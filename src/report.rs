@@ -5,12 +5,12 @@ mod chart;
 pub mod eject;
 pub mod exam;
 mod format;
+mod from_lab;
 pub mod handbook;
 pub(crate) mod html;
 mod junit;
 mod markdown;
 pub(crate) mod markup;
-mod from_lab;
 mod sections;
 
 pub use format::{EXTENSIONS, ReportFormat, parse_path};
@@ -157,17 +157,17 @@ pub struct RejoinReport {
     pub at_ms: u64,
     /// "straight", "rewound" or "rebuilt".
     #[serde(rename = "road")]
-pub method: String,
+    pub method: String,
     /// Why a quicker method failed, if one was tried.
     #[serde(rename = "detour")]
-pub fallback_reason: Option<String>,
+    pub fallback_reason: Option<String>,
     /// The LSN where its WAL diverged.
     pub fork: Option<String>,
     /// The LSN where its own WAL ended.
     pub end: Option<String>,
     /// Rows of the writer that only this node had, and that were discarded; none if they could not be counted.
     #[serde(rename = "thrown_away")]
-pub discarded: Option<WriteIds>,
+    pub discarded: Option<WriteIds>,
 }
 
 /// The writer's rows on a node.

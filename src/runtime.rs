@@ -36,7 +36,7 @@ pub mod versions;
 
 pub use nodes::{Nodes, RuntimeEvent};
 pub use power::Power;
-pub use provision::{NodeJob, JobOutput, NodeFile, NodePath, DataOrigin, Provision, TemplateSpec};
+pub use provision::{DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, Provision, TemplateSpec};
 
 /// An error of a runtime: the operation and its node, the cause, and the next step for the user.
 #[derive(Clone, Debug, thiserror::Error)]

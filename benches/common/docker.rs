@@ -28,7 +28,7 @@ const DATA: &str = "/tmp/data";
 
 /// The engine and its image, built if it is missing.
 pub async fn engine_and_image() -> Run<(Engine, Image)> {
-    images::ground_or_skip(MAJOR).await.ok_or_else(|| BenchError::from("no Docker engine or no image"))
+    images::engine_or_skip(MAJOR).await.ok_or_else(|| BenchError::from("no Docker engine or no image"))
 }
 
 /// Removes whatever this process has on the engine; templates stay.

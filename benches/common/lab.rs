@@ -26,7 +26,11 @@ pub struct StartupTimes {
 }
 
 /// Brings a lab up as the program does.
-pub async fn drive<R: Runtime>(runtime: R, key: &TemplateKey, topology: &Topology) -> Run<(StartupTimes, Arc<Context<R>>)> {
+pub async fn drive<R: Runtime>(
+    runtime: R,
+    key: &TemplateKey,
+    topology: &Topology,
+) -> Run<(StartupTimes, Arc<Context<R>>)> {
     let (out, mut inbox) = mpsc::channel(INBOX);
     let lab = Arc::new(Context::new(runtime, owner::new_lab_id(), key.clone(), out)?);
     let began = Instant::now();

@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 
 use tokio::signal::unix::{SignalKind, signal};
 
-pub mod sidecar;
 pub mod cpu;
 pub mod docker;
 pub mod lab;
 pub mod long;
 pub mod processes;
+pub mod sidecar;
 
 /// An error that aborts a benchmark.
 pub type BenchError = Box<dyn std::error::Error + Send + Sync>;

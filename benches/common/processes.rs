@@ -227,6 +227,7 @@ async fn pg_ctl(bin: &Path, data: &Path) -> Run<ServerProcess> {
     })
     .await?;
     let lock = fs::read_to_string(data.join("postmaster.pid"))?;
-    let pid = lock.lines().next().and_then(|line| line.parse().ok()).ok_or_else(|| BenchError::from("no postmaster.pid"))?;
+    let pid =
+        lock.lines().next().and_then(|line| line.parse().ok()).ok_or_else(|| BenchError::from("no postmaster.pid"))?;
     Ok(ServerProcess { pid, child: None, port })
 }

@@ -49,7 +49,11 @@ pub struct ExamOptions {
 }
 
 /// Runs the trials and reports each result. After a failure the program is restarted and the cluster reset, so that failures don't cascade.
-pub async fn examine(cluster: &LabHandle, options: &ExamOptions, mut on_result: impl FnMut(TrialReport)) -> Result<(), ExamAbort> {
+pub async fn examine(
+    cluster: &LabHandle,
+    options: &ExamOptions,
+    mut on_result: impl FnMut(TrialReport),
+) -> Result<(), ExamAbort> {
     let mut running: Option<Examiner<'_>> = None;
     for (number, (trial, pause_ms)) in options.plan.iter().enumerate() {
         let (pause, mut remark) = (Duration::from_millis(*pause_ms), String::new());
@@ -107,7 +111,12 @@ struct Examiner<'a> {
 }
 
 impl<'a> Examiner<'a> {
-    fn start(cluster: &'a LabHandle, addresses: ExamAddresses, words: &[String], limits: ExamLimits) -> Result<Self, ExamAbort> {
+    fn start(
+        cluster: &'a LabHandle,
+        addresses: ExamAddresses,
+        words: &[String],
+        limits: ExamLimits,
+    ) -> Result<Self, ExamAbort> {
         let program = ExaminedProgram::start(words, &addresses.variables);
         let program = program.map_err(|why| ExamAbort(exit::USAGE, format!("can't run {}: {why}", words[0])))?;
         Ok(Self { cluster, program, addresses, limits, has_reader: false })
@@ -122,8 +131,10 @@ impl<'a> Examiner<'a> {
         taps.evidence().inserts = false;
         sleep(pause).await;
         if trial == Trial::Promotion {
-            self.wait_for_evidence(|evidence| !evidence.uses_standby || standby_read(&self.cluster.lab(), evidence, since).is_some())
-                .await;
+            self.wait_for_evidence(|evidence| {
+                !evidence.uses_standby || standby_read(&self.cluster.lab(), evidence, since).is_some()
+            })
+            .await;
         }
         let primary = self.next_commit().await?;
         let lab = self.cluster.lab();
@@ -184,12 +195,18 @@ impl<'a> Examiner<'a> {
                      servers offer none. Set sslmode=disable or prefer for the exam."
                         .to_owned()
                 }
-                (.., Some(peer)) if evidence.opened == 0 => format!("the program connects to {peer}, and not to the lab. {hint}"),
+                (.., Some(peer)) if evidence.opened == 0 => {
+                    format!("the program connects to {peer}, and not to the lab. {hint}")
+                }
                 (_, Some(how), _) => return Err(exited_early(how)),
                 _ if evidence.opened == 0 => format!("the program did not connect to the lab {limit}. {hint}"),
                 _ => {
-                    let errors: String = evidence.errors.keys().map(|state| format!(" It got SQLSTATE {state}.")).collect();
-                    format!("the program opened {}, and wrote nothing {limit}.{errors} Name functions that write with --writes.", plural(evidence.opened, "connection"))
+                    let errors: String =
+                        evidence.errors.keys().map(|state| format!(" It got SQLSTATE {state}.")).collect();
+                    format!(
+                        "the program opened {}, and wrote nothing {limit}.{errors} Name functions that write with --writes.",
+                        plural(evidence.opened, "connection")
+                    )
                 }
             };
             return Err(ExamAbort(exit::USAGE, why + &self.program.output_tail()));

@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use color_eyre::eyre::Result;
 
-use crate::app::print::{print_message, journal_line, print, print_or_exit};
+use crate::app::print::{journal_line, print, print_message, print_or_exit};
 use crate::app::session::LabSession;
 use crate::app::share::Classroom;
 use crate::app::signals::{self, ShutdownSignal};
-use crate::cli::{GlobalOptions, EarlyExit, exit};
-use crate::model::basics::text::{capitalize, safe_prose, pluralize};
+use crate::cli::{EarlyExit, GlobalOptions, exit};
+use crate::model::basics::text::{capitalize, pluralize, safe_prose};
 use crate::model::commands::{Command, CompareCommand, Origin, WorkloadCommand};
 use crate::model::lessons::script::{Script, Step, StepKind, StepResult};
 use crate::model::primaries::row_changes;
 use crate::model::replication::status::{LinkStatus, StandbyStatus};
 use crate::model::work::comparison::ComparisonTable;
 use crate::model::work::verdict::Verification;
-use crate::model::{Lab, Lsn, Model, Shared, LabStage, Stamp};
+use crate::model::{Lab, LabStage, Lsn, Model, Shared, Stamp};
 use crate::report::Report;
 use crate::runtime::Runtime;
 use crate::ui::class::Schedule;
@@ -126,7 +126,9 @@ async fn verify<R: Runtime>(session: &mut LabSession<R>, lines: &mut ProgressPri
     }
     let has_all_answers =
         |m: Model| m.writer.has_recorded(asked) && m.ledger.counts().pending == 0 && was_sampled(m, asked);
-    lines.follow(session, Some(CATCH_UP_TIMEOUT), |lab| lab.shared.ops.is_empty() && lab.iter().all(has_all_answers)).await?;
+    lines
+        .follow(session, Some(CATCH_UP_TIMEOUT), |lab| lab.shared.ops.is_empty() && lab.iter().all(has_all_answers))
+        .await?;
     // Heartbeats continue, and on a high-latency link one is always in flight: wait only for the WAL written so far.
     let written: Vec<_> = session.lab.iter().map(|group| Some(group.primary_node()?.sample.as_ref()?.wal)).collect();
     let all_caught_up = |lab: &Lab| lab.iter().zip(&written).all(|(group, written)| is_caught_up(group, *written));
@@ -137,12 +139,15 @@ async fn verify<R: Runtime>(session: &mut LabSession<R>, lines: &mut ProgressPri
 
 /// Whether the primary was sampled at or after `since`. Also true if it doesn't respond, since no sample will come.
 fn was_sampled(model: Model, since: Stamp) -> bool {
-    model.primary_node().is_none_or(|node| !node.answers() || node.sample_started_at().is_some_and(|started| started >= since))
+    model
+        .primary_node()
+        .is_none_or(|node| !node.answers() || node.sample_started_at().is_some_and(|started| started >= since))
 }
 
 /// Whether every direct standby streams and has replayed `written`, and no write is in flight.
 fn is_caught_up(model: Model, written: Option<Lsn>) -> bool {
-    let has_replayed = |status: &StandbyStatus| matches!(status.link, LinkStatus::Connected(_)) && status.stages[3] >= written;
+    let has_replayed =
+        |status: &StandbyStatus| matches!(status.link, LinkStatus::Connected(_)) && status.stages[3] >= written;
     model.ledger.counts().pending == 0
         && model.replication_status().iter().filter(|status| status.upstream == model.primary).all(has_replayed)
 }
@@ -216,8 +221,10 @@ impl<'a> ProgressPrinter<'a> {
             let command = Some(CompareCommand(table.subject).into());
             lab.ops.values().any(|op| op.command == command)
         };
-        let complete: Vec<ComparisonTable> = lab.comparisons.iter().filter(|table| !is_running(table)).cloned().collect();
-        let lines = complete.iter().filter(|table| !self.measured.contains(table)).flat_map(ComparisonTable::lines).collect();
+        let complete: Vec<ComparisonTable> =
+            lab.comparisons.iter().filter(|table| !is_running(table)).cloned().collect();
+        let lines =
+            complete.iter().filter(|table| !self.measured.contains(table)).flat_map(ComparisonTable::lines).collect();
         self.measured = complete;
         lines
     }
@@ -258,7 +265,9 @@ fn group_summary(model: Model, report: &Report) -> String {
     if !nodes.is_empty() {
         text.push_str(&format!("acknowledged writes on each node: {}\n", nodes.join("; ")));
     }
-    if let Some(lost) = model.verification.as_ref().and_then(|v| row_changes::describe_lost_changes(v.written.as_deref()?)) {
+    if let Some(lost) =
+        model.verification.as_ref().and_then(|v| row_changes::describe_lost_changes(v.written.as_deref()?))
+    {
         text.push_str(&format!("{}\n", capitalize(&lost)));
     }
     if model.shared.script.is_some() && model.group_name.is_none() {

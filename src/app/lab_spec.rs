@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::app::setup::{RuntimeNeeds, RuntimeInfo};
-use crate::app::{chaos, exam};
+use crate::app::cmd::chaos;
+use crate::app::cmd::exam;
+use crate::app::setup::{RuntimeInfo, RuntimeNeeds};
 use crate::cli::GlobalOptions;
 use crate::model::lab::messages::{LabConfig, WriterPlan};
 use crate::model::lessons::script::Script;
@@ -33,7 +34,11 @@ pub(super) enum Purpose {
 impl LabSpec {
     pub(super) fn sandbox(topology: Topology) -> Self {
         Self {
-            needs: RuntimeNeeds { min_version: topology.min_version(), links: topology.needs_relays(), ..RuntimeNeeds::default() },
+            needs: RuntimeNeeds {
+                min_version: topology.min_version(),
+                links: topology.needs_relays(),
+                ..RuntimeNeeds::default()
+            },
             topology,
             by_version: BTreeMap::new(),
             script: None,
@@ -78,7 +83,13 @@ impl LabSpec {
     }
 
     /// The lab's first message, with the lesson's edition for this PostgreSQL major version. `interactive` is false for autoplay.
-    pub(super) fn opening(&self, common: &GlobalOptions, info: &RuntimeInfo, major: u32, interactive: bool) -> LabConfig {
+    pub(super) fn opening(
+        &self,
+        common: &GlobalOptions,
+        info: &RuntimeInfo,
+        major: u32,
+        interactive: bool,
+    ) -> LabConfig {
         let edition = self.by_version.range(..=major).next_back().or(self.by_version.first_key_value());
         let mut script = edition.map(|(_, script)| script).or(self.script.as_ref()).cloned();
         if let Some(script) = &mut script {

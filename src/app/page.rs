@@ -12,7 +12,7 @@ use flate2::write::GzEncoder;
 use serde_json::{Value, json};
 
 use crate::app::playhead::{self, view_for};
-use crate::model::lessons::script::{StepProgress, Script, Step};
+use crate::model::lessons::script::{Script, Step, StepProgress};
 use crate::model::{Lab, Stamp, update};
 use crate::recording::{self, RecordingIndex};
 use crate::report::markup::Markup;
@@ -53,7 +53,12 @@ pub(super) fn title(index: &RecordingIndex) -> String {
 }
 
 /// Returns the player (animation, text and script) as a page fragment, and the lab's final state.
-pub(super) fn player(index: &RecordingIndex, bytes: &[u8], size: (u16, u16), shades: [Shade; 2]) -> Result<(Markup, Lab)> {
+pub(super) fn player(
+    index: &RecordingIndex,
+    bytes: &[u8],
+    size: (u16, u16),
+    shades: [Shade; 2],
+) -> Result<(Markup, Lab)> {
     let frame_ms = FRAME_MS.max(index.end().0 / 1_000 / MAX_FRAMES);
     let mut capture = FrameCapture::new(index, size, shades);
     let mut lab = Lab::default();

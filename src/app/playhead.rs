@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use crate::keys::Seek;
 use crate::model::{Lab, Stamp};
 use crate::recording::keyframes::RecordingSource;
-use crate::recording::{RecordingPlayer, RecordingIndex};
+use crate::recording::{RecordingIndex, RecordingPlayer};
 use crate::ui::past::{NORMAL_SPEED, SPEEDS, share};
 use crate::ui::view::{Medium, Past};
 use crate::ui::{self, ColourMode, Shade, View};
@@ -54,7 +54,12 @@ impl Playhead {
     }
 
     /// Applies a playback control. The caller handles [`Seek::Leave`].
-    pub fn control(&mut self, control: Seek, index: &RecordingIndex, source: &impl RecordingSource) -> Result<(), String> {
+    pub fn control(
+        &mut self,
+        control: Seek,
+        index: &RecordingIndex,
+        source: &impl RecordingSource,
+    ) -> Result<(), String> {
         let here = self.player.at();
         match control {
             Seek::Play if self.is_playing() => self.playing = None,

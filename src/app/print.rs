@@ -11,10 +11,10 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use crate::app::files::ignoring;
-use crate::app::tty::Tty;
+use crate::app::terminal::tty::Tty;
 use crate::cli::{EarlyExit, exit};
 use crate::model::basics::text::safe_prose;
-use crate::model::lab::journal::{JournalEntry, Actor};
+use crate::model::lab::journal::{Actor, JournalEntry};
 use crate::model::locked;
 
 /// The terminal, while a lab prints there.

@@ -28,12 +28,12 @@ pub struct LessonCompletion {
     pub times: u32,
     /// Expectations that passed.
     #[serde(rename = "held")]
-pub passed: usize,
+    pub passed: usize,
     /// Expectations that failed.
     pub failed: usize,
     /// Questions answered correctly.
     #[serde(rename = "right")]
-pub correct: usize,
+    pub correct: usize,
     /// Total questions in the lesson.
     pub questions: usize,
     /// Hints taken.
@@ -90,7 +90,8 @@ pub fn load(dir: &Path) -> io::Result<(CourseProgress, Option<String>)> {
     }
     match serde_json::from_slice(&bytes) {
         Ok(CourseProgress { replab_progress, lessons }) => {
-            let renamed = |(name, lesson): (String, LessonCompletion)| (scenario::current_name(&name).to_owned(), lesson);
+            let renamed =
+                |(name, lesson): (String, LessonCompletion)| (scenario::current_name(&name).to_owned(), lesson);
             Ok((CourseProgress { replab_progress, lessons: lessons.into_iter().map(renamed).collect() }, None))
         }
         Err(why) => {
@@ -207,7 +208,9 @@ mod tests {
         let path = dir.path().join(FILE);
         let newer = r#"{"replab_progress": 2, "more": []}"#;
         fs::write(&path, newer).unwrap();
-        assert!(record_completion(dir.path(), &script("01-first-steps")).unwrap_err().to_string().contains("newer replab"));
+        assert!(
+            record_completion(dir.path(), &script("01-first-steps")).unwrap_err().to_string().contains("newer replab")
+        );
         assert_eq!(fs::read_to_string(&path).unwrap(), newer);
     }
 

@@ -9,10 +9,12 @@ use color_eyre::eyre::{Result, WrapErr};
 
 use crate::app::{files, paths};
 use crate::cli::GlobalOptions;
-use crate::model::lab::messages::{Msg, LabConfig};
+use crate::model::lab::messages::{LabConfig, Msg};
 use crate::model::{Lab, Stamp};
 use crate::recording::keyframes::RecordingSource;
-use crate::recording::{ChainLink, FORMAT, Header, RecordingChunk, ChunkLocation, RecordingIndex, encode_header, read_header};
+use crate::recording::{
+    ChainLink, ChunkLocation, FORMAT, Header, RecordingChunk, RecordingIndex, encode_header, read_header,
+};
 
 /// The file name extension of recordings.
 pub const EXTENSION: &str = "replab";
@@ -276,7 +278,9 @@ mod tests {
         let mut recorder = Recorder::start(&RecordingTarget::File(path.clone()), header("a")).unwrap();
         recorder.record(&Lab::default(), Stamp(0), &Msg::Tick);
         recorder.flush();
-        assert!(RecordingIndex::load(&fs::read(&path).unwrap()).unwrap().0.damage.unwrap().contains("the lab still runs"));
+        assert!(
+            RecordingIndex::load(&fs::read(&path).unwrap()).unwrap().0.damage.unwrap().contains("the lab still runs")
+        );
         drop(recorder);
         assert_eq!(RecordingIndex::load(&fs::read(&path).unwrap()).unwrap().0.damage, None);
     }

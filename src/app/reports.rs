@@ -7,7 +7,7 @@ use color_eyre::eyre::{Result, WrapErr};
 use crate::app::page;
 use crate::model::Lab;
 use crate::recording::RecordingIndex;
-use crate::report::{ReportFormat, Report, html};
+use crate::report::{Report, ReportFormat, html};
 
 /// Writes each report in the format that its extension selects. `recording` gives the lab's recording, if there is one.
 pub fn write(paths: &[PathBuf], report: &Report, lab: &Lab, recording: impl Fn() -> Option<Vec<u8>>) -> Result<()> {
@@ -17,13 +17,22 @@ pub fn write(paths: &[PathBuf], report: &Report, lab: &Lab, recording: impl Fn()
         let (player, _) = page::player(&index, &bytes, page::SIZE, page::SHADES).ok()?;
         Some((player, page::html::STYLE))
     };
-    write_each(paths, |format| if format == ReportFormat::Html { html::page(report, lab, embedded_player()) } else { format.render(report, lab) })
+    write_each(paths, |format| {
+        if format == ReportFormat::Html {
+            html::page(report, lab, embedded_player())
+        } else {
+            format.render(report, lab)
+        }
+    })
 }
 
 /// Writes each file in its format. A failure doesn't prevent the other files from being written.
 pub fn write_each(paths: &[PathBuf], text: impl Fn(ReportFormat) -> String) -> Result<()> {
     let write = |path: &PathBuf| {
-        Some(std::fs::write(path, text(ReportFormat::from_path(path)?)).wrap_err_with(|| format!("can't write {}", path.display())))
+        Some(
+            std::fs::write(path, text(ReportFormat::from_path(path)?))
+                .wrap_err_with(|| format!("can't write {}", path.display())),
+        )
     };
     let written: Vec<Result<()>> = paths.iter().filter_map(write).collect();
     written.into_iter().collect()

@@ -10,19 +10,21 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::DropGuard;
 
+use crate::app::cmd::eject;
+use crate::app::cmd::run;
 use crate::app::examiner::{LabHandle, shop};
+use crate::app::print;
 use crate::app::recorder::Recorder;
 use crate::app::share::Classroom;
-use crate::app::socket::{SocketAction, CommandSocket, PendingRequest, Reply};
-use crate::app::{client_programs, eject, print};
+use crate::app::socket::{CommandSocket, PendingRequest, Reply, SocketAction};
 use crate::drive::{self, Context, RoleHolders};
 use crate::keys::KeyInput;
 use crate::model::basics::text::plural;
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
-use crate::model::lab::messages::{Effect, Msg, LabConfig, WriterPlan};
+use crate::model::lab::messages::{Effect, LabConfig, Msg, WriterPlan};
 use crate::model::work::readers::ReadTargets;
-use crate::model::{Lab, NodeName, LabStage, Stamp, update};
+use crate::model::{Lab, LabStage, NodeName, Stamp, update};
 use crate::observe;
 use crate::pg::secret::TemplateKey;
 use crate::pg::sql::{DATABASE, LESSON_ROLE};
@@ -103,7 +105,8 @@ impl<R: Runtime> LabSession<R> {
     /// Opens a lab and starts creating its nodes.
     pub fn open(runtime: R, key: TemplateKey, opening: LabConfig, recorder: Option<Recorder>) -> Result<Self> {
         let (out, inbox) = mpsc::channel(INBOX_CAPACITY);
-        let context = Context::new(runtime, opening.lab.clone(), key, out.clone()).wrap_err("can't generate passwords")?;
+        let context =
+            Context::new(runtime, opening.lab.clone(), key, out.clone()).wrap_err("can't generate passwords")?;
         context.start_writers(opening.topology.groups().len()).wrap_err("can't start the writers")?;
         let context = Arc::new(context);
         observe::runtime_events::forward_events(&context);
@@ -327,7 +330,9 @@ impl<R: Runtime> LabSession<R> {
                 let number = socket.register(command.clone(), open_request, &self.lab.shared);
                 self.submit(command, Origin::External(number));
             }
-            SocketAction::Env if self.lab.shared.stage == LabStage::Starting => self.pending_env_requests.push(open_request),
+            SocketAction::Env if self.lab.shared.stage == LabStage::Starting => {
+                self.pending_env_requests.push(open_request)
+            }
             SocketAction::Env => match socket.write_passfile(&self.context.application_passfile()) {
                 Ok(path) => {
                     let journal =
@@ -399,7 +404,10 @@ fn routing_targets(lab: &Lab) -> RoleHolders {
 }
 
 /// Forwards requests to writers and readers, with the current address of their target.
-async fn forward_workload_requests<R: Runtime>(context: Arc<Context<R>>, mut requests: mpsc::UnboundedReceiver<WorkloadRequest>) {
+async fn forward_workload_requests<R: Runtime>(
+    context: Arc<Context<R>>,
+    mut requests: mpsc::UnboundedReceiver<WorkloadRequest>,
+) {
     while let Some(request) = requests.recv().await {
         match request {
             WorkloadRequest::Burst(group, n) => context.burst(group, n),
@@ -417,7 +425,7 @@ async fn route_programs<R: Runtime>(context: Arc<Context<R>>, mut routings: mpsc
         };
         open_request.answer(match context.addresses(&targets).await {
             Ok(all) => {
-                let rows = client_programs::variables(&all, (LESSON_ROLE, DATABASE, &passfile));
+                let rows = run::variables(&all, (LESSON_ROLE, DATABASE, &passfile));
                 Reply { journal, rows: rows.into_iter().map(Vec::from).collect(), ..Reply::done() }
             }
             Err(why) => Reply::failed(why.to_string()),

@@ -1,6 +1,6 @@
 //! Finds a runtime for a lab, always in the same order: Docker, or local PostgreSQL programs. If none works, the error gives a fix for each.
 //!
-//! Outside of `runtime`, only this module knows which engines exist.
+//! Outside of `runtime`, only this module, `cmd::clean` and `cmd::doctor` know which engines exist.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -18,13 +18,10 @@ use crate::runtime::process::{ProcessRuntime, Programs, how_to_install};
 use crate::runtime::versions::VersionRequirement;
 use crate::runtime::{Dirs, ProgressSender, Provision, Runtime, RuntimeError, install, owner};
 
-mod capacity;
-pub mod clean;
-pub mod doctor;
+pub(super) mod capacity;
 mod requirements;
 
-use requirements::Requirements;
-pub use requirements::{RuntimeNeeds, validate_settings};
+pub use requirements::{Requirements, RuntimeNeeds, validate_settings};
 
 /// The runtime of either engine.
 #[derive(Debug)]
@@ -67,7 +64,11 @@ pub struct RuntimeInfo {
 pub struct NoRuntimeError(pub Vec<String>);
 
 /// Finds the requested runtime. Its checks run as tasks of `proofs`, which a cancelled caller awaits so that nothing is left behind.
-pub async fn find(common: &GlobalOptions, needs: RuntimeNeeds, probes: &TaskTracker) -> Result<(AnyRuntime, RuntimeInfo)> {
+pub async fn find(
+    common: &GlobalOptions,
+    needs: RuntimeNeeds,
+    probes: &TaskTracker,
+) -> Result<(AnyRuntime, RuntimeInfo)> {
     let required = Requirements::of(common, needs)?;
     let dirs = dirs()?;
     capacity::check_writable(&dirs).map_err(|why| NoRuntimeError(vec![describe("directories", &why)]))?;
@@ -113,11 +114,13 @@ pub async fn find(common: &GlobalOptions, needs: RuntimeNeeds, probes: &TaskTrac
 
 /// PostgreSQL's programs of any version, for psql and pgbench.
 pub fn client_programs() -> Option<Programs> {
-    Programs::find(None, VersionRequirement::default()).ok().or_else(|| fetch::fetched(&dirs().ok()?, VersionRequirement::default()))
+    Programs::find(None, VersionRequirement::default())
+        .ok()
+        .or_else(|| fetch::fetched(&dirs().ok()?, VersionRequirement::default()))
 }
 
 /// PostgreSQL's programs on this machine.
-enum LocalPrograms {
+pub(super) enum LocalPrograms {
     /// Installed, or fetched earlier.
     Installed(Programs),
     /// This client can fetch them.
@@ -125,7 +128,7 @@ enum LocalPrograms {
 }
 
 /// Looks for suitable binaries without downloading anything.
-fn find_local_programs(required: &Requirements<'_>, dirs: &Dirs) -> Result<LocalPrograms, RuntimeError> {
+pub(super) fn find_local_programs(required: &Requirements<'_>, dirs: &Dirs) -> Result<LocalPrograms, RuntimeError> {
     let wanted = required.versions();
     let not_found = match Programs::find(required.bin_dir(), wanted) {
         Err(why) if required.bin_dir().is_none() => why,
@@ -195,7 +198,7 @@ async fn try_docker(
     Ok(Some((AnyRuntime::Docker(result.await.map_err(|_| check_aborted())??), source)))
 }
 
-fn docker_runtime(common: &GlobalOptions, lab: String, engine: Engine, image: Image) -> DockerRuntime {
+pub(super) fn docker_runtime(common: &GlobalOptions, lab: String, engine: Engine, image: Image) -> DockerRuntime {
     DockerRuntime::new(owner::current(lab), engine, image).with_relays(match common.relays {
         RelaysChoice::Auto => RelayMode::Auto,
         RelaysChoice::Host => RelayMode::Host,
@@ -203,7 +206,12 @@ fn docker_runtime(common: &GlobalOptions, lab: String, engine: Engine, image: Im
     })
 }
 
-async fn process_runtime(common: &GlobalOptions, programs: Programs, dirs: &Dirs, lab: &str) -> Result<AnyRuntime, RuntimeError> {
+async fn process_runtime(
+    common: &GlobalOptions,
+    programs: Programs,
+    dirs: &Dirs,
+    lab: &str,
+) -> Result<AnyRuntime, RuntimeError> {
     if let Some(warning) = programs.warning() {
         inform(common, warning);
     }
@@ -221,7 +229,7 @@ fn describe(kind: &str, error: &RuntimeError) -> String {
 }
 
 /// The error's suggested fix, formatted as a suffix.
-fn hint(error: &RuntimeError) -> String {
+pub(super) fn hint(error: &RuntimeError) -> String {
     error.hint.as_ref().map_or(String::new(), |hint| format!("; {hint}"))
 }
 
@@ -274,13 +282,17 @@ async fn engine_and_image(
 }
 
 /// Why containers of this image can't be frozen, if so. Runs as a task of `proofs`, which a cancelled caller awaits.
-async fn no_freezer(engine: &Engine, image: &Image, probes: &TaskTracker) -> Result<Option<String>, RuntimeError> {
+pub(super) async fn no_freezer(
+    engine: &Engine,
+    image: &Image,
+    probes: &TaskTracker,
+) -> Result<Option<String>, RuntimeError> {
     let (engine, image) = (engine.clone(), image.clone());
     probes.spawn(async move { docker::no_freezer(&engine, &image).await }).await.map_err(|_| check_aborted())?
 }
 
 /// The error for an aborted check.
-fn check_aborted() -> RuntimeError {
+pub(super) fn check_aborted() -> RuntimeError {
     RuntimeError::new("check the engine", "the check was aborted")
 }
 
@@ -331,7 +343,7 @@ fn prompt(question: &str) -> bool {
 }
 
 /// Prints the phases of slow work on standard error.
-fn progress_printer(common: &GlobalOptions) -> ProgressSender {
+pub(super) fn progress_printer(common: &GlobalOptions) -> ProgressSender {
     let (progress, mut texts) = mpsc::unbounded_channel::<String>();
     let quiet = common.quiet;
     tokio::spawn(async move {

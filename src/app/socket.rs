@@ -56,7 +56,7 @@ pub struct SocketRequest {
     /// The client's version of replab.
     pub replab: String,
     #[serde(rename = "ask")]
-pub body: RequestBody,
+    pub body: RequestBody,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,11 +81,11 @@ pub struct Greeting {
     pub lab: String,
     /// When the lab started, in RFC 3339; timestamps are relative to it.
     #[serde(rename = "began")]
-pub started: String,
+    pub started: String,
     /// What the lab is running: "lesson 08", "a sandbox of 3 nodes".
     #[serde(default)]
     #[serde(rename = "plays")]
-pub description: String,
+    pub description: String,
 }
 
 /// Each subsequent line from the lab.
@@ -219,7 +219,8 @@ impl CommandSocket {
         fs::write(path.with_extension(OWNER_EXTENSION), json_line(&owner::current(lab)))?;
         let started = jiff::Timestamp::now() - jiff::SignedDuration::from_micros(age.0.cast_signed());
         let replab = env!("CARGO_PKG_VERSION").to_owned();
-        let greeting = Greeting { replab_socket: VERSION, replab, lab: lab.to_owned(), started: started.to_string(), description };
+        let greeting =
+            Greeting { replab_socket: VERSION, replab, lab: lab.to_owned(), started: started.to_string(), description };
         let greeting = json_line(&greeting).into();
         let (out, requests) = mpsc::channel(MAX_CLIENTS);
         let (notes, seen) = watch::channel(None);
@@ -265,8 +266,9 @@ impl CommandSocket {
 
     /// Answers the clients whose commands have finished.
     pub fn answer_finished(&mut self, lab: &Lab) {
-        let is_finished =
-            |w: &PendingCommand| w.ops.as_ref().is_some_and(|ops| ops.iter().all(|id| !lab.shared.ops.contains_key(id)));
+        let is_finished = |w: &PendingCommand| {
+            w.ops.as_ref().is_some_and(|ops| ops.iter().all(|id| !lab.shared.ops.contains_key(id)))
+        };
         for (_, waiting) in self.waiting.extract_if(.., |_, waiting| is_finished(waiting)) {
             let reply = reply(lab, &waiting);
             waiting.request.answer(reply);
@@ -288,7 +290,8 @@ impl Drop for CommandSocket {
 
 fn reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
     let ops = waiting.ops.as_deref().unwrap_or_default();
-    let entries = lab.shared.journal.since(waiting.from).filter(|entry| matches!(entry.actor, Actor::Lab | Actor::External));
+    let entries =
+        lab.shared.journal.since(waiting.from).filter(|entry| matches!(entry.actor, Actor::Lab | Actor::External));
     let journal = entries.map(|entry| print::journal_line(entry).trim_end().to_owned()).collect();
     let answers: Vec<_> = ops.iter().filter_map(|id| lab.shared.sql_results.get(id)).collect();
     let failed = ops.iter().find_map(|id| lab.shared.finished_ops.get(id).cloned().flatten());
@@ -381,7 +384,8 @@ async fn serve(stream: UnixStream, mut service: SocketService) -> io::Result<()>
 
 fn parse_request(first: &[u8]) -> Result<RequestBody, String> {
     let request = parse_versioned(first, "not a replab request")?;
-    let request: SocketRequest = serde_json::from_value(request).map_err(|why| format!("unsupported request: {why}"))?;
+    let request: SocketRequest =
+        serde_json::from_value(request).map_err(|why| format!("unsupported request: {why}"))?;
     Ok(request.body)
 }
 

@@ -9,11 +9,9 @@ use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
-use crate::app::print::{print_message, print, print_json};
-use crate::app::socket::{self, SocketAction, RequestBody, Greeting, Reply, SocketRequest, SocketResponse, VERSION};
-use crate::app::{paths, signals};
-use crate::cli::{GlobalOptions, UsageError, exit};
-use crate::keys;
+use crate::app::paths;
+use crate::app::socket::{self, Greeting, Reply, RequestBody, SocketRequest, SocketResponse, VERSION};
+use crate::cli::UsageError;
 use crate::model::safe_text;
 use crate::ui::notes::Notes;
 
@@ -51,7 +49,9 @@ impl LabConnection {
         let stream = UnixStream::connect(path).await.wrap_err_with(|| format!("can't reach lab {lab}"))?;
         let (input, mut out) = stream.into_split();
         let request = SocketRequest { replab_socket: VERSION, replab: env!("CARGO_PKG_VERSION").to_owned(), body };
-        out.write_all(socket::json_line(&request).as_bytes()).await.wrap_err_with(|| format!("can't send a request to lab {lab}"))?;
+        out.write_all(socket::json_line(&request).as_bytes())
+            .await
+            .wrap_err_with(|| format!("can't send a request to lab {lab}"))?;
         let mut lines = BufReader::new(input.take(MAX_RECEIVED_BYTES)).lines();
         let first =
             timeout(GREETING_TIMEOUT, lines.next_line()).await.wrap_err_with(|| format!("lab {lab} doesn't answer"))?;
@@ -128,7 +128,7 @@ pub async fn send_control(lab: &str, body: RequestBody) {
 }
 
 /// Sends a request to a lab. Returns its answer, or the lab's id if the lab ended before it answered.
-async fn request(lab: Option<&str>, words: String) -> Result<Result<Reply, String>> {
+pub async fn request(lab: Option<&str>, words: String) -> Result<Result<Reply, String>> {
     let mut connection = LabConnection::open(lab, RequestBody::Do(words)).await?;
     match connection.next().await {
         Some(SocketResponse::Done(reply)) => Ok(Ok(reply)),
@@ -142,39 +142,6 @@ pub async fn call(lab: Option<&str>, words: String) -> Result<Reply> {
     Ok(request(lab, words).await?.map_err(|lab| UsageError(format!("lab {lab} ended before it answered")))?)
 }
 
-/// `replab do`: runs a command in a running lab and waits for it to finish.
-pub async fn run_command(common: &GlobalOptions, lab: Option<&str>, mut text: String) -> Result<u8> {
-    if common.read_only {
-        bail!(UsageError("do changes a lab, and --read-only refuses every action: omit --read-only".to_owned()));
-    }
-    if let Some(dir) = keys::eject_argument(&text) {
-        // The lab may run in another working directory.
-        text = format!("{} {}", keys::EJECT, std::path::absolute(dir).wrap_err("invalid directory")?.display());
-    }
-    text.parse::<SocketAction>().map_err(|why| UsageError(format!("{}: {why}", safe_text(&text))))?;
-    match signals::until_shutdown(request(lab, text), &mut signals::shutdown()).await? {
-        Ok(reply) => print_reply(common, &reply),
-        Err(lab) => {
-            print_message(&format!("lab {lab} ended before the command finished"))?;
-            Ok(exit::FAILED)
-        }
-    }
-}
-
-fn print_reply(common: &GlobalOptions, reply: &Reply) -> Result<u8> {
-    if common.json {
-        print_json(reply)?;
-    } else {
-        let journal = reply.journal.iter().filter(|_| !common.quiet).map(|line| safe_text(line) + "\n");
-        let cells = |row: &Vec<String>| row.iter().map(|value| safe_text(value)).collect::<Vec<_>>().join("\t") + "\n";
-        print(&journal.chain(reply.rows.iter().map(cells)).collect::<String>())?;
-    }
-    if let Some(why) = &reply.error {
-        print_message(&safe_text(why))?;
-    }
-    Ok(if reply.ok { exit::OK } else { exit::FAILED })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -183,8 +150,9 @@ mod tests {
     fn intended_lab_is_chosen() {
         let labs = |ids: &[&str]| {
             let lab = |id: &&str| {
-                id.split_once(' ')
-                    .map_or((id.to_string(), (), String::new()), |(id, description)| (id.into(), (), description.into()))
+                id.split_once(' ').map_or((id.to_string(), (), String::new()), |(id, description)| {
+                    (id.into(), (), description.into())
+                })
             };
             ids.iter().map(lab).collect::<Vec<_>>()
         };

@@ -5,14 +5,13 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, eyre};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
-use crate::app::playhead::Playhead;
+use self::screen::Screen;
 use crate::app::headless::RunMode;
+use crate::app::playhead::Playhead;
 use crate::app::progress::ProgressTracker;
-use crate::app::screen::Screen;
-use crate::app::session::{Projector, LabSession};
+use crate::app::session::{LabSession, Projector};
 use crate::app::share::own_address;
 use crate::app::signals::ShutdownSignal;
-use crate::app::suspend;
 use crate::cli::GlobalOptions;
 use crate::keys::{self, Intent, KeyInput, QuitMode, Seek};
 use crate::model::commands::Origin;
@@ -29,6 +28,11 @@ use crate::ui::windows::command::CommandWindow;
 use crate::ui::windows::help::HelpWindow;
 use crate::ui::windows::share::ShareWindow;
 
+pub(super) mod inputs;
+pub(super) mod screen;
+pub(super) mod suspend;
+pub(super) mod tty;
+
 /// How often the model gets a tick, and the clock on the screen moves.
 const TICK: Duration = Duration::from_millis(100);
 /// The shortest time between two frames.
@@ -42,7 +46,11 @@ const IDLE_FRAME_INTERVAL: Duration = Duration::from_millis(250);
 const STEP_BACK_US: u64 = 5_000_000;
 
 /// Shows the start menu until something is chosen; None if the user quits.
-pub async fn choose(common: &GlobalOptions, mut menu: StartMenu, ended: &mut ShutdownSignal) -> Result<Option<MenuTarget>> {
+pub async fn choose(
+    common: &GlobalOptions,
+    mut menu: StartMenu,
+    ended: &mut ShutdownSignal,
+) -> Result<Option<MenuTarget>> {
     let mut screen = Screen::enter(common)?;
     // The windows here belong to no lab.
     let none = Lab::default();
@@ -214,7 +222,12 @@ impl<R: Runtime> LiveScreen<'_, R> {
 }
 
 /// Shows a recording until the user quits.
-pub async fn replay(common: &GlobalOptions, source: &impl RecordingSource, index: &RecordingIndex, ended: &mut ShutdownSignal) -> Result<()> {
+pub async fn replay(
+    common: &GlobalOptions,
+    source: &impl RecordingSource,
+    index: &RecordingIndex,
+    ended: &mut ShutdownSignal,
+) -> Result<()> {
     let mut screen = Screen::enter(common)?;
     let mut playhead = Playhead::at(index, source, Stamp(0)).map_err(unreadable)?;
     playhead.control(Seek::Play, index, source).map_err(unreadable)?;

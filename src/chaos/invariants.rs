@@ -31,7 +31,9 @@ pub fn violations(model: Model, since: Stamp) -> Vec<String> {
     let primary = v.primary.as_ref().map_or("the primary", |p| p.as_str());
     found.extend(v.nodes.iter().filter_map(|(name, tally)| match &tally.unreadable {
         Some(why) => Some(format!("{name} could not be read: {why}")),
-        None if tally.differing > 0 => Some(format!("{name} streams, and differs from {primary} by {} rows", tally.differing)),
+        None if tally.differing > 0 => {
+            Some(format!("{name} streams, and differs from {primary} by {} rows", tally.differing))
+        }
         None => None,
     }));
     found

@@ -52,8 +52,10 @@ pub fn draft(seed: u64, (primaries, standbys_each): (usize, usize), length_ms: u
 
 fn round(entries: &mut Vec<DraftStep>, rng: &mut SeededRng, number: u32, names: &[String]) {
     let policy = rng.pick(&ConflictPolicy::ALL).copied().unwrap_or_default();
-    let faults: Vec<String> = (0..rng.between(FAULTS_PER_ROUND.0, FAULTS_PER_ROUND.1)).filter_map(|_| fault(rng, names)).collect();
-    entries.push(DraftStep::Say(format!("# Round {number}\nConflict policy: {policy}. Faults: {}.", faults.join(", "))));
+    let faults: Vec<String> =
+        (0..rng.between(FAULTS_PER_ROUND.0, FAULTS_PER_ROUND.1)).filter_map(|_| fault(rng, names)).collect();
+    entries
+        .push(DraftStep::Say(format!("# Round {number}\nConflict policy: {policy}. Faults: {}.", faults.join(", "))));
     entries.push(required(vec![command(&format!("conflict-policy {policy}"))]));
     for fault in &faults {
         // A primary that is down already can't be killed: the round continues anyway.

@@ -1,10 +1,10 @@
 //! Repairs a lab after a round: picks the next command from the model, until every standby is streaming again.
 
 use crate::model::basics::terms::Stream;
-use crate::model::commands::{Command, ProcessEffect, HandoverCommand, MemberCommand, PrimaryEffect};
+use crate::model::commands::{Command, HandoverCommand, MemberCommand, PrimaryEffect, ProcessEffect};
 use crate::model::nodes::sample::Role;
 use crate::model::replication::status::LinkStatus;
-use crate::model::{Fault, Model, Node, NodeName, Op, LabStage, Stamp};
+use crate::model::{Fault, LabStage, Model, Node, NodeName, Op, Stamp};
 
 /// A standby that isn't streaming this long after the last command won't recover on its own and must rejoin.
 pub const STUCK_MS: u64 = 2_500;
@@ -30,7 +30,8 @@ pub fn is_background(model: Model, op: &Op) -> bool {
     let own = |node: &NodeName| model.primary.as_ref() == Some(node);
     let rejoins = |command: &Command| {
         let facts = command.facts();
-        facts.primary_effect == PrimaryEffect::Uncertain && facts.process_effect.is_some_and(|(fate, node)| fate != ProcessEffect::Terminates && !own(&node))
+        facts.primary_effect == PrimaryEffect::Uncertain
+            && facts.process_effect.is_some_and(|(fate, node)| fate != ProcessEffect::Terminates && !own(&node))
     };
     !op.deferred && op.command.as_ref().is_some_and(rejoins)
 }

@@ -7,7 +7,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 
 use rustix::fs::{Access, access};
 
-use crate::chaos::kinds::{KINDS, ChaosFaultKind};
+use crate::chaos::kinds::{ChaosFaultKind, KINDS};
 use crate::model::Stamp;
 use crate::model::basics::text::is_setting_name;
 use crate::report;

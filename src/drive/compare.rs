@@ -14,11 +14,13 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::drive::link::Link;
-use crate::drive::{Context, ActionResult, Failure, Operation, Result};
-use crate::model::lab::messages::{OpOutput, Milestone};
-use crate::model::work::comparison::{BenchTarget, ComparisonCase, ComparisonColumn, ComparisonTable, ComparisonSubject};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result};
+use crate::model::lab::messages::{Milestone, OpOutput};
+use crate::model::work::comparison::{
+    BenchTarget, ComparisonCase, ComparisonColumn, ComparisonSubject, ComparisonTable,
+};
 use crate::model::{NodeName, locked};
-use crate::pg::console::{QueryLimits, Privileges};
+use crate::pg::console::{Privileges, QueryLimits};
 use crate::pg::control::ServerError;
 use crate::pg::sql::compare;
 use crate::pg::sql::rows::TextRows;
@@ -107,7 +109,8 @@ pub async fn measure(op: &Operation<impl Power>, subject: ComparisonSubject, ben
     op.steps.sql(&bench.primary, compare::DROP);
     let undone = cleanup::undo(lab).await;
     if let (Err(why), Err(_)) = (&done, &undone) {
-        let left = if subject == ComparisonSubject::Rules { ", and the rule that was tried stays until then" } else { "" };
+        let left =
+            if subject == ComparisonSubject::Rules { ", and the rule that was tried stays until then" } else { "" };
         return Err(Failure(format!("{why}; {} is cleaned up when it restarts{left}", bench.primary)));
     }
     done.and(undone)?;

@@ -11,9 +11,9 @@ use futures_util::future::join_all;
 use crate::drive::member::{rejoin, standby};
 use crate::drive::polling::{POLL_INTERVAL, poll, poll_until};
 use crate::drive::subscriptions::failover;
-use crate::drive::{Context, ActionResult, Failure, Operation, Result, link, node};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, node};
 use crate::model::NodeName;
-use crate::model::lab::messages::{OpOutput, Milestone, HandoverResult};
+use crate::model::lab::messages::{HandoverResult, Milestone, OpOutput};
 use crate::model::replication::sync_rule::SyncRule;
 use crate::pg::conf::{self, Upstream};
 use crate::pg::control::Control;
@@ -39,8 +39,7 @@ pub async fn take_over(
     rule: Option<&SyncRule>,
     standbys: &[NodeName],
 ) -> ActionResult {
-    let (routes, control) =
-        tokio::join!(routes(&op.lab, standbys, node), promotion::promote(op, node, rule, standbys));
+    let (routes, control) = tokio::join!(routes(&op.lab, standbys, node), promotion::promote(op, node, rule, standbys));
     let control = control?;
     let repointed = repoint_all(&op.lab, routes, node).await;
     finish_handover(op, node, &control, repointed).await
@@ -85,7 +84,11 @@ async fn routes<'a>(lab: &Context<impl Nodes>, standbys: &'a [NodeName], primary
 }
 
 /// Points all standbys to the new primary at once, and waits until they stream.
-async fn repoint_all<'a>(lab: &Context<impl Nodes>, routes: Vec<StandbyRoute<'a>>, primary: &NodeName) -> Vec<Repointed> {
+async fn repoint_all<'a>(
+    lab: &Context<impl Nodes>,
+    routes: Vec<StandbyRoute<'a>>,
+    primary: &NodeName,
+) -> Vec<Repointed> {
     let repoint = |(standby, route): StandbyRoute<'a>| async move {
         let conninfo = async {
             let conninfo = standby::point(lab, standby, &route?).await?;
@@ -100,7 +103,12 @@ async fn repoint_all<'a>(lab: &Context<impl Nodes>, routes: Vec<StandbyRoute<'a>
     join_all(routes.into_iter().map(repoint)).await
 }
 
-async fn finish_handover(op: &Operation<impl Nodes>, node: &NodeName, control: &Control, all: Vec<Repointed>) -> ActionResult {
+async fn finish_handover(
+    op: &Operation<impl Nodes>,
+    node: &NodeName,
+    control: &Control,
+    all: Vec<Repointed>,
+) -> ActionResult {
     let (mut followed, mut missed) = (Vec::new(), Vec::new());
     for (standby, done) in all {
         match done {
@@ -134,7 +142,8 @@ async fn wait_for_catch_up(op: &Operation<impl Runtime>, old: &NodeName, node: &
     };
     op.steps.note(format!("{old}: pg_controldata: its last record, the shutdown checkpoint, is at {end}"));
     let control = op.lab.control(node)?;
-    let sample = poll(CATCH_UP_TIMEOUT, CATCH_UP_POLL_INTERVAL, || control.sample(), |now| now.replayed > Some(end)).await?;
+    let sample =
+        poll(CATCH_UP_TIMEOUT, CATCH_UP_POLL_INTERVAL, || control.sample(), |now| now.replayed > Some(end)).await?;
     let replayed = sample.replayed.unwrap_or_default();
     if replayed <= end {
         return Err(Failure(format!("{node} has replayed up to {replayed} only; {old}'s last record is at {end}")));

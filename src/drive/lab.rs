@@ -14,12 +14,12 @@ use tokio::time::Instant;
 
 use crate::drive::member::{self, standby};
 use crate::drive::subscriptions::{self, failover};
-use crate::drive::{Context, ActionResult, Failure, Operation, Result, link};
-use crate::model::lab::messages::{OpOutput, Msg, Platform};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result, link};
+use crate::model::lab::messages::{Msg, OpOutput, Platform};
 use crate::model::network::regions::Regions;
 use crate::model::nodes::limits::ORIGINS;
 use crate::model::nodes::topology::Topology;
-use crate::model::work::node_rows::{NodeReading, ClusterReading};
+use crate::model::work::node_rows::{ClusterReading, NodeReading};
 use crate::model::{NodeName, locked};
 use crate::pg::conf::{self, Setting};
 use crate::runtime::{Nodes, Runtime, TemplateSpec};

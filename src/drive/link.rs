@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::drive::{Context, ActionResult, Failure, Operation, Result};
-use crate::model::lab::messages::{OpOutput, Msg};
-use crate::model::network::links::{LinkEnd, LinkFaultKind, DirectionFaults, Links, Traffic};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result};
+use crate::model::lab::messages::{Msg, OpOutput};
+use crate::model::network::links::{DirectionFaults, LinkEnd, LinkFaultKind, Links, Traffic};
 use crate::model::nodes::sample::Observation;
 use crate::model::{ExactStep, NodeName, locked};
 use crate::observe::{every, tick};
@@ -26,7 +26,7 @@ use crate::relay::{DialTarget, RelayFaults, RelaySite};
 use crate::runtime::Nodes;
 use endpoints::Endpoints;
 
-pub use relay::{NetworkConditions, Link, LinkEnds};
+pub use relay::{Link, LinkEnds, NetworkConditions};
 
 const TRAFFIC_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -7,14 +7,14 @@ pub mod standby;
 use std::sync::atomic::Ordering;
 
 use crate::drive::subscriptions::failover;
-use crate::drive::{Context, ActionResult, Failure, NodeHandle, Operation, Result, link, node};
+use crate::drive::{ActionResult, Context, Failure, NodeHandle, Operation, Result, link, node};
 use crate::model::lab::messages::OpOutput;
 use crate::model::{NodeName, locked};
 use crate::observe;
 use crate::pg::control::Control;
 use crate::pg::secret::Secret;
 use crate::pg::{conf, sql};
-use crate::runtime::{Nodes, DataOrigin, Power, Runtime};
+use crate::runtime::{DataOrigin, Nodes, Power, Runtime};
 
 pub async fn follow(op: &Operation<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> ActionResult {
     op.execute(upstream, &sql::create_slots(&[standby.as_str()])).await?;
@@ -105,7 +105,8 @@ pub async fn launch(
     locked(&lab.cluster.own_slots).insert(node.to_string());
     lab.runtime.start(node).await?;
     let control = Control::new(lab.runtime.control_address(node).await?, passwords);
-    let handle = NodeHandle { control: control.clone(), sampler_token: lab.shutdown.child_token(), upstream: upstream.cloned() };
+    let handle =
+        NodeHandle { control: control.clone(), sampler_token: lab.shutdown.child_token(), upstream: upstream.cloned() };
     if let Some(old) = lab.nodes().insert(node.clone(), handle) {
         old.sampler_token.cancel();
     }

@@ -4,10 +4,10 @@ use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 
 use crate::drive::{Context, Result};
-use crate::model::lab::messages::{Msg, Milestone};
+use crate::model::lab::messages::{Milestone, Msg};
 use crate::model::{ExactStep, NodeName, OpId, locked};
 use crate::pg::sql;
-use crate::runtime::{NodeJob, NodeFile, NodePath, Nodes};
+use crate::runtime::{NodeFile, NodeJob, NodePath, Nodes};
 
 /// An action in progress.
 pub struct Operation<R: Nodes> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::drive::polling::{RELOAD_TIMEOUT, SAMPLE_INTERVAL, sample_until, poll_until};
+use crate::drive::polling::{RELOAD_TIMEOUT, SAMPLE_INTERVAL, poll_until, sample_until};
 use crate::drive::{ActionResult, Failure, Operation};
 use crate::model::NodeName;
 use crate::model::lab::messages::OpOutput;

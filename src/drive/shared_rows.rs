@@ -12,13 +12,13 @@ use futures_util::future::try_join;
 use tokio::time::{Instant, sleep};
 
 use crate::drive::polling::{POLL_INTERVAL, poll};
-use crate::drive::{Context, ActionResult, Operation, Result, link, subscriptions};
+use crate::drive::{ActionResult, Context, Operation, Result, link, subscriptions};
 use crate::model::NodeName;
 use crate::model::lab::messages::OpOutput;
 use crate::model::nodes::sample::{NodeObservation, SubscriberSample, SubscriptionRow};
 use crate::model::primaries::row_changes::ContentionResult;
 use crate::model::primaries::shared_rows::{
-    ConflictKind, ConflictOutcome, DiffResult, SharedRow, ReplicationPair, RowDifference, ConflictPolicy,
+    ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult, ReplicationPair, RowDifference, SharedRow,
 };
 use crate::pg::control::{Control, ControlError};
 use crate::pg::sql::{self, shared_rows};
@@ -66,13 +66,21 @@ impl PeerServer<'_> {
 
 fn sides<'a>(lab: &Context<impl Nodes>, pair: &'a ReplicationPair) -> Result<PeerServers<'a>> {
     let side = |n: usize| {
-        lab.control(&pair.nodes[n]).map(|control| PeerServer { name: &pair.nodes[n], control, subscription: &pair.subscriptions[n] })
+        lab.control(&pair.nodes[n]).map(|control| PeerServer {
+            name: &pair.nodes[n],
+            control,
+            subscription: &pair.subscriptions[n],
+        })
     };
     Ok([side(0)?, side(1)?])
 }
 
 /// Makes both sides write the same row while neither receives the other's changes.
-pub async fn conflict(op: &Operation<impl Nodes>, kind: ConflictKind, pair: &ReplicationPair) -> Result<ConflictOutcome> {
+pub async fn conflict(
+    op: &Operation<impl Nodes>,
+    kind: ConflictKind,
+    pair: &ReplicationPair,
+) -> Result<ConflictOutcome> {
     let (lab, sides) = (&op.lab, sides(&op.lab, pair)?);
     let [a, b] = &pair.nodes;
     let id = next_key(&sides).await?;
@@ -137,7 +145,12 @@ async fn write_in_turn(
 }
 
 /// Provokes every conflict under every conflict policy; diverged copies are repaired in between.
-pub async fn rehearse(op: &Operation<impl Nodes>, pair: &ReplicationPair, nodes: &[NodeName], before: ConflictPolicy) -> ActionResult {
+pub async fn rehearse(
+    op: &Operation<impl Nodes>,
+    pair: &ReplicationPair,
+    nodes: &[NodeName],
+    before: ConflictPolicy,
+) -> ActionResult {
     let all = rehearse_each(op, pair, nodes).await;
     subscriptions::set_conflict_policy(op, nodes, before).await?;
     all
@@ -182,12 +195,21 @@ pub async fn contend(op: &Operation<impl Nodes>, pair: &ReplicationPair) -> Resu
     op.steps.sql(a.name, shared_rows::update(ids[0], a.name));
     op.steps.sql(b.name, shared_rows::update(reversed[0], b.name));
     op.steps.note(format!("and so on, for {} s, on a connection to each", CONTENTION_DURATION.as_secs()));
-    let ((updates_a, refused_a), (updates_b, refused_b)) =
-        try_join(a.control.change_for(&ids, a.name, CONTENTION_DURATION), b.control.change_for(&reversed, b.name, CONTENTION_DURATION)).await?;
+    let ((updates_a, refused_a), (updates_b, refused_b)) = try_join(
+        a.control.change_for(&ids, a.name, CONTENTION_DURATION),
+        b.control.change_for(&reversed, b.name, CONTENTION_DURATION),
+    )
+    .await?;
     let copies = compare(&sides, &before, MAX_ROWS_SHOWN).await?;
     let (at_a, at_b) = try_join(a.control.lost_changes(&ids), b.control.lost_changes(&ids)).await?;
     let lost = [at_a, at_b].map(|versions| versions.into_iter().collect());
-    let contest = ContentionResult::evaluate(ids.len() as u64, [updates_a, updates_b], [a.name.as_str(), b.name.as_str()], &lost, copies);
+    let contest = ContentionResult::evaluate(
+        ids.len() as u64,
+        [updates_a, updates_b],
+        [a.name.as_str(), b.name.as_str()],
+        &lost,
+        copies,
+    );
     Ok(ContentionResult { counted: a.control.counted(&ids).await?, refused: [refused_a, refused_b], ..contest })
 }
 
@@ -237,7 +259,14 @@ async fn compare(sides: &PeerServers<'_>, before: &Counters, max_rows: usize) ->
         if readings.is_finished(moving) {
             let differing = mismatched.len() as u64;
             mismatched.truncate(max_rows);
-            return Ok(DiffResult { drained, identical, differences: mismatched, differing, changing: moving, ..DiffResult::default() });
+            return Ok(DiffResult {
+                drained,
+                identical,
+                differences: mismatched,
+                differing,
+                changing: moving,
+                ..DiffResult::default()
+            });
         }
     }
 }

@@ -10,8 +10,8 @@ use futures_util::future::try_join_all;
 
 use crate::drive::member::standby::{STREAM_TIMEOUT, drop_slot};
 use crate::drive::polling::{POLL_INTERVAL, poll_until};
-use crate::drive::{Context, ActionResult, Failure, Operation, Result, link};
-use crate::model::lab::messages::{OpOutput, Msg};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result, link};
+use crate::model::lab::messages::{Msg, OpOutput};
 use crate::model::nodes::topology::{GroupName, Subscription, Topology};
 use crate::model::primaries::shared_rows::ConflictPolicy;
 use crate::model::primaries::subscriptions::ResolvedSubscription;
@@ -175,7 +175,11 @@ async fn drop_subscription(op: &Operation<impl Nodes>, subscription: &ResolvedSu
 }
 
 /// Sets the conflict policy of these servers.
-pub async fn set_conflict_policy(op: &Operation<impl Nodes>, nodes: &[NodeName], policy: ConflictPolicy) -> ActionResult {
+pub async fn set_conflict_policy(
+    op: &Operation<impl Nodes>,
+    nodes: &[NodeName],
+    policy: ConflictPolicy,
+) -> ActionResult {
     for node in nodes {
         op.execute(node, &shared_rows::set_conflict_policy(policy)).await?;
     }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use crate::exam::{TrialMetrics, WireEvent, TrialReport, TransactionWrites};
+use crate::exam::{TransactionWrites, TrialMetrics, TrialReport, WireEvent};
 use crate::model::NodeName;
-use crate::model::basics::text::{micros, singular_or_plural, plural};
+use crate::model::basics::text::{micros, plural, singular_or_plural};
 use crate::model::work::exam::{Grade, Trial};
 
 /// A program has recovered when it has worked this long without a refused write.
@@ -243,7 +243,11 @@ impl Evidence {
 fn hanging(metrics: &TrialMetrics) -> String {
     match metrics.hanging_connections as u64 {
         0 => String::new(),
-        n => format!(" {} still {} for the old primary.", plural(n, "connection"), singular_or_plural(n, "waits", "wait")),
+        n => format!(
+            " {} still {} for the old primary.",
+            plural(n, "connection"),
+            singular_or_plural(n, "waits", "wait")
+        ),
     }
 }
 

@@ -30,25 +30,25 @@ mod region;
 pub(crate) mod requests;
 mod rule;
 mod shared_rows;
-mod syntax;
 pub mod steps;
 mod subscriptions;
+mod syntax;
 mod workload;
 
 pub use compare::CompareCommand;
 pub use exam::{ExamCommand, PRIMARY_HOST};
-pub use facts::{CommandFacts, ProcessEffect, NodeScope, PrimaryEffect, CommandScope};
+pub use facts::{CommandFacts, CommandScope, NodeScope, PrimaryEffect, ProcessEffect};
 pub use for_group::GroupCommand;
 pub use handover::HandoverCommand;
 pub use lab::{LabCommand, Sql};
 pub use link::LinkCommand;
 pub use member::{MemberCommand, RejoinMethod};
 pub use node::{NodeCommand, PowerAction, SettingContext};
-pub use region::{MAX_ROUND_TRIP_US, RegionCommand, RegionAction};
+pub use region::{MAX_ROUND_TRIP_US, RegionAction, RegionCommand};
 pub use rule::RuleCommand;
 pub use shared_rows::SharedRowsCommand;
-pub use syntax::CommandSpec;
 pub use subscriptions::SubscriptionCommand;
+pub use syntax::CommandSpec;
 pub use workload::{Rate, WorkloadCommand};
 
 macro_rules! families {
@@ -193,7 +193,7 @@ pub fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Opt
 pub enum Origin {
     /// The user, by key or at the prompt.
     #[serde(rename = "You")]
-User,
+    User,
     /// A step of a lesson.
     Script,
     /// The lab itself.
@@ -201,5 +201,5 @@ User,
     Lab,
     /// Another program, through the lab's socket (`replab do`), with the number of its request.
     #[serde(rename = "Outside")]
-External(u64),
+    External(u64),
 }

@@ -2,8 +2,8 @@
 
 pub mod fault_log;
 pub(crate) mod faults;
-pub(crate) mod initial_state;
 pub mod groups;
+pub(crate) mod initial_state;
 pub mod journal;
 pub mod messages;
 pub(crate) mod observations;

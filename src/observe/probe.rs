@@ -10,7 +10,7 @@ use crate::model::NodeName;
 use crate::model::failover::detector::Probe;
 use crate::model::lab::messages::Msg;
 use crate::pg::Secret;
-use crate::pg::probe::{ProbeError, ProbeConnection};
+use crate::pg::probe::{ProbeConnection, ProbeError};
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// A connection without an answer for this long may never answer again: it is replaced.
@@ -34,7 +34,8 @@ where
         let line = timeout(LOGIN_TIMEOUT, ProbeConnection::connect(address, key)).await;
         let line = line.unwrap_or_else(|_| Err(ProbeError::Unavailable("no answer to the log-in".to_owned())));
         silent_closes = if matches!(line, Err(ProbeError::Closed)) { silent_closes + 1 } else { 0 };
-        let pause = if line.is_ok() || (1..MAX_SILENT_CLOSES).contains(&silent_closes) { RECONNECT_DELAY } else { every };
+        let pause =
+            if line.is_ok() || (1..MAX_SILENT_CLOSES).contains(&silent_closes) { RECONNECT_DELAY } else { every };
         match line {
             Ok(line) => poll_connection(line, node, every, out).await,
             Err(ProbeError::Closed) if silent_closes < MAX_SILENT_CLOSES => {}

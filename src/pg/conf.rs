@@ -7,7 +7,7 @@ use crate::model::{Lsn, NodeName};
 use crate::pg::quote::{conninfo_value, is_setting_name, passfile_field};
 use crate::pg::secret::{Passwords, Secret, TemplateKey};
 use crate::pg::sql;
-use crate::runtime::{NodeJob, NodeFile, NodePath, TemplateSpec};
+use crate::runtime::{NodeFile, NodeJob, NodePath, TemplateSpec};
 
 /// The name of the [`passfile`] in a node's private directory.
 pub const PASSFILE: &str = "passfile";
@@ -324,7 +324,12 @@ fn copy_job(program: &str, args: &[&str]) -> NodeJob {
 }
 
 fn job(program: &str, args: &[&str], limit: Duration) -> NodeJob {
-    NodeJob { program: program.to_owned(), args: args.iter().map(ToString::to_string).collect(), limit, ..NodeJob::default() }
+    NodeJob {
+        program: program.to_owned(),
+        args: args.iter().map(ToString::to_string).collect(),
+        limit,
+        ..NodeJob::default()
+    }
 }
 
 /// Creates a cluster with a system identifier of its own (`add x fresh`). It needs [`superuser_file`] before and [`fresh_files`] after.

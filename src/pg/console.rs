@@ -98,7 +98,12 @@ pub enum Privileges<'a> {
 
 impl Control {
     /// Runs one or several statements in database `lab` with these rights.
-    pub async fn run_text(&self, rights: Privileges<'_>, text: &str, limits: QueryLimits) -> Result<QueryResponse, ControlError> {
+    pub async fn run_text(
+        &self,
+        rights: Privileges<'_>,
+        text: &str,
+        limits: QueryLimits,
+    ) -> Result<QueryResponse, ControlError> {
         let started = Instant::now();
         match tokio::time::timeout(limits.time, self.console(rights, limits.time)).await {
             Ok(console) => {
@@ -208,7 +213,9 @@ fn add_message(frame: Frame<'_>, limits: QueryLimits, answer: &mut QueryResponse
     match frame.tag {
         b'T' => answer.messages.push(ServerMessage::Rows { columns: columns(frame.body), rows: Vec::new(), more: 0 }),
         b'D' => match answer.messages.last_mut() {
-            Some(ServerMessage::Rows { rows, .. }) if rows.len() < limits.rows => rows.push(values(frame.body, limits.value)),
+            Some(ServerMessage::Rows { rows, .. }) if rows.len() < limits.rows => {
+                rows.push(values(frame.body, limits.value))
+            }
             Some(ServerMessage::Rows { more, .. }) => *more += 1,
             _ => {}
         },

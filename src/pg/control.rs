@@ -167,7 +167,10 @@ impl Control {
     }
 
     /// Runs `work` on the shared session within the deadline. After a missed deadline or a broken connection the session is discarded.
-    async fn call<T>(&self, work: impl AsyncFnOnce(&ControlSession) -> Result<T, ControlError>) -> Result<T, ControlError> {
+    async fn call<T>(
+        &self,
+        work: impl AsyncFnOnce(&ControlSession) -> Result<T, ControlError>,
+    ) -> Result<T, ControlError> {
         let session = self.session().await?;
         let result = with_timeout(self.deadline, work(&session)).await;
         if let Err(error) = &result
@@ -201,6 +204,9 @@ impl Control {
     }
 }
 
-async fn with_timeout<T>(limit: Duration, work: impl Future<Output = Result<T, ControlError>>) -> Result<T, ControlError> {
+async fn with_timeout<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, ControlError>>,
+) -> Result<T, ControlError> {
     tokio::time::timeout(limit, work).await.unwrap_or(Err(ControlError::Timeout(limit)))
 }

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use crate::exam::{WireEvent, TransactionWrites};
+use crate::exam::{TransactionWrites, WireEvent};
 use crate::pg::framing::Framer;
 
 /// The maximum number of bytes inspected per message.

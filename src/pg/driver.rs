@@ -48,7 +48,8 @@ impl Driver {
     /// Connects and logs in; `level` is the session's `synchronous_commit`.
     pub async fn connect(address: SocketAddr, password: &Secret, level: &str) -> Result<Self, ControlError> {
         let login = PgConnection::open(address, (sql::LESSON_ROLE, password), sql::DATABASE, "replab compare");
-        let connected = tokio::time::timeout(LOGIN_TIMEOUT, login).await.map_err(|_| ControlError::Timeout(LOGIN_TIMEOUT))?;
+        let connected =
+            tokio::time::timeout(LOGIN_TIMEOUT, login).await.map_err(|_| ControlError::Timeout(LOGIN_TIMEOUT))?;
         let driver = Self(connected.map_err(|why| ControlError::from_connect_error(address, why))?);
         driver.run(&sql::set_synchronous_commit(level)).await?;
         Ok(driver)

@@ -10,7 +10,7 @@ use tokio_postgres::types::PgLsn;
 use crate::model::failover::detector::Probe;
 use crate::model::nodes::sample::Role;
 use crate::model::{Lsn, safe_text};
-use crate::pg::connect::{PgConnection, ConnectError};
+use crate::pg::connect::{ConnectError, PgConnection};
 use crate::pg::secret::Secret;
 use crate::pg::sql;
 

@@ -194,7 +194,8 @@ SELECT (SELECT system_identifier FROM pg_control_system()),
 
 /// The `synchronous_commit` of new sessions (this session has set its own). It costs 0.5 ms, because it goes through all settings: it is read at
 /// connect and after a reload. Not from the view `pg_settings`, whose definition a server that has just started would have to read first.
-pub(super) const DEFAULT_SYNCHRONOUS_COMMIT: &str = "SELECT reset_val FROM pg_show_all_settings() WHERE name = 'synchronous_commit'";
+pub(super) const DEFAULT_SYNCHRONOUS_COMMIT: &str =
+    "SELECT reset_val FROM pg_show_all_settings() WHERE name = 'synchronous_commit'";
 
 pub(super) const HAS_TABLES: &str = "SELECT to_regclass('replab.marker') IS NOT NULL";
 /// The marker row: it names the lab and the group.
@@ -205,7 +206,7 @@ ON CONFLICT (id) DO UPDATE SET beat = excluded.beat, at = excluded.at";
 /// The age in microseconds of each group's newest heartbeat that is visible here.
 pub(super) const BEATS: &str = "SELECT id, greatest(0, (date_part('epoch', clock_timestamp() - at) * 1000000)::bigint) FROM replab.heartbeat WHERE beat > 0";
 /// The subscriptions of this database: name, whether it is enabled, whether its apply worker runs, counters, origin. The counters go through JSON,
-/// because each version has others (facts "What goes by the version").
+/// because each version has others (facts "Differences between versions").
 pub(super) const SUBSCRIPTIONS: &str = "\
 SELECT s.subname::text, s.subenabled,
     EXISTS (SELECT FROM pg_stat_get_subscription(s.oid) w WHERE w.pid IS NOT NULL AND w.relid IS NULL),

@@ -2,9 +2,9 @@
 
 use crate::model::commands::admit::admit;
 use crate::model::commands::{Command, Origin};
-use crate::model::lab::messages::{Msg, LabConfig, Playback};
+use crate::model::lab::messages::{LabConfig, Msg, Playback};
 use crate::model::work::verdict::Verdict;
-use crate::model::{Lab, OpId, LabStage, Stamp, update};
+use crate::model::{Lab, LabStage, OpId, Stamp, update};
 use crate::recording::Header;
 use crate::scenario::draft::{Draft, DraftStep};
 
@@ -149,7 +149,7 @@ fn expected(verdict: &Verdict) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::lab::messages::{OpOutput, OpOutcome};
+    use crate::model::lab::messages::{OpOutcome, OpOutput};
     use crate::model::nodes::sample::{NodeObservation, NodeState, Observation};
     use crate::recording::tests::{opening, up};
 

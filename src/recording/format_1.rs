@@ -5,7 +5,7 @@ use flate2::Compression;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{ChainLink, FORMAT, Header, encode_header, json_line, lines, compress, decompress};
+use super::{ChainLink, FORMAT, Header, compress, decompress, encode_header, json_line, lines};
 use crate::model::ExactStep;
 
 mod command;

@@ -5,8 +5,10 @@ use flate2::Compression;
 
 use crate::model::lab::journal::Actor;
 use crate::model::lab::messages::Msg;
-use crate::model::{Lab, Shared, LabStage, Stamp, update};
-use crate::recording::{ChainLink, Header, RecordingError, ChunkLocation, DecodedChunk, compress, read_header, read_chunk, decompress};
+use crate::model::{Lab, LabStage, Shared, Stamp, update};
+use crate::recording::{
+    ChainLink, ChunkLocation, DecodedChunk, Header, RecordingError, compress, decompress, read_chunk, read_header,
+};
 
 /// Each keyframe takes tens of kilobytes; more of them make seeks faster.
 const MAX_KEYFRAMES: usize = 256;
@@ -124,7 +126,9 @@ impl RecordingIndex {
             }
         }
         match serde_json::to_vec(before) {
-            Ok(text) => self.keyframes.push(Keyframe { chunk, compressed: compress(&text, Compression::fast()).into() }),
+            Ok(text) => {
+                self.keyframes.push(Keyframe { chunk, compressed: compress(&text, Compression::fast()).into() })
+            }
             // A seek then starts from the previous keyframe, and takes longer.
             Err(error) => tracing::warn!(%error, "no keyframe"),
         }
@@ -189,7 +193,8 @@ fn apply_chunk(before: &Lab, messages: Vec<(Stamp, Msg)>) -> Result<Lab, String>
         if at < lab.shared.now {
             return Err(format!("its time goes backward, from {} to {} ms", lab.shared.now.0 / 1_000, at.0 / 1_000));
         }
-        let (sums, is_restarting) = (ledger_sums(&lab), lab.shared.stage == LabStage::Starting || lab.shared.is_resetting());
+        let (sums, is_restarting) =
+            (ledger_sums(&lab), lab.shared.stage == LabStage::Starting || lab.shared.is_resetting());
         update(&mut lab, at, msg);
         if !is_restarting && sums.iter().zip(ledger_sums(&lab)).any(|(before, now)| now < *before) {
             return Err("a ledger total decreases without a reset".to_owned());
@@ -250,7 +255,11 @@ impl RecordingPlayer {
         Ok(false)
     }
 
-    fn next_message(&mut self, index: &RecordingIndex, source: &impl RecordingSource) -> Result<Option<(Stamp, Msg)>, String> {
+    fn next_message(
+        &mut self,
+        index: &RecordingIndex,
+        source: &impl RecordingSource,
+    ) -> Result<Option<(Stamp, Msg)>, String> {
         while self.rest.is_empty() {
             let Some(location) = index.chunks.get(self.next) else { return Ok(None) };
             let bytes = source.chunk(location).map_err(|error| error.to_string())?;

@@ -4,7 +4,7 @@ use keyframes::RecordingSource as _;
 use proptest::prelude::*;
 
 use crate::model::commands::{Command, LabCommand, Origin};
-use crate::model::lab::messages::{OpOutput, LabConfig, OpOutcome, Platform, WriterPlan};
+use crate::model::lab::messages::{LabConfig, OpOutcome, OpOutput, Platform, WriterPlan};
 use crate::model::nodes::sample::{NodeObservation, NodeState, Observation};
 use crate::model::nodes::topology::Topology;
 use crate::model::work::ledger::{Ack, IdRange};

@@ -77,8 +77,7 @@ impl DelayLine {
     /// Marks bytes of the next segment as forwarded. Returns the segment once it is complete.
     pub(super) fn advance(&mut self, count: usize) -> Option<Segment> {
         self.done += count;
-        let is_complete =
-            |(_, segment): &mut (Instant, Segment)| !matches!(segment, Segment::Bytes(bytes) if self.done < bytes.len());
+        let is_complete = |(_, segment): &mut (Instant, Segment)| !matches!(segment, Segment::Bytes(bytes) if self.done < bytes.len());
         let (_, segment) = self.segments.pop_front_if(is_complete)?;
         self.done = 0;
         if let Segment::Bytes(bytes) = &segment {

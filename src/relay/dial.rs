@@ -1,5 +1,5 @@
 //! How a relay reaches its upstream: by a Unix socket where there is one on this machine, because that costs less than TCP over the loopback
-//! (measurements: docs/decisions/04-links.md). The server shows such a connection as local, with `client_addr` NULL.
+//! (docs/decisions/04-links.md). The server shows such a connection as local, with `client_addr` NULL.
 
 use std::io;
 use std::net::SocketAddr;
@@ -51,7 +51,9 @@ impl DialTarget {
 
 /// Connects to the upstream as soon as its address is known; None: the relay is gone. A change of address ends the attempt: what an engine's bridge
 /// couldn't deliver yet would go to the next server with the old address.
-pub(super) async fn connect_upstream(mut upstream: watch::Receiver<Option<DialTarget>>) -> io::Result<Option<UpstreamStream>> {
+pub(super) async fn connect_upstream(
+    mut upstream: watch::Receiver<Option<DialTarget>>,
+) -> io::Result<Option<UpstreamStream>> {
     loop {
         let dial_target = upstream.wait_for(Option::is_some).await.ok().and_then(|dial_target| dial_target.clone());
         let Some(target) = dial_target else { return Ok(None) };

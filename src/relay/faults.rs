@@ -48,7 +48,11 @@ pub(super) async fn until(faults: &watch::Sender<RelayFaults>, holds: impl Fn(&R
 }
 
 /// Returns `wait` after `since`, by the newest faults. Keeps waiting while `wait` gives None.
-async fn until_due(faults: &watch::Sender<RelayFaults>, since: Instant, wait: impl Fn(&RelayFaults) -> Option<Duration>) {
+async fn until_due(
+    faults: &watch::Sender<RelayFaults>,
+    since: Instant,
+    wait: impl Fn(&RelayFaults) -> Option<Duration>,
+) {
     let mut changes = faults.subscribe();
     loop {
         let wait = wait(&changes.borrow_and_update());

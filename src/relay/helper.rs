@@ -21,7 +21,7 @@ use yamux::Mode;
 use crate::relay::dial::DialTarget;
 use crate::relay::streams::{Tunnels, multiplex};
 use crate::relay::{LinkState, RelayStats, locked, thread};
-use messages::{HelperRequest, HelperReport, RelayUpstream, DesiredRelayState};
+use messages::{DesiredRelayState, HelperReport, HelperRequest, RelayUpstream};
 
 mod messages;
 mod server;
@@ -129,7 +129,8 @@ impl RelayHelper {
             let sync_number = self.0.asked.load(Ordering::Relaxed);
             let desired: BTreeMap<u16, DesiredRelayState> =
                 self.relays().iter().map(|(port, link)| (*port, DesiredRelayState::of(link))).collect();
-            let gone = sent.keys().filter(|port| !desired.contains_key(port)).map(|port| HelperRequest::Relay(*port, None));
+            let gone =
+                sent.keys().filter(|port| !desired.contains_key(port)).map(|port| HelperRequest::Relay(*port, None));
             let new = desired.iter().filter(|(port, now)| sent.get(*port) != Some(*now));
             let mut orders: Vec<HelperRequest> = gone.collect();
             orders.extend(new.map(|(port, now)| HelperRequest::Relay(*port, Some(now.clone()))));

@@ -90,7 +90,11 @@ impl ListenAddress {
 
     /// At all addresses of a container that is on the lab's network and on no other.
     pub(super) fn of_container(port: u16) -> Self {
-        Self { at: SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), peers: PeerFilter::LabNetwork, closes_when_down: false }
+        Self {
+            at: SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)),
+            peers: PeerFilter::LabNetwork,
+            closes_when_down: false,
+        }
     }
 
     /// Closes the listener while the upstream is known to be down, so that connections are refused as by a stopped server. Only after a
@@ -105,7 +109,9 @@ impl ListenAddress {
     pub fn at_local_addr(self, peer: &TcpStream) -> Self {
         let here = SocketAddr::new(self.at.ip(), 0);
         match peer.local_addr() {
-            Ok(at) if self.is_local_only() && !at.ip().is_loopback() => Self { at: SocketAddr::new(at.ip(), 0), ..self },
+            Ok(at) if self.is_local_only() && !at.ip().is_loopback() => {
+                Self { at: SocketAddr::new(at.ip(), 0), ..self }
+            }
             _ if self.is_local_only() => Self::at(here),
             _ => Self { at: here, ..self },
         }
@@ -283,7 +289,10 @@ mod tests {
             let (came, went) = tokio::join!(listener.accept(), peer.connect((here, port).into()));
             let (came, _) = came.expect("it came");
             *accepted = listen_address.accepts(&came);
-            assert_eq!(listen_address.at_local_addr(&came).accepts(&came), *accepted || here.is_loopback() && listen_address.is_local_only());
+            assert_eq!(
+                listen_address.at_local_addr(&came).accepts(&came),
+                *accepted || here.is_loopback() && listen_address.is_local_only()
+            );
             drop(went.expect("it went"));
         }
         accepted

@@ -57,10 +57,15 @@ impl MessageCounter {
     }
 
     pub(super) fn observe(&mut self, direction: Direction, bytes: &[u8]) -> WireActivity {
-        let (turn, asks) = (direction == Direction::Down && self.request_pending, direction == Direction::Up && !self.request_pending);
+        let (turn, asks) =
+            (direction == Direction::Down && self.request_pending, direction == Direction::Up && !self.request_pending);
         self.request_pending = direction == Direction::Up;
         self.answered |= direction == Direction::Down;
-        WireActivity { messages: self.count_messages(direction, bytes), completes_round_trip: turn, starts_request: asks }
+        WireActivity {
+            messages: self.count_messages(direction, bytes),
+            completes_round_trip: turn,
+            starts_request: asks,
+        }
     }
 
     fn count_messages(&mut self, direction: Direction, mut bytes: &[u8]) -> Option<u64> {

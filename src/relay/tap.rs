@@ -247,7 +247,8 @@ impl TapConnection {
 
     /// Records a response and returns the trap that it triggered.
     fn trigger_trap(&self, seen: Vec<WireEvent>) -> Option<Trap> {
-        let commit = seen.iter().find_map(|seen| if let WireEvent::Committed(writes) = seen { Some(*writes) } else { None });
+        let commit =
+            seen.iter().find_map(|seen| if let WireEvent::Committed(writes) = seen { Some(*writes) } else { None });
         let fits = |(node, trap): &mut (NodeName, Trap)| match trap {
             _ if *node != self.node => false,
             Trap::HoldTransaction => seen.contains(&WireEvent::InTransaction),

@@ -40,13 +40,13 @@ pub struct RoundReport {
     pub kinds: Vec<String>,
     /// The commands that injected the faults.
     #[serde(rename = "acts")]
-pub actions: Vec<ActionReport>,
+    pub actions: Vec<ActionReport>,
     /// The commands that repaired the cluster.
     #[serde(rename = "mends")]
-pub repairs: Vec<ActionReport>,
+    pub repairs: Vec<ActionReport>,
     /// From the heal until all standbys streamed and writes resumed; null if that didn't happen.
     #[serde(rename = "whole_after_ms")]
-pub recovered_after_ms: Option<u64>,
+    pub recovered_after_ms: Option<u64>,
     /// Whether a node had to be rebuilt.
     pub rebuilt: bool,
     /// Writes acknowledged so far.
@@ -56,7 +56,7 @@ pub recovered_after_ms: Option<u64>,
     /// Those of `acked` that a synchronous rule guaranteed to keep, so that their loss would be found.
     #[serde(default)]
     #[serde(rename = "promised")]
-pub guaranteed: u64,
+    pub guaranteed: u64,
     /// "sound", "unknown" or "broken"; null if the round was aborted first.
     pub verdict: Option<String>,
 }

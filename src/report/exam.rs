@@ -1,7 +1,7 @@
 //! Renders an exam result in each report format.
 
 use super::junit::{self, JunitCase, TestStatus};
-use super::sections::{ReportRow, ReportDocument, section};
+use super::sections::{ReportDocument, ReportRow, section};
 use super::{ReportFormat, html, markdown};
 use crate::exam::{ExamReport, TrialReport};
 use crate::model::lab::journal::Tone;

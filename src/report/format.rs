@@ -18,8 +18,12 @@ pub enum ReportFormat {
 }
 
 /// The extension for each format.
-pub const EXTENSIONS: [(&str, ReportFormat); 4] =
-    [("json", ReportFormat::Json), ("xml", ReportFormat::Junit), ("md", ReportFormat::Markdown), ("html", ReportFormat::Html)];
+pub const EXTENSIONS: [(&str, ReportFormat); 4] = [
+    ("json", ReportFormat::Json),
+    ("xml", ReportFormat::Junit),
+    ("md", ReportFormat::Markdown),
+    ("html", ReportFormat::Html),
+];
 
 impl ReportFormat {
     /// The format for a file's extension.

@@ -140,7 +140,9 @@ fn timeline(t: &Timeline, all: &[Timeline]) -> TimelineReport {
 fn handover(h: &Handover) -> HandoverReport {
     let (kind, cause, from) = match h.kind {
         HandoverKind::Switchover => ("switchover", "asked for", "order"),
-        HandoverKind::Failover(cause) => ("failover", cause.description(), if h.exact { "fault" } else { "last good probe" }),
+        HandoverKind::Failover(cause) => {
+            ("failover", cause.description(), if h.exact { "fault" } else { "last good probe" })
+        }
     };
     HandoverReport {
         kind: kind.to_owned(),

@@ -54,7 +54,9 @@ pub fn page(lesson: &Scenario) -> String {
 fn step_text(script: &Script, step: &Step) -> String {
     let codes = step.commands().iter().map(|c| format!("`{c}`")).collect::<Vec<_>>().join(", ");
     match &step.kind {
-        StepKind::Say(text) | StepKind::Highlight(text) | StepKind::Task(text) => format!("\n{}\n", demote_headings(text)),
+        StepKind::Say(text) | StepKind::Highlight(text) | StepKind::Task(text) => {
+            format!("\n{}\n", demote_headings(text))
+        }
         StepKind::Do(_) if step.is_solution && step.may_fail => format!("\n→ if needed: {codes}\n"),
         StepKind::Do(_) if step.name.starts_with("if ") => format!("\n→ {}: {codes}\n", step.name),
         StepKind::Do(_) => format!("\n→ {codes}\n"),

@@ -9,7 +9,7 @@ use crate::model::{Lab, Model, NodeName};
 use crate::report::Report;
 use crate::report::chart::{Chart, Scale, Series};
 use crate::report::markup::Markup;
-use crate::report::sections::{self, ReportRow, ReportSection, ReportDocument};
+use crate::report::sections::{self, ReportDocument, ReportRow, ReportSection};
 
 const STYLE: &str = "
 :root { color-scheme: light dark; --ground: #fbfaf6; --text: #1d2530; --dim: #66707d; --line: #d5dae1; --good: #00755a; --warn: #965600;

@@ -78,11 +78,15 @@ fn properties(report: &Report) -> [(&'static str, String); 10] {
 fn cases(report: &Report, lab: &Shared) -> Vec<JunitCase> {
     let error = report.error.clone().map(TestStatus::Error);
     let (at_start, later) = if report.bring_up_ms.is_none() { (error, None) } else { (None, error) };
-    let mut cases = vec![JunitCase::new("bring-up", report.bring_up_ms.unwrap_or(0), at_start.unwrap_or(TestStatus::Passed))];
+    let mut cases =
+        vec![JunitCase::new("bring-up", report.bring_up_ms.unwrap_or(0), at_start.unwrap_or(TestStatus::Passed))];
     for (n, step) in (1..).zip(&report.steps) {
         // `detail` has what was logged at that moment.
-        let status =
-            if step.ok { TestStatus::Passed } else { TestStatus::Failed { message: step.detail.clone(), details: String::new() } };
+        let status = if step.ok {
+            TestStatus::Passed
+        } else {
+            TestStatus::Failed { message: step.detail.clone(), details: String::new() }
+        };
         cases.push(JunitCase::new(format!("{n:02} {}: {}", step.kind, step.name), step.ms, status));
     }
     for (n, step) in (1..).zip(lab.lesson().into_iter().flat_map(|script| &script.steps)).skip(report.steps.len()) {
@@ -98,7 +102,8 @@ fn cases(report: &Report, lab: &Shared) -> Vec<JunitCase> {
 fn rounds(chaos: &ChaosReport) -> impl Iterator<Item = JunitCase> {
     chaos.rounds_with_failure().map(|(round, failure)| {
         let name = format!("round {} of seed {}: {}", round.number, chaos.seed, round.kinds.join(", "));
-        let status = failure.map_or(TestStatus::Passed, |why| TestStatus::Failed { message: why.to_owned(), details: round.line() });
+        let status = failure
+            .map_or(TestStatus::Passed, |why| TestStatus::Failed { message: why.to_owned(), details: round.line() });
         JunitCase::new(name, round.recovered_after_ms.unwrap_or(0), status)
     })
 }

@@ -59,7 +59,7 @@ pub(super) fn build(report: &Report, lab: &Lab) -> ReportDocument {
     let script = lab.shared.lesson();
     let title = match (script, &report.chaos) {
         (Some(script), _) => script.title.clone(),
-        (None, Some(chaos)) => format!("Chaos of seed {}", chaos.seed),
+        (None, Some(chaos)) => format!("Chaos, seed {}", chaos.seed),
         (None, None) => "A lab".to_owned(),
     };
     let failed = report.steps.iter().filter(|s| !s.ok).map(|s| format!("failed: {} ({})", s.name, s.detail));
@@ -102,7 +102,7 @@ fn verdict(verification: Option<&Verification>) -> (Tone, String) {
         Verdict::Sound | Verdict::Unknown(_) => Tone::Warn,
         Verdict::Broken(_) => Tone::Bad,
     };
-    (tone, v.describe_guarantee())
+    (tone, v.headline())
 }
 
 fn seconds(ms: u64) -> String {
@@ -133,7 +133,8 @@ fn about(report: &Report, lab: &Lab) -> ReportSection {
         ("Expectations", expectations),
         ("replab", report.replab.clone()),
     ];
-    let row = |(name, value): (&str, String)| ReportRow { prose: name == "Summary", ..ReportRow::plain([name, &value]) };
+    let row =
+        |(name, value): (&str, String)| ReportRow { prose: name == "Summary", ..ReportRow::plain([name, &value]) };
     section("The lab", &["", ""], all.into_iter().filter(|(_, value)| !value.is_empty()).map(row))
 }
 
@@ -161,10 +162,14 @@ fn chapters(script: &Script) -> ReportSection {
 fn questions(script: &Script) -> ReportSection {
     let row = |step: usize| {
         let question = script.question(step)?;
-        let tone = script.is_answered_correctly(step).map_or(Tone::Plain, |is| if is { Tone::Good } else { Tone::Warn });
+        let tone =
+            script.is_answered_correctly(step).map_or(Tone::Plain, |is| if is { Tone::Good } else { Tone::Warn });
         let answer = script.answers.get(&step).map_or("–", |n| question.choices.get(*n).map_or("", String::as_str));
         let asked = question.text.trim_start_matches(['#', ' ']);
-        Some(ReportRow { prose: true, ..ReportRow::new(tone, [asked, answer, question.correct_choice(), &question.why]) })
+        Some(ReportRow {
+            prose: true,
+            ..ReportRow::new(tone, [asked, answer, question.correct_choice(), &question.why])
+        })
     };
     let revealed = script.steps.iter().take(script.results.len()).filter_map(Step::reveals);
     section("Questions and answers", &["Question", "Answered", "Correct", "Why"], revealed.filter_map(row))
@@ -173,8 +178,10 @@ fn questions(script: &Script) -> ReportSection {
 fn steps(report: &Report) -> ReportSection {
     let row = |(number, step): (usize, &StepReport)| {
         let (tone, result) = if step.ok { (Tone::Good, "ok") } else { (Tone::Bad, "FAILED") };
-        let row =
-            ReportRow::new(tone, [&number.to_string(), &step.kind, &step.name, result, &seconds(step.ms), &step.detail]);
+        let row = ReportRow::new(
+            tone,
+            [&number.to_string(), &step.kind, &step.name, result, &seconds(step.ms), &step.detail],
+        );
         ReportRow { prose: ["say", "ask", "reveal"].contains(&step.kind.as_str()), ..row }
     };
     let shown = (1..).zip(&report.steps).filter(|(_, step)| step.kind != "say" || !step.ok);
@@ -229,8 +236,9 @@ fn reads(model: Model) -> ReportSection {
 /// A table of `compare`. Notes on how to read the numbers come last.
 fn compared(table: &ComparisonTable) -> ReportSection {
     let columns = table.columns();
-    let row =
-        |case: &ComparisonCase| ReportRow::plain(once(case.label.clone()).chain(columns.iter().map(|column| case.format_value(*column))));
+    let row = |case: &ComparisonCase| {
+        ReportRow::plain(once(case.label.clone()).chain(columns.iter().map(|column| case.format_value(*column))))
+    };
     let note = |note: &String| ReportRow::plain(once(note.as_str()).chain(repeat_n("", columns.len())));
     let rows = table.cases.iter().map(row).chain(table.notes.iter().map(note));
     let head: Vec<&str> = once("").chain(columns.iter().map(|column| column.description())).collect();
@@ -324,7 +332,9 @@ fn journal(lab: &Lab) -> ReportSection {
 }
 
 fn logs(lab: &Lab) -> ReportSection {
-    let row = |node: &Node, l: &LogEntry| ReportRow::plain([node.name.as_str(), &moment(l.at), &l.line.severity, &l.line.text]);
+    let row = |node: &Node, l: &LogEntry| {
+        ReportRow::plain([node.name.as_str(), &moment(l.at), &l.line.severity, &l.line.text])
+    };
     let rows = lab.iter().flat_map(|model| &model.group.nodes).flat_map(|node| {
         node.logs.iter().skip(node.logs.len().saturating_sub(LOG_LINES)).map(move |logged| row(node, logged))
     });

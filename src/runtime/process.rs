@@ -23,9 +23,9 @@ pub use programs::{Programs, how_to_install};
 
 pub mod clean;
 mod copy;
+mod directories;
 pub mod fetch;
 mod files;
-mod directories;
 mod job;
 mod log;
 mod node;

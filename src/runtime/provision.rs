@@ -99,9 +99,15 @@ pub struct JobOutput {
 /// Creates the nodes of a lab, fills and changes their files, and removes them.
 pub trait Provision: Nodes {
     /// Builds the templates that the cache lacks: one per version, settings and recipe.
-    fn prepare(&self, templates: &[TemplateSpec], progress: &ProgressSender) -> impl Future<Output = Result<()>> + Send;
+    fn prepare(&self, templates: &[TemplateSpec], progress: &ProgressSender)
+    -> impl Future<Output = Result<()>> + Send;
     /// Creates a node with these files, but doesn't start it.
-    fn create(&self, node: &NodeName, origin: DataOrigin, files: &[NodeFile]) -> impl Future<Output = Result<()>> + Send;
+    fn create(
+        &self,
+        node: &NodeName,
+        origin: DataOrigin,
+        files: &[NodeFile],
+    ) -> impl Future<Output = Result<()>> + Send;
     /// Adds or replaces files; the node may be running or not.
     fn put(&self, node: &NodeName, files: &[NodeFile]) -> impl Future<Output = Result<()>> + Send;
     /// Reads a file of a node; None when it isn't there.

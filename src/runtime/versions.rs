@@ -63,7 +63,11 @@ mod tests {
 
     #[test]
     fn requirement_is_exact_or_minimum() {
-        assert!(VersionRequirement::default().accepts(15) && VersionRequirement::from(Some(17)).accepts(17) && !VersionRequirement::from(Some(17)).accepts(18));
+        assert!(
+            VersionRequirement::default().accepts(15)
+                && VersionRequirement::from(Some(17)).accepts(17)
+                && !VersionRequirement::from(Some(17)).accepts(18)
+        );
         let minimum = VersionRequirement { minimum: Some(18), ..VersionRequirement::default() };
         assert!(!minimum.accepts(17) && minimum.accepts(18) && minimum.accepts(19));
     }

@@ -60,7 +60,11 @@ const MAX_LINE_LEN: usize = 400;
 
 /// The line of this number, with a caret under `span`.
 fn render_snippet(number: usize, text: &str, span: Range<usize>) -> String {
-    let first = if text.len() > MAX_LINE_LEN { text.floor_char_boundary(span.start.saturating_sub(MAX_LINE_LEN / 4)) } else { 0 };
+    let first = if text.len() > MAX_LINE_LEN {
+        text.floor_char_boundary(span.start.saturating_sub(MAX_LINE_LEN / 4))
+    } else {
+        0
+    };
     let line = &text[first..text.floor_char_boundary(first + MAX_LINE_LEN)];
     let safe = sanitize(line.trim_end_matches('\r'));
     // `sanitize` keeps the number of characters, not of bytes: find the positions again by counting characters.

@@ -186,7 +186,8 @@ mod tests {
     use crate::scenario::{Diagnostics, parse};
 
     fn draft(commands: &[&str]) -> Draft {
-        let entry = |text: &&str| DraftStep::Do { commands: vec![text.parse().unwrap()], together: false, may_fail: false };
+        let entry =
+            |text: &&str| DraftStep::Do { commands: vec![text.parse().unwrap()], together: false, may_fail: false };
         Draft {
             title: "T".into(),
             summary: "S".into(),

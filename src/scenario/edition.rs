@@ -8,7 +8,7 @@ use crate::model::POSTGRES;
 use crate::model::lessons::script::{Step, StepKind};
 use crate::scenario::fields::SOLUTIONS_MAX;
 use crate::scenario::spanned::SpannedStep;
-use crate::scenario::steps::{self, ParsedStep, STEPS_MAX, Annotations};
+use crate::scenario::steps::{self, Annotations, ParsedStep, STEPS_MAX};
 use crate::scenario::table::{Span, TomlTable};
 use crate::scenario::tree::FileReader;
 use crate::scenario::vars::Vars;
@@ -76,7 +76,8 @@ pub(super) fn solution_count(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>
     let numbers: BTreeSet<u32> = steps.iter().flat_map(|step| step.numbers("solution")).collect();
     let last = numbers.last().copied().unwrap_or(0).min(SOLUTIONS_MAX);
     if let Some(missing) = (1..last).find(|solution| !numbers.contains(solution)) {
-        reader.error(first("solution").unwrap_or(0..0), format!("there is a solution {last} but no solution {missing}"));
+        reader
+            .error(first("solution").unwrap_or(0..0), format!("there is a solution {last} but no solution {missing}"));
     }
     if let (0, Some(task)) = (last, first("task")) {
         reader.warning(task, "this task has no solution: add the steps that solve it, with solution = 1");

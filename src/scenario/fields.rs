@@ -157,8 +157,11 @@ static CLUSTER: TableSchema = TableSchema {
     ],
 };
 
-const SUBSCRIPTIONS: Field =
-    optional("subscription", FieldKind::Tables(&SUBSCRIPTION), "which group gets what another one writes (logical replication)");
+const SUBSCRIPTIONS: Field = optional(
+    "subscription",
+    FieldKind::Tables(&SUBSCRIPTION),
+    "which group gets what another one writes (logical replication)",
+);
 
 static SUBSCRIPTION: TableSchema = TableSchema {
     what: "a subscription",
@@ -173,7 +176,8 @@ static SUBSCRIPTION: TableSchema = TableSchema {
     ],
 };
 
-const CLIENTS: Field = optional("clients", FieldKind::Text, "the clients' region; default: that of the initial primary");
+const CLIENTS: Field =
+    optional("clients", FieldKind::Text, "the clients' region; default: that of the initial primary");
 const DISTANCES: Field = optional("distance", FieldKind::Tables(&DISTANCE), "the distances between regions");
 
 static DISTANCE: TableSchema = TableSchema {
@@ -189,7 +193,11 @@ static NODE: TableSchema = TableSchema {
     fields: &[
         required("name", FieldKind::Text, "its name: a-z, 0-9 and _, a letter first"),
         optional("follows", FieldKind::Text, "the node it follows; omit for the primary"),
-        optional("group", FieldKind::Text, "its group, where the lab has several: each has a primary and clients of its own"),
+        optional(
+            "group",
+            FieldKind::Text,
+            "its group, where the lab has several: each has a primary and clients of its own",
+        ),
         optional("region", FieldKind::Text, "its region; default: that of its upstream"),
     ],
 };
@@ -211,18 +219,42 @@ pub static STEP: TableSchema = TableSchema {
         optional("say", FieldKind::Text, "narration in markdown; the first line is its heading"),
         optional("observe", FieldKind::Text, "highlights the effect of an action, in markdown; stays until it is read"),
         optional("do", FieldKind::Texts, "commands, each when the one before it is done"),
-        optional("wait", FieldKind::Text, "continues when the condition holds; if it doesn't in time, the lesson ends there"),
+        optional(
+            "wait",
+            FieldKind::Text,
+            "continues when the condition holds; if it doesn't in time, the lesson ends there",
+        ),
         optional("expect", FieldKind::Text, "the condition must hold: now, within a time, and then during a time"),
-        optional("ask", FieldKind::Text, "a question, answered before the next text or at the end: predict, watch, compare"),
-        optional("sql", FieldKind::Text, "SQL on a node, and what it must give; an error that isn't expected ends the lesson"),
+        optional(
+            "ask",
+            FieldKind::Text,
+            "a question, answered before the next text or at the end: predict, watch, compare",
+        ),
+        optional(
+            "sql",
+            FieldKind::Text,
+            "SQL on a node, and what it must give; an error that isn't expected ends the lesson",
+        ),
         optional("pause", FieldKind::Time, "waits that long; the cluster keeps running"),
-        optional("task", FieldKind::Text, "what the learner is to reach, in markdown: it stays until the goal is reached"),
+        optional(
+            "task",
+            FieldKind::Text,
+            "what the learner is to reach, in markdown: it stays until the goal is reached",
+        ),
         optional("chapter", FieldKind::Text, "a chapter of that name starts here"),
         optional("hint", FieldKind::Texts, "hints for the learner, the mildest first"),
         optional("note", FieldKind::Text, "shown only to the presenter"),
         optional("name", FieldKind::Text, "what the step is called in reports"),
-        optional("since", FieldKind::Integer(10, 99), "the step runs only on this major version of PostgreSQL and later ones"),
-        optional("until", FieldKind::Integer(10, 99), "the step runs only on this major version of PostgreSQL and earlier ones"),
+        optional(
+            "since",
+            FieldKind::Integer(10, 99),
+            "the step runs only on this major version of PostgreSQL and later ones",
+        ),
+        optional(
+            "until",
+            FieldKind::Integer(10, 99),
+            "the step runs only on this major version of PostgreSQL and earlier ones",
+        ),
         optional(
             "solution",
             FieldKind::Integers(1, SOLUTIONS_MAX),
@@ -230,7 +262,12 @@ pub static STEP: TableSchema = TableSchema {
         ),
         optional("repeat", FieldKind::Integer(1, 1000), "the step runs this many times; ${n} is the number, from 1"),
         optional("each", FieldKind::List, "the step runs once for each; ${it} is the text"),
-        for_actions(&TEXTS, "at", FieldKind::List, "what to look at: nodes and parts of the screen; of ask: with the answer"),
+        for_actions(
+            &TEXTS,
+            "at",
+            FieldKind::List,
+            "what to look at: nodes and parts of the screen; of ask: with the answer",
+        ),
         for_actions(
             &TEXTS,
             "show",
@@ -256,7 +293,12 @@ pub static STEP: TableSchema = TableSchema {
             "a key that the text introduces; the program says which key it is and what it shows",
         ),
         for_actions(&["do"], "together", FieldKind::Flag, "all the commands at once"),
-        for_actions(&["do", "sql"], "refused", FieldKind::Text, "a part of the message with which the lab or PostgreSQL must refuse"),
+        for_actions(
+            &["do", "sql"],
+            "refused",
+            FieldKind::Text,
+            "a part of the message with which the lab or PostgreSQL must refuse",
+        ),
         for_actions(&["do"], "may_fail", FieldKind::Flag, "commands may be refused or fail; the lesson continues"),
         for_actions(
             &["task"],
@@ -264,7 +306,12 @@ pub static STEP: TableSchema = TableSchema {
             FieldKind::Flag,
             "earlier journal entries stay hidden until the goal is reached",
         ),
-        for_actions(&["task"], "goal", FieldKind::Texts, "conditions: the goal is reached when all of them hold at once"),
+        for_actions(
+            &["task"],
+            "goal",
+            FieldKind::Texts,
+            "conditions: the goal is reached when all of them hold at once",
+        ),
         for_actions(
             &["do", "wait", "expect", "sql", "task"],
             "within",
@@ -276,7 +323,12 @@ pub static STEP: TableSchema = TableSchema {
         for_actions(&["ask"], "answer", FieldKind::Integer(1, 9), "which of them is right, from 1"),
         for_actions(&["ask"], "why", FieldKind::Text, "the explanation, in markdown: shown with the answer"),
         for_actions(&["sql"], "on", FieldKind::Text, "the node; a session that is open knows it"),
-        for_actions(&["sql"], "session", FieldKind::Text, "the persistent session it runs in; default: a temporary one"),
+        for_actions(
+            &["sql"],
+            "session",
+            FieldKind::Text,
+            "the persistent session it runs in; default: a temporary one",
+        ),
         for_actions(&["sql"], "background", FieldKind::Flag, "the lesson continues while it runs; needs a session"),
         for_actions(&["sql"], "value", FieldKind::Scalar, "it must give one row with this one value"),
         for_actions(&["sql"], "rows", FieldKind::Rows, "it must give exactly these rows"),

@@ -107,7 +107,10 @@ pub fn check_value(name: &str, value: &str, when: SettingContext) -> Result<(), 
         }
         // Only a warning: servers accept words that they don't list.
         (.., "enum") if !is_bool(value) && !setting.words.split(',').any(|word| word.eq_ignore_ascii_case(value)) => {
-            Err((Severity::Warning, format!("`{name}` is one of {}, not `{value:.30}`", setting.words.replace(',', ", "))))
+            Err((
+                Severity::Warning,
+                format!("`{name}` is one of {}, not `{value:.30}`", setting.words.replace(',', ", ")),
+            ))
         }
         _ => Ok(()),
     }
@@ -202,7 +205,9 @@ mod tests {
             let message = check_value(name, value, SettingContext::Reload).err().map(|(_, why)| why);
             match part {
                 None => assert_eq!(message, None, "{name} = {value}"),
-                Some(part) => assert!(message.as_ref().is_some_and(|s| s.contains(part)), "{name} = {value}: {message:?}"),
+                Some(part) => {
+                    assert!(message.as_ref().is_some_and(|s| s.contains(part)), "{name} = {value}: {message:?}")
+                }
             }
         }
         assert_eq!(check_value("shared_buffers", "16MB", SettingContext::Start), Ok(()));

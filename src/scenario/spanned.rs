@@ -1,7 +1,7 @@
 //! Steps with their positions in the file, for diagnostics.
 
 use crate::model::commands::nearest;
-use crate::model::lessons::script::{SCREEN_PARTS, HighlightTarget, Step};
+use crate::model::lessons::script::{HighlightTarget, SCREEN_PARTS, Step};
 use crate::scenario::table::Span;
 
 /// A step and its positions in the file.

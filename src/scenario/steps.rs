@@ -5,13 +5,13 @@ use std::str::FromStr;
 use toml::de::DeValue;
 
 use crate::model::NodeName;
-use crate::model::commands::{Command, Sql, SettingContext};
+use crate::model::commands::{Command, SettingContext, Sql};
 use crate::model::lessons::condition::SESSION_NAME_RULE;
-use crate::model::lessons::script::{LessonQuery, QuizQuestion, Step, StepKind, ExpectedResult};
-use crate::scenario::fields::{ACTIONS, FieldKind, STEP, ANNOTATIONS};
-use crate::scenario::spanned::{TextSpans, SpannedStep};
+use crate::model::lessons::script::{ExpectedResult, LessonQuery, QuizQuestion, Step, StepKind};
+use crate::scenario::fields::{ACTIONS, ANNOTATIONS, FieldKind, STEP};
 use crate::scenario::settings;
-use crate::scenario::table::{self, Span, TomlTable, SpannedText};
+use crate::scenario::spanned::{SpannedStep, TextSpans};
+use crate::scenario::table::{self, Span, SpannedText, TomlTable};
 use crate::scenario::tree::FileReader;
 use crate::scenario::vars::{self, Vars};
 
@@ -323,7 +323,12 @@ impl StepParser<'_, '_> {
         }
         // If only the session is named, `flow` fills in its node.
         let node = node.unwrap_or(session.clone())?;
-        Some(LessonQuery { sql: Sql { node, session, text }, background, within_ms: self.time("within"), expected: wanted })
+        Some(LessonQuery {
+            sql: Sql { node, session, text },
+            background,
+            within_ms: self.time("within"),
+            expected: wanted,
+        })
     }
 
     fn session(&mut self) -> Option<NodeName> {

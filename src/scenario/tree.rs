@@ -203,7 +203,9 @@ fn fits(kind: FieldKind, value: &DeValue<'_>) -> bool {
         FieldKind::Texts => value.is_str() || list_of(FieldKind::Text),
         FieldKind::List => list_of(FieldKind::Text),
         FieldKind::Integer(from, to) => number(value).is_some_and(|n| (from..=to).contains(&n)),
-        FieldKind::Integers(from, to) => fits(FieldKind::Integer(from, to), value) || list_of(FieldKind::Integer(from, to)),
+        FieldKind::Integers(from, to) => {
+            fits(FieldKind::Integer(from, to), value) || list_of(FieldKind::Integer(from, to))
+        }
         FieldKind::Flag => value.is_bool(),
         FieldKind::Time => value.as_str().is_some_and(|t| t.contains("${") || time(t).is_some()),
         FieldKind::Scalar => scalar(value).is_some(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use crate::model::commands::nearest;
-use crate::scenario::table::{TomlTable, SpannedText};
+use crate::scenario::table::{SpannedText, TomlTable};
 use crate::scenario::tree::FileReader;
 
 /// Variables by name. Each step has a copy, and the copies share their texts, which may be long.

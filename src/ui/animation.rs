@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use serde_json::{Value, json};
 use unicode_width::UnicodeWidthStr as _;
 
-use super::svg::{MODIFIERS, CellStyle, cell_style};
+use super::svg::{CellStyle, MODIFIERS, cell_style};
 use super::theme::Theme;
 
 /// Stands for the second cell of a wide character.
@@ -57,7 +57,8 @@ impl Animation {
     /// The colours and text attributes that frames refer to by number.
     pub fn styles(&self) -> Vec<Value> {
         let one = |[a, b]: &[CellStyle; 2]| {
-            let kind: u8 = MODIFIERS.iter().enumerate().map(|(n, (one, ..))| u8::from(a.modifier.contains(*one)) << n).sum();
+            let kind: u8 =
+                MODIFIERS.iter().enumerate().map(|(n, (one, ..))| u8::from(a.modifier.contains(*one)) << n).sum();
             json!([a.fg, a.bg, b.fg, b.bg, kind])
         };
         self.styles.iter().map(one).collect()

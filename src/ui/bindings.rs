@@ -10,18 +10,19 @@ use crate::ui::windows::{
     writer::pause,
 };
 use actions::{
-    add, toggle_autoplay, back, cancel, copy, cut, details, freeze, heal_all, hint, leave, mouse, move_cursor, move_focus, selected_name,
-    next_group, next_lesson, next_rule, next_step, page, past, replay, reread, script, stop_or_start, stuck,
+    add, back, cancel, copy, cut, details, freeze, heal_all, hint, leave, mouse, move_cursor, move_focus, next_group,
+    next_lesson, next_rule, next_step, page, past, replay, reread, script, selected_name, stop_or_start, stuck,
+    toggle_autoplay,
 };
-use binding::{KeyHandler, KeyCategory, KeyBinding};
+use binding::{KeyBinding, KeyCategory, KeyHandler};
 
 pub(super) mod actions;
-pub(super) mod instructions;
 pub mod binding;
+pub(super) mod instructions;
 
-use KeyHandler::{Action, Navigate, Open, Send};
-use KeyCategory::{Lab, Lesson, Navigation, Node, Rule, Writes};
 use Key::Char as C;
+use KeyCategory::{Lab, Lesson, Navigation, Node, Rule, Writes};
+use KeyHandler::{Action, Navigate, Open, Send};
 
 const DIGITS: &[Key] = &[C('2'), C('3'), C('4'), C('5'), C('6'), C('7'), C('8'), C('9')];
 
@@ -31,7 +32,9 @@ pub const TABLE: &[KeyBinding] = &[
         .hint(2)
         .help("kill it, as a crash would (SIGKILL)"),
     Node.row(&[C('f')], "freeze", Action(freeze)).hint(3).help("freeze it (connected, but silent), or thaw it"),
-    Node.row(&[C('x')], "cut", Action(cut)).hint(4).help("cut the link to its upstream (silent, both directions), or heal it"),
+    Node.row(&[C('x')], "cut", Action(cut))
+        .hint(4)
+        .help("cut the link to its upstream (silent, both directions), or heal it"),
     Node.row(&[C('p')], "promote", Action(|m, v| Ok(HandoverCommand::Promote(selected_name(m, v)?).into())))
         .hint(5)
         .help("make this standby a primary; the rule doesn't move with it"),
@@ -41,15 +44,21 @@ pub const TABLE: &[KeyBinding] = &[
     Node.row(&[C('n')], "link", Open(|m, v| Ok(Box::new(LinkWindow::new(selected_name(m, v)?)))))
         .offers(&["cut", "refuse", "slow", "throttle", "expire", "isolate", "heal"])
         .help("its links: cut one way, refuse, slow, throttle, isolate, heal; their traffic"),
-    Node.row(&[C('j')], "rejoin", Action(|m, v| Ok(MemberCommand::Rejoin { node: selected_name(m, v)?, method: None }.into())))
-        .help("rejoin it as a standby: by pg_rewind, else by pg_basebackup (asks)"),
+    Node.row(
+        &[C('j')],
+        "rejoin",
+        Action(|m, v| Ok(MemberCommand::Rejoin { node: selected_name(m, v)?, method: None }.into())),
+    )
+    .help("rejoin it as a standby: by pg_rewind, else by pg_basebackup (asks)"),
     Node.row(&[C('P')], "switchover", Action(|m, v| Ok(HandoverCommand::Switchover(selected_name(m, v)?).into())))
         .help("planned switchover to this standby: no write is lost"),
     Node.row(&[C('F')], "follow", Open(FollowWindow::open)).help("repoint this standby to another upstream"),
     Node.row(&[C('a')], "add", Action(add)).hint(14).help("add a standby that follows it, by pg_basebackup"),
     Node.row(&[C('d')], "remove", Action(|m, v| Ok(MemberCommand::Remove(selected_name(m, v)?).into())))
         .help("remove it and all its data (asks)"),
-    Node.row(&[C('i')], "SQL", Open(|m, v| Ok(Box::new(SqlWindow::new(selected_name(m, v)?))))).hint(16).help("run SQL on it"),
+    Node.row(&[C('i')], "SQL", Open(|m, v| Ok(Box::new(SqlWindow::new(selected_name(m, v)?)))))
+        .hint(16)
+        .help("run SQL on it"),
     Node.row(&[C('e')], "files", Send(FilesWindow::open))
         .help("which lines of its files differ from PostgreSQL's defaults, and what each means"),
     Node.row(&[C('L')], "logs", Open(|m, v| Ok(Box::new(LogsWindow::new(selected_name(m, v)?, false)))))
@@ -74,7 +83,10 @@ pub const TABLE: &[KeyBinding] = &[
         .offers(&["clients", "rate", "commit"])
         .help("clients, rate and level of the writer"),
     Writes.row(&[C('W')], "pause", Action(|m, _| Ok(pause(m)))).help("pause or resume the writer"),
-    Writes.row(&[C('1')], "one write", Action(|_, _| Ok(WorkloadCommand::Write(1).into()))).hint(13).help("one write now"),
+    Writes
+        .row(&[C('1')], "one write", Action(|_, _| Ok(WorkloadCommand::Write(1).into())))
+        .hint(13)
+        .help("one write now"),
     Writes.row(&[C('!')], "burst", Action(|_, _| Ok(WorkloadCommand::Write(100).into()))).help("a burst of 100 writes"),
     Writes
         .row(&[C('v')], "verify", Action(|_, _| Ok(Command::VERIFY)))
@@ -112,11 +124,15 @@ pub const TABLE: &[KeyBinding] = &[
         .row(&[C('N')], "next lesson", Send(next_lesson))
         .help("after the end: close this lab and open the next lesson"),
     Lesson.row(&[C('X')], "leave", Send(leave)).help("leave the lesson (the lab stays), or return to it"),
-    Navigation.row(&[Key::Up, Key::Left], "up", Navigate(|m, v| move_cursor(m, v, -1))).help("the previous node, entry or line"),
+    Navigation
+        .row(&[Key::Up, Key::Left], "up", Navigate(|m, v| move_cursor(m, v, -1)))
+        .help("the previous node, entry or line"),
     Navigation
         .row(&[Key::Down, Key::Right], "down", Navigate(|m, v| move_cursor(m, v, 1)))
         .help("the next node, entry or line"),
-    Navigation.row(&[Key::PageUp], "page up", Navigate(|m, v| page(m, v, -1))).help("a page up; during a lesson, in its text"),
+    Navigation
+        .row(&[Key::PageUp], "page up", Navigate(|m, v| page(m, v, -1)))
+        .help("a page up; during a lesson, in its text"),
     Navigation
         .row(&[Key::PageDown], "page down", Navigate(|m, v| page(m, v, 1)))
         .help("a page down; during a lesson, in its text"),
@@ -127,7 +143,9 @@ pub const TABLE: &[KeyBinding] = &[
     Navigation
         .row(&[Key::Tab], "next panel", Navigate(|m, v| move_focus(m, v, 1)))
         .help("focus the next panel; where panels share a pane, bring it to the front"),
-    Navigation.row(&[Key::BackTab], "prev panel", Navigate(|m, v| move_focus(m, v, -1))).help("focus the previous panel"),
+    Navigation
+        .row(&[Key::BackTab], "prev panel", Navigate(|m, v| move_focus(m, v, -1)))
+        .help("focus the previous panel"),
     Navigation
         .row(&[C('+'), C('='), C('-')], "zoom", Navigate(|_, v| v.zoom = !v.zoom))
         .hint(16)

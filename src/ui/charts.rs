@@ -46,7 +46,8 @@ pub(super) fn throughput(buf: &mut Buffer, inner: Rect, model: Model, view: &Vie
     let mean = |points: &[&ChartPoint]| points.iter().map(|p| p.commits_per_s).sum::<f64>() / points.len() as f64;
     let values = filled(&buckets, mean);
     let top = round_up_scale(values.iter().copied().fold(1.0, f64::max));
-    let columns: Vec<ChartColumn> = values.iter().map(|value| ChartColumn { solid: value / top, ..ChartColumn::default() }).collect();
+    let columns: Vec<ChartColumn> =
+        values.iter().map(|value| ChartColumn { solid: value / top, ..ChartColumn::default() }).collect();
     let now = metrics::per_second(super::writes::rate(model));
     widgets::line(buf, inner, line![Span::styled(now, theme.strong), Span::styled(" commits now", theme.dim)]);
     axes(buf, inner, plot, &[1.0, 0.5, 0.0].map(|share| (share, metrics::per_second(top * share))), theme);

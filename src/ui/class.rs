@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{singular_or_plural, plural, safe_text};
+use crate::model::basics::text::{plural, safe_text, singular_or_plural};
 use crate::model::lessons::script::{Script, StepKind};
 
 /// Where a lesson stands in a class.
@@ -86,10 +86,10 @@ pub struct PairProgress {
     pub goals: usize,
     /// Its last commands while it had a task.
     #[serde(rename = "way")]
-pub commands: Vec<String>,
+    pub commands: Vec<String>,
     /// Whether the lab showed its own solution.
     #[serde(rename = "was_shown")]
-pub saw_solution: bool,
+    pub saw_solution: bool,
     /// Whether it said that it is stuck.
     pub is_stuck: bool,
     /// Whether it has stopped reporting.

@@ -47,7 +47,8 @@ fn table(buf: &mut Buffer, area: Rect, waits: &[BlockedCommit], awaited: &str, m
     let end = if area.width >= 92 { 14 } else { 0 };
     let rest = area.width.saturating_sub(who + age + local + end + 4);
     let mentions = Mentions::of(model);
-    let shown = rows::fit(buf, area, waits, (1, view.scrolled(Panel::Commits)), |wait| mentions.has(&wait.client), theme);
+    let shown =
+        rows::fit(buf, area, waits, (1, view.scrolled(Panel::Commits)), |wait| mentions.has(&wait.client), theme);
     for (wait, row) in shown {
         let what = wait.seq.map_or_else(|| wait.query.clone(), |seq| format!("write {}", metrics::count(seq)));
         let cells = [
@@ -174,7 +175,8 @@ fn after_drop(model: Model, dropped: &str) -> String {
     let Some(rule) = model.serving_rule() else { return "then the rule decides".to_owned() };
     let k = rule.needed() as usize;
     let stays = |c: &SyncCandidate| {
-        !c.name.eq_ignore_ascii_case(dropped) && !matches!(c.state, None | Some(CandidateState::Disconnected | CandidateState::CatchingUp))
+        !c.name.eq_ignore_ascii_case(dropped)
+            && !matches!(c.state, None | Some(CandidateState::Disconnected | CandidateState::CatchingUp))
     };
     let mut here: Vec<SyncCandidate> = model.sync_candidates(&rule).into_iter().filter(stays).collect();
     let is_healthy = |c: &SyncCandidate| c.state == Some(CandidateState::Healthy);

@@ -25,12 +25,7 @@ pub(super) fn title(model: Model) -> String {
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let Some(table) = model.shared.comparisons.last() else {
-        return widgets::placeholder(
-            buf,
-            inner,
-            "No comparison yet. Try `compare statements`.",
-            theme,
-        );
+        return widgets::placeholder(buf, inner, "No comparison yet. Try `compare statements`.", theme);
     };
     let inner = widgets::inset(inner, 1);
     if inner.height == 0 || table.cases.is_empty() {
@@ -66,7 +61,9 @@ impl Widths {
         let name = widest(&mut table.cases.iter().map(|case| prose::width(&case.label).min(NAME)));
         let need = |column: ComparisonColumn| {
             let values = table.cases.iter().filter_map(|case| case.get(column));
-            widest(&mut values.map(|value| prose::width(&column.format_value(value))).chain([prose::width(column.head())]))
+            widest(
+                &mut values.map(|value| prose::width(&column.format_value(value))).chain([prose::width(column.head())]),
+            )
         };
         let mut left = width.saturating_sub(name + 1);
         let mut columns = Vec::new();

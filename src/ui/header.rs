@@ -7,10 +7,10 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use crate::model::failover::detector::FailoverCause;
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lessons::script::Script;
-use crate::model::network::links::{LinkFaultKind, LinkFault};
-use crate::model::{Fault, Model, Node, LabStage};
+use crate::model::network::links::{LinkFault, LinkFaultKind};
+use crate::model::{Fault, LabStage, Model, Node};
 use crate::ui::class::ClassStatus;
 use crate::ui::layout::ScreenLayout;
 use crate::ui::lesson::text::without_answer;
@@ -165,8 +165,8 @@ fn message(screen: &ScreenLayout, model: Model, view: &View) -> Option<StatusMes
     let last =
         model.shared.journal.entries().next_back().filter(|_| hidden.is_none_or(|hidden| !hidden.contains(newest)))?;
     // The lesson itself explains why one of its commands was refused, and what goes wrong in its lab.
-    let is_the_lessons =
-        last.actor == Actor::Script || (last.actor == Actor::Lab && model.shared.script.as_ref().is_some_and(|s| !s.is_over()));
+    let is_the_lessons = last.actor == Actor::Script
+        || (last.actor == Actor::Lab && model.shared.script.as_ref().is_some_and(|s| !s.is_over()));
     let whole = last.tone == Tone::Bad && !is_the_lessons && model.shared.now.ms_since(last.at) < SHOW_IN_FULL_MS;
     if screen.pane(Panel::Journal).is_some_and(|place| !whole || super::journal::fits_entry(place.area, last)) {
         return None;
@@ -174,7 +174,11 @@ fn message(screen: &ScreenLayout, model: Model, view: &View) -> Option<StatusMes
     if !whole && is_shown_elsewhere(&last.text, screen, model) {
         return None;
     }
-    Some(StatusMessage { text: without_answer(model, &last.text).into_owned(), style: tone(&view.theme, last.tone), whole })
+    Some(StatusMessage {
+        text: without_answer(model, &last.text).into_owned(),
+        style: tone(&view.theme, last.tone),
+        whole,
+    })
 }
 
 /// Whether the state says the same, or the panel of the waiting commits does.

@@ -6,7 +6,7 @@ use ratatui::style::Style;
 use ratatui::text::Line;
 
 use crate::model::Lab;
-use crate::model::lessons::script::{Script, HighlightTarget};
+use crate::model::lessons::script::{HighlightTarget, Script};
 use crate::ui::layout::ScreenLayout;
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};

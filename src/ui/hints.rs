@@ -3,7 +3,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
-use crate::model::{Model, LabStage};
+use crate::model::{LabStage, Model};
 use crate::ui::bindings::TABLE;
 use crate::ui::bindings::binding::KeyBinding;
 use crate::ui::view::View;

@@ -3,10 +3,10 @@
 use crate::keys::{Intent, Key, KeyInput, QuitMode};
 use crate::model::lab::journal::Tone;
 use crate::model::{Lab, Model};
-use crate::ui::bindings::binding::{KeyHandler, KeyBinding};
+use crate::ui::bindings::binding::{KeyBinding, KeyHandler};
 use crate::ui::bindings::{TABLE, actions};
 use crate::ui::pane::Pane;
-use crate::ui::view::{WindowOutcome, Panel, View};
+use crate::ui::view::{Panel, View, WindowOutcome};
 use crate::ui::windows::confirm::{ConfirmWindow, Confirmation};
 use crate::ui::{journal, layout, past, topology};
 

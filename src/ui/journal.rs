@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 
 use crate::model::Model;
 use crate::model::commands::steps::joined;
-use crate::model::lab::journal::{JournalEntry, Actor};
+use crate::model::lab::journal::{Actor, JournalEntry};
 use crate::model::lessons::script::Script;
 use crate::ui::lesson::text::without_answer;
 use crate::ui::theme::Theme;

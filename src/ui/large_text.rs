@@ -7,7 +7,7 @@ use ratatui::style::Style;
 use ratatui::text::Line;
 
 use crate::model::Model;
-use crate::model::basics::text::{capitalize, singular_or_plural, plural};
+use crate::model::basics::text::{capitalize, plural, singular_or_plural};
 use crate::model::lessons::script::{Script, Step, StepKind};
 use crate::model::work::verdict::Verification;
 use crate::ui::theme::Glyphs;
@@ -70,7 +70,8 @@ fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
     let found = model.verification.as_ref().filter(|verification| was_verified && verification.lost > 0);
     if let Some(found) = found {
         // A node that was not read may still have them.
-        let missing = || plural(found.lost, "acknowledged write") + singular_or_plural(found.lost, " is missing", " are missing");
+        let missing =
+            || plural(found.lost, "acknowledged write") + singular_or_plural(found.lost, " is missing", " are missing");
         return (found.gone().filter(|gone| *gone > 0).map_or_else(missing, lost_writes), theme.bad);
     }
     let metric = step.show.first().filter(|_| matches!(step.kind, StepKind::Highlight(_)));

@@ -11,7 +11,7 @@ use crate::model::lessons::condition::Condition;
 use crate::model::lessons::script::{Script, Step};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
-use crate::ui::{metrics, markdown, prose, widgets};
+use crate::ui::{markdown, metrics, prose, widgets};
 
 mod next;
 pub(super) mod sql_answers;
@@ -87,7 +87,9 @@ fn page_of(height: usize) -> usize {
 
 /// The first line shown in autoplay, where pages turn automatically as the reading time passes.
 fn auto_page(script: &Script, model: Model, lines: usize, height: usize) -> usize {
-    let Some((left, whole)) = script.autoplay_countdown(model.shared.now).filter(|(_, whole)| *whole > 0) else { return 0 };
+    let Some((left, whole)) = script.autoplay_countdown(model.shared.now).filter(|(_, whole)| *whole > 0) else {
+        return 0;
+    };
     let pages = 1 + lines.saturating_sub(height).div_ceil(page_of(height)) as u64;
     (pages * (whole - left) / whole) as usize * page_of(height)
 }
@@ -101,7 +103,8 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let whole = chapter.map_or_else(|| script.title.clone(), |name| format!("{} · {name}", script.title));
     // The chapter says better where the lesson is. And the lesson's title could give away the answer to a question.
     let asks = text::question(script).is_some();
-    let title = if prose::width(&whole) <= available && !asks { whole } else { chapter.unwrap_or(&script.title).to_owned() };
+    let title =
+        if prose::width(&whole) <= available && !asks { whole } else { chapter.unwrap_or(&script.title).to_owned() };
     widgets::panel(buf, area, prose::clip(&title, available), view.focus == Panel::Lesson, theme);
     widgets::corner(buf, area, corner);
     let page = LessonPage::of(area, script, model, view);

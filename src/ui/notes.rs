@@ -8,7 +8,7 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use serde::{Deserialize, Serialize};
 
-use crate::model::lessons::script::{StepProgress, Script, StepKind};
+use crate::model::lessons::script::{Script, StepKind, StepProgress};
 use crate::model::{Shared, Stamp, safe_text};
 use crate::ui::class::Schedule;
 use crate::ui::theme::Theme;
@@ -53,7 +53,7 @@ pub struct Notes {
     /// While the lab is shared: the viewers, their votes and the teacher's list, line by line.
     #[serde(default)]
     #[serde(rename = "room")]
-pub audience: Vec<String>,
+    pub audience: Vec<String>,
 }
 
 impl Notes {
@@ -76,7 +76,9 @@ impl Notes {
             chapter_number: script.chapter_of(at).map_or(0, |(number, _)| number),
             note: (from..=at).rev().find_map(note),
             next: step(script, at + 1).filter(|_| continues),
-            coming: (at + 1..script.steps.len()).find_map(|i| Some((script.page_of(i), note(i)?))).filter(|_| continues),
+            coming: (at + 1..script.steps.len())
+                .find_map(|i| Some((script.page_of(i), note(i)?)))
+                .filter(|_| continues),
             began_us: script.started_at.map(|Stamp(us)| us),
             ..Self::default()
         })
@@ -133,9 +135,7 @@ fn state(script: &Script, now: Stamp) -> &'static str {
         _ if script.is_over() => "over",
         _ if script.reread.is_some() => "an earlier text is read again",
         _ if script.is_fast_forwarding() => "fast-forwarding",
-        _ if script.suspended_by(now).is_some() => {
-            "paused while the learner experiments; Space resets the lab"
-        }
+        _ if script.suspended_by(now).is_some() => "paused while the learner experiments; Space resets the lab",
         StepProgress::AwaitingLearner(_) => "waits for the learner to do it; Space lets the lab do it",
         StepProgress::Reading(_) if script.autoplay_since.is_some() => "continues automatically after a reading time",
         StepProgress::Reading(_) => "waits for Space",

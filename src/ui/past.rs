@@ -8,7 +8,7 @@ use ratatui::text::{Line, Span};
 use crate::keys::Key::{self, Char as C};
 use crate::keys::Seek;
 use crate::model::Stamp;
-use crate::ui::bindings::binding::{KeyHandler, KeyCategory, KeyBinding};
+use crate::ui::bindings::binding::{KeyBinding, KeyCategory, KeyHandler};
 use crate::ui::theme::Theme;
 use crate::ui::view::Past;
 use crate::ui::{prose, widgets};
@@ -108,10 +108,16 @@ pub(super) fn usable_keys(row: &KeyBinding, live: bool) -> Vec<Key> {
     let is_read_only = match row.handler {
         KeyHandler::Navigate(_) => true,
         KeyHandler::Send(_) => matches!(row.group, KeyCategory::Navigation | KeyCategory::Lab),
-        KeyHandler::Open(_) => matches!(row.group, KeyCategory::Node | KeyCategory::Lesson | KeyCategory::Navigation | KeyCategory::Lab),
+        KeyHandler::Open(_) => {
+            matches!(row.group, KeyCategory::Node | KeyCategory::Lesson | KeyCategory::Navigation | KeyCategory::Lab)
+        }
         KeyHandler::Action(_) => false,
     };
-    row.keys.iter().copied().filter(|key| is_read_only && !ACTION_WINDOW_KEYS.contains(key) && seek_for(*key, live).is_none()).collect()
+    row.keys
+        .iter()
+        .copied()
+        .filter(|key| is_read_only && !ACTION_WINDOW_KEYS.contains(key) && seek_for(*key, live).is_none())
+        .collect()
 }
 
 /// The table for docs/recordings.md.

@@ -92,7 +92,9 @@ pub(super) fn glyphs(buf: &mut Buffer, glyphs: Glyphs) {
 
 /// Removes what turns the reading direction or moves the cursor, from any source. Clipping misses it: it has no width of its own.
 pub(super) fn sanitize(buf: &mut Buffer) {
-    for cell in buf.content.iter_mut().filter(|cell| cell.symbol().len() > 1 && cell.symbol().chars().any(is_unsafe_char)) {
+    for cell in
+        buf.content.iter_mut().filter(|cell| cell.symbol().len() > 1 && cell.symbol().chars().any(is_unsafe_char))
+    {
         let rest: String = cell.symbol().chars().filter(|c| !is_unsafe_char(*c)).collect();
         cell.set_symbol(if rest.is_empty() { "\u{fffd}" } else { &rest });
     }

@@ -6,7 +6,7 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
-use crate::model::work::readers::{Readers, ReadStats};
+use crate::model::work::readers::{ReadStats, Readers};
 use crate::model::{Model, Node, NodeName};
 use crate::ui::charts::{EIGHTHS, WINDOW_US};
 use crate::ui::theme::Theme;

@@ -54,11 +54,17 @@ pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
     let mentions = Mentions::of(model);
     let is_mentioned = |standby: &StandbyStatus| mentions.has(standby.name.as_str());
     let span = span(&standbys);
-    for (standby, row) in rows::fit(buf, body, &standbys, (each, view.scrolled(Panel::Replication)), is_mentioned, theme) {
+    for (standby, row) in
+        rows::fit(buf, body, &standbys, (each, view.scrolled(Panel::Replication)), is_mentioned, theme)
+    {
         columns.standby(buf, row, standby, span, model, theme);
         let under = |indent, margin| Rect::new(row.x + indent, row.y + 1, row.width.saturating_sub(margin), 1);
         if whole {
-            widgets::lines(buf, Rect { height: ZOOMED_LINES - 2, ..under(4, 4) }.intersection(body), stage_lines(standby, theme));
+            widgets::lines(
+                buf,
+                Rect { height: ZOOMED_LINES - 2, ..under(4, 4) }.intersection(body),
+                stage_lines(standby, theme),
+            );
         } else if deep && columns.bar == 0 {
             let at = under(2, 4);
             widgets::line(buf, at, bar_line(standby, at.width, span, theme));

@@ -7,7 +7,7 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use crate::model::nodes::sample::NodeState;
-use crate::model::{Model, Node, LabStage};
+use crate::model::{LabStage, Model, Node};
 use crate::ui::theme::Theme;
 use crate::ui::view::View;
 use crate::ui::widgets::{self, spinner};

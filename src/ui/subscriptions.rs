@@ -37,8 +37,9 @@ pub(super) struct SubscriptionArrow {
 impl SubscriptionArrow {
     /// A subscription as it is now.
     pub fn of(lab: &Shared, subscription: &SubscriptionStatus, theme: &Theme) -> Self {
-        let cut =
-            lab.links.is_cut(&LinkEnd::Node(subscription.publisher.clone()), &LinkEnd::Node(subscription.subscriber.clone()));
+        let cut = lab
+            .links
+            .is_cut(&LinkEnd::Node(subscription.publisher.clone()), &LinkEnd::Node(subscription.subscriber.clone()));
         let (line, ends, style) = match subscription.state {
             _ if cut => ("━", ["╳"; 2], theme.bad),
             State::Streaming => ("━", ["▶", "◀"], theme.good),

@@ -83,7 +83,8 @@ fn forks_in_words(model: Model, forks: &[&Timeline]) -> String {
     let mut last: Option<&Timeline> = None;
     for fork in forks {
         let off = fork.parent_index.and_then(|at| model.timelines.get(at));
-        let continues = last.is_some_and(|last| off.map_or(fork.parent == Some(last.id), |off| std::ptr::eq(off, last)));
+        let continues =
+            last.is_some_and(|last| off.map_or(fork.parent == Some(last.id), |off| std::ptr::eq(off, last)));
         if !continues {
             let comma = if last.is_some() { ", " } else { "" };
             let parent =
@@ -142,7 +143,8 @@ fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a Node
 
 /// The nodes in the panel's order, each with the number of its group: for moving from one to the next.
 pub(super) fn order(lab: &Lab) -> Vec<(usize, &NodeName)> {
-    let branches = lab.iter().flat_map(|model| NodeTree::of(model).branches.into_iter().map(move |b| (model.number, b)));
+    let branches =
+        lab.iter().flat_map(|model| NodeTree::of(model).branches.into_iter().map(move |b| (model.number, b)));
     branches.map(|(group, branch)| (group, &branch.node.name)).collect()
 }
 
@@ -208,7 +210,10 @@ impl<'a> NodeTree<'a> {
     }
 
     fn standby(&self, at: usize) -> Option<&StandbyStatus> {
-        self.standbys.get_or_init(|| self.model.replication_status()).iter().find(|status| status.name == self.node(at).name)
+        self.standbys
+            .get_or_init(|| self.model.replication_status())
+            .iter()
+            .find(|status| status.name == self.node(at).name)
     }
 
     fn is_selected(&self, at: usize, view: &View) -> bool {
@@ -302,10 +307,16 @@ fn remark(model: Model, up: &LinkEnd, below: &LinkEnd, width: usize, is_used: bo
 /// others are shown only if all fit: they matter when the cut is healed.
 fn faults(model: Model, up: &LinkEnd, below: &LinkEnd, available: usize) -> String {
     let (down, back) = (model.shared.links.direction_faults(up, below), model.shared.links.direction_faults(below, up));
-    let downward = down.kinds().map(|fault_kind| format!("{}{}", fault_kind.word(), if back.has(fault_kind) { "" } else { "↓" }));
-    let upward = back.kinds().filter(|fault_kind| !down.has(*fault_kind)).map(|fault_kind| format!("{}↑", fault_kind.word()));
+    let downward =
+        down.kinds().map(|fault_kind| format!("{}{}", fault_kind.word(), if back.has(fault_kind) { "" } else { "↓" }));
+    let upward =
+        back.kinds().filter(|fault_kind| !down.has(*fault_kind)).map(|fault_kind| format!("{}↑", fault_kind.word()));
     let text = downward.chain(upward).collect::<Vec<_>>().join(" + ");
-    if down.has(LinkFaultKind::Cut) && back.has(LinkFaultKind::Cut) && prose::width(&text) > available { "cut".to_owned() } else { text }
+    if down.has(LinkFaultKind::Cut) && back.has(LinkFaultKind::Cut) && prose::width(&text) > available {
+        "cut".to_owned()
+    } else {
+        text
+    }
 }
 
 /// What every drawing shows of a node.
@@ -353,7 +364,9 @@ fn note(model: Model, node: &Node, standby: Option<&StandbyStatus>, waits: usize
     let text = activity(model, node, standby, waits);
     match (model.has_diverged(node), text.as_str()) {
         // The text says so itself, or the node is shown as a second primary.
-        _ if standby.is_some_and(|r| r.link == LinkStatus::Forked) || model.rivals().any(|n| n.name == node.name) => text,
+        _ if standby.is_some_and(|r| r.link == LinkStatus::Forked) || model.rivals().any(|n| n.name == node.name) => {
+            text
+        }
         (true, "") => "diverged".to_owned(),
         (true, text) => format!("diverged · {text}"),
         (false, _) => text,
@@ -383,7 +396,9 @@ fn load(model: Model, waits: usize) -> String {
         // Only the lab's own writes are counted: "0 writes/s" would be wrong while an application writes.
         0 if model.shared.has_external_clients && model.writer.plan.paused => String::new(),
         // "0 writes/s" alone would not say why.
-        1.. if writes::rate(model) < 1.0 => metrics::plural(waits, "commit") + singular_or_plural(waits as u64, " waits", " wait"),
+        1.. if writes::rate(model) < 1.0 => {
+            metrics::plural(waits, "commit") + singular_or_plural(waits as u64, " waits", " wait")
+        }
         _ => writes::describe_rate(model),
     }
 }

@@ -9,7 +9,7 @@ use ratatui::buffer::Buffer;
 use crate::keys::{Intent, Key};
 use crate::model::lab::journal::Tone;
 use crate::model::lessons::condition::{Condition, Metric};
-use crate::model::lessons::script::{ScreenPart, Script, HighlightTarget};
+use crate::model::lessons::script::{HighlightTarget, ScreenPart, Script};
 use crate::model::{Lab, Model, Node, NodeName, Stamp};
 use crate::ui::class::{ClassStatus, Schedule};
 use crate::ui::theme::{ColourMode, Glyphs, Shade, Theme};
@@ -318,7 +318,9 @@ impl View {
     fn follow_text(&mut self, lab: &Lab) {
         let Some(script) = &lab.shared.script else { return };
         let marked = script.highlights();
-        let pointed = marked.iter().find_map(|spot| if let HighlightTarget::Node(name) = spot { lab.group_of_node(name) } else { None });
+        let pointed = marked
+            .iter()
+            .find_map(|spot| if let HighlightTarget::Node(name) = spot { lab.group_of_node(name) } else { None });
         let shown = || {
             let mut metrics = script.text_step().into_iter().flat_map(|step| &step.show);
             let of_one = |metric: &Metric| {

@@ -155,7 +155,8 @@ mod tests {
     #[test]
     fn lost_writes_do_not_count_as_stale_reads() {
         let acked = AckedWrites::default();
-        let write = |seqs: std::ops::RangeInclusive<u64>| seqs.for_each(|seq| acked.record_ack(WriteId { client: 1, seq }));
+        let write =
+            |seqs: std::ops::RangeInclusive<u64>| seqs.for_each(|seq| acked.record_ack(WriteId { client: 1, seq }));
         let lacks = |shown, newest| acked.missing(1, shown, newest).map(|missing| missing.writes);
         write(1..=20);
         assert_eq!((lacks(12, 20), lacks(20, 20)), (Some(8), Some(0)));

@@ -111,7 +111,12 @@ impl WriterClient {
         self.retired.load(Ordering::Relaxed) || self.shared.shutdown.is_cancelled()
     }
 
-    async fn log_in(&self, target: SocketAddr, plan: &WriterConfig, until: &CancellationToken) -> Result<WriterSession, SessionEnd> {
+    async fn log_in(
+        &self,
+        target: SocketAddr,
+        plan: &WriterConfig,
+        until: &CancellationToken,
+    ) -> Result<WriterSession, SessionEnd> {
         let &WriterConfig { level, payload_bytes: payload, mix, .. } = plan;
         self.shared.pending.state(self.number, ClientState::Connecting);
         let application = format!("replab writer {}", self.number);
@@ -125,8 +130,8 @@ impl WriterClient {
             done = timeout(LOGIN_TIMEOUT, work) => done,
             () = until.cancelled() => return Err(SessionEnd::Cancelled),
         };
-        let (wire, insert) =
-            done.map_err(|_| SessionEnd::Lost(format!("no answer to the log-in within {} s", LOGIN_TIMEOUT.as_secs())))??;
+        let (wire, insert) = done
+            .map_err(|_| SessionEnd::Lost(format!("no answer to the log-in within {} s", LOGIN_TIMEOUT.as_secs())))??;
         let cancelled = Box::pin(until.clone().cancelled_owned());
         let first = (self.seq > 0).then_some(self.seq + 1);
         Ok(WriterSession { wire, insert, level, payload, mix, first, cancelled, until: until.clone() })
@@ -217,7 +222,8 @@ impl WriterClient {
         };
         let (outcome, end) = match answer {
             Some(Ok(outcome)) => {
-                let end = (outcome.ack == Ack::Unknown).then(|| SessionEnd::Lost("an unexpected response to a write".to_owned()));
+                let end = (outcome.ack == Ack::Unknown)
+                    .then(|| SessionEnd::Lost("an unexpected response to a write".to_owned()));
                 (outcome, end)
             }
             Some(Err(error)) => (classifier.closed(), Some(error.into())),

@@ -11,10 +11,10 @@ use tokio::time::Instant;
 use crate::model::commands::Rate;
 use crate::model::lab::messages::{self, InFlight, Msg, WriterPulse};
 use crate::model::work::ledger::Ack;
-use crate::model::work::readers::{ReadTargets, ReadPulse};
+use crate::model::work::readers::{ReadPulse, ReadTargets};
 use crate::model::{NodeName, WriteId};
 use crate::observe::every;
-use crate::workload::{ClientState, Latency, ReadPlan, WriterEvent, WriterConfig};
+use crate::workload::{ClientState, Latency, ReadPlan, WriterConfig, WriterEvent};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// See [`super::Writers::spawn`].

@@ -59,7 +59,8 @@ pub struct ReaderPool(ClientThread<ReadPlan>);
 impl ReaderPool {
     /// Starts the thread. Clients log in as `replab_writer` with `password`, and compare what they read with `acked`.
     pub fn spawn(password: Secret, acked: Arc<AckedWrites>, metrics: mpsc::Sender<ReadPulse>) -> io::Result<Self> {
-        let shared = Arc::new(ReaderState { password, acked, pace: RateLimiter::new(Instant::now()), batch: Mutex::default() });
+        let shared =
+            Arc::new(ReaderState { password, acked, pace: RateLimiter::new(Instant::now()), batch: Mutex::default() });
         ClientThread::spawn("readers", |plan| run_clients(shared, plan, metrics)).map(Self)
     }
 
@@ -302,7 +303,14 @@ impl ReaderClient {
         }
         let lsn = match &mut self.own {
             Some((seq, lsn, there)) if (*seq, *there) == (known.seq, written_at) => lsn,
-            own => &own.insert((known.seq, self.connections.get_or_connect(written_at).await?.position().await?, written_at)).1,
+            own => {
+                &own.insert((
+                    known.seq,
+                    self.connections.get_or_connect(written_at).await?.position().await?,
+                    written_at,
+                ))
+                .1
+            }
         };
         let wire = self.connections.get_or_connect(at).await?;
         let mut pause = REPLAY_POLL_INTERVAL.0;

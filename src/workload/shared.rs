@@ -32,6 +32,13 @@ impl WriterState {
     pub(super) fn new(password: Secret, first_client: u32) -> Self {
         let now = Instant::now();
         let (pending, pace) = (PendingWrites::new(first_client, now), RateLimiter::new(now));
-        Self { password, pending, acked: Arc::default(), pace, burst: BurstCounter::default(), shutdown: CancellationToken::new() }
+        Self {
+            password,
+            pending,
+            acked: Arc::default(),
+            pace,
+            burst: BurstCounter::default(),
+            shutdown: CancellationToken::new(),
+        }
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use crate::workload::client::WriterClient;
 use crate::workload::pending_writes::PendingWrites;
 use crate::workload::shared::{WriterAssignment, WriterState};
-use crate::workload::{WriterEvent, WriterConfig};
+use crate::workload::{WriterConfig, WriterEvent};
 
 const FLUSH_INTERVAL: Duration = Duration::from_millis(20);
 /// How often waiting writes are checked while nothing new is recorded.
@@ -46,7 +46,10 @@ async fn follow_plan(
     mut next_client: u32,
     clients: &mut JoinSet<()>,
 ) {
-    let assignment = watch::Sender::new(WriterAssignment { plan: plan.borrow_and_update().clone(), until: shared.shutdown.child_token() });
+    let assignment = watch::Sender::new(WriterAssignment {
+        plan: plan.borrow_and_update().clone(),
+        until: shared.shutdown.child_token(),
+    });
     let mut retire_flags: Vec<Arc<AtomicBool>> = Vec::new();
     loop {
         let wanted = (assignment.borrow().plan.clients as usize).max(usize::from(shared.burst.is_pending()));
@@ -55,7 +58,9 @@ async fn follow_plan(
         }
         while retire_flags.len() < wanted {
             let retired = Arc::default();
-            clients.spawn(WriterClient::new(next_client, Arc::clone(shared), assignment.subscribe(), Arc::clone(&retired)).run());
+            clients.spawn(
+                WriterClient::new(next_client, Arc::clone(shared), assignment.subscribe(), Arc::clone(&retired)).run(),
+            );
             retire_flags.push(retired);
             next_client += 1;
         }

@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use replab::model::network::links::DirectionFaults;
-use replab::relay::{DialTarget, ListenAddress, RelayFaults, Relay};
+use replab::relay::{DialTarget, ListenAddress, Relay, RelayFaults};
 use replab::scenario::{self, SHIPPED};
 use serde_json::json;
 
+use crate::e2e::share::{LESSON, Shared, lesson};
 use crate::support::browser::Browser;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::Terminal;
-use crate::e2e::share::{LESSON, Shared, lesson};
 
 const TEXT: &str = "document.querySelector('article:not([hidden])')";
 const ASKS: &str = "document.body.classList.contains('asks')";

@@ -89,7 +89,10 @@ fn seeds_pass(backend: Backend, seeds: &[&str]) {
         for round in &chaos.rounds {
             assert!(round.recovered_after_ms.is_some() && round.verdict.as_deref() == Some("sound"), "{round:?}");
             assert!(!round.actions.is_empty(), "{round:?}");
-            assert!(round.guaranteed > 0 || !has_guarantee(round), "nothing was promised that could be broken: {round:?}");
+            assert!(
+                round.guaranteed > 0 || !has_guarantee(round),
+                "nothing was promised that could be broken: {round:?}"
+            );
         }
         assert!(chaos.rounds.iter().any(has_guarantee) || !["5", "17"].contains(seed), "{:?}", chaos.rounds);
         let done = chaos.rounds.iter().flat_map(|r| &r.actions).filter(|a| a.outcome == "done").count();
@@ -195,5 +198,8 @@ fn multi_primary_copies_converge() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
     let printed = ChaosRun::start(&env, &["chaos", "--masters", "2", "--seed", "2", "--for", "15s"]).end(&env);
     assert_eq!(printed.code, Some(0), "{printed:?}");
-    assert!(printed.out.contains("copies of two groups: converged") && printed.out.contains(" held, 0 did not"), "{printed:?}");
+    assert!(
+        printed.out.contains("copies of two groups: converged") && printed.out.contains(" held, 0 did not"),
+        "{printed:?}"
+    );
 }

@@ -109,7 +109,8 @@ fn ejected_cluster_runs_without_replab() {
         // Simulates a container killed during its initial copy.
         let half = r#"mkdir -p "$PGDATA" && echo 18 >"$PGDATA/PG_VERSION""#;
         for node in ["p", "s1"] {
-            let (done, printed) = cluster.compose(&["run", "--rm", "--no-deps", "--entrypoint", "sh", node, "-c", half]);
+            let (done, printed) =
+                cluster.compose(&["run", "--rm", "--no-deps", "--entrypoint", "sh", node, "-c", half]);
             assert!(done, "{printed}");
         }
         assert!(cluster.compose(&["up", "-d"]).0);

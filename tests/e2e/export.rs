@@ -10,7 +10,7 @@ use replab::app::playhead::position;
 use replab::model::Stamp;
 use replab::model::lab::messages::WriterPlan;
 use replab::model::nodes::topology::Topology;
-use replab::recording::{RecordingPlayer, RecordingIndex, messages};
+use replab::recording::{RecordingIndex, RecordingPlayer, messages};
 use replab::report::{EXTENSIONS, Report};
 use replab::ui::past::NORMAL_SPEED;
 use replab::ui::view::Medium;
@@ -90,7 +90,8 @@ fn animation_matches_last_screen_and_duration() {
 #[ignore = "long: the extended suite runs it"]
 fn legacy_animation_has_the_same_frames() {
     let dir = tempfile::tempdir().unwrap();
-    let recording = |version| stdout_of_success(&replab(&["export", "01", "--cast", "-", "--cast-version", version], dir.path()));
+    let recording =
+        |version| stdout_of_success(&replab(&["export", "01", "--cast", "-", "--cast-version", version], dir.path()));
     let (two, three) = (recording("2"), recording("3"));
     assert!(!three.contains("then:"), "a film says nothing of the keys of a replay");
     let events = |recording: &str| -> Vec<(f64, String, String)> {
@@ -172,7 +173,9 @@ async fn manual_session_replays_and_leaks_no_password() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("hand.replab");
     let writer = WriterPlan { clients: 2, ..WriterPlan::default() };
-    let Some(mut harness) = Harness::of_processes_recorded(Topology::primary_with(2), writer, &file).await else { return };
+    let Some(mut harness) = Harness::of_processes_recorded(Topology::primary_with(2), writer, &file).await else {
+        return;
+    };
     harness.until_true("writes", |m| m.ledger.counts().acked > 20).await;
     let done = [
         "rate 50",

@@ -186,7 +186,11 @@ fn pixi_fetches_into_its_own_project() {
     let Some(env) = bare_env_with("pixi", PIXI) else { return };
     let lesson = env.path().join("short.toml").display().to_string();
     let played = replab(&env, "", &["play", &lesson, "--headless"]).output().unwrap();
-    assert!(played.status.success() && output_text(&played).contains("pixi fetches it into"), "{}", output_text(&played));
+    assert!(
+        played.status.success() && output_text(&played).contains("pixi fetches it into"),
+        "{}",
+        output_text(&played)
+    );
     assert_eq!(fetched(&env), 1);
 }
 
@@ -198,7 +202,11 @@ fn homebrew_installs_only_after_a_yes() {
     let lesson = env.path().join("short.toml").display().to_string();
     let words = ["play", &lesson, "--headless"];
     let refused = replab(&env, "", &words).env("NO_APT", "1").output().unwrap();
-    assert!(output_text(&refused).contains("nobody agreed to install it; brew install postgresql@18"), "{}", output_text(&refused));
+    assert!(
+        output_text(&refused).contains("nobody agreed to install it; brew install postgresql@18"),
+        "{}",
+        output_text(&refused)
+    );
     assert!(!env.path().join("cellar").exists());
     let environment = bare_environment(&env);
     let more: Vec<(&str, &str)> =
@@ -250,8 +258,7 @@ fn an_ordinary_user_plays_with_apt() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn an_ordinary_user_plays_with_micromamba() {
-    let there =
-        std::env::split_paths(&std::env::var_os("PATH").unwrap()).find(|dir| dir.join("micromamba").is_file());
+    let there = std::env::split_paths(&std::env::var_os("PATH").unwrap()).find(|dir| dir.join("micromamba").is_file());
     let Some(dir) = there else {
         eprintln!("SKIPPED: no micromamba here");
         return;

@@ -9,10 +9,10 @@ mod stalled;
 use std::time::{Duration, Instant};
 
 use crate::support::empty_engine::EmptyEngine;
+use crate::support::engine_proxy::EngineProxy;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::images::no_builds;
 use crate::support::terminal::{Terminal, lsns, number_after};
-use crate::support::engine_proxy::EngineProxy;
 
 use rustix::process::Signal;
 

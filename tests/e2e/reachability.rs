@@ -12,9 +12,9 @@ use replab::runtime::docker::Engine;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::background::BackgroundLab;
-use crate::support::firewall::Firewall;
-use crate::support::env::{Backend, TestEnv, raw_engine, block_on};
 use crate::support::engine_proxy::EngineProxy;
+use crate::support::env::{Backend, TestEnv, block_on, raw_engine};
+use crate::support::firewall::Firewall;
 
 /// The exit code, standard output and standard error.
 fn capture(output: &Output) -> (Option<i32>, String, String) {
@@ -174,7 +174,8 @@ fn engine_in_another_network_is_detected_at_once() {
     if !Backend::Process.is_available() {
         return;
     }
-    let (pid, (code, out, err), _) = run(in_own_netns(&env, &["play", &lesson(&env, ""), "--json", "--relays", "here"]));
+    let (pid, (code, out, err), _) =
+        run(in_own_netns(&env, &["play", &lesson(&env, ""), "--json", "--relays", "here"]));
     assert_eq!(code, Some(0), "{out}{err}");
     assert!(err.contains("their ports are not at 127.0.0.1 here") && err.contains("using the programs in"), "{err}");
     let report: serde_json::Value = serde_json::from_str(&out).expect("JSON alone");

@@ -7,7 +7,7 @@ use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::{Terminal, lsns};
 use replab::model::Stamp;
 use replab::model::basics::ids::OpId;
-use replab::model::lab::messages::{OpOutput, Msg, LabConfig, OpOutcome, Platform, WriterPlan};
+use replab::model::lab::messages::{LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
 use replab::model::lessons::script::StepKind;
 use replab::model::nodes::topology::Topology;
 use replab::recording::{ChainLink, FORMAT, Header, RecordingChunk, encode_header};
@@ -218,7 +218,10 @@ fn unreadable_recording_is_named_in_the_list() {
     let out = command.args(["list", "--recordings"]).envs(env.env()).output().unwrap();
     let (listed, printed) = (String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
     assert!(out.status.success() && listed.contains("First steps") && !listed.contains("0000000"), "{listed}");
-    assert!(printed.contains("00000001.replab: it has format") && printed.contains("00000002.replab: it is not"), "{printed}");
+    assert!(
+        printed.contains("00000001.replab: it has format") && printed.contains("00000002.replab: it is not"),
+        "{printed}"
+    );
 }
 
 #[test]

@@ -4,14 +4,14 @@ use crate::support::env::{Backend, TestEnv};
 use insta::assert_snapshot;
 use proptest::prelude::*;
 use replab::model::lab::fault_log::FaultSpan;
-use replab::model::lab::journal::{Tone, Actor};
+use replab::model::lab::journal::{Actor, Tone};
 use replab::model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepResult};
 use replab::model::nodes::sample::LogLine;
 use replab::model::work::history::ChartPoint;
 use replab::model::work::verdict::{Verdict, Verification};
 use replab::model::{Lab, LogEntry, Stamp};
 use replab::report::chaos::{ActionReport, ChaosReport, RoundReport};
-use replab::report::{EXTENSIONS, ReportFormat, Report};
+use replab::report::{EXTENSIONS, Report, ReportFormat};
 use roxmltree::{Document, Node, ParsingOptions};
 
 fn step(name: &str, kind: StepKind) -> Step {
@@ -254,8 +254,11 @@ const FULL_REPORT: &str = r#"{
 fn verdict_states_the_outcome_of_guarantees() {
     let lossy = crate::support::models::promoted();
     let mut well = lossy.clone();
-    well.groups[0].verification =
-        Some(Verification { evaluated: true, primary: Some(crate::support::models::name("s1")), ..Verification::default() });
+    well.groups[0].verification = Some(Verification {
+        evaluated: true,
+        primary: Some(crate::support::models::name("s1")),
+        ..Verification::default()
+    });
     let mut unread = lossy.clone();
     unread.groups[0].verification = None;
     for (model, class, words) in [

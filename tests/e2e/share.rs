@@ -146,8 +146,7 @@ fn viewers_get_no_presenter_data() {
     projector.keys("H");
     let sent = shared.sent_until("HINT-TAKEN") + &shared.answer("GET /WORD", "127.0.0.1", "");
     let dir = env.path().to_str().unwrap();
-    for kept in ["NOTE-FOR-ME", "HINT-LEFT", "REASON-", "data-right", "MY-OWN", &password[..8], ".sock", dir, "<img"]
-    {
+    for kept in ["NOTE-FOR-ME", "HINT-LEFT", "REASON-", "data-right", "MY-OWN", &password[..8], ".sock", dir, "<img"] {
         assert!(!sent.contains(kept), "{kept} went out");
     }
 

@@ -34,7 +34,10 @@ fn shipped_recordings_are_listed_and_printed_without_a_runtime() {
         "{text}"
     );
     let unknown = replab(&env, &["replay", "02"]);
-    assert!(unknown.status.code() == Some(2) && output_text(&unknown).contains("recordings of 01, 07, 23"), "{unknown:?}");
+    assert!(
+        unknown.status.code() == Some(2) && output_text(&unknown).contains("recordings of 01, 07, 23"),
+        "{unknown:?}"
+    );
 }
 
 /// Seconds on the clock of a replay, paused or playing.

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use crate::support::env::{Backend, TestEnv};
-use crate::support::{engines, lessons};
 use crate::matrix::cell::{RECOVERY_LIMIT_MS, backend_name, play};
-use crate::matrix::faults::{FAULTS, MatrixFault, MODES, Mode};
+use crate::matrix::faults::{FAULTS, MODES, MatrixFault, Mode};
 use crate::matrix::{faults, page};
 use crate::state::State;
 use crate::stop;
+use crate::support::env::{Backend, TestEnv};
+use crate::support::{engines, lessons};
 
 use replab::report::Report;
 use replab::runtime::versions::major_of;
@@ -135,7 +135,8 @@ pub fn all() -> Vec<Item> {
         for lesson in SHIPPED.iter().map(|(lesson, _)| *lesson).filter(plays) {
             // Solutions differ only in their actions, which don't depend on the version or engine.
             let first = if lessons::runs_as_processes(lesson) { Backend::Process } else { Backend::Docker(18) };
-            let ways = scenario::load(lesson).map_or(1, |lesson| if backend == first { lesson.solutions.max(1) } else { 1 });
+            let ways =
+                scenario::load(lesson).map_or(1, |lesson| if backend == first { lesson.solutions.max(1) } else { 1 });
             for way in 1..=ways {
                 let more = if way > 1 { format!("/{way}") } else { String::new() };
                 let name = format!("lesson/{}/{lesson}{more}", backend_name(backend));
@@ -176,7 +177,11 @@ pub fn all() -> Vec<Item> {
                 backend,
                 what: ItemKind::Chaos(seed),
             });
-            items.push(Item { name: format!("net/{}/{seed:02}", backend_name(backend)), backend, what: ItemKind::Net(seed) });
+            items.push(Item {
+                name: format!("oracle/{}/{seed:02}", backend_name(backend)),
+                backend,
+                what: ItemKind::Net(seed),
+            });
         }
     }
     items
@@ -195,14 +200,17 @@ impl Item {
             ItemKind::Test(ref test) => self.test(test, state),
             ItemKind::OtherEngine(engine, lesson) => self.on_other_engine(engine, lesson, state),
             ItemKind::Net(seed) => self.oracle(seed),
-            ItemKind::Sidecar(lesson) => self.program(&[&["play", lesson, "--headless"][..], &SIDECAR_ARGS].concat(), state),
-            ItemKind::ChaosAside(seed) => {
-                self.program(&[&["chaos", "--seed", &seed.to_string(), "--for", "1m"][..], &SIDECAR_ARGS].concat(), state)
+            ItemKind::Sidecar(lesson) => {
+                self.program(&[&["play", lesson, "--headless"][..], &SIDECAR_ARGS].concat(), state)
             }
+            ItemKind::ChaosAside(seed) => self
+                .program(&[&["chaos", "--seed", &seed.to_string(), "--for", "1m"][..], &SIDECAR_ARGS].concat(), state),
             ItemKind::Masters(seed) => {
                 self.program(&["chaos", "--masters", "2", "--seed", &seed.to_string(), "--for", "1m"], state).map(drop)
             }
-            ItemKind::Chaos(seed) => self.program(&["chaos", "--seed", &seed.to_string(), "--for", "1m"], state).map(drop),
+            ItemKind::Chaos(seed) => {
+                self.program(&["chaos", "--seed", &seed.to_string(), "--for", "1m"], state).map(drop)
+            }
         }
     }
 
@@ -262,7 +270,8 @@ impl Item {
         let words = ["play", lesson, "--way", &way, "--headless", "--report", &into, "--record", &recording_bytes];
         self.program(&words, state)?;
         let report = self.check_report(&file)?;
-        let replayed = catch_unwind(|| lessons::replays_to(&recording, &report)).map_err(|panic| panic_message(panic.as_ref()));
+        let replayed =
+            catch_unwind(|| lessons::replays_to(&recording, &report)).map_err(|panic| panic_message(panic.as_ref()));
         if replayed.is_ok()
             && way == "1"
             && self.backend == Backend::Docker(18)

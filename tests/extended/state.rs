@@ -26,7 +26,7 @@ pub struct ItemResult {
     /// Why it failed at first, where it passed the second time.
     #[serde(default)]
     #[serde(rename = "unsteady")]
-pub flaky: Option<String>,
+    pub flaky: Option<String>,
 }
 
 impl ItemResult {

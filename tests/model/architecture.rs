@@ -1,6 +1,5 @@
 //! Architecture checks: layering, purity, and that the docs match the tables in the code.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -73,8 +72,8 @@ fn imports_run_downward() {
 #[test]
 fn dependencies_are_used_only_by_their_modules() {
     let rules: [(&str, &[&str]); 7] = [
-        ("runtime::docker", &["runtime", "app/setup"]),
-        ("runtime::process", &["runtime", "app/setup"]),
+        ("runtime::docker", &["runtime", "app/setup", "app/cmd/clean", "app/cmd/doctor"]),
+        ("runtime::process", &["runtime", "app/setup", "app/cmd/clean", "app/cmd/doctor"]),
         ("ratatui", &["ui", "app"]),
         ("crossterm", &["keys", "app"]),
         ("bollard", &["runtime/docker"]),
@@ -145,7 +144,7 @@ fn lessons_name_panels_and_keys_that_exist() {
         for step in script.steps {
             texts.extend(step.note.into_iter().chain(step.hints));
             match step.kind {
-                StepKind::Say(text) | StepKind::Look(text) => texts.push(text),
+                StepKind::Say(text) | StepKind::Highlight(text) => texts.push(text),
                 StepKind::Ask(ask) => texts.extend([vec![ask.text, ask.why], ask.choices].concat()),
                 _ => {}
             }

@@ -1,7 +1,7 @@
 //! Commands as text: round trips, and error messages for typos.
 
 use proptest::prelude::*;
-use replab::model::commands::{ParseCommandError, Command, spellings};
+use replab::model::commands::{Command, ParseCommandError, spellings};
 
 /// One example of every row; a verb without one fails the test below.
 const EXAMPLES: &[&str] = &[

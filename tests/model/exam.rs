@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use replab::exam::evidence::Evidence;
-use replab::exam::{WireEvent, TransactionWrites, plan};
+use replab::exam::{TransactionWrites, WireEvent, plan};
 use replab::model::commands::Command;
 use replab::model::commands::admit::admit;
 use replab::model::work::exam::{Grade, TRIALS, Trial};
@@ -75,7 +75,9 @@ fn repeated_write_is_recognised_by_text_and_values() {
     let fingerprint = |name: &str, value: &str, rest: &str| {
         let messages =
             format!(">P{name}\0INSERT INTO t VALUES ($1)|>B\0{name}\0\0\0\0\x01\0\0\0\x01{value}|>E|>S{rest}");
-        let [WireEvent::Committed(writes) | WireEvent::Unknown(writes)] = read(&messages, 5)[..] else { panic!("{messages}") };
+        let [WireEvent::Committed(writes) | WireEvent::Unknown(writes)] = read(&messages, 5)[..] else {
+            panic!("{messages}")
+        };
         writes.fingerprint
     };
     assert_eq!(fingerprint("s1", "a\0\x01\0\x01", ""), fingerprint("", "a\0\0", "|<CINSERT 0 1|<ZI"));
@@ -114,14 +116,24 @@ fn trial_is_evaluated_from_connection_events() {
     for (seen, reads, grade, why) in [
         (vec![(1_200, 1, commit(2))], false, Grade::Passed, "Writes succeed again."),
         (vec![(6_100, 1, commit(2))], false, Grade::Failed, "No write succeeded within 5"),
-        (vec![(100, 0, WireEvent::RequestSent), (1_200, 1, commit(2))], false, Grade::Failed, "1 connection still waits"),
+        (
+            vec![(100, 0, WireEvent::RequestSent), (1_200, 1, commit(2))],
+            false,
+            Grade::Failed,
+            "1 connection still waits",
+        ),
         (
             vec![(500, 0, refused()), (1_200, 1, commit(2))],
             false,
             Grade::Failed,
             "kept 1 connection to the old primary p",
         ),
-        (vec![(500, 0, refused()), (1_200, 1, commit(2)), (3_000, 0, WireEvent::Closed)], false, Grade::Passed, "again"),
+        (
+            vec![(500, 0, refused()), (1_200, 1, commit(2)), (3_000, 0, WireEvent::Closed)],
+            false,
+            Grade::Passed,
+            "again",
+        ),
         (vec![(6_900, 0, refused()), (6_900, 0, WireEvent::Closed)], false, Grade::Failed, "still sends writes"),
         (vec![(100, 0, WireEvent::Withheld(row(7))), (1_200, 1, commit(7))], false, Grade::Failed, "inserted twice"),
         (vec![(100, 0, WireEvent::Withheld(row(7))), (1_200, 1, harmless)], false, Grade::Passed, "sent 1 again"),

@@ -8,7 +8,7 @@ use replab::model::lab::messages::{Effect, Msg};
 use replab::model::nodes::sample::{NodeState, Role, Sample};
 use replab::model::nodes::topology::{NodePlan, Topology};
 use replab::model::work::ledger::{Ack, IdRange};
-use replab::model::{Model, LabStage};
+use replab::model::{LabStage, Model};
 use replab::report::{EXTENSIONS, Report};
 use replab::ui::View;
 
@@ -97,7 +97,10 @@ fn a_command_without_a_node_says_which_groups_there_are() {
         assert!(lab.last_message().ends_with(choices), "{}", lab.last_message());
     }
     let begun = lab.command("sync first 1 (t1) in b");
-    assert!(matches!(&begun[..], [.., Effect::Run(_, Action::ApplyRule { node, .. })] if *node == name("q")), "{begun:?}");
+    assert!(
+        matches!(&begun[..], [.., Effect::Run(_, Action::ApplyRule { node, .. })] if *node == name("q")),
+        "{begun:?}"
+    );
     assert_eq!(lab.command("write 5 by b"), [Effect::Of(1, Box::new(Effect::Burst(5)))]);
     assert_eq!(lab.command("write 5 by a"), [Effect::Burst(5)]);
     lab.command("pause by b");
@@ -165,7 +168,8 @@ fn the_screen_shows_one_group_and_g_the_next() {
     let mut reported = Vec::new();
     for key in ['W', 'g', 'W', 'g', 'W'] {
         let asked = view.key(&lab.model, KeyInput::Key(Key::Char(key)));
-        reported.extend(asked.map(|intent| if let Intent::Command(c) = intent { c.to_string() } else { String::new() }));
+        reported
+            .extend(asked.map(|intent| if let Intent::Command(c) = intent { c.to_string() } else { String::new() }));
     }
     assert_eq!(reported, ["pause by a", "pause by b", "pause by a"]);
 }

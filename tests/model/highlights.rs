@@ -1,14 +1,14 @@
 //! What a lesson text highlights stays visible: it is marked, never covered, and has priority when space is short.
 
-use crate::support::models::{self, name, log};
 use crate::readable::SIZES;
 use crate::screens::{picture, view};
+use crate::support::models::{self, log, name};
 use insta::assert_snapshot;
 use replab::keys::{Key, KeyInput};
 use replab::model::Lab;
-use replab::model::lab::journal::{Journal, Tone, Actor};
-use replab::model::lab::messages::{Msg, LabConfig, Playback, WriterPlan};
-use replab::model::lessons::script::{StepProgress, Script, Step, StepKind};
+use replab::model::lab::journal::{Actor, Journal, Tone};
+use replab::model::lab::messages::{LabConfig, Msg, Playback, WriterPlan};
+use replab::model::lessons::script::{Script, Step, StepKind, StepProgress};
 use replab::model::nodes::topology::Topology;
 use replab::ui::{Glyphs, View};
 
@@ -16,7 +16,12 @@ use replab::ui::{Glyphs, View};
 fn text(words: &str, at: &[&str]) -> Script {
     let mut step = Step::new("say", StepKind::Say(words.into()));
     step.highlights = at.iter().map(|spot| spot.parse().unwrap()).collect();
-    Script { steps: vec![step], interactive: true, progress: StepProgress::Reading(models::at(190.0)), ..Script::default() }
+    Script {
+        steps: vec![step],
+        interactive: true,
+        progress: StepProgress::Reading(models::at(190.0)),
+        ..Script::default()
+    }
 }
 
 fn reads(mut model: Lab, words: &str, at: &[&str]) -> Lab {
@@ -152,7 +157,8 @@ fn large_print_shows_the_essentials() {
     let steps = vec![look(), action("kill p"), counts, action("verify"), look()];
     let reported = |model: &mut Lab, at: usize| {
         let progress = StepProgress::Reading(model.shared.now);
-        model.shared.script = Some(Script { at, progress, steps: steps.clone(), interactive: true, ..Script::default() });
+        model.shared.script =
+            Some(Script { at, progress, steps: steps.clone(), interactive: true, ..Script::default() });
         let drawn = picture(model, &View { glyphs: Glyphs::Console, ..large() }, (120, 35));
         drawn.lines().nth(3).unwrap().trim().to_owned()
     };

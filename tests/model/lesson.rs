@@ -10,8 +10,8 @@ use crate::support::simulated::brought_up;
 use replab::model::basics::ids::OpId;
 use replab::model::commands::Origin;
 use replab::model::commands::action::Action;
-use replab::model::lab::messages::{Effect, OpOutput, Msg, LabConfig, OpOutcome, Playback, WriterPlan};
-use replab::model::lessons::script::{StepProgress, Script};
+use replab::model::lab::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Playback, WriterPlan};
+use replab::model::lessons::script::{Script, StepProgress};
 use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab::model::nodes::sql_result::{SessionState, SqlResult};
 use replab::model::nodes::topology::Topology;
@@ -45,7 +45,8 @@ impl Lab {
             writer: WriterPlan::default(),
             disk_floor: 0,
         };
-        let mut lab = Self { model: model::Lab::default(), at: 0, actions: Vec::new(), closed: false, text: Vec::new() };
+        let mut lab =
+            Self { model: model::Lab::default(), at: 0, actions: Vec::new(), closed: false, text: Vec::new() };
         lab.msg(Msg::Open(Box::new(opening)));
         lab.actions.clear();
         lab.up(0);

@@ -3,24 +3,24 @@
 #[path = "../support/model.rs"]
 mod support;
 
+mod architecture;
 mod class;
 mod commands;
+mod diagnostics;
 mod exam;
 mod format_1;
 mod groups;
 mod handbook;
+mod highlights;
 mod lesson;
 mod masters;
-mod diagnostics;
 mod page;
-mod regions;
-mod highlights;
 mod readable;
 mod recorded;
 mod reducer;
+mod regions;
 mod released;
 mod screens;
 mod spoilers;
 mod tasks;
-mod architecture;
 mod waits;

@@ -1,18 +1,20 @@
 //! Groups that replicate to each other: the state of each subscription, and how it is reported.
 
-use crate::support::simulated::{Lab, name, sample, standby};
 use crate::screens::{picture, view};
+use crate::support::simulated::{Lab, name, sample, standby};
 use insta::assert_snapshot;
 use replab::keys::{Intent, Key, KeyInput};
 use replab::model::Stamp;
 use replab::model::commands::Rate;
 use replab::model::commands::action::Action;
-use replab::model::lab::messages::{Effect, OpOutput, Msg};
-use replab::model::lessons::script::{StepProgress, Script, Step, StepKind};
+use replab::model::lab::messages::{Effect, Msg, OpOutput};
+use replab::model::lessons::script::{Script, Step, StepKind, StepProgress};
 use replab::model::network::links::LinkEnd;
-use replab::model::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role, Sample, SubscriberSample, SubscriptionRow};
+use replab::model::nodes::sample::{
+    LogLine, NodeObservation, NodeState, Observation, Role, Sample, SubscriberSample, SubscriptionRow,
+};
 use replab::model::nodes::topology::Topology;
-use replab::model::primaries::shared_rows::{ConflictOutcome, DiffResult, SharedRow, RowDifference, ConflictPolicy};
+use replab::model::primaries::shared_rows::{ConflictOutcome, ConflictPolicy, DiffResult, RowDifference, SharedRow};
 use replab::model::primaries::subscriptions::SubscriptionState;
 use replab::ui::View;
 
@@ -216,7 +218,12 @@ fn conflict_outcome_shows_both_values() {
          neither writer knew the other's value. PostgreSQL counted update_origin_differs on a, update_origin_differs on b"
     );
     lab.command("resolve a b keep a");
-    lab.complete_last(OpOutput::Diffed(DiffResult { differences: Vec::new(), differing: 0, identical: 4, ..swapped() }));
+    lab.complete_last(OpOutput::Diffed(DiffResult {
+        differences: Vec::new(),
+        differing: 0,
+        identical: 4,
+        ..swapped()
+    }));
     assert_eq!(lab.last_message(), "in replab.items, a and b have converged: 4 rows alike");
 }
 

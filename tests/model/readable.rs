@@ -3,7 +3,7 @@
 use crate::screens::{picture, view};
 use insta::assert_snapshot;
 use replab::model::Lab;
-use replab::model::lessons::script::{StepProgress, Script, Step, StepKind, StepResult};
+use replab::model::lessons::script::{Script, Step, StepKind, StepProgress, StepResult};
 use replab::model::network::links::{LinkFaultKind, LinkSelector};
 use replab::scenario::{self, SHIPPED};
 use replab::ui::view::View;
@@ -106,7 +106,10 @@ fn blocked_action_is_not_requested() {
     let script = model.shared.script.as_mut().unwrap();
     (script.progress, script.interfering_command) = (StepProgress::AwaitingLearner(now), Some("freeze s1".to_owned()));
     let reported = words(&picture(&model, &view(), (80, 24)));
-    assert!(reported.contains("Your turn s1 is frozen") && reported.contains("Or Space brings the cluster back"), "{reported}");
+    assert!(
+        reported.contains("Your turn s1 is frozen") && reported.contains("Or Space brings the cluster back"),
+        "{reported}"
+    );
     assert!(!reported.contains("the lab does it"), "{reported}");
 }
 

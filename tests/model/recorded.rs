@@ -13,7 +13,7 @@ use replab::model::commands::action::Action;
 use replab::model::lab::messages::Effect;
 use replab::model::lessons::script::{Script, Step};
 use replab::model::{Lab, update};
-use replab::recording::{FORMAT, read_header, read_chunk, shipped};
+use replab::recording::{FORMAT, read_chunk, read_header, shipped};
 use replab::report::Report;
 use replab::runtime::versions::major_of;
 use replab::scenario::{self, Edition, SHIPPED};
@@ -92,7 +92,8 @@ fn each_lesson_replays_to_the_same_report_and_actions() {
             let Some(name) = next else { return };
             let again = format!("record it anew: REPLAB_BLESS=1 cargo test --test extended -- lesson/docker-18/{name}");
             let recording_bytes = fs::read(dir.join(format!("{name}.replab")));
-            let ReplayResult { text, script, today } = play(name, &recording_bytes.unwrap_or_else(|e| panic!("{name}: {e}; {again}")));
+            let ReplayResult { text, script, today } =
+                play(name, &recording_bytes.unwrap_or_else(|e| panic!("{name}: {e}; {again}")));
             // What people read may change without a new recording.
             let actions = |steps: &[Step]| {
                 let actions = steps.iter().filter(|step| !step.is_text()).map(|step| step.kind.clone());

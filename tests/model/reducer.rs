@@ -2,14 +2,14 @@
 
 mod elections;
 mod faults;
-mod repointing;
+mod guarantees;
 mod handovers;
 mod histories;
 mod names;
 mod pauses;
-mod guarantees;
 mod refusals;
 mod rejoin;
+mod repointing;
 mod slots;
 mod standby_status;
 
@@ -19,13 +19,13 @@ use replab::model::basics::ids::OpId;
 use replab::model::commands::action::Action;
 use replab::model::failover::detector::Probe;
 use replab::model::failover::election::PollAnswer;
-use replab::model::lab::messages::{Effect, OpOutput, Msg, Milestone, HandoverResult, WriterPulse};
+use replab::model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput, WriterPulse};
 use replab::model::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role, Sample, SenderRow};
 use replab::model::nodes::sql_result::SqlResult;
 use replab::model::replication::status::LinkStatus;
 use replab::model::work::ledger::{Ack, IdRange};
-use replab::model::work::node_rows::{NodeReading, ClusterReading};
-use replab::model::{Lsn, LabStage};
+use replab::model::work::node_rows::{ClusterReading, NodeReading};
+use replab::model::{LabStage, Lsn};
 
 impl Lab {
     fn open(script: Option<&str>) -> Self {
@@ -203,7 +203,8 @@ fn standby_ahead_of_its_new_upstream_is_flagged_once() {
     assert_eq!(summary.count(), 1);
     // What its upstream says of it, again and again, is no following, and places in two histories can't be compared.
     lab.observe("s2", primary("", &[("s1", "async", 60)], 0));
-    let status = lab.model.first().replication_status().into_iter().find(|status| status.name.as_str() == "s1").unwrap();
+    let status =
+        lab.model.first().replication_status().into_iter().find(|status| status.name.as_str() == "s1").unwrap();
     assert_eq!((status.link, status.behind, status.lag_us), (LinkStatus::Forked, None, None));
     // Nor can they when it is down.
     lab.observe("s2", primary("", &[], 0));
@@ -258,7 +259,8 @@ fn full_disk_is_reported_as_cause_of_write_failures() {
     let fills = |lab: &mut Lab| {
         let line = LogLine { severity: "ERROR".into(), text: full.into() };
         lab.msg(Msg::Observed(Observation::Node(name("p"), NodeObservation::Log(vec![line]))));
-        let text = |entry: &&replab::model::lab::journal::JournalEntry| entry.text.contains("the disk of p's data is full");
+        let text =
+            |entry: &&replab::model::lab::journal::JournalEntry| entry.text.contains("the disk of p's data is full");
         lab.model.shared.journal.entries().filter(text).count()
     };
     assert_eq!((fills(&mut lab), fills(&mut lab)), (1, 1));
@@ -465,7 +467,10 @@ fn verdict(lab: &mut Lab, primary: &str, ranges: &[(u64, u64)]) -> &'static str 
     lab.command("verify");
     lab.done(
         id,
-        Ok(OpOutput::Verified(ClusterReading { nodes: [(name(primary), present(ranges))].into(), ..ClusterReading::default() })),
+        Ok(OpOutput::Verified(ClusterReading {
+            nodes: [(name(primary), present(ranges))].into(),
+            ..ClusterReading::default()
+        })),
     );
     lab.model.first().verification.as_ref().unwrap().verdict.word()
 }

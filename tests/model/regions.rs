@@ -1,16 +1,16 @@
 //! A lab across two regions: high latency is not a fault.
 
-use crate::support::simulated::{Lab, name, sample, sender};
 use crate::screens::{picture, view};
+use crate::support::simulated::{Lab, name, sample, sender};
 use insta::assert_snapshot;
 use replab::model::basics::terms::Stream;
 use replab::model::commands::PowerAction;
 use replab::model::commands::action::Action;
-use replab::model::lab::messages::{Effect, OpOutput, Msg};
+use replab::model::lab::messages::{Effect, Msg, OpOutput};
 use replab::model::nodes::sample::{NodeObservation, Observation, Role, Sample};
 use replab::model::nodes::topology::{Distance, Topology};
 use replab::model::replication::status::LinkStatus;
-use replab::model::work::comparison::{ComparisonCase, ComparisonColumn, ComparisonTable, ComparisonSubject};
+use replab::model::work::comparison::{ComparisonCase, ComparisonColumn, ComparisonSubject, ComparisonTable};
 
 /// p and s1 are in eu, s2 is in us.
 fn two_regions(round_trip_us: u64) -> Lab {
@@ -96,7 +96,8 @@ fn region_failure_affects_all_its_servers() {
     let mut lab = two_regions(80_000);
     sample_all(&mut lab, 50);
     let effects = lab.command("region down eu");
-    let killed = effects.iter().filter(|effect| matches!(effect, Effect::Run(_, Action::Power(PowerAction::Kill, _)))).count();
+    let killed =
+        effects.iter().filter(|effect| matches!(effect, Effect::Run(_, Action::Power(PowerAction::Kill, _)))).count();
     assert_eq!(killed, 2);
 }
 
@@ -107,11 +108,17 @@ fn statement_styles_are_compared_on_screen() {
     let case = |name: &str, text: &str, values: [f64; 3]| ComparisonCase {
         name: name.parse().unwrap(),
         label: text.to_owned(),
-        values: [ComparisonColumn::Far, ComparisonColumn::Trips, ComparisonColumn::Near].into_iter().zip(values).collect(),
+        values: [ComparisonColumn::Far, ComparisonColumn::Trips, ComparisonColumn::Near]
+            .into_iter()
+            .zip(values)
+            .collect(),
     };
     let cases = vec![case("inserts", "100 INSERTs", [8_312.0, 100.0, 120.0]), case("copy", "COPY", [243.0, 3.0, 3.0])];
-    let table =
-        ComparisonTable { subject: ComparisonSubject::Statements, cases, notes: vec!["Each way has a connection of its own.".into()] };
+    let table = ComparisonTable {
+        subject: ComparisonSubject::Statements,
+        cases,
+        notes: vec!["Each way has a connection of its own.".into()],
+    };
     lab.command("compare statements");
     lab.complete_last(OpOutput::Compared(table));
     assert_eq!(

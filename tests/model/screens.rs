@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use crate::support::models::name;
 use replab::keys::{Intent, Key, KeyInput};
 use replab::model::commands::Command;
-use replab::model::lab::journal::{Tone, Actor};
+use replab::model::lab::journal::{Actor, Tone};
 use replab::model::lessons::script::StepKind;
 use replab::model::work::readers::{ReadPulse, ReadStats};
 use replab::model::{Lab, Stamp};
@@ -187,11 +187,15 @@ fn faults() {
     let mut on_slots = view();
     on_slots.focus_on(Panel::Slots);
     both("slots", &crate::support::models::slots(), &on_slots);
-    assert_snapshot!("zoom_Slots", picture(&crate::support::models::slots(), &View { zoom: true, ..on_slots }, (100, 30)));
+    assert_snapshot!(
+        "zoom_Slots",
+        picture(&crate::support::models::slots(), &View { zoom: true, ..on_slots }, (100, 30))
+    );
     both("split_brain", &crate::support::models::split_brain(), &view());
     both("left_on_the_old_primary", &crate::support::models::left_on_the_old_primary(), &view());
     assert!(
-        picture(&crate::support::models::split_brain(), &view(), (80, 24)).contains("SPLIT BRAIN: s1 and p accept writes")
+        picture(&crate::support::models::split_brain(), &view(), (80, 24))
+            .contains("SPLIT BRAIN: s1 and p accept writes")
     );
     let small = ["diverged · seen", "s2 primary", "s1 down"];
     let large = ["diverged", "tl 1→2 of s2 at 0/5A1C3F0", "s1"];

@@ -5,8 +5,8 @@ use std::fs;
 use std::sync::Mutex;
 
 use crate::screens::{picture, view};
-use replab::model::lab::messages::{OpOutput, Msg, OpOutcome, Playback};
-use replab::model::lessons::script::{StepProgress, Step, StepKind};
+use replab::model::lab::messages::{Msg, OpOutcome, OpOutput, Playback};
+use replab::model::lessons::script::{Step, StepKind, StepProgress};
 use replab::model::{Lab, Stamp, update};
 use replab::recording::messages;
 use replab::runtime::versions::major_of;
@@ -26,7 +26,8 @@ fn with_current_texts(name: &str, messages: &Messages) -> Option<Messages> {
     };
     let mut recording_bytes = messages.clone();
     let opened = |msg: &mut Msg| if let Msg::Open(opening) = msg { opening.script.take() } else { None };
-    let (at, mut script) = recording_bytes.iter_mut().enumerate().find_map(|(at, (_, msg))| Some((at, opened(msg)?)))?;
+    let (at, mut script) =
+        recording_bytes.iter_mut().enumerate().find_map(|(at, (_, msg))| Some((at, opened(msg)?)))?;
     if actions(&script.steps) != actions(&today) {
         return None;
     }
@@ -63,8 +64,11 @@ fn read_along(name: &str) -> Vec<(usize, Lab)> {
     let recording_bytes = fs::read(format!("{}/tests/recordings/{name}.replab", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let recording_bytes: Messages = messages(&recording_bytes).collect();
     // With a new condition of a text, the recorded answers may come too early: then the old texts are read.
-    let today = with_current_texts(name, &recording_bytes).and_then(|recording_bytes| Some((texts(&recording_bytes)?, recording_bytes)));
-    let (passed, recording_bytes) = today.or_else(|| Some((texts(&recording_bytes)?, recording_bytes))).unwrap_or_else(|| panic!("{name} doesn't end"));
+    let today = with_current_texts(name, &recording_bytes)
+        .and_then(|recording_bytes| Some((texts(&recording_bytes)?, recording_bytes)));
+    let (passed, recording_bytes) = today
+        .or_else(|| Some((texts(&recording_bytes)?, recording_bytes)))
+        .unwrap_or_else(|| panic!("{name} doesn't end"));
     let (mut lab, mut next, mut seen) = (Lab::default(), passed.into_iter().peekable(), Vec::new());
     for (number, (now, msg)) in recording_bytes.into_iter().enumerate() {
         if let Some((_, texts)) = next.next_if(|(at, _)| *at == number) {
@@ -95,7 +99,10 @@ const STOP_WORDS: &str = "a again all an and another any are as at be been befor
 fn words(text: &str) -> BTreeSet<String> {
     let bare = |word: &str| word.trim_matches(|c: char| !c.is_alphanumeric()).to_lowercase();
     let ends = |c: char| c.is_whitespace() || "│║┃╭╮╰╯═─`*(){}/=,;:".contains(c);
-    text.split(ends).map(bare).filter(|word| !word.is_empty() && !STOP_WORDS.split(' ').any(|small| small == word)).collect()
+    text.split(ends)
+        .map(bare)
+        .filter(|word| !word.is_empty() && !STOP_WORDS.split(' ').any(|small| small == word))
+        .collect()
 }
 
 /// Words of a right answer that mean something else on the screen.

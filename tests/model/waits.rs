@@ -5,7 +5,7 @@ mod peer_awareness;
 
 use crate::support::simulated::{Lab, name, primary_with_rule, sample, sender, standby};
 use replab::model::Lsn;
-use replab::model::lab::messages::{OpOutput, InFlight, Msg, WriterPulse};
+use replab::model::lab::messages::{InFlight, Msg, OpOutput, WriterPulse};
 use replab::model::nodes::sample::{NodeState, Role, Sample, SenderRow};
 use replab::model::replication::status::LinkStatus;
 
@@ -83,7 +83,10 @@ fn two_primaries() -> Lab {
     lab.observe_all("ANY 1 (s1, s2)", &[("s1", 700), ("s2", 700)]);
     lab.promote("s1");
     lab.observe("s1", Sample { timeline: 2, ..primary_with_rule("") });
-    let p = Sample { senders: vec![row("s1", "quorum", 3_000), row("s2", "quorum", 3_000)], ..primary_with_rule("ANY 1 (s1, s2)") };
+    let p = Sample {
+        senders: vec![row("s1", "quorum", 3_000), row("s2", "quorum", 3_000)],
+        ..primary_with_rule("ANY 1 (s1, s2)")
+    };
     lab.observe("p", p);
     lab.waiting(&[2_000, 2_000]);
     lab
@@ -118,7 +121,11 @@ fn status_refers_to_the_server_the_clients_use() {
     for (command, on) in [("cancel", "p"), ("sync off", "p")] {
         let effects = lab.command(command);
         assert!(format!("{effects:?}").contains(&format!("node: NodeName(\"{on}\")")), "{command}: {effects:?}");
-        lab.complete_last(if command == "cancel" { OpOutput::Sessions(2) } else { OpOutput::Rule { names: String::new() } });
+        lab.complete_last(if command == "cancel" {
+            OpOutput::Sessions(2)
+        } else {
+            OpOutput::Rule { names: String::new() }
+        });
     }
     assert!(!lab.logged("s2 streams from p") && !lab.logged("no commit waits any more"));
     assert!(lab.value("rule = off"));
@@ -187,7 +194,10 @@ fn commit_waits_only_for_required_standbys() {
     assert_eq!(needs("FIRST 1 (s1)", 2, &[], &[], &["s1"]), summary("s1", true));
     assert_eq!(needs("FIRST 1 (s1)", 2, &[], &[], &[]), summary("s1", false));
     assert_eq!(needs("FIRST 2 (s1, s2)", 2, &["cut p s1"], &[], &["s2"]), summary("s1 and s2", true));
-    assert_eq!(needs("FIRST 2 (s1, s2, s3)", 3, &["cut p s1"], &[], &["s2", "s3"]), summary("s1 and 1 of s2, s3", true));
+    assert_eq!(
+        needs("FIRST 2 (s1, s2, s3)", 3, &["cut p s1"], &[], &["s2", "s3"]),
+        summary("s1 and 1 of s2, s3", true)
+    );
     assert_eq!(needs("", 2, &["cut p s1"], &[], &[]), summary("", false));
     // More than there are.
     assert_eq!(needs("ANY 3 (s1, s2)", 2, &[], &[], &["s2"]), summary("s2 and another standby", true));
@@ -258,8 +268,9 @@ fn missing_reply_is_a_wait_when_long_or_the_link_is_cut() {
 fn no_standby_is_caught_up_with_a_dead_primary() {
     let mut lab = Lab::live(2);
     lab.command_ok("kill p");
-    let behind =
-        |lab: &Lab| lab.model.first().replication_status().into_iter().map(|r| (r.behind, r.lag_us, r.idle)).collect::<Vec<_>>();
+    let behind = |lab: &Lab| {
+        lab.model.first().replication_status().into_iter().map(|r| (r.behind, r.lag_us, r.idle)).collect::<Vec<_>>()
+    };
     assert_eq!(behind(&lab), [(None, None, false); 2]);
     lab.wait_ms(500);
     for node in ["s1", "s2"] {
@@ -325,7 +336,10 @@ fn namesake_is_reported_on_the_server_the_clients_use() {
     };
     let other = SenderRow { pid: 99, ..row("s2", "quorum", 1) };
     let own = SenderRow { pid: 12, ..row("s2", "quorum", 3_000) };
-    lab.observe("p", Sample { senders: vec![own, other], slots: vec![slot("s2", 12)], ..primary_with_rule("ANY 1 (s1, s2)") });
+    lab.observe(
+        "p",
+        Sample { senders: vec![own, other], slots: vec![slot("s2", 12)], ..primary_with_rule("ANY 1 (s1, s2)") },
+    );
     let text = "Another connection to p is called s2 too, and PostgreSQL counts both.";
     assert!(lab.logged(text), "{}", lab.last_message());
     let words = lab.model.first().describe_rule();

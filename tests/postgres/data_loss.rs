@@ -20,11 +20,11 @@ fn flat_out() -> WriterPlan {
 
 everywhere! { flat_out();
     a_synchronous_rule_loses_nothing
-    a_promised_write_that_goes_missing_breaks_the_verdict
+    missing_guaranteed_write_fails_the_verdict
     ;
-    what_a_cut_loses
-    what_a_kill_alone_loses
-    what_a_frozen_standby_loses
+    loss_from_a_cut
+    loss_from_a_kill_alone
+    loss_from_a_frozen_standby
     waits_that_were_cancelled_are_lost
     an_emptied_rule_loses
     a_crash_alone_loses_what_was_not_flushed
@@ -37,7 +37,7 @@ fn lessons_writer() -> WriterPlan {
 
 everywhere! { lessons_writer();
     ;
-    what_lesson_07_says
+    lesson_07_loss_matches_psql
 }
 
 /// The acknowledged ids, read from the report as docs/report-format.md has it.
@@ -206,7 +206,8 @@ async fn a_synchronous_rule_loses_nothing<R: Runtime>(mut harness: Harness<R>) {
 /// A guaranteed row is deleted outside the lab, which no rule can prevent: the lab must report the violation.
 async fn missing_guaranteed_write_fails_the_verdict<R: Runtime>(mut harness: Harness<R>) {
     harness.command("sync first 1 (s1)").await;
-    let some = |m: Model| m.ledger.guaranteed.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));
+    let some =
+        |m: Model| m.ledger.guaranteed.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));
     // Writes acknowledged before two samples confirmed the rule aren't guaranteed.
     let (client, seq) = harness.until("a promised write", some).await;
     harness.quiesce_writer().await;

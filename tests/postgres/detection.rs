@@ -14,11 +14,11 @@ use replab::model::{Model, Node};
 use replab::runtime::Runtime;
 
 everywhere! { WriterPlan::default();
-    the_detector_gives_up_on_a_silent_primary_as_it_says
+    detector_countdown_is_accurate_for_a_silent_primary
     ;
     a_cut_link_is_noticed_when_the_countdown_says
-    a_cut_of_one_way_is_noticed_on_one_side
-    the_detector_gives_up_on_a_cut_off_primary_as_it_says
+    one_way_cut_is_noticed_on_one_side
+    detector_countdown_is_accurate_for_a_cut_off_primary
 }
 
 /// Two samples (4 a second), and what a busy machine and a starting `psql` take.

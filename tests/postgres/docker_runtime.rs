@@ -1,9 +1,9 @@
 //! The Docker runtime against a real engine and real servers: images `replab/postgres:17`, `:18` and `:19`.
 
-mod reconnect;
 mod images;
-mod states;
 mod maintenance;
+mod reconnect;
+mod states;
 
 use states::{files_round_trip, states_are_reported};
 use std::time::{Duration, Instant};
@@ -14,8 +14,8 @@ use replab::model::nodes::sample::NodeState;
 use replab::relay::{DialTarget, RelaySite};
 use replab::runtime::docker::{self, DockerRuntime, Engine};
 use replab::runtime::{
-    NodeJob, Leftover, NodeFile, NodePath, Nodes as _, DataOrigin, Owner, Power as _, Provision as _, RuntimeEvent, TemplateSpec,
-    owner,
+    DataOrigin, Leftover, NodeFile, NodeJob, NodePath, Nodes as _, Owner, Power as _, Provision as _, RuntimeEvent,
+    TemplateSpec, owner,
 };
 
 use bollard::models::{ContainerConfig, ContainerCreateBody};
@@ -335,11 +335,16 @@ async fn jobs_run(lab: &mut Lab) {
     let from = "host=p user=postgres dbname=postgres";
     let text = job(lab, &s2, "pg_rewind", &["--target-pgdata", "{data}", "--source-server", from]).await;
     assert!(text.contains("crash recovery"), "{text}");
-    let endless =
-        NodeJob { program: "sleep".into(), args: vec!["60".into()], limit: Duration::from_secs(1), ..NodeJob::default() };
+    let endless = NodeJob {
+        program: "sleep".into(),
+        args: vec!["60".into()],
+        limit: Duration::from_secs(1),
+        ..NodeJob::default()
+    };
     let err = lab.runtime.run(&s2, &endless).await.expect_err("too long");
     assert!(err.to_string().contains("1 s"), "{err}");
-    let failing = NodeJob { program: "pg_controldata".into(), args: vec!["/no".into()], limit: TIMEOUT, ..NodeJob::default() };
+    let failing =
+        NodeJob { program: "pg_controldata".into(), args: vec!["/no".into()], limit: TIMEOUT, ..NodeJob::default() };
     assert_eq!(lab.runtime.run(&s2, &failing).await.expect("an end").code, Some(1));
     lab.runtime.start(&s2).await.expect("the server, not a job");
     assert_eq!(query(lab.port(&s2).await, "SELECT count(*) FROM seen").await, "1");

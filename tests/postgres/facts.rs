@@ -23,11 +23,11 @@ fn writer() -> WriterPlan {
 
 everywhere! { writer();
     names_and_roles
-    fresh_is_who_was_waited_for
+    remote_apply_is_fresh_only_on_the_awaited_standby
     ;
-    what_a_client_learns_of_a_commit_that_waits
+    client_outcomes_of_a_waiting_commit
     levels_against_faults
-    what_goes_by_the_version
+    version_differences
 }
 
 fn acked(m: Model) -> u64 {
@@ -162,7 +162,11 @@ async fn another_backend_dies<R: Runtime>(harness: &mut Harness<R>) {
         .await;
     harness.until_psql("p", "SELECT 1", "1").await;
     let unknown = harness.model().ledger.unknown.clone();
-    assert_eq!(count_present(harness, "p", &unknown).await, after.unknown, "they were told to expect a rollback; it is there");
+    assert_eq!(
+        count_present(harness, "p", &unknown).await,
+        after.unknown,
+        "they were told to expect a rollback; it is there"
+    );
 }
 
 /// The warning for a cancelled wait, whatever cancelled it.
@@ -428,7 +432,7 @@ const NEWEST: u32 = 99;
 const DEFAULTS: &[(&str, u32, &str, &str)] =
     &[("jit", 19, "on", "off"), ("log_lock_waits", 19, "off", "on"), ("max_locks_per_transaction", 19, "64", "128")];
 
-/// docs/facts.md, "What goes by the version".
+/// docs/facts.md, "Differences between versions".
 async fn version_differences<R: Runtime>(mut harness: Harness<R>) {
     let major = major_of(&harness.model().shared.postgres).unwrap();
     assert_eq!(harness.psql("p", "SELECT current_setting('server_version_num')::int / 10000").await, major.to_string());

@@ -1,9 +1,9 @@
 //! Switchover, failover, rejoin and split brain on real PostgreSQL. The lab's reports are confirmed by plain SQL.
 
-mod standbys;
 mod connection_limit;
 mod histories;
 mod rejoin;
+mod standbys;
 mod switchovers;
 
 use std::time::Duration;
@@ -29,7 +29,7 @@ everywhere! { steady();
     silent_and_cut_off_primaries
     a_timeline_is_known_when_the_stream_has_ended
     without_fencing_two_primaries_remain
-    a_loss_that_is_allowed_is_taken
+    allowed_loss_lets_the_election_proceed
 }
 
 const ROWS: &str = "SELECT count(*) FROM replab.writes";
@@ -307,8 +307,11 @@ async fn allowed_loss_lets_the_election_proceed<R: Runtime>(mut harness: Harness
     let kept: u64 = harness.psql("s2", ROWS).await.parse().unwrap();
     let lost = lost(&mut harness).await;
     assert!(lost >= 150 && lost == all - kept, "{lost} lost, {all} there were, {kept} are left");
-    until_logged(&mut harness, "No promise was broken: none covered that election (only 1 of the 2 required standbys answered")
-        .await;
+    until_logged(
+        &mut harness,
+        "No promise was broken: none covered that election (only 1 of the 2 required standbys answered",
+    )
+    .await;
     // s1 returns with all of them: it is repointed, and can't follow.
     until_logged(&mut harness, "s1 still follows p (it is down); it is told to follow s2").await;
     harness.command("start s1").await;
@@ -324,7 +327,8 @@ async fn allowed_loss_lets_the_election_proceed<R: Runtime>(mut harness: Harness
 /// Deleting a guaranteed row outside the lab fails the verdict, whatever election came before.
 async fn later_guarantee_is_enforced<R: Runtime>(harness: &mut Harness<R>, primary: &str) {
     wait_for_writes(harness, 50).await;
-    let some = |m: Model| m.ledger.guaranteed.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));
+    let some =
+        |m: Model| m.ledger.guaranteed.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));
     let (client, seq) = harness.until("a promised write", some).await;
     quiesce(harness).await;
     harness.psql(primary, &format!("DELETE FROM replab.writes WHERE client = {client} AND seq = {seq}")).await;

@@ -31,9 +31,9 @@ everywhere! { steady();
     rules_and_commits_that_wait
     nodes_come_and_go
     links_and_faults
-    lag_is_what_a_row_probe_sees
+    lag_matches_a_row_probe
     ;
-    reset_brings_back_the_first_state
+    reset_restores_the_initial_state
 }
 
 fn acked(m: Model) -> u64 {

@@ -5,8 +5,8 @@ mod firewalls;
 
 use std::time::{Duration, Instant};
 
-use crate::support::pgserver::latest_heartbeat;
 use crate::support::harness::{DEADLINE, Harness, name};
+use crate::support::pgserver::latest_heartbeat;
 use replab::model::Model;
 use replab::model::commands::Rate;
 use replab::model::lab::messages::WriterPlan;
@@ -19,13 +19,13 @@ use replab::runtime::Runtime;
 
 everywhere! { WriterPlan { clients: 4, rate: Rate::PerSecond(100), ..WriterPlan::default() };
     cuts_both_ways_and_one_way
-    the_clients_way
-    what_passes_is_counted
+    client_link_faults
+    traffic_is_counted
     ;
     refusals_isolation_and_groups
     delays_and_rates
     faults_outlast_restarts_and_new_links
-    what_is_down_is_reached_by_nobody
+    reused_address_is_not_mistaken_for_a_stopped_node
 }
 
 /// The same tests with sidecar relays.
@@ -38,7 +38,7 @@ macro_rules! with_sidecar {
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $name() {
                 let writer = WriterPlan { clients: 4, rate: Rate::PerSecond(100), ..WriterPlan::default() };
-                if let Some(stage) = Stage::in_docker_beside(18, Topology::primary_with(2), writer).await {
+                if let Some(stage) = Harness::in_docker_beside(18, Topology::primary_with(2), writer).await {
                     super::$name(stage).await;
                 }
             })*
@@ -51,9 +51,9 @@ with_sidecar! {
     refusals_isolation_and_groups
     delays_and_rates
     faults_outlast_restarts_and_new_links
-    what_is_down_is_reached_by_nobody
-    the_clients_way
-    what_passes_is_counted
+    reused_address_is_not_mistaken_for_a_stopped_node
+    client_link_faults
+    traffic_is_counted
 }
 
 /// Long enough for a row that can come to have come many times over.
@@ -206,7 +206,11 @@ async fn delays_and_rates<R: Runtime>(mut harness: Harness<R>) {
     harness
         .until_true("the round trip", |m| m.writer.pulse.p50_us.is_some_and(|us| (300_000..500_000).contains(&us)))
         .await;
-    harness.until_true("replies", |m| matches!(m.standby_status(m.node(&name("s1")).unwrap()).link, LinkStatus::Connected(_))).await;
+    harness
+        .until_true("replies", |m| {
+            matches!(m.standby_status(m.node(&name("s1")).unwrap()).link, LinkStatus::Connected(_))
+        })
+        .await;
     harness.command("heartbeat on").await;
     // Slow isn't silent, and a fault beside it doesn't replace it.
     harness.command("throttle p -> s1 1MB/s").await;
@@ -291,7 +295,9 @@ async fn reused_address_is_not_mistaken_for_a_stopped_node<R: Runtime>(mut harne
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn externally_started_node_is_reached_at_its_new_address() {
-    let Some(mut harness) = Harness::in_docker(17, Topology::primary_with(2), WriterPlan::default()).await else { return };
+    let Some(mut harness) = Harness::in_docker(17, Topology::primary_with(2), WriterPlan::default()).await else {
+        return;
+    };
     let engine = crate::support::env::raw_engine().await.expect("an engine");
     let lab = harness.model().shared.lab.clone();
     harness.command("stop s1").await;
@@ -329,7 +335,9 @@ async fn client_link_faults<R: Runtime>(mut harness: Harness<R>) {
     harness.until_true("their answers", |m| acked(m) >= held + 4).await;
 
     harness.command("slow client p 80ms").await;
-    harness.until_true("slow writes", |m| m.writer.pulse.p50_us.is_some_and(|us| (160_000..260_000).contains(&us))).await;
+    harness
+        .until_true("slow writes", |m| m.writer.pulse.p50_us.is_some_and(|us| (160_000..260_000).contains(&us)))
+        .await;
     let way = (LinkEnd::Client, LinkEnd::from(name("p")));
     let turns =
         |m: Model| m.shared.traffic.iter().find(|t| (&t.from, &t.to) == (&way.0, &way.1)).map(|t| t.round_trips);

@@ -3,14 +3,14 @@
 #[macro_use]
 #[path = "../support/mod.rs"]
 mod support;
+#[path = "../e2e/mod.rs"]
+mod e2e;
 #[path = "matrix/mod.rs"]
 mod matrix;
 #[path = "oracle/mod.rs"]
 mod oracle;
-#[path = "../e2e/mod.rs"]
-mod e2e;
 
-mod matrix_samples;
+mod data_loss;
 mod detection;
 mod docker_runtime;
 mod facts;
@@ -18,6 +18,8 @@ mod failover;
 mod lab;
 mod links;
 mod masters;
+mod matrix_samples;
+mod mismatches;
 mod pg;
 mod process_runtime;
 mod reads;
@@ -26,7 +28,5 @@ mod rule;
 mod settings;
 mod shortfall;
 mod slots;
-mod data_loss;
 mod split_brain;
-mod mismatches;
 mod writers;

@@ -36,7 +36,9 @@ async fn counted(harness: &mut Harness<DockerRuntime>, node: &str) -> Vec<Writer
     }
     let mut all: BTreeMap<&str, WriterChanges> = BTreeMap::new();
     for (version, writer) in writers {
-        let of = all.entry(writer).or_insert_with(|| WriterChanges { writer: writer.to_owned(), ..WriterChanges::default() });
+        let of = all
+            .entry(writer)
+            .or_insert_with(|| WriterChanges { writer: writer.to_owned(), ..WriterChanges::default() });
         of.changes += 1;
         of.lost += u64::from(!alive.contains(version));
     }
@@ -229,8 +231,9 @@ async fn rows_are_repaired_with_all_columns() {
     assert_eq!((word(&harness), harness.psql("b", row).await), ("converged", "x|two\tparts".to_owned()));
     // One column of the lab's own, and one that was added.
     for (column, kept) in [("value", "a"), ("note", "b")] {
-        let change =
-            |node: &str| shared_rows::without_replication(&format!("UPDATE replab.items SET {column} = 'of {node}' WHERE id = 7"));
+        let change = |node: &str| {
+            shared_rows::without_replication(&format!("UPDATE replab.items SET {column} = 'of {node}' WHERE id = 7"))
+        };
         for node in ["a", "b"] {
             harness.psql(node, &change(node)).await;
         }

@@ -1,9 +1,9 @@
 //! A handful of the fault matrix's cells; the whole is in the extended suite (docs/testing.md), which writes docs/faults.md.
 
-use crate::support::env::{Backend, block_on};
 use crate::matrix::cell::{Cell, play};
 use crate::matrix::faults::{self, FAULTS, MODES, Symptom};
 use crate::matrix::page;
+use crate::support::env::{Backend, block_on};
 
 /// Runs a cell with its built-in assertions; the tests here add further ones.
 fn cell(backend: Backend, fault: &str, mode: &str) -> Option<Cell> {

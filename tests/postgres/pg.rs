@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::pgserver::{Lab, START, TestServer, latest_heartbeat, free_port, is_visible, wait_for};
+use crate::support::pgserver::{Lab, START, TestServer, free_port, is_visible, latest_heartbeat, wait_for};
 use replab::model::basics::terms::Stream;
 use replab::model::nodes::sample::{Role, Sample};
 use replab::model::work::node_rows::NodeReading;

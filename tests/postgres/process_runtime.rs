@@ -14,8 +14,8 @@ use replab::model::NodeName;
 use replab::model::nodes::sample::NodeState;
 use replab::runtime::process::{ProcessRuntime, Programs, clean};
 use replab::runtime::{
-    Dirs, NodeJob, Leftover, NodeFile, NodePath, Nodes as _, DataOrigin, Owner, Power as _, ProgressSender, Provision as _,
-    RuntimeEvent, TemplateSpec, owner,
+    DataOrigin, Dirs, Leftover, NodeFile, NodeJob, NodePath, Nodes as _, Owner, Power as _, ProgressSender,
+    Provision as _, RuntimeEvent, TemplateSpec, owner,
 };
 use tempfile::TempDir;
 use tokio::sync::mpsc;

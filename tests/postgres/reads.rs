@@ -100,6 +100,6 @@ async fn stale_read_counts_match_psql<R: Runtime>(mut harness: Harness<R>) {
 }
 
 everywhere! { writer();
-    a_read_lacks_what_psql_misses
+    stale_read_counts_match_psql
     ;
 }

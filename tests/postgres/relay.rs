@@ -10,7 +10,7 @@ use crate::support::pgserver::{Lab, latest_heartbeat, wait_for};
 use replab::model::basics::terms::Stream;
 use replab::model::network::links::{DirectionFaults, DirectionTraffic, LinkDelay};
 use replab::relay::helper::RelayHelper;
-use replab::relay::{DialTarget, ListenAddress, RelayFaults, Relay, RelaySite};
+use replab::relay::{DialTarget, ListenAddress, Relay, RelayFaults, RelaySite};
 
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};

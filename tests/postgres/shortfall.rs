@@ -9,9 +9,9 @@ use replab::model::nodes::standby_settings::AT_LEAST;
 use replab::runtime::Runtime;
 
 everywhere! { WriterPlan { clients: 1, ..WriterPlan::default() };
-    a_pause_by_the_person_is_another_thing
+    manual_pause_is_distinguished
     ;
-    each_setting_that_is_too_low_is_told_and_mended
+    each_setting_too_low_is_reported_and_fixed
     a_standby_that_starts_with_too_low_a_setting
 }
 

@@ -96,7 +96,9 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut harness: Harness<R>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn rejoined_standby_leaves_no_slot_behind() {
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with(2), WriterPlan::default()).await else { return };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with(2), WriterPlan::default()).await else {
+        return;
+    };
     harness.command("add c from s1").await;
     let slots = "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'c'";
     assert_eq!((harness.psql("s1", slots).await.as_str(), harness.psql("p", slots).await.as_str()), ("1", "0"));
@@ -110,7 +112,9 @@ async fn rejoined_standby_leaves_no_slot_behind() {
 /// The lab's own slots follow a handover; those of other programs stay where they are, and that is said.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn external_slots_stay_and_are_reported() {
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with(2), WriterPlan::default()).await else { return };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with(2), WriterPlan::default()).await else {
+        return;
+    };
     let long = "a_slot_of_a_consumer_with_a_long_name";
     let make = |slot: &str| format!("SELECT pg_create_physical_replication_slot('{slot}', true)");
     for sql in [make("archiver"), make(long), "SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')".to_owned()]
@@ -137,7 +141,9 @@ async fn external_slots_stay_and_are_reported() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn a_failover_slot_outlives_two_handovers() {
-    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with(1), WriterPlan::default()).await else { return };
+    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with(1), WriterPlan::default()).await else {
+        return;
+    };
     for command in ["set hot_standby_feedback on", "set sync_replication_slots on"] {
         harness.command(command).await;
     }
@@ -179,7 +185,9 @@ async fn rebuilt<R: Runtime>(harness: &mut Harness<R>) {
     until_refused(harness).await;
     harness.until_true("s1 to be disconnected", |m| m.standby_status(s1(m)).link == LinkStatus::Disconnected).await;
     harness.command("rejoin s1").await;
-    harness.until_true("s1 to stream", |m| m.standby_status(s1(m)).link == LinkStatus::Connected("streaming".into())).await;
+    harness
+        .until_true("s1 to stream", |m| m.standby_status(s1(m)).link == LinkStatus::Connected("streaming".into()))
+        .await;
     until_status(harness, "reserved").await;
 }
 
@@ -243,7 +251,8 @@ async fn a_low_disk_holds_the_writer<R: Runtime>(mut harness: Harness<R>) {
     harness.session.lab.shared.disk_floor = 1 << 20;
     let acked = harness.model().ledger.counts().acked;
     harness.until_true("acked writes again", |m| m.ledger.counts().acked > acked + 10).await;
-    let text: Vec<&JournalEntry> = harness.model().shared.journal.entries().filter(|e| e.text.contains("free")).collect();
+    let text: Vec<&JournalEntry> =
+        harness.model().shared.journal.entries().filter(|e| e.text.contains("free")).collect();
     assert_eq!(text.len(), 2, "{text:#?}");
     harness.close().await;
 }
@@ -260,7 +269,9 @@ async fn an_unreserved_slot_can_go_back<R: Runtime>(mut harness: Harness<R>) {
     until_status(&mut harness, "unreserved").await;
     assert!(!harness.journal().contains("extended"), "{}", harness.journal());
     harness.command("start s1").await;
-    harness.until_true("s1 to stream", |m| m.standby_status(s1(m)).link == LinkStatus::Connected("streaming".into())).await;
+    harness
+        .until_true("s1 to stream", |m| m.standby_status(s1(m)).link == LinkStatus::Connected("streaming".into()))
+        .await;
     until_status(&mut harness, "reserved").await;
     harness.close().await;
 }
@@ -284,7 +295,9 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     for standby in ["s1", "s2"] {
         harness.command(&format!("freeze {standby}")).await;
     }
-    harness.until_true("s1 to be silent", |m| matches!(m.standby_status(s1(m)).link, LinkStatus::LastKnown { .. })).await;
+    harness
+        .until_true("s1 to be silent", |m| matches!(m.standby_status(s1(m)).link, LinkStatus::LastKnown { .. }))
+        .await;
     let (before, acked) = (guaranteed(harness.model()), harness.model().ledger.counts().acked);
     harness.until_true("writes that only it confirms", |m| m.ledger.counts().acked > acked + 40).await;
     assert_eq!(guaranteed(harness.model()), before);
@@ -297,7 +310,11 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     harness.until_true("commits to wait", |m| m.describe_rule().contains("None answers: commits wait.")).await;
     harness.command("heal").await;
     harness.until_true("promises again", |m| guaranteed(m) > before + 20).await;
-    assert!(harness.journal().contains("only standbys of the lab count for the rule of p again"), "{}", harness.journal());
+    assert!(
+        harness.journal().contains("only standbys of the lab count for the rule of p again"),
+        "{}",
+        harness.journal()
+    );
     // Where s1 is down it is no more connected for that.
     harness.command("stop s1").await;
     let (mut receiver, _dir) = receivewal(&harness, "s1").await;
@@ -328,11 +345,16 @@ async fn a_receiver_that_is_no_node_confirms_commits() {
         ("any 1 (*)", "A commit returns when any standby that connects (s1, recv) has flushed it. If one more", "recv"),
     ] {
         harness.command(&format!("sync {rule}")).await;
-        harness.until_true("s1 to be silent", |m| matches!(m.standby_status(s1(m)).link, LinkStatus::LastKnown { .. })).await;
+        harness
+            .until_true("s1 to be silent", |m| matches!(m.standby_status(s1(m)).link, LinkStatus::LastKnown { .. }))
+            .await;
         let acked = harness.model().ledger.counts().acked;
         harness.until_true("writes that only it confirms", |m| m.ledger.counts().acked > acked + 40).await;
         assert!(harness.model().describe_rule().starts_with(words), "{}", harness.model().describe_rule());
-        assert_eq!((harness.model().required_standbys().describe().as_str(), harness.model().required_standbys().blocked), (whom, false));
+        assert_eq!(
+            (harness.model().required_standbys().describe().as_str(), harness.model().required_standbys().blocked),
+            (whom, false)
+        );
     }
     harness.command("sync first 1 (recv)").await;
     harness.command("commit remote_apply").await;
@@ -351,7 +373,8 @@ async fn receivewal<R: Runtime>(harness: &Harness<R>, called: &str) -> (tokio::p
     let dir = tempfile::tempdir().unwrap();
     let (host, port) = (address.ip(), address.port());
     let to = format!("host={host} port={port} user=replab_repl application_name={called}");
-    let mut receivewal = tokio::process::Command::new(crate::support::pgserver::programs().unwrap().join("pg_receivewal"));
+    let mut receivewal =
+        tokio::process::Command::new(crate::support::pgserver::programs().unwrap().join("pg_receivewal"));
     receivewal.args(["--synchronous", "--no-loop", "-D"]).arg(dir.path()).args(["-d", &to]);
     receivewal.env("PGPASSWORD", lab.passwords.replication.reveal()).kill_on_drop(true);
     (receivewal.spawn().unwrap(), dir)

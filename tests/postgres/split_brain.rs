@@ -44,10 +44,15 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     let from = harness.model().shared.now;
     let sampled = |m: Model| ["p", "s1", "s2"].iter().all(|n| m.node(&name(n)).unwrap().seen > Some(from));
     harness.until_true("a look at each", sampled).await;
-    harness.until_true("silence to be known", |m| matches!(link(m, "s2"), LinkStatus::LastKnown { ms, .. } if ms > 1_500)).await;
+    harness
+        .until_true("silence to be known", |m| matches!(link(m, "s2"), LinkStatus::LastKnown { ms, .. } if ms > 1_500))
+        .await;
     let model = harness.model();
     assert_eq!((model.primary.as_ref(), model.serving()), (Some(&name("s1")), Some(&name("p"))));
-    assert_eq!((model.required_standbys().describe(), model.required_standbys().blocked), ("1 of s1, s2".to_owned(), true));
+    assert_eq!(
+        (model.required_standbys().describe(), model.required_standbys().blocked),
+        ("1 of s1, s2".to_owned(), true)
+    );
     assert_eq!(model.blocked_commits().iter().filter(|w| w.listed).count(), 4, "{}", harness.journal());
     let rule = model.serving_rule_text().unwrap().to_owned();
     for (width, height) in [(160, 45), (80, 24)] {

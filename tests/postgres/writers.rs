@@ -9,8 +9,8 @@ use replab::model::WriteId;
 use replab::model::basics::terms::CommitLevel;
 use replab::model::work::ledger::{self, Ack};
 use replab::model::work::node_rows::NodeReading;
-use replab::pg::{Classifier, Insert, QueryLimits, WriteOutcome, Privileges, ServerMessage, Wire, WireError, sql};
-use replab::workload::{ClientState, WriterEvent, WriterConfig, Writers};
+use replab::pg::{Classifier, Insert, Privileges, QueryLimits, ServerMessage, Wire, WireError, WriteOutcome, sql};
+use replab::workload::{ClientState, WriterConfig, WriterEvent, Writers};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -355,18 +355,23 @@ async fn the_prompt_brings_rows_tags_notices_and_errors() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
     let text = "select generate_series(1, 500) as n; do $$ begin raise notice 'hello'; end $$; select 1/0; select 2";
-    let answer = p.control.run_text(Privileges::Owner, text, QueryLimits { rows: 3, ..QueryLimits::default() }).await.unwrap();
+    let answer =
+        p.control.run_text(Privileges::Owner, text, QueryLimits { rows: 3, ..QueryLimits::default() }).await.unwrap();
     let ServerMessage::Rows { columns, rows, more } = &answer.messages[0] else { panic!("{answer:?}") };
     assert_eq!((columns.as_slice(), rows.len(), *more), (["n".to_owned()].as_slice(), 3, 497));
     assert_eq!(answer.messages[1], ServerMessage::Tag("SELECT 500".to_owned()));
     assert!(matches!(&answer.messages[2], ServerMessage::Notice(notice) if notice.message == "hello"));
     assert!(matches!(answer.messages.last(), Some(ServerMessage::Error(error)) if error.code == "22012"));
-    let copy =
-        p.control.run_text(Privileges::Owner, "copy replab.marker from stdin; select 1", QueryLimits::default()).await.unwrap();
+    let copy = p
+        .control
+        .run_text(Privileges::Owner, "copy replab.marker from stdin; select 1", QueryLimits::default())
+        .await
+        .unwrap();
     assert!(matches!(copy.messages.last(), Some(ServerMessage::Error(error)) if error.code == "57014"), "{copy:?}");
     set_unsatisfiable_rule(&p).await;
     let limits = QueryLimits { time: Duration::from_millis(700), ..QueryLimits::default() };
-    let blocked = p.control.run_text(Privileges::Owner, "insert into replab.marker values ('x')", limits).await.unwrap();
+    let blocked =
+        p.control.run_text(Privileges::Owner, "insert into replab.marker values ('x')", limits).await.unwrap();
     assert!(blocked.unfinished, "{blocked:?}");
 }
 

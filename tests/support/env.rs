@@ -33,8 +33,8 @@ impl Backend {
     /// Whether the backend is available. Reports a skip if not, and fails if `CI` is true.
     pub fn is_available(self) -> bool {
         match self {
-            Self::Process => support::pgserver::programs_or_skip().is_some(),
-            Self::Docker(major) => block_on(support::images::engine_or_skip(major)).is_some(),
+            Self::Process => super::pgserver::programs_or_skip().is_some(),
+            Self::Docker(major) => block_on(super::images::engine_or_skip(major)).is_some(),
         }
     }
 
@@ -188,7 +188,9 @@ impl Decoy {
     pub fn exists(&self) -> bool {
         match self {
             Self::Folder(dir) => dir.is_dir(),
-            Self::Container(id) => block_on(async { raw_engine().await.unwrap().inspect_container(id, None).await.is_ok() }),
+            Self::Container(id) => {
+                block_on(async { raw_engine().await.unwrap().inspect_container(id, None).await.is_ok() })
+            }
         }
     }
 

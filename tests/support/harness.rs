@@ -7,9 +7,9 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use super::firewall::Firewall;
-use super::env::{Backend, TestEnv};
 use super::engine_proxy::EngineProxy;
+use super::env::{Backend, TestEnv};
+use super::firewall::Firewall;
 
 use bollard::exec::{CreateExecOptions, StartExecOptions};
 use replab::app::headless::{self, RunMode};
@@ -19,9 +19,9 @@ use replab::app::signals;
 use replab::model::basics::ids::OpId;
 use replab::model::commands::admit::admit;
 use replab::model::commands::{Command, Origin};
-use replab::model::lab::messages::{Msg, LabConfig, WriterPlan};
+use replab::model::lab::messages::{LabConfig, Msg, WriterPlan};
 use replab::model::nodes::topology::Topology;
-use replab::model::{Model, NodeName, LabStage};
+use replab::model::{LabStage, Model, NodeName};
 use replab::pg::TemplateKey;
 use replab::recording::{FORMAT, Header};
 use replab::runtime::docker::{DockerRuntime, Engine, Image, RelayMode};
@@ -68,15 +68,19 @@ impl Harness<ProcessRuntime> {
 impl Harness<DockerRuntime> {
     /// A lab of containers.
     pub async fn in_docker(major: u32, topology: Topology, writer: WriterPlan) -> Option<Self> {
-        support::pgserver::programs_or_skip()?;
-        let (engine, image) = support::images::engine_or_skip(major).await?;
+        super::pgserver::programs_or_skip()?;
+        let (engine, image) = super::images::engine_or_skip(major).await?;
         Some(Self::on(engine, image, (owner::new_lab_id(), RelayMode::Auto), topology, writer).await)
     }
 
     /// A container lab whose engine connection goes through a proxy that can be cut.
-    pub async fn in_docker_via_proxy(major: u32, topology: Topology, writer: WriterPlan) -> Option<(Self, EngineProxy)> {
-        support::pgserver::programs_or_skip()?;
-        let (engine, image) = support::images::engine_or_skip(major).await?;
+    pub async fn in_docker_via_proxy(
+        major: u32,
+        topology: Topology,
+        writer: WriterPlan,
+    ) -> Option<(Self, EngineProxy)> {
+        super::pgserver::programs_or_skip()?;
+        let (engine, image) = super::images::engine_or_skip(major).await?;
         let mut proxy = EngineProxy::new(engine.socket());
         proxy.open(true);
         let through = Engine::at(&proxy.socket()).await.expect("the engine behind the way");
@@ -85,8 +89,8 @@ impl Harness<DockerRuntime> {
 
     /// A container lab with sidecar relays.
     pub async fn in_docker_with_sidecar(major: u32, topology: Topology, writer: WriterPlan) -> Option<Self> {
-        support::pgserver::programs_or_skip()?;
-        let (engine, image) = support::images::engine_or_skip(major).await?;
+        super::pgserver::programs_or_skip()?;
+        let (engine, image) = super::images::engine_or_skip(major).await?;
         Some(Self::on(engine, image, (owner::new_lab_id(), RelayMode::Sidecar), topology, writer).await)
     }
 
@@ -97,8 +101,8 @@ impl Harness<DockerRuntime> {
         topology: Topology,
         writer: WriterPlan,
     ) -> Option<(Self, EngineProxy, Firewall)> {
-        support::pgserver::programs_or_skip()?;
-        let (engine, image) = support::images::engine_or_skip(major).await?;
+        super::pgserver::programs_or_skip()?;
+        let (engine, image) = super::images::engine_or_skip(major).await?;
         let mut proxy = EngineProxy::new(engine.socket());
         let gate = proxy.open_gated();
         let through = Engine::at(&proxy.socket()).await.expect("the engine behind the way");
@@ -108,7 +112,8 @@ impl Harness<DockerRuntime> {
             gate.cancel();
             firewall
         };
-        let (harness, firewall) = tokio::join!(Self::on(through, image, (lab.clone(), relays), topology, writer), walled);
+        let (harness, firewall) =
+            tokio::join!(Self::on(through, image, (lab.clone(), relays), topology, writer), walled);
         Some((harness, proxy, firewall))
     }
 
@@ -156,7 +161,10 @@ impl<R: Runtime> Harness<R> {
         let mut harness = Self { session: LabSession::open(runtime, key, opening, recorder).unwrap(), env };
         harness.until("the lab to live", |m| (m.shared.stage != LabStage::Starting).then_some(())).await;
         assert_eq!(harness.session.lab.shared.stage, LabStage::Live);
-        assert!(harness.model().nodes.iter().all(|n| n.seen.is_some()), "it is live only when every node has been seen");
+        assert!(
+            harness.model().nodes.iter().all(|n| n.seen.is_some()),
+            "it is live only when every node has been seen"
+        );
         println!("up after {} ms", harness.model().shared.bring_up_ms.unwrap_or_default());
         harness
     }
@@ -315,7 +323,7 @@ impl<R: Runtime> Harness<R> {
 
     async fn psql_for(&self, database: &str, node: &str, sql: &str) -> Result<tokio::process::Command, String> {
         let address = self.session.context.runtime.control_address(&name(node)).await.map_err(|e| e.to_string())?;
-        let programs = support::pgserver::programs().expect("they are there");
+        let programs = super::pgserver::programs().expect("they are there");
         let mut psql = tokio::process::Command::new(programs.join("psql"));
         psql.args(["-X", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1", "-U", "replab", "-d", database, "-h"]);
         psql.arg(address.ip().to_string()).arg("-p").arg(address.port().to_string()).args(["-c", sql]);
@@ -345,7 +353,7 @@ impl<R: Runtime> Harness<R> {
         let container = format!("replab-{}-{node}", self.session.lab.shared.lab);
         let cmd = vec!["sh".to_owned(), "-c".to_owned(), format!("kill -9 {pid}")];
         let options = CreateExecOptions { cmd: Some(cmd), ..CreateExecOptions::default() };
-        let engine = support::env::raw_engine().await.expect("an engine");
+        let engine = super::env::raw_engine().await.expect("an engine");
         let exec = engine.create_exec(&container, options).await.unwrap();
         let detached = StartExecOptions { detach: true, ..StartExecOptions::default() };
         engine.start_exec(&exec.id, Some(detached)).await.unwrap();
@@ -361,7 +369,8 @@ impl<R: Runtime> Harness<R> {
             assert!(std::process::Command::new("find").args(args(data)).status().unwrap().success());
             return;
         }
-        let job = NodeJob { program: "find".to_owned(), args: args("{data}").into(), limit: DEADLINE, ..NodeJob::default() };
+        let job =
+            NodeJob { program: "find".to_owned(), args: args("{data}").into(), limit: DEADLINE, ..NodeJob::default() };
         assert_eq!(runtime.run(&name(node), &job).await.unwrap().code, Some(0));
     }
 
@@ -370,7 +379,7 @@ impl<R: Runtime> Harness<R> {
         if self.env.backend == Backend::Process {
             return None;
         }
-        let engine = support::env::raw_engine().await.expect("an engine");
+        let engine = super::env::raw_engine().await.expect("an engine");
         let container = format!("replab-{}-{node}", self.session.lab.shared.lab);
         let found = engine.inspect_container(&container, None).await.expect("its container");
         Some(serde_json::to_string(&found).unwrap())
@@ -378,7 +387,8 @@ impl<R: Runtime> Harness<R> {
 
     /// The journal, for a test that failed.
     pub fn journal(&self) -> String {
-        let line = |e: &replab::model::lab::journal::JournalEntry| format!("  {:8.3} {}\n", e.at.0 as f64 / 1e6, e.text);
+        let line =
+            |e: &replab::model::lab::journal::JournalEntry| format!("  {:8.3} {}\n", e.at.0 as f64 / 1e6, e.text);
         let text: String = self.model().shared.journal.entries().map(line).collect();
         let logs = self.model().group.nodes.iter().flat_map(|n| {
             n.logs
@@ -433,7 +443,7 @@ macro_rules! on_backends {
     (($processes:meta) $writer:expr; $($name:ident)*) => {$(
         mod $name {
             use super::*;
-            use $crate::support::stage::Stage;
+            use $crate::support::harness::Stage;
             use replab::model::nodes::topology::Topology;
 
             #[$processes]

@@ -1,5 +1,5 @@
 //! What tests without a server share.
 
-pub mod simulated;
-pub mod mutate;
 pub mod models;
+pub mod mutate;
+pub mod simulated;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use replab::pg::conf::{self, PASSFILE, Upstream};
 use replab::pg::{Control, ControlError, Passwords, Secret, TemplateKey};
-use replab::runtime::{NodeJob, NodeFile, NodePath};
+use replab::runtime::{NodeFile, NodeJob, NodePath};
 use tempfile::TempDir;
 
 /// How long a server may take to answer on a busy machine.

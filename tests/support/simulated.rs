@@ -4,7 +4,7 @@
 
 use replab::model::basics::ids::OpId;
 use replab::model::commands::Origin;
-use replab::model::lab::messages::{Effect, OpOutput, Msg, LabConfig, OpOutcome, Platform, WriterPlan};
+use replab::model::lab::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
 use replab::model::nodes::sample::{
     NodeObservation, NodeSettings, NodeState, Observation, ReceiverRow, Role, Sample, SenderRow, WaitingCommit,
 };

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use tokio_util::task::AbortOnDropHandle;
 
-use super::cluster::{LabHandle, standbys_of, nodes};
-use crate::app::client_programs::{add_password, node_variable, value_of, variables_and_journal};
-use crate::model::{Lab, Node, NodeName, LabStage};
+use super::cluster::{LabHandle, nodes, standbys_of};
+use crate::app::cmd::run::{add_password, node_variable, value_of, variables_and_journal};
+use crate::model::{Lab, LabStage, Node, NodeName};
 use crate::pg::sql::{DATABASE, LESSON_ROLE};
 use crate::relay::tap::{PRIMARY, STANDBY, Taps};
 
@@ -25,7 +25,9 @@ impl ExamAddresses {
     pub(super) async fn open(cluster: &LabHandle, functions: &[String]) -> Result<Self, String> {
         let (mut variables, _) =
             variables_and_journal(Some(&cluster.lab().shared.lab)).await.map_err(|why| why.to_string())?;
-        cluster.wait_until("its servers", |lab| lab.shared.stage == LabStage::Live && nodes(lab).all(Node::answers)).await?;
+        cluster
+            .wait_until("its servers", |lab| lab.shared.stage == LabStage::Live && nodes(lab).all(Node::answers))
+            .await?;
         let (lab, taps) = (cluster.lab(), Arc::new(Taps::new(functions.to_vec())));
         let routes: Vec<_> = nodes(&lab).map(|node| (node_variable(node.name.as_str()), node.name.clone())).collect();
         let address = |variable: &str| value_of(&variables, variable)?.parse().ok();

@@ -48,7 +48,8 @@ impl LabHandle {
 
     pub(super) async fn wait_until(&self, what: &str, condition: impl Fn(&Lab) -> bool) -> Result<(), String> {
         let mut states = self.states.clone();
-        let reached = timeout(WAIT_TIMEOUT, states.wait_for(|lab| condition(lab))).await.is_ok_and(|reached| reached.is_ok());
+        let reached =
+            timeout(WAIT_TIMEOUT, states.wait_for(|lab| condition(lab))).await.is_ok_and(|reached| reached.is_ok());
         if reached { Ok(()) } else { Err(format!("timed out waiting for {what}")) }
     }
 
@@ -56,7 +57,8 @@ impl LabHandle {
     pub(super) async fn wait_for_catchup(&self, primary: &NodeName, standby: &NodeName) -> Result<(), String> {
         self.next_tick().await?;
         let asked = Some(self.lab().shared.now);
-        self.wait_until("a sample of the primary", |lab| node(lab, primary).and_then(Node::sample_started_at) >= asked).await?;
+        self.wait_until("a sample of the primary", |lab| node(lab, primary).and_then(Node::sample_started_at) >= asked)
+            .await?;
         let position = |lab: &Lab, name| Some(node(lab, name)?.sample.as_ref()?.wal);
         let written = position(&self.lab(), primary);
         self.wait_until(&format!("{standby} to catch up"), |lab| position(lab, standby) >= written).await

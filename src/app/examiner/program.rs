@@ -15,7 +15,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::app::client_programs;
+use crate::app::cmd::run;
 use crate::model::safe_text;
 use crate::relay::sockets;
 use crate::runtime::owner::ProcStat;
@@ -35,7 +35,7 @@ pub(super) struct ExaminedProgram {
 impl ExaminedProgram {
     pub(super) fn start(words: &[String], variables: &[(String, String)]) -> io::Result<Self> {
         let (reader, writer) = io::pipe()?;
-        let mut command = client_programs::command(&words[0], &words[1..], variables);
+        let mut command = run::command(&words[0], &words[1..], variables);
         command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
         let child = command.process_group(0).spawn()?;
         let group = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::addresses::ExamAddresses;
 use super::cluster::LabHandle;
 use super::trials::is_healthy;
-use super::{Examiner, ExamAbort};
-use crate::app::client_programs::node_variable;
+use super::{ExamAbort, Examiner};
+use crate::app::cmd::run::node_variable;
 use crate::app::setup;
 use crate::cli::ExamLimits;
 use crate::exam::TrialReport;
@@ -58,7 +58,8 @@ async fn run_trial(cluster: &LabHandle, trial: Trial, conninfo: &[(String, Strin
 }
 
 fn with_addresses(conninfo: &[(String, String)], addresses: &ExamAddresses) -> String {
-    let address = |host: &str| addresses.address_of(&if host == PRIMARY_HOST { PRIMARY.to_owned() } else { node_variable(host) });
+    let address =
+        |host: &str| addresses.address_of(&if host == PRIMARY_HOST { PRIMARY.to_owned() } else { node_variable(host) });
     let one = |(keyword, value): &(String, String)| {
         let each = |part: fn(SocketAddr) -> String| {
             value.split(',').filter_map(address).map(part).collect::<Vec<_>>().join(",")

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::Examiner;
-use super::cluster::{standbys_of, node, sql_on};
+use super::cluster::{node, sql_on, standbys_of};
 use crate::model::basics::terms::Stream;
 use crate::model::commands::{Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction};
 use crate::model::network::links::{LinkEnd, LinkFaultKind, LinkSelector};
@@ -160,7 +160,8 @@ impl Examiner<'_> {
             !upstream.is_some_and(is_up) || group.standby_status(node).link == LinkStatus::Forked
         };
         while !is_healthy(&cluster.lab()) {
-            let is_due = |lab: &Lab| is_healthy(lab) || (lab.shared.ops.is_empty() && !standbys(lab, needs_rejoin).is_empty());
+            let is_due =
+                |lab: &Lab| is_healthy(lab) || (lab.shared.ops.is_empty() && !standbys(lab, needs_rejoin).is_empty());
             cluster.wait_until("all standbys to stream", is_due).await?;
             for name in standbys(&cluster.lab(), needs_rejoin) {
                 cluster.execute(MemberCommand::Rejoin { node: name, method: None }).await?;
@@ -180,7 +181,8 @@ fn standbys(lab: &Lab, predicate: impl Fn(Model, &Node) -> bool) -> Vec<NodeName
 }
 
 pub(super) fn is_healthy(lab: &Lab) -> bool {
-    let is_unhealthy =
-        |group: Model, node: &Node| !node.answers() || group.standby_status(node).link != LinkStatus::Connected(Stream::Streaming);
+    let is_unhealthy = |group: Model, node: &Node| {
+        !node.answers() || group.standby_status(node).link != LinkStatus::Connected(Stream::Streaming)
+    };
     lab.shared.ops.is_empty() && standbys(lab, is_unhealthy).is_empty()
 }

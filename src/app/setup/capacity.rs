@@ -23,8 +23,10 @@ pub fn check_disk_space(path: &Path, floor: u64) -> Result<()> {
     let Some(free) = free_bytes(path).ok().filter(|free| *free < required_bytes(floor)) else { return Ok(()) };
     let mb = |bytes: u64| bytes / 1_000_000;
     let mut why = format!("only {} MB are free at {}", mb(free), path.display());
-    let mut hint =
-        format!("free at least {} MB there; replab clean --all removes old labs and templates", mb(required_bytes(floor)));
+    let mut hint = format!(
+        "free at least {} MB there; replab clean --all removes old labs and templates",
+        mb(required_bytes(floor))
+    );
     if free >= MIN_FREE_BYTES {
         why += &format!(", and the writer is paused while less than {} MB are free (--disk-floor)", mb(floor));
         hint += &format!("; or --disk-floor {}MB", (free - LAB_BYTES) / 2 / MIB);
@@ -62,7 +64,12 @@ struct ResourceLimit {
 const LIMITS: [ResourceLimit; 4] = [
     ResourceLimit { resource: Resource::Nofile, what: "open files", min: 256, raise: "ulimit -n 1024" },
     ResourceLimit { resource: Resource::Nproc, what: "user processes", min: 256, raise: "ulimit -u 4096" },
-    ResourceLimit { resource: Resource::Fsize, what: "file size in bytes", min: 256 * MIB, raise: "ulimit -f unlimited" },
+    ResourceLimit {
+        resource: Resource::Fsize,
+        what: "file size in bytes",
+        min: 256 * MIB,
+        raise: "ulimit -f unlimited",
+    },
     ResourceLimit { resource: Resource::As, what: "memory in bytes", min: 2048 * MIB, raise: "ulimit -v unlimited" },
 ];
 
@@ -82,10 +89,16 @@ mod tests {
 
     #[test]
     fn required_space_is_lab_size_plus_disk_floor() {
-        assert_eq!((required_bytes(0), required_bytes(100 * MIB), required_bytes(1024 * MIB)), (MIN_FREE_BYTES, MIN_FREE_BYTES, 1280 * MIB));
+        assert_eq!(
+            (required_bytes(0), required_bytes(100 * MIB), required_bytes(1024 * MIB)),
+            (MIN_FREE_BYTES, MIN_FREE_BYTES, 1280 * MIB)
+        );
         let dir = tempfile::tempdir().expect("a directory");
         let free = free_bytes(dir.path()).expect("seen");
-        assert!(check_disk_space(dir.path(), 0).is_ok() && check_disk_space(dir.path(), free.saturating_sub(2 * LAB_BYTES)).is_ok());
+        assert!(
+            check_disk_space(dir.path(), 0).is_ok()
+                && check_disk_space(dir.path(), free.saturating_sub(2 * LAB_BYTES)).is_ok()
+        );
         let why = check_disk_space(dir.path(), free).expect_err("the writer would be paused");
         assert!(why.why.contains("the writer is paused while less than"), "{why}");
         assert!(why.hint.is_some_and(|hint| hint.contains("or --disk-floor ")), "the hint has a fix");

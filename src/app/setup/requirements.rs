@@ -142,7 +142,12 @@ fn contradiction(common: &GlobalOptions) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn common(runtime: RuntimeChoice, image: Option<&str>, pg_bin: Option<&str>, postgres: Option<u32>) -> GlobalOptions {
+    fn common(
+        runtime: RuntimeChoice,
+        image: Option<&str>,
+        pg_bin: Option<&str>,
+        postgres: Option<u32>,
+    ) -> GlobalOptions {
         let (image, pg_bin) = (image.map(str::to_owned), pg_bin.map(Into::into));
         GlobalOptions { runtime, image, pg_bin, postgres, ..GlobalOptions::default() }
     }
@@ -180,7 +185,10 @@ mod tests {
         assert!(Requirements::of(&old, RuntimeNeeds::default()).expect_err("too old").to_string().contains("too old"));
         let open = common(RuntimeChoice::Auto, None, None, None);
         let major = |min_version| {
-            Requirements::of(&open, RuntimeNeeds { min_version, ..RuntimeNeeds::default() }).expect("no contradiction").image().major
+            Requirements::of(&open, RuntimeNeeds { min_version, ..RuntimeNeeds::default() })
+                .expect("no contradiction")
+                .image()
+                .major
         };
         assert_eq!((major(None), major(Some(15)), major(Some(POSTGRES + 1))), (POSTGRES, POSTGRES, POSTGRES + 1));
         assert_eq!(Requirements::of(&named, min_version(16)).expect("no contradiction").image().major, 17);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::model::Lab;
-use crate::ui::class::{PairProgress, ClassStatus};
+use crate::ui::class::{ClassStatus, PairProgress};
 
 /// The maximum number of votes per question, of stuck viewers, and of pairs.
 const MAX_PARTICIPANTS: usize = 1_000;
@@ -17,9 +17,9 @@ const AWAY_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct AudienceMessage {
     #[serde(rename = "who")]
-pub sender: u32,
+    pub sender: u32,
     #[serde(rename = "says")]
-pub feedback: Feedback,
+    pub feedback: Feedback,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -62,7 +62,8 @@ impl Audience {
 
     /// Returns the response body, which for a pair is its number in the list. None if the message is rejected.
     pub(super) fn receive(&mut self, AudienceMessage { sender, feedback }: AudienceMessage) -> Option<String> {
-        let keep = |all: &mut BTreeMap<u32, usize>, value| (all.len() < MAX_PARTICIPANTS).then(|| all.insert(sender, value));
+        let keep =
+            |all: &mut BTreeMap<u32, usize>, value| (all.len() < MAX_PARTICIPANTS).then(|| all.insert(sender, value));
         match feedback {
             Feedback::Vote { step, choice } => {
                 self.open_question.filter(|(asked, choices)| *asked == step && choice < *choices)?;

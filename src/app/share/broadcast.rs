@@ -49,12 +49,12 @@ struct BroadcastEvent<'a> {
     lab: Option<Value>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "looks")]
-styles: Vec<Value>,
+    styles: Vec<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     text: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "figures")]
-metrics: Vec<String>,
+    metrics: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     marks: Vec<(&'a str, bool)>,
     /// The step of the question that is open for votes.

@@ -58,7 +58,8 @@ pub(super) struct Viewer {
 impl Viewer {
     pub(super) async fn next(&mut self) -> Option<Bytes> {
         let next = self.next;
-        let Ok(log) = timeout(KEEPALIVE_INTERVAL, self.log.wait_for(|log| log.first + log.events.len() > next)).await else {
+        let Ok(log) = timeout(KEEPALIVE_INTERVAL, self.log.wait_for(|log| log.first + log.events.len() > next)).await
+        else {
             return Some(Bytes::from_static(b"data: {}\n\n"));
         };
         let log = log.ok()?;

@@ -37,11 +37,11 @@ pub(super) struct PairReporter {
 impl PairReporter {
     /// Joins the list at `HOST:PORT/WORD`. The error says why not.
     pub(super) async fn join(address: &str) -> Result<Self, String> {
-        let (address, id) =
-            (address.trim_start_matches("http://").trim_end_matches('/').to_owned(), fastrand::u32(..));
+        let (address, id) = (address.trim_start_matches("http://").trim_end_matches('/').to_owned(), fastrand::u32(..));
         let first = report(&address, id, PairProgress::default()).await;
         let first = first.map_err(|why| safe_text(&format!("can't join {address}: {why}")))?;
-        let ((pair, mut changes), (answered, number)) = (watch::channel(PairProgress::default()), watch::channel(Some(first)));
+        let ((pair, mut changes), (answered, number)) =
+            (watch::channel(PairProgress::default()), watch::channel(Some(first)));
         let sending = tokio::spawn(async move {
             while !matches!(timeout(REPORT_INTERVAL, changes.changed()).await, Ok(Err(_))) {
                 let pair = changes.borrow_and_update().clone();
@@ -105,7 +105,8 @@ impl PairReporter {
 async fn report(address: &str, id: u32, pair: PairProgress) -> Result<usize> {
     let (host, code) =
         address.split_once('/').ok_or_else(|| eyre!("write it as the projector shows it, HOST:PORT/WORD"))?;
-    let body = Full::<Bytes>::from(serde_json::to_vec(&AudienceMessage { sender: id, feedback: Feedback::Pair(pair) })?);
+    let body =
+        Full::<Bytes>::from(serde_json::to_vec(&AudienceMessage { sender: id, feedback: Feedback::Pair(pair) })?);
     let request = Request::post(format!("/{code}/say")).header(header::HOST, host).body(body)?;
     let exchange = async {
         let stream = TokioIo::new(TcpStream::connect(host).await?);
@@ -116,5 +117,7 @@ async fn report(address: &str, id: u32, pair: PairProgress) -> Result<usize> {
         let answer = String::from_utf8_lossy(&answer);
         answer.parse().map_err(|_| eyre!("{answer}"))
     };
-    timeout(REPORT_INTERVAL, exchange).await.map_err(|_| eyre!("no response. Are both machines on the same network?"))?
+    timeout(REPORT_INTERVAL, exchange)
+        .await
+        .map_err(|_| eyre!("no response. Are both machines on the same network?"))?
 }

@@ -103,7 +103,11 @@ impl ShareServer {
     }
 
     pub(super) fn class_status(&self) -> ClassStatus {
-        ClassStatus { url: self.url(), viewers: self.site.events.viewers(), ..locked(&self.site.audience).class_status() }
+        ClassStatus {
+            url: self.url(),
+            viewers: self.site.events.viewers(),
+            ..locked(&self.site.audience).class_status()
+        }
     }
 }
 
@@ -211,8 +215,11 @@ fn plain(status: StatusCode, text: &str) -> Response<Body> {
 }
 
 fn response(kind: &'static str, body: Body) -> Response<Body> {
-    let headers =
-        [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, "no-store"), (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY)];
+    let headers = [
+        (header::CONTENT_TYPE, kind),
+        (header::CACHE_CONTROL, "no-store"),
+        (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
+    ];
     let mut response = Response::new(body);
     response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
     response

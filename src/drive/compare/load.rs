@@ -44,7 +44,13 @@ pub struct LoadMetrics {
 
 impl BenchClient {
     /// Logs in; `level` is the session's `synchronous_commit`.
-    pub async fn open(address: SocketAddr, password: &Secret, level: &str, job: BenchStatement, number: i32) -> Result<Self> {
+    pub async fn open(
+        address: SocketAddr,
+        password: &Secret,
+        level: &str,
+        job: BenchStatement,
+        number: i32,
+    ) -> Result<Self> {
         let driver = Driver::connect(address, password, level).await?;
         let statement = driver.prepare(job.text).await?;
         Ok(Self { number, driver, statement, job, latencies: Mutex::default() })

@@ -36,7 +36,12 @@ pub async fn measure(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()
         let read = run_load(&readers, DURATION).await?;
         let writers = clients(comparing, &servers[..1], WRITERS, WRITE).await?;
         let written = run_load(&writers, DURATION / 2).await?;
-        let alone = comparing.results.cases.first().and_then(|case| case.get(ComparisonColumn::Rate)).unwrap_or(read.per_second);
+        let alone = comparing
+            .results
+            .cases
+            .first()
+            .and_then(|case| case.get(ComparisonColumn::Rate))
+            .unwrap_or(read.per_second);
         let metrics = vec![
             (ComparisonColumn::Rate, read.per_second),
             (ComparisonColumn::Times, read.per_second / alone),

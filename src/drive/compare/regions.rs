@@ -58,7 +58,11 @@ async fn servers(lab: &Context<impl Power>, regions: &Regions) -> Vec<RegionServ
     found
 }
 
-async fn measure_regions(comparing: &mut ComparisonRun<'_, impl Power>, regions: &Regions, servers: &[RegionServer]) -> Result<()> {
+async fn measure_regions(
+    comparing: &mut ComparisonRun<'_, impl Power>,
+    regions: &Regions,
+    servers: &[RegionServer],
+) -> Result<()> {
     for (n, region) in regions.all().into_iter().enumerate() {
         let nearest = |fits: &dyn Fn(&RegionServer) -> bool| {
             let all = servers.iter().filter(|server| fits(server));
@@ -73,11 +77,13 @@ async fn measure_regions(comparing: &mut ComparisonRun<'_, impl Power>, regions:
         ] {
             let Some(server) = server else { continue };
             let link = comparing.link_to(&server.name).await?;
-            let client = BenchClient::open(link.relay.address(), &comparing.lab.passwords.lesson, "on", job, number).await?;
+            let client =
+                BenchClient::open(link.relay.address(), &comparing.lab.passwords.lesson, "on", job, number).await?;
             link.set_round_trip(regions.between_regions_us(region, &server.region));
             metrics.push((column, run_load(&[client], DURATION).await?.median));
         }
-        let (here, abroad): (Vec<&RegionServer>, Vec<&RegionServer>) = servers.iter().partition(|server| server.region == *region);
+        let (here, abroad): (Vec<&RegionServer>, Vec<&RegionServer>) =
+            servers.iter().partition(|server| server.region == *region);
         if let Some(source) = abroad.iter().find(|server| server.is_primary) {
             metrics.extend(arrival_ms(source, &here).await?.map(|ms| (ComparisonColumn::Behind, ms)));
         }

@@ -21,9 +21,21 @@ struct RuleCandidate {
 
 const CANDIDATES: [RuleCandidate; 7] = [
     RuleCandidate { name: "async", label: "no rule", rule: None, min_standbys: 1, level: "on" },
-    RuleCandidate { name: "remote_write", label: "FIRST 1, remote_write", rule: FIRST_1, min_standbys: 1, level: "remote_write" },
+    RuleCandidate {
+        name: "remote_write",
+        label: "FIRST 1, remote_write",
+        rule: FIRST_1,
+        min_standbys: 1,
+        level: "remote_write",
+    },
     RuleCandidate { name: "first_1", label: "FIRST 1, on", rule: FIRST_1, min_standbys: 1, level: "on" },
-    RuleCandidate { name: "remote_apply", label: "FIRST 1, remote_apply", rule: FIRST_1, min_standbys: 1, level: "remote_apply" },
+    RuleCandidate {
+        name: "remote_apply",
+        label: "FIRST 1, remote_apply",
+        rule: FIRST_1,
+        min_standbys: 1,
+        level: "remote_apply",
+    },
     RuleCandidate { name: "any_1", label: "ANY 1, on", rule: Some("ANY 1"), min_standbys: 2, level: "on" },
     RuleCandidate { name: "first_2", label: "FIRST 2, on", rule: Some("FIRST 2"), min_standbys: 2, level: "on" },
     RuleCandidate { name: "any_2", label: "ANY 2, on", rule: Some("ANY 2"), min_standbys: 3, level: "on" },

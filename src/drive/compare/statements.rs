@@ -12,7 +12,8 @@ use crate::relay::RelayStats;
 use crate::runtime::Power;
 
 /// Round trips in milliseconds, and their columns.
-const LINKS: [(u64, ComparisonColumn); 3] = [(0, ComparisonColumn::Near), (10, ComparisonColumn::Mid), (80, ComparisonColumn::Far)];
+const LINKS: [(u64, ComparisonColumn); 3] =
+    [(0, ComparisonColumn::Near), (10, ComparisonColumn::Mid), (80, ComparisonColumn::Far)];
 
 #[derive(Clone, Copy)]
 struct MethodMeasurement {
@@ -36,7 +37,10 @@ pub async fn measure(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()
     show_methods(comparing, &all).await
 }
 
-async fn measure_sequentially(comparing: &ComparisonRun<'_, impl Power>, round_trip_us: u64) -> Result<Vec<MethodMeasurement>> {
+async fn measure_sequentially(
+    comparing: &ComparisonRun<'_, impl Power>,
+    round_trip_us: u64,
+) -> Result<Vec<MethodMeasurement>> {
     let mut taken = Vec::new();
     for (method, ..) in TECHNIQUES {
         taken.push(measure_method(comparing, method, round_trip_us).await?);
@@ -68,7 +72,11 @@ fn method_metrics(all: &[Vec<MethodMeasurement>], method: usize) -> Vec<(Compari
     metrics
 }
 
-async fn measure_method(comparing: &ComparisonRun<'_, impl Power>, method: Technique, round_trip_us: u64) -> Result<MethodMeasurement> {
+async fn measure_method(
+    comparing: &ComparisonRun<'_, impl Power>,
+    method: Technique,
+    round_trip_us: u64,
+) -> Result<MethodMeasurement> {
     let link = comparing.link_to(&comparing.bench.primary).await?;
     let driver = Driver::connect(link.relay.address(), &comparing.lab.passwords.lesson, "local").await?;
     link.set_round_trip(round_trip_us);

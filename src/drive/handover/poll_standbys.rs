@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::drive::{Context, ActionResult, Failure, Operation};
+use crate::drive::{ActionResult, Context, Failure, Operation};
 use crate::model::NodeName;
 use crate::model::failover::election::PollAnswer;
 use crate::model::lab::messages::OpOutput;
@@ -19,7 +19,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Fences the old primary, if asked to, and asks the standbys for their positions, once they have
 /// all that it sent. With `counts` it matters only which standbys answer, so they are asked at once.
-pub async fn poll(op: &Operation<impl Power>, standbys: &[NodeName], fence: Option<&NodeName>, counts: bool) -> ActionResult {
+pub async fn poll(
+    op: &Operation<impl Power>,
+    standbys: &[NodeName],
+    fence: Option<&NodeName>,
+    counts: bool,
+) -> ActionResult {
     let lab = &op.lab;
     if let Some(old) = fence {
         op.steps.node(old, "kill", "kill -9 of the postmaster and all its children (fenced)");

@@ -6,9 +6,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::drive::polling::sample_until;
 use crate::drive::subscriptions::failover;
-use crate::drive::{Context, ActionResult, Failure, Operation, Result, link, rule};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, rule};
 use crate::model::NodeName;
-use crate::model::lab::messages::{OpOutput, Milestone};
+use crate::model::lab::messages::{Milestone, OpOutput};
 use crate::model::nodes::sample::{Role, Sample};
 use crate::model::replication::sync_rule::SyncRule;
 use crate::pg::control::Control;

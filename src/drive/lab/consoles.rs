@@ -11,12 +11,12 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::drive::{Context, ActionResult, Failure, Operation, Result};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result};
 use crate::model::commands::Sql;
-use crate::model::lab::messages::{OpOutput, Msg};
+use crate::model::lab::messages::{Msg, OpOutput};
 use crate::model::nodes::sql_result::{SessionState, SqlResult};
 use crate::model::{NodeName, locked};
-use crate::pg::console::{QueryResponse, Console, QueryLimits, Privileges, ServerMessage};
+use crate::pg::console::{Console, Privileges, QueryLimits, QueryResponse, ServerMessage};
 use crate::runtime::Nodes;
 
 /// How long a statement in a persistent session may run: some sessions are there to show a commit that waits.
@@ -86,7 +86,8 @@ async fn open<R: Nodes>(
     session: &NodeName,
     rights: Privileges<'_>,
 ) -> Result<mpsc::Sender<StatementRequest>> {
-    let opened = timeout(QueryLimits::default().time, lab.control(node)?.console(rights, SESSION_STATEMENT_TIMEOUT)).await;
+    let opened =
+        timeout(QueryLimits::default().time, lab.control(node)?.console(rights, SESSION_STATEMENT_TIMEOUT)).await;
     let console = opened.map_err(|_| Failure(format!("{node} accepts no connections")))??;
     let (sender, requests) = mpsc::channel(1);
     let mut consoles = locked(&lab.consoles);
@@ -128,7 +129,9 @@ pub fn result_of(answer: QueryResponse) -> SqlResult {
     let mut result = SqlResult::default();
     for message in answer.messages {
         match message {
-            ServerMessage::Rows { columns, rows, more } => (result.columns, result.rows, result.more) = (columns, rows, more),
+            ServerMessage::Rows { columns, rows, more } => {
+                (result.columns, result.rows, result.more) = (columns, rows, more)
+            }
             ServerMessage::Tag(tag) => result.tag = tag,
             ServerMessage::Notice(n) => result.notices.push(format!("{}: {}", n.severity, n.message)),
             ServerMessage::Error(e) => result.error = Some((e.code, e.message)),

@@ -75,7 +75,8 @@ impl<'a, R: Runtime> Startup<'a, R> {
         let marker = marker(&lab.id, plan.group.as_ref().filter(|_| self.topology.groups().len() > 1));
         let mut statements = lab.passwords.statements()?;
         // `lc_messages` for user sessions, where it is set.
-        statements.extend(self.topology.settings.get(conf::LANGUAGE).map(|language| sql::set_message_language(language)));
+        statements
+            .extend(self.topology.settings.get(conf::LANGUAGE).map(|language| sql::set_message_language(language)));
         control.initialize_cluster(&statements, &lab.passwords, &marker, &self.slots(primary)).await?;
         self.open(primary).await?;
         let identifier = control.query_value::<i64>(sql::SYSTEM_IDENTIFIER).await?.cast_unsigned();
@@ -175,8 +176,10 @@ impl<'a, R: Runtime> Startup<'a, R> {
     /// Checks standbys that don't stream: on a busy machine they may not run yet, or they can't reach this host. True if something has changed.
     async fn check_late(&self, late: &[&NodeName], upstream: &NodeName, all_run: bool) -> Result<bool> {
         if !all_run {
-            try_join_all(late.iter().map(|name| async { node::wait_until_ready(self.lab, name, &self.probe(name)?).await }))
-                .await?;
+            try_join_all(
+                late.iter().map(|name| async { node::wait_until_ready(self.lab, name, &self.probe(name)?).await }),
+            )
+            .await?;
             return Ok(true);
         }
         let mut changed = false;

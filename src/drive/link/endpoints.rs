@@ -6,7 +6,7 @@ use std::collections::btree_map::Entry;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::MutexGuard;
 
-use crate::drive::link::{NetworkConditions, Link, clients_to, current_address};
+use crate::drive::link::{Link, NetworkConditions, clients_to, current_address};
 use crate::drive::{Context, Result};
 use crate::model::network::links::Traffic;
 use crate::model::nodes::topology::RegionName;
@@ -125,8 +125,9 @@ impl<R: Nodes> Context<R> {
         let is_used = |(endpoint, route): &(&Endpoint, &EndpointRoute)| {
             endpoint.is_external() && route.link.relay.stats().opened > 0
         };
-        let traffic =
-            |route: &EndpointRoute| Some(Traffic { external: true, ..route.link.traffic(clients_to(route.to.as_ref()?)) });
+        let traffic = |route: &EndpointRoute| {
+            Some(Traffic { external: true, ..route.link.traffic(clients_to(route.to.as_ref()?)) })
+        };
         self.endpoints().iter().filter(is_used).filter_map(|(_, route)| traffic(route)).collect()
     }
 

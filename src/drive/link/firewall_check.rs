@@ -75,7 +75,11 @@ async fn check_links(lab: &Context<impl Nodes>, all: &mut BTreeMap<LinkEnds, Lin
             let connects = connects(lab, standby, port).await;
             seen.is_reported = connects && lab.links().get(&pair).is_some_and(|link| link.relay.stats() == reading);
             if let Some(command) = lab.runtime.firewall_command().filter(|_| seen.is_reported) {
-                lab.report_observation(standby, NodeObservation::HostUnreachable(Some(firewall_hint(standby, upstream, command)))).await;
+                lab.report_observation(
+                    standby,
+                    NodeObservation::HostUnreachable(Some(firewall_hint(standby, upstream, command))),
+                )
+                .await;
             }
         }
     }

@@ -5,11 +5,11 @@ use std::net::Ipv4Addr;
 use tokio::sync::watch;
 
 use crate::drive::Result;
-use crate::model::network::links::{LinkEnd, LinkFaultKind, DirectionFaults, Links, LinkDelay, Traffic};
+use crate::model::network::links::{DirectionFaults, LinkDelay, LinkEnd, LinkFaultKind, Links, Traffic};
 use crate::model::network::regions::Regions;
 use crate::model::nodes::topology::RegionName;
 use crate::model::{NodeName, OpId};
-use crate::relay::{DialTarget, ListenAddress, RelayFaults, RelayStats, Relay, RelaySite};
+use crate::relay::{DialTarget, ListenAddress, Relay, RelayFaults, RelaySite, RelayStats};
 
 /// The end that connects, and the end that it connects to.
 pub type LinkEnds = (LinkEnd, LinkEnd);
@@ -55,7 +55,9 @@ impl Link {
 
     /// Applies the faults of its pair and the distance between its ends; true where that changes anything.
     pub fn apply(&self, (from, to): &LinkEnds, conditions: &NetworkConditions) -> bool {
-        let lane = |from: &LinkEnd, to: &LinkEnd| conditions.regions.add_distance(conditions.faults.direction_faults(from, to), (from, to));
+        let lane = |from: &LinkEnd, to: &LinkEnd| {
+            conditions.regions.add_distance(conditions.faults.direction_faults(from, to), (from, to))
+        };
         let faults = RelayFaults { up: lane(from, to), down: lane(to, from) };
         let differs = self.relay.faults() != faults;
         self.relay.set(faults);

@@ -1,10 +1,12 @@
 //! Linux shell commands that would make the same change to a link between real servers. The lab's own relays need none.
 
-use crate::model::network::links::{LinkEnd, DirectionFaults, Links};
+use crate::model::network::links::{DirectionFaults, LinkEnd, Links};
 
 pub(crate) fn commands(pair: &(LinkEnd, LinkEnd), before: &Links, now: &Links) -> Vec<String> {
     let (a, b) = pair;
-    let lane = |from: &LinkEnd, to: &LinkEnd| changes(from, to, before.direction_faults(from, to), now.direction_faults(from, to));
+    let lane = |from: &LinkEnd, to: &LinkEnd| {
+        changes(from, to, before.direction_faults(from, to), now.direction_faults(from, to))
+    };
     lane(a, b).into_iter().chain(lane(b, a)).collect()
 }
 

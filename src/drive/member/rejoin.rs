@@ -15,11 +15,11 @@ use tokio::time::{Instant, sleep};
 use crate::drive::member::{slots, standby};
 use crate::drive::polling::poll;
 use crate::drive::subscriptions::failover;
-use crate::drive::{Context, ActionResult, Failure, Operation, Result, link, node};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, node};
 use crate::model::basics::terms::Stream;
 use crate::model::commands::RejoinMethod;
-use crate::model::failover::lineage::{HistoryPair, Divergence, Rejoined, RejoinedBy};
-use crate::model::lab::messages::{OpOutput, Milestone};
+use crate::model::failover::lineage::{Divergence, HistoryPair, Rejoined, RejoinedBy};
+use crate::model::lab::messages::{Milestone, OpOutput};
 use crate::model::nodes::sample::Sample;
 use crate::model::work::ledger::{self, WriteIds};
 use crate::model::work::node_rows::NodeReading;
@@ -27,7 +27,7 @@ use crate::model::{Lsn, NodeName};
 use crate::pg::conf::{self, Setting, Upstream};
 use crate::pg::control::Control;
 use crate::pg::sql;
-use crate::runtime::{NodeJob, NodeFile, NodePath, Runtime};
+use crate::runtime::{NodeFile, NodeJob, NodePath, Runtime};
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A rewound node that doesn't stream after this won't: its source lacks the WAL.
@@ -153,18 +153,31 @@ async fn run_rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> Result
     };
     let (route, detour) = back.return_to_source(&found, divergence, source_end, method).await?;
     let end = found.as_ref().ok().map(|found| found.end);
-    Ok(Rejoined { method: route, fallback_reason: detour, source: source.clone(), fork, end, only: found.map(|found| found.only) })
+    Ok(Rejoined {
+        method: route,
+        fallback_reason: detour,
+        source: source.clone(),
+        fork,
+        end,
+        only: found.map(|found| found.only),
+    })
 }
 
 /// The end of the source's WAL, and where the two histories diverge. The lab knows them; the
 /// source's history file says where it left a common timeline. Inner error: it can't be known.
-async fn find_divergence(source: &Control, histories: &HistoryPair, found: &CountResult) -> Result<(Lsn, Result<Divergence, String>)> {
+async fn find_divergence(
+    source: &Control,
+    histories: &HistoryPair,
+    found: &CountResult,
+) -> Result<(Lsn, Result<Divergence, String>)> {
     let sample = source.sample().await?;
     let divergence = match found {
         Ok(found) => match histories.divergence(found.timeline, sample.timeline) {
             Ok(Divergence::SourceSwitched(_)) => {
                 let forks = source.forks(sample.timeline).await?;
-                Ok(Divergence::SourceSwitched(forks.into_iter().find(|(left, _)| *left == found.timeline).map(|(_, at)| at)))
+                Ok(Divergence::SourceSwitched(
+                    forks.into_iter().find(|(left, _)| *left == found.timeline).map(|(_, at)| at),
+                ))
             }
             known => known,
         },
@@ -245,7 +258,9 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
         lab.phase(node, "counting, cut off").await;
         let files = conf::isolated_files(node, &lab.settings(), &self.own);
         self.op.steps.files(node, &files);
-        self.op.steps.note(format!("{node}: started, as a standby with no upstream that accepts only the lab's connections"));
+        self.op
+            .steps
+            .note(format!("{node}: started, as a standby with no upstream that accepts only the lab's connections"));
         let found = self.compare_rows(&files, clients).await;
         if lab.runtime.stop(node, STOP_TIMEOUT).await.is_err() {
             lab.runtime.kill(node).await?;
@@ -313,7 +328,9 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
                         let rows = ledger::count(&found.only);
                         return Err(self.stays_down(&format!("{rows} rows were only there; {why}")));
                     }
-                    Err(Failure(why)) => (Some(why), if diverged { RemainingData::Changed } else { RemainingData::Intact }),
+                    Err(Failure(why)) => {
+                        (Some(why), if diverged { RemainingData::Changed } else { RemainingData::Intact })
+                    }
                 }
             }
         };

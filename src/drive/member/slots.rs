@@ -30,7 +30,8 @@ pub async fn clean_up(lab: &Context<impl Nodes>, node: &NodeName, source: &NodeN
     let gone = before.iter().filter(|slot| !others.contains(slot)).cloned().collect();
     let mut report = OtherSlots { source: source.clone(), kept: Vec::new(), moved: Vec::new(), gone };
     for slot in others {
-        let has_moved = source_control.has_row(&sql::is_synced_slot(&slot)).await? && drop_unused(&control, &slot).await?;
+        let has_moved =
+            source_control.has_row(&sql::is_synced_slot(&slot)).await? && drop_unused(&control, &slot).await?;
         if has_moved { report.moved.push(slot) } else { report.kept.push(slot) }
     }
     if !report.is_empty() {

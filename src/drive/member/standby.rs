@@ -11,7 +11,7 @@ use crate::model::NodeName;
 use crate::pg::conf::{self, Setting, Upstream};
 use crate::pg::control::Control;
 use crate::pg::sql;
-use crate::runtime::{NodeJob, NodeFile, Nodes, Provision};
+use crate::runtime::{NodeFile, NodeJob, Nodes, Provision};
 
 pub const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
 pub const CONNINFO: &str = "primary_conninfo";
@@ -87,7 +87,8 @@ pub async fn wait_for_streaming(
     if poll_until(limit, POLL_INTERVAL, || control.streams_to(&names)).await? {
         return Ok(());
     }
-    Err(link::blocked(lab, standby, upstream, arrivals).unwrap_or_else(|| stream_timeout_error(standby, upstream, limit)))
+    Err(link::blocked(lab, standby, upstream, arrivals)
+        .unwrap_or_else(|| stream_timeout_error(standby, upstream, limit)))
 }
 
 pub fn stream_timeout_error(standby: &NodeName, upstream: &NodeName, limit: Duration) -> Failure {

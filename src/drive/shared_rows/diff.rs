@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::drive::shared_rows::MAX_ROWS_SHOWN;
 use crate::drive::shared_rows::markers::{self, DRAIN_TIMEOUT, DiffRounds};
 use crate::drive::shared_rows::tables::{self, TableSession, query_both};
-use crate::drive::{Context, ActionResult, Operation, Result};
+use crate::drive::{ActionResult, Context, Operation, Result};
 use crate::model::lab::messages::OpOutput;
 use crate::model::primaries::shared_rows::{DiffResult, OtherRowDifference, ReplicationPair};
 use crate::pg::sql::fingerprints::{self, Fingerprint, Slice};

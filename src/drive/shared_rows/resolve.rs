@@ -15,7 +15,8 @@ pub async fn table(op: &Operation<impl Nodes>, pair: &ReplicationPair, keep: usi
         let why = "it has no primary key, so its rows can't be matched";
         return Err(Failure(format!("{} can't be repaired row by row: {why}", shared.name)));
     }
-    let TableDiff { mut sides, fingerprint: print, bounds, differing_keys: odd, result: found } = diff::compare(op, pair, table).await?;
+    let TableDiff { mut sides, fingerprint: print, bounds, differing_keys: odd, result: found } =
+        diff::compare(op, pair, table).await?;
     if found.drained != [true; 2] {
         let [a, b] = &pair.nodes;
         return Err(Failure(format!(

@@ -7,7 +7,7 @@ use futures_util::future::try_join;
 
 use crate::drive::{Context, Failure, Result};
 use crate::model::NodeName;
-use crate::pg::console::{Console, QueryLimits, Privileges};
+use crate::pg::console::{Console, Privileges, QueryLimits};
 use crate::pg::sql::fingerprints::SESSION;
 use crate::pg::sql::rows::{self, TextRows};
 use crate::pg::sql::tables::{self, TableDefinition};
@@ -76,7 +76,11 @@ pub async fn open<'a>(
     Ok((sessions, shared))
 }
 
-async fn session<'a>(lab: &Context<impl Nodes>, name: &'a NodeName, rights: Privileges<'_>) -> Result<TableSession<'a>> {
+async fn session<'a>(
+    lab: &Context<impl Nodes>,
+    name: &'a NodeName,
+    rights: Privileges<'_>,
+) -> Result<TableSession<'a>> {
     let mut session = TableSession { name, console: lab.control(name)?.console(rights, QUERY_TIMEOUT).await? };
     session.query(SESSION).await?;
     Ok(session)
@@ -98,7 +102,8 @@ async fn shared_table(sessions: &mut [TableSession<'_>; 2], table: &str) -> Resu
         })
     };
     let (mine, theirs) = (find(a, here)?, find(b, there)?);
-    let names = |table: &TableDefinition| table.columns.iter().map(|column| column.name.clone()).collect::<BTreeSet<_>>();
+    let names =
+        |table: &TableDefinition| table.columns.iter().map(|column| column.name.clone()).collect::<BTreeSet<_>>();
     let (mine_has, theirs_has) = (names(&mine), names(&theirs));
     if let Some(column) = mine_has.symmetric_difference(&theirs_has).next() {
         let (has, lacks) = if mine_has.contains(column) { (a, b) } else { (b, a) };

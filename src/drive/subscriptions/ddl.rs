@@ -76,8 +76,10 @@ impl<R: Nodes> Ddl<'_, R> {
 
     /// Waits until every subscriber has all that its publisher has written by now.
     async fn drain(&self) -> Result<()> {
-        let all =
-            self.placed.iter().map(|one| markers::drain(&self.op.lab, &one.publisher, &one.subscriber, ARRIVAL_TIMEOUT));
+        let all = self
+            .placed
+            .iter()
+            .map(|one| markers::drain(&self.op.lab, &one.publisher, &one.subscriber, ARRIVAL_TIMEOUT));
         try_join_all(all).await.map(drop)
     }
 

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::drive::polling::{POLL_INTERVAL, poll_until};
 use crate::drive::subscriptions::conninfo;
-use crate::drive::{Context, ActionResult, Failure, Operation, Result, link};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result, link};
 use crate::model::lab::messages::OpOutput;
 use crate::model::nodes::sample::Role;
 use crate::model::primaries::subscriptions::ResolvedSubscription;
@@ -172,7 +172,9 @@ pub async fn move_subscribers(op: &Operation<impl Nodes>, old: &NodeName, node: 
         match repoint(op, node, &moved).await {
             Ok(true) => locked(&op.lab.subscriptions.moved_without_slot).push(moved.plan.to),
             Ok(false) => {}
-            Err(why) => tracing::debug!(subscription = moved.plan.name(), %why, "will be repointed to the new primary later"),
+            Err(why) => {
+                tracing::debug!(subscription = moved.plan.name(), %why, "will be repointed to the new primary later")
+            }
         }
     }
 }

@@ -19,7 +19,13 @@ pub fn safe_text(text: &str) -> String {
 }
 
 /// The text with its first letter in upper case.
+///
+/// A first word that looks like the name of a node or setting (`p`, `s1`, `wal_level`) stays as it is.
 pub fn capitalize(text: &str) -> String {
+    let word = text.split([' ', ':', '\'']).next().unwrap_or_default();
+    if (word.len() == 1 && word != "a") || word.contains(|c: char| c.is_ascii_digit() || c == '_') {
+        return text.to_owned();
+    }
     let mut letters = text.chars();
     letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
 }

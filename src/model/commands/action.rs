@@ -7,7 +7,7 @@ use crate::model::failover::lineage;
 use crate::model::network::links::Links;
 use crate::model::network::regions::Regions;
 use crate::model::nodes::topology::Topology;
-use crate::model::primaries::shared_rows::{ConflictKind, ReplicationPair, ConflictPolicy};
+use crate::model::primaries::shared_rows::{ConflictKind, ConflictPolicy, ReplicationPair};
 use crate::model::primaries::subscriptions::ResolvedSubscription;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::work::comparison::{BenchTarget, ComparisonSubject};

@@ -1,10 +1,10 @@
 //! Decides whether a command may run now, for keys, prompt, scripts and lessons. Each family has its own checks in `validate`.
 
-use crate::model::commands::checks::{require_stable_topology, is_streaming};
+use crate::model::commands::checks::{is_streaming, require_stable_topology};
 use crate::model::commands::handler::{self, Admission};
 use crate::model::commands::{Command, HandoverCommand};
 use crate::model::primaries::subscriptions::SubscriptionState;
-use crate::model::{Model, Node, LabStage};
+use crate::model::{LabStage, Model, Node};
 
 /// How long to wait for the next sample, which normally arrives within 250 ms.
 const SAMPLE_TIMEOUT_MS: u64 = 2_000;
@@ -48,13 +48,16 @@ pub fn awaits_sample(model: Model, command: &Command) -> bool {
     }
     let scope = model.nodes_in_scope(&facts, facts.validated_against);
     let mut concerned = scope.iter().filter_map(|name| model.node(name));
-    concerned.any(|node| has_stale_sample(model, node)) || target_is_connecting(model, command) || (facts.uses_subscriptions && has_unsampled_subscription(model))
+    concerned.any(|node| has_stale_sample(model, node))
+        || target_is_connecting(model, command)
+        || (facts.uses_subscriptions && has_unsampled_subscription(model))
 }
 
 /// Whether a subscription was just created, and no sample shows it yet.
 fn has_unsampled_subscription(model: Model) -> bool {
     model.shared.subscription_status.iter().any(|subscription| {
-        subscription.state == SubscriptionState::Unseen && model.shared.now.ms_since(subscription.since) < SAMPLE_TIMEOUT_MS
+        subscription.state == SubscriptionState::Unseen
+            && model.shared.now.ms_since(subscription.since) < SAMPLE_TIMEOUT_MS
     })
 }
 

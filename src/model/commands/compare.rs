@@ -1,15 +1,15 @@
 //! `compare`: benchmarks several alternatives side by side.
 
 use crate::model::commands::action::Action;
-use crate::model::commands::checks::{require_primary, require_stable_topology, require_idle_subscriptions};
+use crate::model::commands::checks::{require_idle_subscriptions, require_primary, require_stable_topology};
 use crate::model::commands::facts::{CommandFacts, CommandScope};
-use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
 use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::replication::status::LinkStatus;
-use crate::model::work::comparison::{self, BenchTarget, ComparisonCase, ComparisonTable, ComparisonSubject};
+use crate::model::work::comparison::{self, BenchTarget, ComparisonCase, ComparisonSubject, ComparisonTable};
 use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// Measures all alternatives of this subject in turn.
@@ -49,12 +49,13 @@ impl CommandHandler for CompareCommand {
         }
         require_idle_subscriptions(model)?;
         require_primary(model.primary_node())?;
-        let by_links = matches!(self.0, ComparisonSubject::Reads | ComparisonSubject::Rules | ComparisonSubject::Regions);
+        let by_links =
+            matches!(self.0, ComparisonSubject::Reads | ComparisonSubject::Rules | ComparisonSubject::Regions);
         if by_links && !model.shared.links.is_healthy() {
             return Err("a link has a fault: `heal` first".to_owned());
         }
-        let needs_standby =
-            self.0 == ComparisonSubject::Reads || (self.0 == ComparisonSubject::Rules && model.shared.subscription_status.is_empty());
+        let needs_standby = self.0 == ComparisonSubject::Reads
+            || (self.0 == ComparisonSubject::Rules && model.shared.subscription_status.is_empty());
         if needs_standby && standbys(model).next().is_none() {
             return Err("no standby streams from the primary and replays, so there is nothing to compare".to_owned());
         }

@@ -18,7 +18,9 @@ impl Command {
             (Self::Rule(RuleCommand::Sync(a)), Self::Rule(RuleCommand::Sync(b))) => a.is_equivalent(b),
             (
                 Self::Link(LinkCommand::Heal(_))
-                | Self::Node(NodeCommand::PowerAction(PowerAction::Thaw | PowerAction::Start, _) | NodeCommand::ResumeReplay(_)),
+                | Self::Node(
+                    NodeCommand::PowerAction(PowerAction::Thaw | PowerAction::Start, _) | NodeCommand::ResumeReplay(_),
+                ),
                 Self::Link(LinkCommand::HealAll),
             ) => true,
             (Self::Link(LinkCommand::Heal(a)), Self::Link(LinkCommand::Heal(b))) => a.is_same_as(b, nodes),
@@ -55,7 +57,9 @@ impl Command {
             },
             Self::Node(NodeCommand::PauseReplay(node)) => Some(NodeCommand::ResumeReplay(node.clone()).into()),
             Self::Node(NodeCommand::ResumeReplay(node)) => Some(NodeCommand::PauseReplay(node.clone()).into()),
-            Self::Rule(RuleCommand::Sync(_)) if model.group_name.is_none() => Some(RuleCommand::Sync(model.rule()?).into()),
+            Self::Rule(RuleCommand::Sync(_)) if model.group_name.is_none() => {
+                Some(RuleCommand::Sync(model.rule()?).into())
+            }
             Self::Link(LinkCommand::Inject(_, which)) => Some(LinkCommand::Heal(which.clone()).into()),
             Self::Workload(WorkloadCommand::Pause) => Some(WorkloadCommand::Resume.into()),
             Self::Workload(WorkloadCommand::Resume) => Some(WorkloadCommand::Pause.into()),

@@ -3,7 +3,7 @@
 use crate::model::commands::Origin;
 use crate::model::commands::checks::{require_primary, require_stable_topology};
 use crate::model::commands::facts::{CommandFacts, CommandScope};
-use crate::model::commands::handler::{Admission, Started, CommandHandler};
+use crate::model::commands::handler::{Admission, CommandHandler, Started};
 use crate::model::commands::syntax::spellings;
 use crate::model::lab::messages::Effect;
 use crate::model::work::exam::{Grade, Trial};
@@ -66,7 +66,12 @@ impl ExamCommand {
     }
 
     pub(super) fn facts(&self) -> CommandFacts {
-        CommandFacts { scope: CommandScope::Lab, cuts_links: self.0 == Trial::Cut, needs_engine: true, ..CommandFacts::default() }
+        CommandFacts {
+            scope: CommandScope::Lab,
+            cuts_links: self.0 == Trial::Cut,
+            needs_engine: true,
+            ..CommandFacts::default()
+        }
     }
 }
 

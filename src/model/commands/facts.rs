@@ -99,7 +99,12 @@ pub struct CommandFacts {
 impl CommandFacts {
     /// The facts of a command that changes the processes of one existing node.
     pub(super) fn of(fate: ProcessEffect, node: &NodeName) -> Self {
-        Self { names: vec![node.clone()], process_effect: Some((fate, node.clone())), needs_engine: true, ..Self::default() }
+        Self {
+            names: vec![node.clone()],
+            process_effect: Some((fate, node.clone())),
+            needs_engine: true,
+            ..Self::default()
+        }
     }
 
     /// The facts of a command that names nodes and leaves their processes alone.
@@ -119,7 +124,10 @@ impl CommandFacts {
 
     /// The node that it takes out of service.
     pub fn victim(&self) -> Option<&NodeName> {
-        self.process_effect.as_ref().filter(|(fate, _)| [ProcessEffect::Terminates, ProcessEffect::Freezes].contains(fate)).map(|(_, node)| node)
+        self.process_effect
+            .as_ref()
+            .filter(|(fate, _)| [ProcessEffect::Terminates, ProcessEffect::Freezes].contains(fate))
+            .map(|(_, node)| node)
     }
 
     /// Whether it creates, starts or rejoins this node.
@@ -129,6 +137,7 @@ impl CommandFacts {
 
     /// Whether it ends processes of this node, or may do so as a side effect.
     pub fn terminates(&self, node: &NodeName) -> bool {
-        self.starts(node) || [Some(ProcessEffect::Terminates), Some(ProcessEffect::IsRemoved)].contains(&self.effect_on(node))
+        self.starts(node)
+            || [Some(ProcessEffect::Terminates), Some(ProcessEffect::IsRemoved)].contains(&self.effect_on(node))
     }
 }

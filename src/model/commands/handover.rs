@@ -3,17 +3,20 @@
 use crate::model::basics::text::size;
 use crate::model::basics::units;
 use crate::model::commands::action::Action;
-use crate::model::commands::checks::{require_node, require_none_in_progress, require_stable_topology, promotable, require_running, is_streaming, require_up};
-use crate::model::commands::facts::{CommandFacts, ProcessEffect, NodeScope, PrimaryEffect};
-use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::checks::{
+    is_streaming, promotable, require_node, require_none_in_progress, require_running, require_stable_topology,
+    require_up,
+};
+use crate::model::commands::facts::{CommandFacts, NodeScope, PrimaryEffect, ProcessEffect};
+use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
 use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Command, Origin, PowerAction};
 use crate::model::failover::detector::{AutoFailover, FailoverCause};
-use crate::model::failover::election::{PollAnswer, Election};
+use crate::model::failover::election::{Election, PollAnswer};
 use crate::model::failover::handover::HandoverKind;
 use crate::model::failover::{poll_standbys, promotion};
-use crate::model::lab::journal::{Tone, Actor};
-use crate::model::lab::messages::{Effect, OpOutput, HandoverResult};
+use crate::model::lab::journal::{Actor, Tone};
+use crate::model::lab::messages::{Effect, HandoverResult, OpOutput};
 use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::replication::status::{LinkStatus, StandbyStatus};
 use crate::model::{Lsn, Model, ModelMut, Node, NodeName, Op, OpId};
@@ -58,7 +61,11 @@ impl C {
             ..CommandFacts::default()
         };
         match self {
-            Self::Promote(n) => CommandFacts { primary_effect: PrimaryEffect::Changes, validated_against: NodeScope::Named, ..CommandFacts::about(&[n]) },
+            Self::Promote(n) => CommandFacts {
+                primary_effect: PrimaryEffect::Changes,
+                validated_against: NodeScope::Named,
+                ..CommandFacts::about(&[n])
+            },
             Self::Switchover(n) => CommandFacts { names: vec![n.clone()], ..moves },
             Self::Failover { .. } => moves,
             Self::AutoFailover(_) => CommandFacts::default(),
@@ -155,7 +162,9 @@ impl CommandHandler for C {
                 op.unsafe_election = unsafe_election_reason(model.view(), node);
             }
             Self::Switchover(_) => poll_standbys::start_requested(model, id, HandoverKind::Switchover),
-            Self::Failover { .. } => poll_standbys::start_requested(model, id, HandoverKind::Failover(FailoverCause::Ordered)),
+            Self::Failover { .. } => {
+                poll_standbys::start_requested(model, id, HandoverKind::Failover(FailoverCause::Ordered))
+            }
             Self::AutoFailover(_) | Self::Fence(_) => {}
         }
         Vec::new()
@@ -205,7 +214,9 @@ fn describe_detector(auto: Option<&AutoFailover>) -> String {
 /// A manual promotion ends a waiting election. Any other handover forbids it, because that creates its own primary.
 fn validate_promote(model: Model, name: &NodeName) -> Admission {
     if model.waiting_election().is_none() {
-        require_none_in_progress(model, |c| c.facts().primary_effect == PrimaryEffect::Changes && c.promotes().is_none())?;
+        require_none_in_progress(model, |c| {
+            c.facts().primary_effect == PrimaryEffect::Changes && c.promotes().is_none()
+        })?;
     }
     promotable(model, name)
 }
@@ -214,7 +225,8 @@ fn validate_switchover(model: Model, name: &NodeName) -> Admission {
     require_stable_topology(model)?;
     promotable(model, name)?;
     let primary = model.primary_node().ok_or("there is no primary to switch over from; `promote` a standby")?;
-    require_running(model, &primary.name).map_err(|why| format!("{why}; use `failover` to replace a failed primary"))?;
+    require_running(model, &primary.name)
+        .map_err(|why| format!("{why}; use `failover` to replace a failed primary"))?;
     let node = require_node(model, name)?;
     if !node.follows(&primary.name) {
         return Err(format!("{name} doesn't follow {0} directly; `follow {name} {0}` first", primary.name));
@@ -223,7 +235,8 @@ fn validate_switchover(model: Model, name: &NodeName) -> Admission {
         let fix = streaming_fix(model, node, &primary.name);
         return Err(format!("{name} doesn't stream from {}, so it can't receive all WAL; {fix}", primary.name));
     }
-    match model.replication_status().iter().find(|r| r.upstream.as_ref() == Some(&primary.name) && is_silent(model, r)) {
+    match model.replication_status().iter().find(|r| r.upstream.as_ref() == Some(&primary.name) && is_silent(model, r))
+    {
         Some(r) => Err(format!(
             "{0} is silent: {1} would wait for it until wal_sender_timeout before it stops; `heal` or `kill {0}` first",
             r.name, primary.name

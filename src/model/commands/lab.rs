@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::model::basics::text::plural;
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::require_node;
-use crate::model::commands::facts::{CommandFacts, NodeScope, PrimaryEffect, CommandScope};
-use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope, PrimaryEffect};
+use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
 use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
@@ -19,8 +19,8 @@ use crate::model::nodes::topology::marker;
 use crate::model::primaries::row_changes;
 use crate::model::work::ledger::{WriteIds, count, listed, or};
 use crate::model::work::node_rows::ClusterReading;
-use crate::model::work::verdict::{self, VerificationInput, SplitBrainSide, Verdict, Verification};
-use crate::model::{Model, ModelMut, NodeName, Op, OpId, LabStage};
+use crate::model::work::verdict::{self, SplitBrainSide, Verdict, Verification, VerificationInput};
+use crate::model::{LabStage, Model, ModelMut, NodeName, Op, OpId};
 
 /// SQL for a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -200,7 +200,8 @@ fn heartbeat(model: &mut ModelMut, on: bool) -> Started {
 
 fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) {
     let (mut reading, meshed) = (reading.clone(), !model.shared.subscription_status.is_empty());
-    let foreign = if meshed { reading.split_off_foreign(&model.clients(), model.primary.as_ref()) } else { WriteIds::default() };
+    let foreign =
+        if meshed { reading.split_off_foreign(&model.clients(), model.primary.as_ref()) } else { WriteIds::default() };
     let ledger = op.ledger.clone().unwrap_or_else(|| model.ledger.clone());
     let rivals: Vec<NodeName> = model.rivals().map(|n| n.name.clone()).collect();
     let mut verification = verdict::evaluate(&VerificationInput {
@@ -246,7 +247,12 @@ fn describe_verdict(model: Model) -> (Tone, String) {
     };
     let sides: String = v.sides.iter().map(own).map(|text| format!("; {text}")).collect();
     let nodes: String = v.by_node().map(|(_, text)| format!("; {text}")).collect();
-    let written =
-        v.written.as_deref().and_then(row_changes::describe_lost_changes).map_or(String::new(), |text| format!("; {text}"));
-    (tone, format!("{}; {}{sides}{nodes}{written}", v.describe_guarantee(), v.describe_losses()))
+    let written = v
+        .written
+        .as_deref()
+        .and_then(row_changes::describe_lost_changes)
+        .map_or(String::new(), |text| format!("; {text}"));
+    let verdict =
+        if v.lost > 0 { v.headline() } else { format!("{}; {}", v.describe_guarantee(), v.describe_losses()) };
+    (tone, format!("{verdict}{sides}{nodes}{written}"))
 }

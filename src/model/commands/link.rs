@@ -4,12 +4,12 @@ use crate::model::basics::text::singular_or_plural;
 use crate::model::basics::units::{self, TIMES};
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::require_node;
-use crate::model::commands::facts::{CommandFacts, NodeScope, CommandScope};
-use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
+use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
 use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
-use crate::model::network::links::{self, LinkEnd, LinkFaultKind, DirectionFaults, LinkSelector};
+use crate::model::network::links::{self, DirectionFaults, LinkEnd, LinkFaultKind, LinkSelector};
 use crate::model::nodes::sample::NodeState;
 use crate::model::{Model, ModelMut, Node, NodeName};
 
@@ -54,7 +54,11 @@ impl C {
         match self {
             Self::Inject(_, which) => about(which),
             Self::Heal(which) => CommandFacts { observed_on: NodeScope::AllNodes, ..about(which) },
-            Self::HealAll => CommandFacts { scope: CommandScope::EachGroup, observed_on: NodeScope::AllNodes, ..CommandFacts::default() },
+            Self::HealAll => CommandFacts {
+                scope: CommandScope::EachGroup,
+                observed_on: NodeScope::AllNodes,
+                ..CommandFacts::default()
+            },
         }
     }
 }
@@ -86,7 +90,10 @@ fn slow(a: &str) -> Option<C> {
 
 fn expire(a: &str) -> Option<C> {
     let (which, time) = split_amount(a)?;
-    parse_fault(LinkFaultKind::Expire(units::parse_quantity(time.trim(), TIMES).filter(|us| MIN_LIFETIME_US <= *us)?), which)
+    parse_fault(
+        LinkFaultKind::Expire(units::parse_quantity(time.trim(), TIMES).filter(|us| MIN_LIFETIME_US <= *us)?),
+        which,
+    )
 }
 
 fn throttle(a: &str) -> Option<C> {
@@ -165,7 +172,8 @@ fn check_ends(model: Model, which: &LinkSelector) -> Admission {
 
 fn validate_heal(model: Model, which: &LinkSelector) -> Admission {
     check_ends(model, which)?;
-    if pairs(model, which).iter().any(|(a, b)| model.shared.links.direction_faults(a, b) != DirectionFaults::default()) {
+    if pairs(model, which).iter().any(|(a, b)| model.shared.links.direction_faults(a, b) != DirectionFaults::default())
+    {
         return Ok(());
     }
     let frozen = |n: &&Node| n.is_frozen();
@@ -179,19 +187,27 @@ fn validate_heal(model: Model, which: &LinkSelector) -> Admission {
 fn describe_fault(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> String {
     let (what, amount, when) = (which.describe(), kind.amount(), once_healed(model, which));
     match (kind, which) {
-        (LinkFaultKind::Cut, LinkSelector::Of(end)) => format!("{end} is isolated: {what} is cut, silently; no node is notified"),
+        (LinkFaultKind::Cut, LinkSelector::Of(end)) => {
+            format!("{end} is isolated: {what} is cut, silently; no node is notified")
+        }
         (LinkFaultKind::Cut, LinkSelector::Toward(a, b)) if model.shared.links.direction_faults(b, a).cut => {
             format!("{what} is cut, silently: neither side is notified")
         }
         (LinkFaultKind::Cut, LinkSelector::Toward(a, b)) if [a, b].iter().all(|end| can_receive(model, end)) => {
             format!("{what} is cut, silently: {b} hears nothing from {a}, and {a} still hears {b}")
         }
-        (LinkFaultKind::Cut, LinkSelector::Toward(a, b)) => format!("{what} is cut, silently: {b} hears nothing from {a}"),
+        (LinkFaultKind::Cut, LinkSelector::Toward(a, b)) => {
+            format!("{what} is cut, silently: {b} hears nothing from {a}")
+        }
         (LinkFaultKind::Cut, _) => format!("{what} is cut, silently: neither side is notified"),
         (LinkFaultKind::Refuse, _) => format!("connections are refused on {what}{}", describe_resets(model, which)),
-        (LinkFaultKind::Slow(slow), LinkSelector::Toward(..)) => format!("everything on {what} comes {slow} later{when}"),
+        (LinkFaultKind::Slow(slow), LinkSelector::Toward(..)) => {
+            format!("everything on {what} comes {slow} later{when}")
+        }
         (LinkFaultKind::Slow(slow), _) => format!("everything on {what} comes {slow} later, each way{when}"),
-        (LinkFaultKind::Expire(_), _) => format!("each connection on {what} is reset {amount} after it was opened{when}"),
+        (LinkFaultKind::Expire(_), _) => {
+            format!("each connection on {what} is reset {amount} after it was opened{when}")
+        }
         (LinkFaultKind::Throttle(_), _) => format!("{what} is limited to {amount}{when}"),
     }
 }

@@ -2,16 +2,18 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{singular_or_plural, plural};
+use crate::model::basics::text::{plural, singular_or_plural};
 use crate::model::commands::action::Action;
-use crate::model::commands::checks::{require_primary, require_node, require_no_handover, require_not_rejoining, require_running, is_streaming};
-use crate::model::commands::facts::{CommandFacts, ProcessEffect, NodeScope, PrimaryEffect};
-use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::checks::{
+    is_streaming, require_no_handover, require_node, require_not_rejoining, require_primary, require_running,
+};
+use crate::model::commands::facts::{CommandFacts, NodeScope, PrimaryEffect, ProcessEffect};
+use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
 use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Command, Origin};
 use crate::model::failover::lineage::{Rejoined, RejoinedBy};
 use crate::model::failover::promotion;
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::work::ledger::{WriteIds, and, count, listed, or};
@@ -86,10 +88,14 @@ impl C {
                 repoints: true,
                 ..CommandFacts::of(ProcessEffect::IsCopied, name)
             },
-            Self::AddFresh(name) => {
-                CommandFacts { names: Vec::new(), creates: Some(name.clone()), ..CommandFacts::of(ProcessEffect::Starts, name) }
+            Self::AddFresh(name) => CommandFacts {
+                names: Vec::new(),
+                creates: Some(name.clone()),
+                ..CommandFacts::of(ProcessEffect::Starts, name)
+            },
+            Self::Remove(n) => {
+                CommandFacts { needs_confirmation: true, ..CommandFacts::of(ProcessEffect::IsRemoved, n) }
             }
-            Self::Remove(n) => CommandFacts { needs_confirmation: true, ..CommandFacts::of(ProcessEffect::IsRemoved, n) },
         }
     }
 }
@@ -180,9 +186,7 @@ impl CommandHandler for C {
                 let list: Vec<String> = missed.iter().map(|(n, why)| format!("{n} ({why})")).collect();
                 (Tone::Warn, format!("repointed all standbys to {upstream} except {}", list.join(", ")))
             }
-            (Self::FollowAll(upstream), _) => {
-                (Tone::Plain, format!("repointed all eligible standbys to {upstream}"))
-            }
+            (Self::FollowAll(upstream), _) => (Tone::Plain, format!("repointed all eligible standbys to {upstream}")),
             (Self::Rejoin { node, .. }, OpOutput::Rejoined(how)) => describe_rejoin(model, node, how, ended.op.since),
             (Self::Rejoin { .. }, _) => (Tone::Plain, format!("{self}: done")),
             (Self::Add { name, .. }, _) => (Tone::Good, format!("{name} is a standby created by pg_basebackup")),
@@ -311,7 +315,9 @@ fn validate_rejoin(model: Model, name: &NodeName, method: Option<RejoinMethod>) 
             (NodeState::Running, None) => {
                 format!("{name} is the only running primary: there is no node for it to follow")
             }
-            (_, Some(rival)) => format!("several other primaries are running besides {name}: `fence {rival}`, or another one, first"),
+            (_, Some(rival)) => {
+                format!("several other primaries are running besides {name}: `fence {rival}`, or another one, first")
+            }
             _ => format!("{name} was the last primary: `start {name}`, or promote a standby first"),
         });
     }

@@ -1,11 +1,13 @@
 //! Commands for one node: its processes, replay and settings. The journal message for each says which other servers notice at once.
 
-use crate::model::basics::text::{singular_or_plural, plural};
 use crate::model::basics::text::is_setting_name;
+use crate::model::basics::text::{plural, singular_or_plural};
 use crate::model::commands::action::Action;
-use crate::model::commands::checks::{require_nodes, require_down, require_node, unknown_state_error, require_not_rejoining, require_running, require_up};
-use crate::model::commands::facts::{CommandFacts, ProcessEffect, NodeScope, PrimaryEffect, CommandScope};
-use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::checks::{
+    require_down, require_node, require_nodes, require_not_rejoining, require_running, require_up, unknown_state_error,
+};
+use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope, PrimaryEffect, ProcessEffect};
+use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
 use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Command, Origin};
 use crate::model::lab::journal::Tone;
@@ -111,16 +113,24 @@ impl C {
     pub(super) fn facts(&self) -> CommandFacts {
         let shows_on = NodeScope::TargetAndUpstream;
         match self {
-            Self::PowerAction(PowerAction::Kill | PowerAction::Stop, n) => CommandFacts { observed_on: shows_on, ..CommandFacts::of(ProcessEffect::Terminates, n) },
-            Self::PowerAction(PowerAction::Start | PowerAction::Restart, n) => {
-                CommandFacts { observed_on: shows_on, primary_effect: PrimaryEffect::Uncertain, ..CommandFacts::of(ProcessEffect::Starts, n) }
+            Self::PowerAction(PowerAction::Kill | PowerAction::Stop, n) => {
+                CommandFacts { observed_on: shows_on, ..CommandFacts::of(ProcessEffect::Terminates, n) }
             }
+            Self::PowerAction(PowerAction::Start | PowerAction::Restart, n) => CommandFacts {
+                observed_on: shows_on,
+                primary_effect: PrimaryEffect::Uncertain,
+                ..CommandFacts::of(ProcessEffect::Starts, n)
+            },
             Self::PowerAction(PowerAction::Freeze, n) => CommandFacts::of(ProcessEffect::Freezes, n),
-            Self::PowerAction(PowerAction::Thaw, n) => CommandFacts { observed_on: shows_on, ..CommandFacts::of(ProcessEffect::Thaws, n) },
-            Self::Raise(n) => CommandFacts { observed_on: shows_on, ..CommandFacts::of(ProcessEffect::Starts, n) },
-            Self::PauseReplay(n) | Self::ResumeReplay(n) => {
-                CommandFacts { validated_against: NodeScope::Named, observed_on: NodeScope::Named, ..CommandFacts::about(&[n]) }
+            Self::PowerAction(PowerAction::Thaw, n) => {
+                CommandFacts { observed_on: shows_on, ..CommandFacts::of(ProcessEffect::Thaws, n) }
             }
+            Self::Raise(n) => CommandFacts { observed_on: shows_on, ..CommandFacts::of(ProcessEffect::Starts, n) },
+            Self::PauseReplay(n) | Self::ResumeReplay(n) => CommandFacts {
+                validated_against: NodeScope::Named,
+                observed_on: NodeScope::Named,
+                ..CommandFacts::about(&[n])
+            },
             Self::Set { node, .. } => {
                 let reach = if node.is_none() { CommandScope::EachGroup } else { CommandScope::Group };
                 CommandFacts { configures: true, scope: reach, ..CommandFacts::about(&Vec::from_iter(node)) }
@@ -187,7 +197,9 @@ fn is_safe_line(file: ConfigFile, line: &str) -> bool {
     let plain = !line.chars().any(char::is_control) && !line.contains('#');
     plain
         && match file {
-            ConfigFile::Settings => assignment(line).is_some_and(|(name, value)| name != UPSTREAM || stays_in_lab(value)),
+            ConfigFile::Settings => {
+                assignment(line).is_some_and(|(name, value)| name != UPSTREAM || stays_in_lab(value))
+            }
             ConfigFile::Hba => {
                 let fields: Vec<&str> = line.split_whitespace().collect();
                 let known = fields.last().is_some_and(|method| METHODS.contains(method));
@@ -226,7 +238,9 @@ impl CommandHandler for C {
     fn validate(&self, model: Model) -> Admission {
         match self {
             Self::PowerAction(PowerAction::Kill, n) => require_up(model, n),
-            Self::PowerAction(PowerAction::Stop | PowerAction::Restart, n) | Self::Files(n) => require_running(model, n),
+            Self::PowerAction(PowerAction::Stop | PowerAction::Restart, n) | Self::Files(n) => {
+                require_running(model, n)
+            }
             Self::PowerAction(PowerAction::Start, n) => require_down(model, n),
             Self::PowerAction(PowerAction::Freeze, n) => validate_freeze(model, n),
             Self::PowerAction(PowerAction::Thaw, n) => validate_thaw(model, n),

@@ -25,7 +25,7 @@ pub struct Op {
     pub targets: Vec<NodeName>,
     /// Whether it is deferred: it waits for a sample newer than the last action.
     #[serde(rename = "put_off")]
-pub deferred: bool,
+    pub deferred: bool,
     /// The number of its group.
     pub group: usize,
     /// Whether the journal has said why it takes long.
@@ -34,7 +34,7 @@ pub deferred: bool,
     pub entry: Option<usize>,
     /// Whether a lesson is retrying its statement, because the last answer was not the expected one.
     #[serde(rename = "again")]
-pub is_retry: bool,
+    pub is_retry: bool,
 }
 
 /// A lab's small server answers within this time after its start, also where it recovers from a crash.
@@ -106,7 +106,8 @@ impl<'a> Model<'a> {
         let Some((_, why)) = node.unreachable.as_ref().filter(|_| node.runs()) else {
             return false;
         };
-        let recently = node.seen < Some(node.state_since) && self.shared.now.ms_since(node.state_since) < STARTUP_TIMEOUT_MS;
+        let recently =
+            node.seen < Some(node.state_since) && self.shared.now.ms_since(node.state_since) < STARTUP_TIMEOUT_MS;
         // One that was frozen gives no answer; one that starts refuses connections or closes them.
         (recently && !why.contains("no answer")) || self.pending_start_of(&node.name).is_some()
     }

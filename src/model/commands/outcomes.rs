@@ -1,13 +1,13 @@
 //! Completion of operations: updates the model and reports the result.
 
-use crate::model::basics::text::{singular_or_plural, plural};
+use crate::model::basics::text::{plural, singular_or_plural};
 use crate::model::commands::handler::{self, Completed};
 use crate::model::commands::operations::MAX_FINISHED_OPS;
 use crate::model::failover::{poll_standbys, promotion};
-use crate::model::lab::journal::{Tone, Actor};
-use crate::model::lab::messages::{Effect, OpOutput, OpOutcome};
+use crate::model::lab::journal::{Actor, Tone};
+use crate::model::lab::messages::{Effect, OpOutcome, OpOutput};
 use crate::model::lab::{initial_state, wording};
-use crate::model::{ExactStep, Model, ModelMut, NodeName, Op, OpId, LabStage};
+use crate::model::{ExactStep, LabStage, Model, ModelMut, NodeName, Op, OpId};
 
 /// Handles the end of an operation.
 pub fn complete(model: &mut ModelMut, id: OpId, outcome: OpOutcome) -> Vec<Effect> {

@@ -2,8 +2,8 @@
 
 use crate::model::basics::units::{self, TIMES, format_exact};
 use crate::model::commands::action::Action;
-use crate::model::commands::facts::{CommandFacts, NodeScope, CommandScope};
-use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
+use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
 use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Command, Origin, PowerAction};
 use crate::model::lab::journal::Tone;
@@ -106,9 +106,13 @@ impl CommandHandler for C {
 
     fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
         match self {
-            Self::Region(RegionAction::Cut, region) => model.shared.links.inject(model.shared.regions.crossing(region), LinkFaultKind::Cut),
+            Self::Region(RegionAction::Cut, region) => {
+                model.shared.links.inject(model.shared.regions.crossing(region), LinkFaultKind::Cut)
+            }
             Self::Region(RegionAction::Heal, region) => model.shared.links.heal(&model.shared.regions.crossing(region)),
-            Self::Region(RegionAction::Down | RegionAction::Up, region) => return Err(format!("{region} has no server")),
+            Self::Region(RegionAction::Down | RegionAction::Up, region) => {
+                return Err(format!("{region} has no server"));
+            }
             Self::Distance { between, round_trip_us } => {
                 model.shared.regions.set_distance(between, *round_trip_us);
                 return Ok(Started::Work(Action::SetRegions(model.shared.regions.clone())));
@@ -119,7 +123,9 @@ impl CommandHandler for C {
 
     fn describe(&self, _: Model, _: &Completed<'_>) -> (Tone, String) {
         match self {
-            Self::Region(RegionAction::Heal, region) => (Tone::Good, format!("{region} reaches all other regions again")),
+            Self::Region(RegionAction::Heal, region) => {
+                (Tone::Good, format!("{region} reaches all other regions again"))
+            }
             Self::Region(_, region) => {
                 (Tone::Warn, format!("{region} is cut off from all other regions. No server gets an error"))
             }

@@ -5,7 +5,7 @@ use crate::model::commands::action::Action;
 use crate::model::commands::admit::{admit_now, awaits_sample};
 use crate::model::commands::handler::{self, Admission, Started};
 use crate::model::commands::{Command, NodeCommand, Origin, PowerAction};
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
 use crate::model::lessons::script::Script;
 use crate::model::network::links::Links;
@@ -187,8 +187,10 @@ fn report_orphans(model: &mut ModelMut) {
             && model.node(name).is_some_and(|n| n.is_down() && !model.restarts_as_standby(name))
     };
     let is_rejoining = |name: &NodeName| model.view().pending_start_of(name).is_some();
-    let orphans =
-        model.nodes.iter().filter(|n| n.answers() && !is_rejoining(&n.name) && n.upstream.as_ref().is_some_and(is_lost));
+    let orphans = model
+        .nodes
+        .iter()
+        .filter(|n| n.answers() && !is_rejoining(&n.name) && n.upstream.as_ref().is_some_and(is_lost));
     let texts: Vec<String> = orphans
         .filter_map(|n| {
             Some(format!("{0} still follows {1}, which is down: `follow {0} {primary}`", n.name, n.upstream.as_ref()?))

@@ -6,9 +6,9 @@ use crate::model::commands::Origin;
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::require_primary;
 use crate::model::commands::facts::CommandFacts;
-use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
 use crate::model::commands::syntax::spellings;
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::network::links::LinkEnd;
 use crate::model::replication::sync_rule::SyncRule;
@@ -131,7 +131,8 @@ fn rule_applied(model: &mut ModelMut, names: &str) {
 /// The server answers the clients whose waits were cancelled, but a cut link blocks the answer.
 fn describe_cancel(model: Model, waits: u64) -> String {
     let server = model.serving();
-    let cut = server.is_some_and(|s| model.shared.links.direction_faults(&LinkEnd::Node(s.clone()), &LinkEnd::Client).cut);
+    let cut =
+        server.is_some_and(|s| model.shared.links.direction_faults(&LinkEnd::Node(s.clone()), &LinkEnd::Client).cut);
     let but = match (cut, waits) {
         (false, _) => "",
         (true, 1) => ", which the cut keeps from the client",

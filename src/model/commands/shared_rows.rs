@@ -4,15 +4,15 @@ use crate::model::commands::Origin;
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::require_idle_subscriptions;
 use crate::model::commands::facts::{CommandFacts, CommandScope};
-use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
-use crate::model::commands::syntax::spellings;
+use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
 use crate::model::commands::subscriptions::subscribed_primaries;
+use crate::model::commands::syntax::spellings;
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::GroupName;
 use crate::model::primaries::shared_rows::{
-    ConflictKind, ConflictOutcome, DiffResult, OtherRowDifference, ReplicationPair, ConflictPolicy,
+    ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult, OtherRowDifference, ReplicationPair,
 };
 use crate::model::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
 use crate::model::{Model, ModelMut};
@@ -82,7 +82,13 @@ impl C {
     pub(super) fn facts(&self) -> CommandFacts {
         let read_only = matches!(self, Self::Diff { .. });
         let needs_confirmation = matches!(self, Self::Resolve { .. });
-        CommandFacts { scope: CommandScope::Lab, read_only, needs_confirmation, uses_subscriptions: true, ..CommandFacts::default() }
+        CommandFacts {
+            scope: CommandScope::Lab,
+            read_only,
+            needs_confirmation,
+            uses_subscriptions: true,
+            ..CommandFacts::default()
+        }
     }
 }
 
@@ -99,9 +105,9 @@ impl CommandHandler for C {
         let leads_out = |s: &SubscriptionStatus| [a, b].contains(&&s.from) && ![a, b].contains(&&s.to);
         let is_cut = model.is_cut(&there.publisher, &there.subscriber);
         match self {
-            Self::Rehearse(_) if model.shared.subscription_status.iter().any(leads_out) => {
-                Err(format!("other groups subscribe to {a} and {b}, and would be blocked: detach them with `leave` first"))
-            }
+            Self::Rehearse(_) if model.shared.subscription_status.iter().any(leads_out) => Err(format!(
+                "other groups subscribe to {a} and {b}, and would be blocked: detach them with `leave` first"
+            )),
             Self::Resolve { .. } if is_cut => Err(format!("the link between {a} and {b} is cut: `heal` first")),
             Self::Diff { .. } | Self::Resolve { .. } => Ok(()),
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) if is_cut => Err(format!(
@@ -138,7 +144,11 @@ impl CommandHandler for C {
             Self::Conflict(clash, _) => Action::Conflict(*clash, pair),
             Self::Diff { table, .. } => Action::Diff(pair, table.clone()),
             Self::Contend(_) => Action::Contend(pair),
-            Self::Rehearse(_) => Action::Rehearse { nodes: subscribed_primaries(model.view()), pair, policy: model.shared.conflict_policy },
+            Self::Rehearse(_) => Action::Rehearse {
+                nodes: subscribed_primaries(model.view()),
+                pair,
+                policy: model.shared.conflict_policy,
+            },
             Self::Resolve { keep, table, .. } => Action::Resolve {
                 pair,
                 keep: usize::from(keep == b),

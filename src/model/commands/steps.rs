@@ -38,7 +38,7 @@ pub enum ExactStep {
     Note(String),
     /// The equivalent on real servers, where the lab uses a different method.
     #[serde(rename = "Elsewhere")]
-RealWorld(String),
+    RealWorld(String),
 }
 
 impl fmt::Display for ExactStep {

@@ -2,9 +2,9 @@
 
 use crate::model::commands::Origin;
 use crate::model::commands::action::Action;
-use crate::model::commands::checks::{require_primary, require_stable_topology, require_idle_subscriptions};
-use crate::model::commands::facts::{CommandFacts, NodeScope, CommandScope};
-use crate::model::commands::handler::{Admission, Started, Completed, CommandHandler};
+use crate::model::commands::checks::{require_idle_subscriptions, require_primary, require_stable_topology};
+use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
+use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
 use crate::model::commands::syntax::spellings;
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, OpOutput};
@@ -52,13 +52,20 @@ spellings! {
 impl C {
     pub(super) fn facts(&self) -> CommandFacts {
         match self {
-            Self::Reconnect => CommandFacts { validated_against: NodeScope::AllNodes, uses_subscriptions: true, ..CommandFacts::default() },
+            Self::Reconnect => CommandFacts {
+                validated_against: NodeScope::AllNodes,
+                uses_subscriptions: true,
+                ..CommandFacts::default()
+            },
             Self::ConflictPolicy(_) | Self::Join { .. } | Self::Ddl(_) | Self::DisableOnError(_) => {
                 CommandFacts { scope: CommandScope::Lab, uses_subscriptions: true, ..CommandFacts::default() }
             }
-            Self::Leave(_) | Self::Skip { .. } => {
-                CommandFacts { scope: CommandScope::Lab, needs_confirmation: true, uses_subscriptions: true, ..CommandFacts::default() }
-            }
+            Self::Leave(_) | Self::Skip { .. } => CommandFacts {
+                scope: CommandScope::Lab,
+                needs_confirmation: true,
+                uses_subscriptions: true,
+                ..CommandFacts::default()
+            },
         }
     }
 }
@@ -71,7 +78,9 @@ impl CommandHandler for C {
             Self::Skip { from, to } => blocked_subscription(model, from, to).map(drop),
             Self::Join { .. } => self.validate_join(model),
             Self::Leave(_) => self.subscriptions_to_change(model).map(drop),
-            Self::ConflictPolicy(_) | Self::Ddl(_) | Self::DisableOnError(_) if model.shared.subscription_status.is_empty() => {
+            Self::ConflictPolicy(_) | Self::Ddl(_) | Self::DisableOnError(_)
+                if model.shared.subscription_status.is_empty() =>
+            {
                 Err("no groups share rows here; `replab up --masters 2` opens a lab with two that do".to_owned())
             }
             Self::Ddl(_) => require_all_receiving(model),
@@ -88,9 +97,7 @@ impl CommandHandler for C {
                 "What the others write from then on never reaches {group}, and what {group} writes never reaches them."
             ),
             Self::Skip { from, to } => {
-                format!(
-                    "{to} skips a whole transaction of {from}: whatever else it changed is missing on {to} too."
-                )
+                format!("{to} skips a whole transaction of {from}: whatever else it changed is missing on {to} too.")
             }
         }
     }
@@ -101,7 +108,9 @@ impl CommandHandler for C {
                 let node = model.primary.clone().ok_or("there is no primary")?;
                 Action::Reconnect { node, placed: model.view().resolved_subscriptions() }
             }
-            Self::Join { .. } => Action::Join(self.subscriptions_to_change(model.view())?, model.shared.conflict_policy),
+            Self::Join { .. } => {
+                Action::Join(self.subscriptions_to_change(model.view())?, model.shared.conflict_policy)
+            }
             Self::Leave(_) => Action::Leave(self.subscriptions_to_change(model.view())?),
             Self::DisableOnError(on) => Action::DisableOnError(all_subscriptions(model.view())?, *on),
             Self::Ddl(text) => Action::Ddl {
@@ -110,7 +119,9 @@ impl CommandHandler for C {
                 placed: all_subscriptions(model.view())?,
                 lesson: origin == Origin::Script,
             },
-            Self::ConflictPolicy(policy) => Action::SetConflictPolicy { nodes: subscribed_primaries(model.view()), policy: *policy },
+            Self::ConflictPolicy(policy) => {
+                Action::SetConflictPolicy { nodes: subscribed_primaries(model.view()), policy: *policy }
+            }
             Self::Skip { from, to } => {
                 let (status, end) = blocked_subscription(model.view(), from, to)?;
                 Action::Skip { subscription: status.name(), node: status.subscriber.clone(), end }
@@ -147,7 +158,9 @@ impl CommandHandler for C {
 
     fn describe(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         match (self, ended.outcome) {
-            (Self::Reconnect, OpOutput::Reconnected { new_slots, missed, .. }) => describe_reconnect(model, new_slots, missed),
+            (Self::Reconnect, OpOutput::Reconnected { new_slots, missed, .. }) => {
+                describe_reconnect(model, new_slots, missed)
+            }
             (Self::Skip { from, to }, _) => {
                 let text = format!(
                     "{to} skips that transaction of {from}. `diff {from} {to}` compares the shared items, `verify` the writer's rows"
@@ -168,7 +181,9 @@ impl CommandHandler for C {
             (Self::Leave(group), _) => {
                 (Tone::Warn, format!("{group} sends nothing to others any more, and gets nothing from them"))
             }
-            (Self::ConflictPolicy(policy), _) => (Tone::Good, describe_policy(*policy, subscribed_primaries(model).len()).to_owned()),
+            (Self::ConflictPolicy(policy), _) => {
+                (Tone::Good, describe_policy(*policy, subscribed_primaries(model).len()).to_owned())
+            }
             (Self::DisableOnError(true), _) => {
                 let text = "PostgreSQL now disables a subscription that can't apply a change. `resolve` or `skip` enables it again";
                 (Tone::Plain, text.to_owned())
@@ -299,7 +314,11 @@ impl Model<'_> {
 }
 
 /// The subscription that can't apply a change, and where the transaction with that change ends.
-fn blocked_subscription<'a>(model: Model<'a>, from: &GroupName, to: &GroupName) -> Result<(&'a SubscriptionStatus, Lsn), String> {
+fn blocked_subscription<'a>(
+    model: Model<'a>,
+    from: &GroupName,
+    to: &GroupName,
+) -> Result<(&'a SubscriptionStatus, Lsn), String> {
     let status = model.shared.subscription_status.iter().find(|status| status.from == *from && status.to == *to);
     let status = status.ok_or_else(|| format!("{to} does not subscribe to {from}"))?;
     match (status.state, status.stuck_at) {

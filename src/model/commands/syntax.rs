@@ -42,7 +42,7 @@ macro_rules! spellings {
             usage: $usage,
             help: $help,
             parse: |text| None$(.or_else(|| {
-                let words = $crate::model::commands::syntax::Words(text);
+                let words = $crate::model::commands::syntax::ArgCursor(text);
                 $(spellings!(read words $part);)*
                 let is_read = words.0.is_empty() $(&& $limit)?;
                 is_read.then(|| $family::$variant $(($($fields)*))? $({$($named)*})?)

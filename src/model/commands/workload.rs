@@ -6,12 +6,12 @@ use crate::model::basics::terms::CommitLevel;
 use crate::model::basics::text::{plural, size};
 use crate::model::commands::checks::require_nodes;
 use crate::model::commands::facts::CommandFacts;
-use crate::model::commands::handler::{Admission, Started, CommandHandler};
+use crate::model::commands::handler::{Admission, CommandHandler, Started};
 use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Origin, region};
 use crate::model::lab::messages::Effect;
 use crate::model::primaries::row_changes::WriteMix;
-use crate::model::work::readers::{ReaderPlan, ReadRoute};
+use crate::model::work::readers::{ReadRoute, ReaderPlan};
 use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// How fast the clients try to write.
@@ -71,7 +71,8 @@ spellings! {
 
 impl C {
     pub(super) fn facts(&self) -> CommandFacts {
-        let (Self::Target(Some(node)) | Self::Readers(Some(ReaderPlan { route: ReadRoute::Node(node), .. }))) = self else {
+        let (Self::Target(Some(node)) | Self::Readers(Some(ReaderPlan { route: ReadRoute::Node(node), .. }))) = self
+        else {
             return CommandFacts::default();
         };
         CommandFacts::about(&[node])
@@ -102,7 +103,9 @@ impl CommandHandler for C {
                 model.readers.set_plan(plan.clone());
                 return Ok(Started::Immediate(describe_command(model.view(), self), Vec::new()));
             }
-            Self::Write(n) => return Ok(Started::Immediate(describe_command(model.view(), self), vec![Effect::Burst(*n)])),
+            Self::Write(n) => {
+                return Ok(Started::Immediate(describe_command(model.view(), self), vec![Effect::Burst(*n)]));
+            }
             Self::Target(node) => {
                 model.group.writer.follows = node.is_none();
                 plan.target = node.clone().or_else(|| model.group.primary.clone());

@@ -3,11 +3,11 @@
 
 use crate::model::basics::text::plural;
 use crate::model::commands::Rate;
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, WriterPlan};
 use crate::model::nodes::topology::GroupName;
 use crate::model::work::client_limit;
-use crate::model::{GuestClients, Lab, Model, ModelMut, Node, LabStage};
+use crate::model::{GuestClients, Lab, LabStage, Model, ModelMut, Node};
 
 /// A server that is back sooner was only restarted.
 const FAILOVER_DELAY_MS: u64 = 1_000;
@@ -50,8 +50,12 @@ fn redirect_clients(group: &mut ModelMut, to: Option<GroupName>) {
     }
     let clients = plural(group.writer.plan.clients.into(), "client");
     let (tone, text) = match &to {
-        Some(host) => (Tone::Warn, format!("this group has no running server. The writes of {clients} now go to {host}")),
-        None if takes_writes(group.view()) => (Tone::Good, format!("the primary accepts the writes of {clients} again")),
+        Some(host) => {
+            (Tone::Warn, format!("this group has no running server. The writes of {clients} now go to {host}"))
+        }
+        None if takes_writes(group.view()) => {
+            (Tone::Good, format!("the primary accepts the writes of {clients} again"))
+        }
         None => (Tone::Warn, format!("no group accepts the writes of {clients} now")),
     };
     group.log(Actor::Lab, tone, text);

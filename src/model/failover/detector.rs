@@ -104,10 +104,10 @@ struct ProbeState {
     wal: Lsn,
     /// When a standby last got new WAL, or was caught up.
     #[serde(rename = "fed")]
-caught_up_at: Option<Stamp>,
+    caught_up_at: Option<Stamp>,
     /// Whether it lacked WAL at the last probe.
     #[serde(rename = "starves")]
-is_lagging: bool,
+    is_lagging: bool,
     /// Whether it had no free connection at the last probe.
     full: bool,
 }
@@ -118,7 +118,7 @@ pub struct Detector {
     pub auto: Option<AutoFailover>,
     views: BTreeMap<NodeName, ProbeState>,
     #[serde(rename = "asked")]
-evaluated_at: Stamp,
+    evaluated_at: Stamp,
 }
 
 impl Detector {
@@ -206,13 +206,19 @@ impl Detector {
     }
 
     /// Milliseconds until the primary counts as dead, and why it will, once it (or each of its standbys) has missed some probes.
-    pub fn time_to_detection(&self, now: Stamp, primary: &NodeName, standbys: &[NodeName]) -> Option<(FailoverCause, u64)> {
+    pub fn time_to_detection(
+        &self,
+        now: Stamp,
+        primary: &NodeName,
+        standbys: &[NodeName],
+    ) -> Option<(FailoverCause, u64)> {
         let auto = self.auto.as_ref()?;
         let grace_ms = 3 * auto.probe_ms().max(50);
         let good = self.last_good(primary)?;
         let silent_ms = |since: Option<Stamp>| since.map(|at| now.ms_since(at)).filter(|ms| *ms > grace_ms);
         let left = |(cause, since)| Some((cause, auto.timeout_ms.saturating_sub(silent_ms(since)?)));
-        let causes = [(FailoverCause::Silent, Some(good)), (FailoverCause::CutOff, self.all_stalled_since(now, standbys))];
+        let causes =
+            [(FailoverCause::Silent, Some(good)), (FailoverCause::CutOff, self.all_stalled_since(now, standbys))];
         causes.into_iter().filter_map(left).min_by_key(|(_, ms)| *ms)
     }
 }
@@ -315,7 +321,12 @@ mod tests {
             for (node, wal, role) in
                 [("p", u64::MAX, Role::Primary), ("s1", 1, Role::Standby), ("s2", s2, Role::Standby)]
             {
-                detector.record_probe(now, &name(node), &Probe::Answered { role, wal: Lsn(wal), streams: true }, Some(&p));
+                detector.record_probe(
+                    now,
+                    &name(node),
+                    &Probe::Answered { role, wal: Lsn(wal), streams: true },
+                    Some(&p),
+                );
             }
             detector.evaluate(now, &p, &standbys)
         };

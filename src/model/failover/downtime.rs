@@ -38,7 +38,8 @@ fn primary_cut_off(model: Model) -> (bool, bool) {
         return (false, false);
     };
     let here = LinkEnd::from(primary.clone());
-    let broken = |end: &LinkEnd| model.shared.links.both_directions(&here, end).iter().any(|lane| lane.cut || lane.refuse);
+    let broken =
+        |end: &LinkEnd| model.shared.links.both_directions(&here, end).iter().any(|lane| lane.cut || lane.refuse);
     let standbys = model.witnesses(primary);
     let all = !standbys.is_empty() && standbys.into_iter().all(|n| broken(&LinkEnd::from(n)));
     (broken(&LinkEnd::Client), all)

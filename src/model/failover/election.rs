@@ -151,7 +151,9 @@ mod tests {
         match choice {
             ElectionResult::Elected { node, loss_risk: None } => node.to_string(),
             ElectionResult::Elected { node, loss_risk: Some(why) } => format!("{node}, but {why}"),
-            ElectionResult::Wait { have, need, missing_standbys } => format!("{have} of {need}, waits for {}", missing_standbys.join(" ")),
+            ElectionResult::Wait { have, need, missing_standbys } => {
+                format!("{have} of {need}, waits for {}", missing_standbys.join(" "))
+            }
             ElectionResult::NoStandby => "nobody".to_owned(),
         }
     }

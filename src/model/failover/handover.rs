@@ -20,7 +20,7 @@ pub struct Timeline {
     pub at: Stamp,
     /// Index in `Group::timelines` of the one it forked off, as two may have one number; None if unknown.
     #[serde(rename = "off")]
-pub parent_index: Option<usize>,
+    pub parent_index: Option<usize>,
 }
 
 /// Why another node became the primary.
@@ -38,14 +38,14 @@ pub enum HandoverKind {
 pub enum PollPurpose {
     /// To see whether enough standbys answer: the old primary may still run and write, and is fenced before one is elected.
     #[serde(rename = "Counts")]
-Quorum,
+    Quorum,
     /// To elect: the old primary has ended, or isn't to be fenced.
     #[default]
     #[serde(rename = "Decides")]
-Elect,
+    Elect,
     /// To elect, once the old primary is fenced, which may still run.
     #[serde(rename = "Fences")]
-FenceAndElect,
+    FenceAndElect,
 }
 
 /// One failover or switchover, in progress or finished.
@@ -58,7 +58,7 @@ pub struct Handover {
     pub new: Option<NodeName>,
     /// When it began: the fault, or the moment the primary was asked to stop.
     #[serde(rename = "began")]
-pub started_at: Stamp,
+    pub started_at: Stamp,
     /// Whether `began` is the moment of the fault; else the primary was last seen healthy then.
     pub exact: bool,
     /// When the fault was detected; for a switchover, when the old primary was down.
@@ -85,10 +85,10 @@ pub started_at: Stamp,
     pub failed: Option<String>,
     /// Whether that was because the old primary recovered, or another was promoted manually.
     #[serde(rename = "called_off")]
-pub cancelled: bool,
+    pub cancelled: bool,
     /// Why the new primary may lack writes under a durability guarantee, if so.
     #[serde(rename = "doubt")]
-pub loss_risk: Option<String>,
+    pub loss_risk: Option<String>,
 }
 
 /// The phases in milliseconds, each from the end of the one before; None if not reached.
@@ -141,7 +141,8 @@ impl Handover {
         let split = self.phase_times();
         let (old, new) = (self.old.as_ref().map_or("no node", NodeName::as_str), self.new.as_ref()?);
         let parts = [split.detection_ms, split.election_ms, split.promotion_ms];
-        let parts = self.phase_names().into_iter().zip(parts).filter_map(|(name, ms)| Some(format!("{name} {:.0}", ms?)));
+        let parts =
+            self.phase_names().into_iter().zip(parts).filter_map(|(name, ms)| Some(format!("{name} {:.0}", ms?)));
         let from = match (self.kind, self.exact) {
             (HandoverKind::Switchover, _) => "from the request",
             (_, true) => "from the fault",

@@ -1,7 +1,7 @@
 //! Late standbys: those that were unreachable during a handover are repointed to the new primary as soon as they answer.
 
-use crate::model::commands::{Command, ProcessEffect, MemberCommand, PrimaryEffect};
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::commands::{Command, MemberCommand, PrimaryEffect, ProcessEffect};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// Remembers and reports standbys that still follow the old primary. `missed`: those that couldn't be repointed or didn't follow in time, and why.
@@ -49,7 +49,9 @@ pub fn repoint_returned(model: &mut ModelMut) -> Vec<Command> {
 
 /// Whether it has answered since it restarted: right after its start the last good sample is older. One being started or thawed is left alone.
 fn is_back(model: Model, node: &Node) -> bool {
-    let coming = |c: &Command| [Some(ProcessEffect::Starts), Some(ProcessEffect::Thaws)].contains(&c.facts().effect_on(&node.name));
+    let coming = |c: &Command| {
+        [Some(ProcessEffect::Starts), Some(ProcessEffect::Thaws)].contains(&c.facts().effect_on(&node.name))
+    };
     let busy = model.active_commands().any(coming);
     node.answers() && !busy && node.sample_started_at().is_some_and(|began| began >= node.state_since)
 }
@@ -57,5 +59,6 @@ fn is_back(model: Model, node: &Node) -> bool {
 /// A command that only starts a node leaves the primary where it is.
 fn moves_primary(command: &Command) -> bool {
     let facts = command.facts();
-    facts.primary_effect != PrimaryEffect::Unchanged && !facts.process_effect.is_some_and(|(fate, _)| fate == ProcessEffect::Starts)
+    facts.primary_effect != PrimaryEffect::Unchanged
+        && !facts.process_effect.is_some_and(|(fate, _)| fate == ProcessEffect::Starts)
 }

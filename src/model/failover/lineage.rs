@@ -80,7 +80,9 @@ impl HistoryPair {
         let twin = |history_entry: &HistoryEntry| self.source.iter().find(|s| s.id == history_entry.id);
         let (own, other) = own.rev().find_map(|history_entry| Some((history_entry, twin(history_entry)?)))?;
         // One node may have begun both.
-        let later = |history_entry: &HistoryEntry, than: &HistoryEntry| if history_entry.by == than.by && history_entry.index > than.index { " begun later" } else { "" };
+        let later = |history_entry: &HistoryEntry, than: &HistoryEntry| {
+            if history_entry.by == than.by && history_entry.index > than.index { " begun later" } else { "" }
+        };
         Some(format!("{own}{} and {other}{} are two histories with one number", later(own, other), later(other, own)))
     }
 
@@ -91,7 +93,9 @@ impl HistoryPair {
     /// "timeline 2 of s1", or "timeline 2" if neither history has it.
     pub fn describe_timeline(&self, timeline: u32) -> String {
         let eras = self.node.iter().chain(&self.source);
-        eras.rev().find(|history_entry| history_entry.id == timeline).map_or_else(|| format!("timeline {timeline}"), ToString::to_string)
+        eras.rev()
+            .find(|history_entry| history_entry.id == timeline)
+            .map_or_else(|| format!("timeline {timeline}"), ToString::to_string)
     }
 }
 
@@ -132,7 +136,12 @@ impl Group {
     fn followed_history(&self, node: &Node) -> Option<Vec<HistoryEntry>> {
         let (own, theirs) = (self.history_of(node), self.history_of(self.upstream_of(node)?));
         let more = theirs.strip_prefix(&own[..]).filter(|_| !own.is_empty())?;
-        Some(own.iter().chain(more.iter().take_while(|history_entry| !self.is_number_shared(history_entry.id))).cloned().collect())
+        Some(
+            own.iter()
+                .chain(more.iter().take_while(|history_entry| !self.is_number_shared(history_entry.id)))
+                .cloned()
+                .collect(),
+        )
     }
 
     fn is_number_shared(&self, timeline: u32) -> bool {
@@ -227,10 +236,10 @@ worded! {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rejoined {
     #[serde(rename = "road")]
-pub method: RejoinedBy,
+    pub method: RejoinedBy,
     /// Why a quicker method wasn't used, if one was tried.
     #[serde(rename = "detour")]
-pub fallback_reason: Option<String>,
+    pub fallback_reason: Option<String>,
     /// The node it follows.
     pub source: NodeName,
     /// Where the histories diverged, if they did.
@@ -251,7 +260,13 @@ mod tests {
 
     /// p began timeline 1; s1 and s2 each a timeline 2, off the same one; s2 a timeline 3; s3 a 4 off that of s1.
     fn history_entries() -> [HistoryEntry; 5] {
-        [history_entry(0, 1, "p", 0), history_entry(1, 2, "s1", 90), history_entry(2, 2, "s2", 90), history_entry(3, 3, "s2", 200), history_entry(4, 4, "s3", 300)]
+        [
+            history_entry(0, 1, "p", 0),
+            history_entry(1, 2, "s1", 90),
+            history_entry(2, 2, "s2", 90),
+            history_entry(3, 3, "s2", 200),
+            history_entry(4, 4, "s3", 300),
+        ]
     }
 
     fn pair(node: &[usize], source: &[usize]) -> HistoryPair {
@@ -295,11 +310,17 @@ mod tests {
     /// Killed right after it had followed its upstream to another timeline, before the next sample.
     #[test]
     fn history_is_inferred_from_upstream_without_a_sample() {
-        let led =
-            |node: &[usize], source: &[usize], by: &[usize]| HistoryPair { via_upstream: pair(by, &[]).node, ..pair(node, source) };
+        let led = |node: &[usize], source: &[usize], by: &[usize]| HistoryPair {
+            via_upstream: pair(by, &[]).node,
+            ..pair(node, source)
+        };
         assert_eq!(led(&[0], &[0, 2], &[0, 2]).divergence(2, 2), Ok(Divergence::Identical));
         assert_eq!(led(&[0], &[0, 2, 3], &[0, 2, 3]).divergence(2, 3), Ok(Divergence::SourceSwitched(Some(Lsn(200)))));
-        assert_eq!(led(&[0], &[0, 2], &[0, 2]).divergence(1, 2), Ok(Divergence::SourceSwitched(Some(Lsn(90)))), "it had not moved");
+        assert_eq!(
+            led(&[0], &[0, 2], &[0, 2]).divergence(1, 2),
+            Ok(Divergence::SourceSwitched(Some(Lsn(90)))),
+            "it had not moved"
+        );
         assert!(led(&[0], &[0, 2], &[0, 1]).divergence(2, 2).is_err(), "it followed the other timeline 2");
         assert!(led(&[0], &[0, 2], &[0]).divergence(2, 2).is_err(), "no upstream was on that timeline");
     }

@@ -5,10 +5,10 @@ use crate::model::basics::text::{joined, singular_or_plural};
 use crate::model::commands::action::Action;
 use crate::model::commands::{Command, HandoverCommand, Origin, PowerAction};
 use crate::model::failover::detector::{AutoFailover, FailoverCause, Probe};
-use crate::model::failover::election::{PollAnswer, ElectionResult, Election, too_few_answered};
+use crate::model::failover::election::{Election, ElectionResult, PollAnswer, too_few_answered};
 use crate::model::failover::handover::{Handover, HandoverKind, PollPurpose};
 use crate::model::failover::promotion::prepare_writer;
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
 use crate::model::nodes::sample::NodeState;
 use crate::model::replication::sync_rule::SyncRule;
@@ -52,7 +52,8 @@ pub fn watch_primary(model: &mut ModelMut) -> Vec<Effect> {
     }
     let witnesses = model.witnesses(&primary);
     let Some(cause) = model.detector.evaluate(now, &primary, &witnesses) else { return Vec::new() };
-    let failed = |h: &Handover| h.failed.is_some() && !h.cancelled && h.kind != HandoverKind::Failover(FailoverCause::Ordered);
+    let failed =
+        |h: &Handover| h.failed.is_some() && !h.cancelled && h.kind != HandoverKind::Failover(FailoverCause::Ordered);
     let too_soon = |h: &Handover| failed(h) && now.ms_since(h.detected_or_started_at()) < RETRY_DELAY_MS;
     if busy || model.handovers.last().is_some_and(too_soon) || !model.nodes.iter().any(Node::is_standby) {
         return Vec::new();
@@ -95,7 +96,12 @@ fn start_failover(model: &mut ModelMut, id: OpId, cause: FailoverCause, last_hea
 pub fn poll_action(model: Model, after_ms: u64) -> Action {
     let fence = after_ms == 0 && wants_fencing(model) && has_ended(model, after_ms);
     let counts = purpose(model, after_ms) == PollPurpose::Quorum;
-    Action::PollStandbys { standbys: candidates(model), fence: model.primary.clone().filter(|_| fence), after_ms, counts }
+    Action::PollStandbys {
+        standbys: candidates(model),
+        fence: model.primary.clone().filter(|_| fence),
+        after_ms,
+        counts,
+    }
 }
 
 /// What a poll that begins now is for.
@@ -225,7 +231,10 @@ pub fn on_poll_result(
         }
         ElectionResult::Wait { have, need, missing_standbys: whom } => {
             let (so_far, are) = (too_few_answered(have, need), singular_or_plural(whom.len() as u64, "is", "are"));
-            Err(format!("{cost}{so_far}. {} {are} missing. `failover allow-loss` continues without them", whom.join(" and ")))
+            Err(format!(
+                "{cost}{so_far}. {} {are} missing. `failover allow-loss` continues without them",
+                whom.join(" and ")
+            ))
         }
         ElectionResult::Elected { node, .. } if let Some(why) = model.stopped_by(&node) => Err(format!(
             "{cost}{node} has the most WAL, but PostgreSQL can't promote it: it has stopped replaying ({why}). `raise {node}`, \
@@ -236,7 +245,12 @@ pub fn on_poll_result(
         }
         ElectionResult::Elected { node, loss_risk } => {
             let tone = if loss_risk.is_some() { Tone::Warn } else { Tone::Plain };
-            model.log_with_steps(Actor::Lab, tone, describe_election(model.view(), answers, &node, loss_risk.as_deref()), steps);
+            model.log_with_steps(
+                Actor::Lab,
+                tone,
+                describe_election(model.view(), answers, &node, loss_risk.as_deref()),
+                steps,
+            );
             Ok(take_over(model, id, node, loss_risk))
         }
     }

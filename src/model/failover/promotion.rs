@@ -2,8 +2,8 @@
 
 use crate::model::failover::handover::{Handover, Timeline};
 use crate::model::failover::late_standbys;
-use crate::model::lab::journal::{Tone, Actor};
-use crate::model::lab::messages::{Effect, Milestone, HandoverResult, WriterPlan};
+use crate::model::lab::journal::{Actor, Tone};
+use crate::model::lab::messages::{Effect, HandoverResult, Milestone, WriterPlan};
 use crate::model::nodes::sample::Role;
 use crate::model::{Group, Lsn, Model, ModelMut, NodeName, OpId};
 

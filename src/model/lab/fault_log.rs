@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::WalStatus;
-use crate::model::{Fault, Model, ModelMut, NodeName, LabStage, Stamp};
+use crate::model::{Fault, LabStage, Model, ModelMut, NodeName, Stamp};
 
 /// Spans kept; a chaos run has hundreds.
 const MAX_SPANS: usize = 10_000;

@@ -1,6 +1,6 @@
 //! The faults of a group now: of its nodes, of its links, and a second primary.
 
-use crate::model::network::links::{LinkEnd, LinkFaultKind, LinkFault};
+use crate::model::network::links::{LinkEnd, LinkFault, LinkFaultKind};
 use crate::model::nodes::sample::NodeState;
 use crate::model::nodes::standby_settings::PauseReason;
 use crate::model::nodes::topology::RegionName;
@@ -55,7 +55,8 @@ impl Model<'_> {
             return Vec::new();
         }
         let regions = self.shared.regions.cut_off(&self.shared.links);
-        let by_region = |a: &LinkEnd, b: &LinkEnd| regions.iter().any(|(_, all)| all.iter().any(|(c, d)| (a, b) == (c, d)));
+        let by_region =
+            |a: &LinkEnd, b: &LinkEnd| regions.iter().any(|(_, all)| all.iter().any(|(c, d)| (a, b) == (c, d)));
         let mut isolated = self.shared.links.isolated(self.linked().into_iter());
         if !regions.is_empty() {
             isolated.clear();

@@ -6,10 +6,10 @@ use std::ops::{Deref, DerefMut, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
 use crate::model::lessons::condition::{Condition, Metric, QuantityValue};
-use crate::model::lessons::script::{StepProgress, Script, Step};
+use crate::model::lessons::script::{Script, Step, StepProgress};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::GroupName;
 use crate::model::{Group, NodeName, Shared, Stamp};
@@ -199,7 +199,10 @@ impl Lab {
     }
 
     /// The same on each group in turn.
-    pub(in crate::model) fn for_each_group(&mut self, mut apply: impl FnMut(&mut ModelMut) -> Vec<Effect>) -> Vec<Effect> {
+    pub(in crate::model) fn for_each_group(
+        &mut self,
+        mut apply: impl FnMut(&mut ModelMut) -> Vec<Effect>,
+    ) -> Vec<Effect> {
         (0..self.count()).flat_map(|group| self.with_group(group, &mut apply)).collect()
     }
 }

@@ -4,8 +4,8 @@ use crate::model::commands::Origin;
 use crate::model::commands::action::Action;
 use crate::model::failover::detector::Detector;
 use crate::model::failover::handover::Timeline;
-use crate::model::lab::journal::{Tone, Actor};
-use crate::model::lab::messages::{Effect, OpOutput, LabConfig};
+use crate::model::lab::journal::{Actor, Tone};
+use crate::model::lab::messages::{Effect, LabConfig, OpOutput};
 use crate::model::network::links::Links;
 use crate::model::network::regions::Regions;
 use crate::model::nodes::sample::NodeState;
@@ -14,7 +14,7 @@ use crate::model::primaries::shared_rows::ConflictPolicy;
 use crate::model::work::client_log::ClientLog;
 use crate::model::work::durability_guarantee::RuleCoverage;
 use crate::model::work::ledger::Ledger;
-use crate::model::{Lab, ModelMut, Node, LabStage, Writer};
+use crate::model::{Lab, LabStage, ModelMut, Node, Writer};
 
 /// Sets up the groups and starts bring-up.
 pub fn open(lab: &mut Lab, opening: LabConfig) -> Vec<Effect> {
@@ -117,7 +117,8 @@ pub fn go_live(model: &mut ModelMut, happened: &OpOutput) -> Vec<Effect> {
         (node.phase, node.history) = (None, Some(0));
     }
     if let Some(node) = model.primary.clone() {
-        model.timelines = vec![Timeline { id: 1, parent: None, fork: None, node, at: model.shared.now, parent_index: None }];
+        model.timelines =
+            vec![Timeline { id: 1, parent: None, fork: None, node, at: model.shared.now, parent_index: None }];
     }
     model.detector = Detector::default();
     let beat = model.primary.clone().filter(|_| model.heartbeat);

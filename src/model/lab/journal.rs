@@ -14,14 +14,14 @@ const MAX_ENTRIES: usize = 2_000;
 pub enum Actor {
     /// The user.
     #[serde(rename = "You")]
-User,
+    User,
     /// The lesson.
     Script,
     /// The lab.
     Lab,
     /// `replab do`, from another program.
     #[serde(rename = "Outside")]
-External,
+    External,
 }
 
 impl Actor {
@@ -56,7 +56,7 @@ pub struct JournalEntry {
     pub at: Stamp,
     /// Where it comes from.
     #[serde(rename = "who")]
-pub actor: Actor,
+    pub actor: Actor,
     /// Whether it is good or bad news.
     pub tone: Tone,
     /// One sentence.
@@ -70,7 +70,7 @@ pub struct Journal {
     entries: VecDeque<JournalEntry>,
     /// How many old entries were dropped: readers refer to entries by number.
     #[serde(rename = "gone")]
-dropped: usize,
+    dropped: usize,
     /// For the entry of a command, the number of the entry with its result.
     results: BTreeMap<usize, usize>,
 }
@@ -160,7 +160,13 @@ impl ModelMut<'_> {
     }
 
     /// The same, with the exact steps.
-    pub(in crate::model) fn log_with_steps(&mut self, actor: Actor, tone: Tone, text: impl Into<String>, steps: Vec<ExactStep>) {
+    pub(in crate::model) fn log_with_steps(
+        &mut self,
+        actor: Actor,
+        tone: Tone,
+        text: impl Into<String>,
+        steps: Vec<ExactStep>,
+    ) {
         let text = text.into();
         let text = self.group_name.as_ref().map_or_else(|| text.clone(), |name| format!("{name}: {text}"));
         self.shared.announce(actor, tone, text, steps);

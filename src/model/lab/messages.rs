@@ -15,13 +15,13 @@ use crate::model::nodes::sample::{NodeObservation, Observation, OtherSlots};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::{GroupName, Topology};
 use crate::model::primaries::row_changes::{ContentionResult, WriteMix};
-use crate::model::primaries::shared_rows::{ConflictKind, ConflictOutcome, DiffResult, ConflictPolicy};
+use crate::model::primaries::shared_rows::{ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult};
 use crate::model::primaries::subscriptions::ResolvedSubscription;
 use crate::model::work::comparison::ComparisonTable;
 use crate::model::work::exam::{Grade, Trial};
 use crate::model::work::ledger::{Ack, IdRange, WriteIds};
 use crate::model::work::node_rows::ClusterReading;
-use crate::model::work::readers::{ReadTargets, ReadPulse};
+use crate::model::work::readers::{ReadPulse, ReadTargets};
 use crate::model::{ExactStep, Lsn, NodeName, OpId};
 
 /// What the first message says about the lab.
@@ -103,7 +103,7 @@ pub struct WriterPulse {
     pub connected: u32,
     /// The last reason why a client could not connect or write.
     #[serde(rename = "trouble")]
-pub last_error: Option<String>,
+    pub last_error: Option<String>,
 }
 
 /// What can be done to nodes and links where the lab runs.
@@ -178,10 +178,10 @@ pub enum OpOutput {
     Reconnected {
         /// These subscriptions, with the servers that they connect.
         #[serde(rename = "led")]
-moved: Vec<ResolvedSubscription>,
+        moved: Vec<ResolvedSubscription>,
         /// Subscribing groups that had no slot on that server, so that a new one was created.
         #[serde(rename = "anew")]
-new_slots: Vec<GroupName>,
+        new_slots: Vec<GroupName>,
         /// Subscriptions that could not be moved, and why.
         missed: Vec<(String, String)>,
     },
@@ -192,7 +192,7 @@ new_slots: Vec<GroupName>,
     Rehearsed {
         /// The outcome of each conflict.
         #[serde(rename = "clashes")]
-conflicts: Vec<(ConflictPolicy, ConflictKind, ConflictOutcome)>,
+        conflicts: Vec<(ConflictPolicy, ConflictKind, ConflictOutcome)>,
         /// For each conflict policy: both groups also changed the same rows for a while.
         contests: Vec<(ConflictPolicy, ContentionResult)>,
     },
@@ -340,7 +340,7 @@ pub enum Msg {
     Tick,
     /// replab itself was stalled for this many milliseconds: stopped by a signal, or without CPU time.
     #[serde(rename = "StoodStill")]
-Stalled(u64),
+    Stalled(u64),
 }
 
 impl Msg {
@@ -355,8 +355,13 @@ impl Msg {
         ) || matches!(
             self,
             Self::Observed(
-                Observation::Node(_, NodeObservation::Sample(_) | NodeObservation::Log(_) | NodeObservation::Subscriptions(_) | NodeObservation::Locked(_))
-                    | Observation::Traffic(_)
+                Observation::Node(
+                    _,
+                    NodeObservation::Sample(_)
+                        | NodeObservation::Log(_)
+                        | NodeObservation::Subscriptions(_)
+                        | NodeObservation::Locked(_)
+                ) | Observation::Traffic(_)
                     | Observation::Disk(_)
             )
         )

@@ -1,10 +1,10 @@
 //! Observations of servers and the passing of time: what changes the model without a command.
 
 use crate::model::basics::terms::{Stream, WalStatus};
-use crate::model::basics::text::{singular_or_plural, plural};
+use crate::model::basics::text::{plural, singular_or_plural};
 use crate::model::commands::requests;
 use crate::model::failover::{downtime, late_standbys, poll_standbys, promotion};
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
 use crate::model::lab::{fault_log, wording};
 use crate::model::nodes::sample::{LockWait, LogLine, NodeObservation, NodeState, Observation, Role, Sample, SlotRow};
@@ -12,7 +12,7 @@ use crate::model::nodes::standby_settings::Shortfall;
 use crate::model::nodes::{clean_stop, disk};
 use crate::model::replication::status::LinkStatus;
 use crate::model::work::write_results;
-use crate::model::{LogEntry, Model, ModelMut, Node, NodeName, LabStage, Stamp};
+use crate::model::{LabStage, LogEntry, Model, ModelMut, Node, NodeName, Stamp};
 
 const LOG_LINES: usize = 500;
 
@@ -181,7 +181,8 @@ fn record_engine_status(model: &mut ModelMut, why: Option<String>) {
 fn record_relay_status(model: &mut ModelMut, why: Option<String>) {
     let (tone, text) = match why {
         Some(why) => {
-            let text = "the relay container has exited; nothing passes between nodes until replab has started another one";
+            let text =
+                "the relay container has exited; nothing passes between nodes until replab has started another one";
             (Tone::Bad, if why.is_empty() { text.to_owned() } else { format!("{text} ({why})") })
         }
         None => (Tone::Good, "a new relay container is running; link faults are unchanged".to_owned()),
@@ -324,7 +325,8 @@ fn report_blocked_commits(model: &mut ModelMut) {
         (0, 1..) if ruled && !own => {
             let whom = model.view().required_standbys().describe();
             let server = model.serving().map_or("the primary", NodeName::as_str);
-            let (commits, wait) = (plural(waiting as u64, "commit"), singular_or_plural(waiting as u64, "waits", "wait"));
+            let (commits, wait) =
+                (plural(waiting as u64, "commit"), singular_or_plural(waiting as u64, "waits", "wait"));
             let text =
                 format!("{commits} {wait} for a synchronous standby ({whom}): done on {server}, not acknowledged");
             model.log(Actor::Lab, Tone::Warn, text);
@@ -401,8 +403,9 @@ fn report_links(model: &mut ModelMut, seen: Option<&NodeName>) {
             ),
             LinkStatus::Connected(Stream::Streaming) => (Tone::Good, format!("{name} streams from {upstream}")),
             LinkStatus::Disconnected if believes_connected => {
-                let text =
-                    format!("{upstream} gave up on {name} and closed the connection; behind the cut {name} isn't notified");
+                let text = format!(
+                    "{upstream} gave up on {name} and closed the connection; behind the cut {name} isn't notified"
+                );
                 (Tone::Warn, text)
             }
             LinkStatus::Disconnected => (Tone::Warn, format!("{name} is not connected to {upstream} any more")),

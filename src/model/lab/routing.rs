@@ -1,7 +1,7 @@
 //! Which groups a message or a command concerns.
 
 use crate::model::commands::requests::{self, Accepted};
-use crate::model::commands::{Command, CommandFacts, Origin, CommandScope};
+use crate::model::commands::{Command, CommandFacts, CommandScope, Origin};
 use crate::model::lab::groups::route_effects;
 use crate::model::lab::messages::{Effect, Msg};
 use crate::model::nodes::sample::Observation;
@@ -100,7 +100,8 @@ pub fn request(lab: &mut Lab, command: Command, origin: Origin) -> Result<Accept
 
 /// Starts a lesson's command without validating it, for a dry run that knows too little about the cluster.
 pub fn start_unchecked(lab: &mut Lab, command: &Command) -> Vec<Effect> {
-    let accepted = start_in_groups(lab, command, |model, command| requests::start(model, None, command, Origin::Script));
+    let accepted =
+        start_in_groups(lab, command, |model, command| requests::start(model, None, command, Origin::Script));
     accepted.map(|(_, effects)| effects).unwrap_or_default()
 }
 

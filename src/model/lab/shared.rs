@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::model::commands::Origin;
-use crate::model::lab::journal::{JournalEntry, Journal, Tone, Actor};
+use crate::model::lab::journal::{Actor, Journal, JournalEntry, Tone};
 use crate::model::lab::messages::Platform;
 use crate::model::lessons::script::Script;
 use crate::model::network::links::{Links, Traffic};
@@ -13,11 +13,11 @@ use crate::model::network::regions::Regions;
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::sql_sessions::SqlSessionStatus;
 use crate::model::nodes::topology::{GroupName, Subscription, Topology};
-use crate::model::primaries::shared_rows::{DiffResult, ConflictPolicy};
+use crate::model::primaries::shared_rows::{ConflictPolicy, DiffResult};
 use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::work::comparison::ComparisonTable;
 use crate::model::work::exam::{Grade, Trial};
-use crate::model::{ExactStep, NodeName, Op, OpId, LabStage, Stamp};
+use crate::model::{ExactStep, LabStage, NodeName, Op, OpId, Stamp};
 
 /// The state that all groups share.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -58,10 +58,10 @@ pub struct Shared {
     pub links: Links,
     /// Where nodes and clients are. Faults come on top of the distances.
     #[serde(rename = "places")]
-pub regions: Regions,
+    pub regions: Regions,
     /// The primary of each named group.
     #[serde(rename = "heads")]
-pub primaries: BTreeMap<GroupName, NodeName>,
+    pub primaries: BTreeMap<GroupName, NodeName>,
     /// Which group subscribes to which now; `topology` has the initial set.
     pub subscriptions: Vec<Subscription>,
     /// The status of each subscription.
@@ -72,33 +72,33 @@ pub primaries: BTreeMap<GroupName, NodeName>,
     pub compared_at: Stamp,
     /// The conflict policy.
     #[serde(rename = "settling")]
-pub conflict_policy: ConflictPolicy,
+    pub conflict_policy: ConflictPolicy,
     /// The last measurements of `compare`, one table for each subject.
     #[serde(rename = "measured")]
-pub comparisons: Vec<ComparisonTable>,
+    pub comparisons: Vec<ComparisonTable>,
     /// The last trial of an exam, its grade, and why.
     pub exam: Option<(Trial, Grade, String)>,
     /// The traffic of the links.
     pub traffic: Vec<Traffic>,
     /// Whether programs other than the lab's own have connected to its servers.
     #[serde(rename = "has_programs")]
-pub has_external_clients: bool,
+    pub has_external_clients: bool,
     /// When replab last resumed after a stall: no server is to blame for silence before that.
     #[serde(rename = "stood_still")]
-pub stall_ended_at: Option<Stamp>,
+    pub stall_ended_at: Option<Stamp>,
     /// The result of the last `sql`, and its node.
     pub sql: Option<(NodeName, SqlResult)>,
     /// The same for the last one that the user ran: a lesson may run its own right after it.
     #[serde(rename = "own_sql")]
-pub user_sql: Option<(NodeName, SqlResult)>,
+    pub user_sql: Option<(NodeName, SqlResult)>,
     /// The results of the last operations that ran SQL.
     #[serde(rename = "answers")]
-pub sql_results: BTreeMap<OpId, SqlResult>,
+    pub sql_results: BTreeMap<OpId, SqlResult>,
     /// The persistent sessions, by name.
     pub sessions: BTreeMap<NodeName, SqlSessionStatus>,
     /// How the last operations ended, for a lesson that waits for them: None means success.
     #[serde(rename = "ended")]
-pub finished_ops: BTreeMap<OpId, Option<String>>,
+    pub finished_ops: BTreeMap<OpId, Option<String>>,
     /// Operations in progress.
     pub ops: BTreeMap<OpId, Op>,
     /// The number of the next operation.
@@ -108,7 +108,7 @@ pub finished_ops: BTreeMap<OpId, Option<String>>,
     pub script: Option<Script>,
     /// A lesson that was left and can be resumed.
     #[serde(rename = "set_aside")]
-pub suspended_script: Option<Script>,
+    pub suspended_script: Option<Script>,
 }
 
 impl Shared {
@@ -133,7 +133,13 @@ impl Shared {
     }
 
     /// Writes a message about the whole lab into the journal.
-    pub(in crate::model) fn announce(&mut self, actor: Actor, tone: Tone, text: impl Into<String>, steps: Vec<ExactStep>) {
+    pub(in crate::model) fn announce(
+        &mut self,
+        actor: Actor,
+        tone: Tone,
+        text: impl Into<String>,
+        steps: Vec<ExactStep>,
+    ) {
         let at = self.now;
         self.journal.add(JournalEntry { at, actor, tone, text: text.into(), steps });
     }

@@ -2,8 +2,8 @@
 
 use crate::model::commands::{Command, Origin, member, outcomes, requests};
 use crate::model::failover::{client_failover, downtime, poll_standbys, promotion};
-use crate::model::lab::journal::{Tone, Actor};
-use crate::model::lab::messages::{Effect, OpOutput, Msg, OpOutcome, Milestone};
+use crate::model::lab::journal::{Actor, Tone};
+use crate::model::lab::messages::{Effect, Milestone, Msg, OpOutcome, OpOutput};
 use crate::model::lab::{fault_log, initial_state, observations, routing, wording};
 use crate::model::lessons::playing;
 use crate::model::nodes::disk;
@@ -128,7 +128,12 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         Msg::Done(id, outcome) => outcomes::complete(model, id, outcome),
         Msg::Graded(trial, grade, why) => {
             model.shared.exam = Some((trial, grade, why.clone()));
-            model.shared.announce(Actor::Lab, grade.tone(), format!("exam {trial} {}: {why}", grade.word()), Vec::new());
+            model.shared.announce(
+                Actor::Lab,
+                grade.tone(),
+                format!("exam {trial} {}: {why}", grade.word()),
+                Vec::new(),
+            );
             Vec::new()
         }
         Msg::Tick => observations::tick(model),

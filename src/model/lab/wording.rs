@@ -1,7 +1,7 @@
 //! Journal messages about events that no command caused.
 
 use crate::model::basics::terms::WalStatus;
-use crate::model::basics::text::{singular_or_plural, plural};
+use crate::model::basics::text::{plural, singular_or_plural};
 use crate::model::failover::downtime;
 use crate::model::failover::lineage::HistoryEntry;
 use crate::model::lab::journal::Tone;
@@ -12,9 +12,7 @@ use crate::model::{Model, Node, NodeName};
 /// For a node that runs but can't be queried, with the error of the server or the operating system.
 pub fn unreachable(name: &NodeName, why: &str) -> String {
     if why.contains("53300") {
-        return format!(
-            "{name} has too many connections: the lab can't open a session to monitor it ({why})"
-        );
+        return format!("{name} has too many connections: the lab can't open a session to monitor it ({why})");
     }
     // 57P03 is cannot_connect_now: the server starts or shuts down.
     let what = match (why.contains("57P03"), why.contains("shutting down")) {
@@ -68,7 +66,9 @@ pub fn session_lost(model: Model, session: &NodeName, node: &NodeName, message: 
     let during = model.active_commands().find(|command| downtime::ends(model, command, node));
     match (message, during) {
         ("", Some(command)) => {
-            format!("the session {session} is gone: its connection to {node} ended without a message during `{command}`")
+            format!(
+                "the session {session} is gone: its connection to {node} ended without a message during `{command}`"
+            )
         }
         ("", None) => format!(
             "the session {session} is gone: its connection to {node} ended without a message. A killed server process sends none"

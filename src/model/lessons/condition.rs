@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-mod metric;
 mod goal;
+mod metric;
 mod quantities;
 mod words;
 
@@ -61,7 +61,7 @@ pub struct Condition {
     /// The text, as it was written.
     pub text: String,
     #[serde(rename = "figure")]
-metric: Metric,
+    metric: Metric,
     cmp: Comparison,
     value: QuantityValue,
 }
@@ -152,7 +152,9 @@ impl Condition {
 fn holds(now: &QuantityValue, cmp: Comparison, value: &QuantityValue) -> bool {
     let order = match (now, value) {
         (QuantityValue::Number(a), QuantityValue::Number(b)) => a.partial_cmp(b),
-        (QuantityValue::Text(a), QuantityValue::Text(b)) if a.eq_ignore_ascii_case(b) => Some(std::cmp::Ordering::Equal),
+        (QuantityValue::Text(a), QuantityValue::Text(b)) if a.eq_ignore_ascii_case(b) => {
+            Some(std::cmp::Ordering::Equal)
+        }
         (QuantityValue::Text(a), QuantityValue::Text(b)) => match (a.parse::<f64>(), b.parse::<f64>()) {
             (Ok(a), Ok(b)) => a.partial_cmp(&b),
             _ => Some(a.cmp(b)),

@@ -13,9 +13,9 @@ mod your_turn;
 pub use reader::key;
 pub use your_turn::on_user_command;
 
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
-use crate::model::lessons::script::{StepProgress, Script, Step, StepKind, StepResult};
+use crate::model::lessons::script::{Script, Step, StepKind, StepProgress, StepResult};
 use crate::model::{Lab, LabStage, Stamp};
 
 /// Advances the lesson until it has to wait.

@@ -18,8 +18,8 @@ mod statements;
 mod step;
 mod task;
 
-pub use highlight::{SCREEN_PARTS, ScreenPart, HighlightTarget};
-pub use query::{LessonQuery, ExpectedResult, summarize_result};
+pub use highlight::{HighlightTarget, SCREEN_PARTS, ScreenPart};
+pub use query::{ExpectedResult, LessonQuery, summarize_result};
 pub use question::{HiddenEntries, QuizQuestion, without_predictions};
 pub use statements::LessonStatement;
 pub use step::{Step, StepKind, StepResult};
@@ -30,17 +30,17 @@ pub enum StepProgress {
     /// Not started.
     #[default]
     #[serde(rename = "Fresh")]
-NotStarted,
+    NotStarted,
     /// Its text has been on the screen since then.
     Reading(Stamp),
     /// Its question has waited for an answer since then.
     Asking(Stamp),
     /// It has waited for the learner's command since then.
     #[serde(rename = "Yours")]
-AwaitingLearner(Stamp),
+    AwaitingLearner(Stamp),
     /// Commands, or attempts of SQL, are in progress.
     #[serde(rename = "Doing")]
-Running {
+    Running {
         /// The index of the current command or attempt.
         index: usize,
         /// Its operations; None before it was submitted.
@@ -101,7 +101,7 @@ pub struct Script {
     pub steps: Vec<Step>,
     /// Whether texts wait for the user.
     #[serde(rename = "by_hand")]
-pub interactive: bool,
+    pub interactive: bool,
     /// The index of the current step; `steps.len()` when the lesson is over.
     pub at: usize,
     pub progress: StepProgress,
@@ -125,7 +125,7 @@ pub interactive: bool,
     pub jump: Option<Jump>,
     /// What was wrong with the last result of repeated SQL.
     #[serde(rename = "amiss")]
-pub last_mismatch: Option<String>,
+    pub last_mismatch: Option<String>,
     /// The furthest step that was reached.
     #[serde(default)]
     pub furthest: usize,
@@ -135,37 +135,37 @@ pub last_mismatch: Option<String>,
     /// Whether the lab shows its own solution for the current goal.
     #[serde(default)]
     #[serde(rename = "shows_way")]
-pub showing_solution: bool,
+    pub showing_solution: bool,
     /// Whether a jump has passed over steps since the beginning.
     #[serde(default)]
     pub skipped: bool,
     /// When the last lesson action started: `log` conditions see only later lines.
     #[serde(default)]
     #[serde(rename = "acted")]
-pub action_started_at: Stamp,
+    pub action_started_at: Stamp,
     /// The last command since then that was not the lesson's own, given while the condition of the text still held.
     #[serde(rename = "meddled")]
-pub interfering_command: Option<String>,
+    pub interfering_command: Option<String>,
     /// The last such command since the cluster was last rebuilt: why a later check may fail.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(rename = "strayed")]
-pub deviating_command: Option<String>,
+    pub deviating_command: Option<String>,
     /// Since when the condition of the current text or check no longer holds.
     #[serde(rename = "gone")]
-pub condition_broken_at: Option<Stamp>,
+    pub condition_broken_at: Option<Stamp>,
     /// Since when autoplay is on; None if each text waits for the user.
     #[serde(rename = "auto")]
-pub autoplay_since: Option<Stamp>,
+    pub autoplay_since: Option<Stamp>,
     /// Steps faster (or slower, below 0) than the usual pace: see [`Script::pace`].
     #[serde(default)]
     pub speed: i8,
     /// When its first step began.
     #[serde(rename = "began")]
-pub started_at: Option<Stamp>,
+    pub started_at: Option<Stamp>,
     /// The chapters in the order they were reached: the first step of each, and when it began.
     #[serde(default)]
     #[serde(rename = "chapters_begun")]
-pub chapter_starts: Vec<(usize, Stamp)>,
+    pub chapter_starts: Vec<(usize, Stamp)>,
     /// The cluster when each of them began, in one line.
     #[serde(default)]
     pub scenes: Vec<String>,
@@ -194,12 +194,14 @@ impl Script {
 
     /// Whether it freezes nodes.
     pub fn freezes(&self) -> bool {
-        self.required_commands().any(|command| command.facts().process_effect.is_some_and(|(fate, _)| fate == ProcessEffect::Freezes))
+        self.required_commands()
+            .any(|command| command.facts().process_effect.is_some_and(|(fate, _)| fate == ProcessEffect::Freezes))
     }
 
     /// Whether each server gets its share of the processors, as `compare reads` needs it.
     pub fn shares_processors(&self) -> bool {
-        self.required_commands().any(|command| *command.split_group().1 == CompareCommand(ComparisonSubject::Reads).into())
+        self.required_commands()
+            .any(|command| *command.split_group().1 == CompareCommand(ComparisonSubject::Reads).into())
     }
 
     /// The commands that must succeed for the lesson to work.

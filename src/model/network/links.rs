@@ -96,7 +96,9 @@ impl DirectionFaults {
         let cut = self.cut.then_some(LinkFaultKind::Cut);
         let refuse = self.refuse.then_some(LinkFaultKind::Refuse);
         let expire = self.expires_us.map(LinkFaultKind::Expire);
-        [cut, refuse, expire, self.slow.map(LinkFaultKind::Slow), self.rate.map(LinkFaultKind::Throttle)].into_iter().flatten()
+        [cut, refuse, expire, self.slow.map(LinkFaultKind::Slow), self.rate.map(LinkFaultKind::Throttle)]
+            .into_iter()
+            .flatten()
     }
 }
 
@@ -163,7 +165,7 @@ pub struct LinkFault {
     /// Whether both directions have it.
     pub both: bool,
     #[serde(rename = "harm")]
-pub kind: LinkFaultKind,
+    pub kind: LinkFaultKind,
 }
 
 /// The traffic of one direction.
@@ -195,7 +197,7 @@ pub struct Traffic {
     /// Whether it is the traffic of programs other than the lab's own.
     #[serde(default)]
     #[serde(rename = "programs")]
-pub external: bool,
+    pub external: bool,
 }
 
 /// The faults of all links.
@@ -315,12 +317,18 @@ mod tests {
     fn faults_combine_and_heal() {
         let slow = LinkFaultKind::Slow(LinkDelay::new(80_000, 10_000).unwrap());
         let mut links = links_with(&[("p s1", slow), ("s1 p", LinkFaultKind::Cut), ("p -> s2", LinkFaultKind::Refuse)]);
-        assert_eq!(links.direction_faults(&end("s1"), &end("p")).kinds().collect::<Vec<_>>(), [LinkFaultKind::Cut, slow]);
+        assert_eq!(
+            links.direction_faults(&end("s1"), &end("p")).kinds().collect::<Vec<_>>(),
+            [LinkFaultKind::Cut, slow]
+        );
         let said: Vec<_> = links.faults().into_iter().map(|f| (f.from.to_string(), f.to.to_string(), f.both)).collect();
         let names = |a: &str, b: &str, both| (a.to_owned(), b.to_owned(), both);
         assert_eq!(said, [names("p", "s1", true), names("p", "s1", true), names("p", "s2", false)]);
         links.heal(&[(end("p"), end("s1"))]);
-        assert!(links.has_fault(&end("p"), &end("s1")) && links.direction_faults(&end("p"), &end("s1")) == DirectionFaults::default());
+        assert!(
+            links.has_fault(&end("p"), &end("s1"))
+                && links.direction_faults(&end("p"), &end("s1")) == DirectionFaults::default()
+        );
         links.forget(&"p".parse().unwrap());
         assert!(links.is_healthy());
     }

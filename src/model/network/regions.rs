@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::NodeName;
 use crate::model::basics::units::{self, TIMES};
-use crate::model::network::links::{LinkEnd, DirectionFaults, Links, LinkDelay};
+use crate::model::network::links::{DirectionFaults, LinkDelay, LinkEnd, Links};
 use crate::model::nodes::topology::{Distance, NodePlan, RegionName, Topology};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Placement {
     #[serde(rename = "at")]
-region: RegionName,
+    region: RegionName,
     clients: RegionName,
 }
 
@@ -23,7 +23,7 @@ type Directions = Vec<(LinkEnd, LinkEnd)>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Regions {
     #[serde(rename = "spots")]
-placements: BTreeMap<NodeName, Placement>,
+    placements: BTreeMap<NodeName, Placement>,
     distances: Vec<Distance>,
 }
 
@@ -35,7 +35,10 @@ impl Regions {
             let clients = topology.clients.clone().or_else(|| home(plan.group.clone()))?;
             Some((plan.name.clone(), Placement { region: plan.region.clone()?, clients }))
         };
-        Self { placements: topology.nodes.iter().filter_map(placement).collect(), distances: topology.distances.clone() }
+        Self {
+            placements: topology.nodes.iter().filter_map(placement).collect(),
+            distances: topology.distances.clone(),
+        }
     }
 
     /// Puts a new node in the region of its upstream.
@@ -96,7 +99,8 @@ impl Regions {
         let all = self.all();
         let named = all.chunks(if all.len() == 2 { 2 } else { 1 });
         let each = named.map(|regions| (regions.to_vec(), self.crossing(regions[0])));
-        each.filter(|(_, lanes)| !lanes.is_empty() && lanes.iter().all(|(a, b)| links.direction_faults(a, b).cut)).collect()
+        each.filter(|(_, lanes)| !lanes.is_empty() && lanes.iter().all(|(a, b)| links.direction_faults(a, b).cut))
+            .collect()
     }
 
     /// Moves the clients of a node to another region.
@@ -216,6 +220,9 @@ mod tests {
         let faulty = DirectionFaults { cut: true, slow: LinkDelay::new(100_000, 10_000), ..DirectionFaults::default() };
         let both = map.add_distance(faulty, (&p, &s2));
         assert!(both.has(LinkFaultKind::Cut) && both.slow == LinkDelay::new(140_000, 10_000));
-        assert_eq!(map.add_distance(DirectionFaults::default(), (&p, &"s1".parse().unwrap())), DirectionFaults::default());
+        assert_eq!(
+            map.add_distance(DirectionFaults::default(), (&p, &"s1".parse().unwrap())),
+            DirectionFaults::default()
+        );
     }
 }

@@ -4,7 +4,7 @@
 
 use crate::model::basics::terms::Stream;
 use crate::model::failover::detector::FailoverCause;
-use crate::model::network::links::{LinkFaultKind, LinkFault};
+use crate::model::network::links::{LinkFault, LinkFaultKind};
 use crate::model::replication::status::{LinkStatus, SILENT_US, reply_due_us};
 use crate::model::{Fault, Group, Model, Node, NodeName};
 
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
     use crate::model::network::links::{LinkEnd, LinkSelector};
     use crate::model::nodes::sample::{NodeSettings, NodeState, ReceiverRow, Role, Sample, SenderRow};
-    use crate::model::{Lab, Lsn, LabStage, Stamp};
+    use crate::model::{Lab, LabStage, Lsn, Stamp};
 
     fn sample(role: Role) -> Sample {
         Sample {

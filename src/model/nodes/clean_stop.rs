@@ -2,8 +2,8 @@
 //! and waits until they confirm it.
 
 use crate::model::basics::text::{capitalize, joined};
-use crate::model::commands::{PrimaryEffect, PowerAction};
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::commands::{PowerAction, PrimaryEffect};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::network::links::LinkEnd;
 use crate::model::{Model, ModelMut, Node, NodeName, Op};
 
@@ -30,7 +30,8 @@ pub fn explain_slow_stops(model: &mut ModelMut) {
 
 fn slow_shutdown(model: Model, op: &Op) -> Option<NodeName> {
     let command = op.command.as_ref().filter(|_| !op.deferred && !op.explained && op.group == model.number)?;
-    let is_clean = |n: &Node| [PowerAction::Stop, PowerAction::Restart].map(|power| power.of(n.name.clone())).contains(command);
+    let is_clean =
+        |n: &Node| [PowerAction::Stop, PowerAction::Restart].map(|power| power.of(n.name.clone())).contains(command);
     let moves = command.facts().primary_effect == PrimaryEffect::Changes;
     let node = model.nodes.iter().find(|n| is_clean(n) || (moves && model.primary.as_ref() == Some(&n.name)))?;
     let lasts = model.shared.now.ms_since(op.since) >= SLOW_STOP_MS;

@@ -1,11 +1,11 @@
 //! Stops the writer while the disk of the nodes' data is nearly full.
 
 use crate::model::basics::text::size;
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
 use crate::model::nodes::sample::LogLine;
 use crate::model::work::client_limit;
-use crate::model::{Lab, ModelMut, NodeName, LabStage};
+use crate::model::{Lab, LabStage, ModelMut, NodeName};
 
 /// Hysteresis, in percent of the floor: the writer resumes only with this much free space.
 const RESUME_PERCENT: u64 = 110;

@@ -36,10 +36,10 @@ pub struct Node {
     pub before: Option<(Stamp, u32, Lsn)>,
     /// Bytes of WAL per second between the last three samples, the latest first.
     #[serde(rename = "grew")]
-pub wal_rates: [u64; 2],
+    pub wal_rates: [u64; 2],
     /// When an operation last ended whose effect on this node, or on its links, only a new sample shows.
     #[serde(rename = "acted")]
-pub last_action_at: Option<Stamp>,
+    pub last_action_at: Option<Stamp>,
     /// Since when it can't be sampled, and why.
     pub unreachable: Option<(Stamp, String)>,
     /// What is being done to it now, such as "pg_basebackup" or "starting".
@@ -56,7 +56,7 @@ pub last_action_at: Option<Stamp>,
     pub shortfall: Option<Shortfall>,
     /// Whether the user paused replay, as far as the lab knows.
     #[serde(rename = "paused_by_hand")]
-pub paused_by_user: bool,
+    pub paused_by_user: bool,
     /// What it receives from other groups, by the last successful sample, and when that was.
     pub subscribed: Option<(Stamp, SubscriberSample)>,
     /// What the journal has said of it.

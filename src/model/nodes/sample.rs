@@ -260,7 +260,7 @@ pub enum NodeObservation {
     OutOfMemory(u32),
     /// It listens on another port than before, because another program uses the old one.
     #[serde(rename = "Moved")]
-PortChanged {
+    PortChanged {
         /// The old port.
         from: u16,
         /// The new port.
@@ -268,7 +268,7 @@ PortChanged {
     },
     /// Why this standby's connections don't reach this host, and what helps; None once they do.
     #[serde(rename = "KeptAway")]
-HostUnreachable(Option<String>),
+    HostUnreachable(Option<String>),
 }
 
 /// Sessions that wait for a lock, and the transaction that holds it.

@@ -19,7 +19,7 @@ pub struct SqlSessionStatus {
     pub result: Option<SqlResult>,
     /// Its state between statements.
     #[serde(rename = "standing")]
-pub state: SessionState,
+    pub state: SessionState,
 }
 
 impl SqlSessionStatus {

@@ -104,7 +104,7 @@ pub struct NodePlan {
     /// Its region; None in a single-region lab.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "place")]
-pub region: Option<RegionName>,
+    pub region: Option<RegionName>,
 }
 
 impl NodePlan {

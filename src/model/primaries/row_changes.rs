@@ -179,7 +179,10 @@ mod tests {
     fn losses_are_reported_per_writer() {
         let of = |writer: &str, changes, lost| WriterChanges { writer: writer.to_owned(), changes, lost };
         assert_eq!(describe_lost_changes(&[]), None);
-        assert_eq!(describe_lost_changes(&[of("a", 7, 0)]).unwrap(), "no change to a shared row lost a conflict (7 changes)");
+        assert_eq!(
+            describe_lost_changes(&[of("a", 7, 0)]).unwrap(),
+            "no change to a shared row lost a conflict (7 changes)"
+        );
         let expected = "4 of 16 changes to shared rows lost a conflict: 3 by a, 1 by b";
         assert_eq!(describe_lost_changes(&[of("a", 7, 3), of("b", 9, 1)]).unwrap(), expected);
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::NodeName;
 use crate::model::basics::terms::worded;
-use crate::model::basics::text::{joined, singular_or_plural, plural};
+use crate::model::basics::text::{joined, plural, singular_or_plural};
 use crate::model::nodes::topology::GroupName;
 
 worded! {
@@ -77,7 +77,7 @@ pub struct SharedRow {
     /// Whether this stands for a row that was deleted.
     #[serde(default)]
     #[serde(rename = "gone")]
-pub deleted: bool,
+    pub deleted: bool,
     /// When it was written, as the server reports it.
     #[serde(default)]
     pub at: String,
@@ -107,20 +107,20 @@ pub struct DiffResult {
     pub drained: [bool; 2],
     /// Rows that are identical on both sides.
     #[serde(rename = "alike")]
-pub identical: u64,
+    pub identical: u64,
     /// The first rows that differ.
     #[serde(rename = "apart")]
-pub differences: Vec<RowDifference>,
+    pub differences: Vec<RowDifference>,
     /// How many rows differ.
     pub differing: u64,
     /// Rows that change too often to be compared.
     #[serde(default)]
     #[serde(rename = "moving")]
-pub changing: u64,
+    pub changing: u64,
     /// The first rows that differ in a table that isn't the lab's own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "strange")]
-pub other_tables: Vec<OtherRowDifference>,
+    pub other_tables: Vec<OtherRowDifference>,
     /// Whether more rows may differ: the comparison stopped early.
     #[serde(default)]
     pub more: bool,
@@ -153,7 +153,8 @@ impl DiffResult {
                 let own = self.differences.first().map(|row| row.describe([a, b]));
                 let first = own.or_else(|| self.other_tables.first().map(|row| row.describe([a, b])));
                 let first = first.map_or(String::new(), |text| format!(". {text}"));
-                let (rows, differ) = (plural(self.differing, "row"), singular_or_plural(self.differing, "differs", "differ"));
+                let (rows, differ) =
+                    (plural(self.differing, "row"), singular_or_plural(self.differing, "differs", "differ"));
                 let least = if self.more { "at least " } else { "" };
                 format!("{a} and {b} have diverged: {least}{rows} {differ}{first}")
             }
@@ -213,7 +214,7 @@ pub struct ConflictOutcome {
     /// The row as both have it now, and the side that wrote it (0 or 1); None if it is gone or differs.
     #[serde(default)]
     #[serde(rename = "left")]
-pub survivor: Option<(SharedRow, usize)>,
+    pub survivor: Option<(SharedRow, usize)>,
     /// The error that the second side returned, if it refused the write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
@@ -253,7 +254,9 @@ impl ConflictOutcome {
         };
         let done = match self.stopped {
             [true, true] => {
-                format!("replication has stopped in both directions: neither {a} nor {b} can apply what the other wrote")
+                format!(
+                    "replication has stopped in both directions: neither {a} nor {b} can apply what the other wrote"
+                )
             }
             [true, false] => format!("{a} can't apply what {b} wrote, and receives no further changes from it"),
             [false, true] => format!("{b} can't apply what {a} wrote, and receives no further changes from it"),
@@ -269,9 +272,7 @@ impl ConflictOutcome {
         match (self.copies.word(), kind, &self.survivor) {
             ("converged", ConflictKind::DeleteDelete, _) => "Both deleted the row, and it is gone on both".to_owned(),
             ("converged", _, Some((SharedRow { value, .. }, _))) => {
-                format!(
-                    "Both have \"{value}\". What {loser} wrote is lost, and its client saw a successful commit"
-                )
+                format!("Both have \"{value}\". What {loser} wrote is lost, and its client saw a successful commit")
             }
             ("converged", ConflictKind::UpdateDelete, None) => {
                 format!("The row is gone on both, and the change of {loser} is lost: no comparison shows that")

@@ -2,14 +2,14 @@
 
 use crate::model::basics::text::plural;
 use crate::model::commands::{SubscriptionCommand, requests};
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
 use crate::model::nodes::sample::LogLine;
 use crate::model::nodes::topology::{GroupName, Subscription};
 use crate::model::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
 use crate::model::replication::status::HEARTBEAT_WARMUP_MS;
 use crate::model::work::ledger::{count, minus};
-use crate::model::{Lab, LogEntry, Lsn, Model, ModelMut, Node, Op, LabStage, Stamp};
+use crate::model::{Lab, LabStage, LogEntry, Lsn, Model, ModelMut, Node, Op, Stamp};
 
 /// A heartbeat older than this plus the round trip is late: there are ten beats and four samples per second.
 const LATE_US: u64 = 1_000_000;
@@ -75,8 +75,10 @@ fn has_moved(group: Model) -> bool {
     let Some(node) = group.primary_node().filter(|node| node.accepts_writes()) else { return false };
     let own = group.group_name.as_ref();
     let elsewhere = |status: &SubscriptionStatus| {
-        let ends =
-            [(&status.from, &status.publisher, &status.repointed_to[0]), (&status.to, &status.subscriber, &status.repointed_to[1])];
+        let ends = [
+            (&status.from, &status.publisher, &status.repointed_to[0]),
+            (&status.to, &status.subscriber, &status.repointed_to[1]),
+        ];
         ends.into_iter().any(|(of, now, led)| Some(of) == own && *now != node.name && led.as_ref() != Some(&node.name))
     };
     let busy = |op: &Op| op.command.as_ref().is_some_and(|command| command.facts().uses_subscriptions);

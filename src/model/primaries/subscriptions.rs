@@ -82,12 +82,12 @@ pub struct SubscriptionStatus {
     pub missing: Option<(Stamp, u64)>,
     /// The last error in the subscriber's log, while the subscription fails.
     #[serde(rename = "trouble")]
-pub last_error: Option<String>,
+    pub last_error: Option<String>,
     /// Where the transaction ends that can't be applied, as the subscriber's log says.
     pub stuck_at: Option<Lsn>,
     /// The primaries of the publishing and of the subscribing group that the lab has repointed it to.
     #[serde(rename = "led_to")]
-pub repointed_to: [Option<NodeName>; 2],
+    pub repointed_to: [Option<NodeName>; 2],
     /// The state that the journal last reported.
     pub reported: SubscriptionState,
 }

@@ -5,7 +5,7 @@ use crate::model::basics::terms::{Stream, SyncState};
 use crate::model::network::links::DirectionFaults;
 use crate::model::nodes::sample::{ReceiverRow, SenderRow};
 use crate::model::replication::wal_senders::{SenderMatch, has_name};
-use crate::model::{Lsn, Model, Node, NodeName, LabStage};
+use crate::model::{LabStage, Lsn, Model, Node, NodeName};
 
 /// A standby that hasn't replied for this long, while the heartbeat makes it reply every 100 ms, is silent.
 pub(in crate::model) const SILENT_US: i64 = 500_000;
@@ -102,8 +102,9 @@ impl Model<'_> {
             wal,
             stages,
             lag_us: replay_lag_us(behind, row, fresh, node),
-            lags_us: [(1, row.and_then(|r| r.write_lag_us)), (2, row.and_then(|r| r.flush_lag_us))]
-                .map(|(stage, lag)| if wal.is_some() && wal == stages[stage] { Some(0) } else { lag }.filter(|_| fresh)),
+            lags_us: [(1, row.and_then(|r| r.write_lag_us)), (2, row.and_then(|r| r.flush_lag_us))].map(
+                |(stage, lag)| if wal.is_some() && wal == stages[stage] { Some(0) } else { lag }.filter(|_| fresh),
+            ),
             idle: fresh && behind == Some(0) && self.only_heartbeat(upstream),
             behind,
             link,
@@ -147,8 +148,7 @@ impl Model<'_> {
         }
         // Behind a cut the node hears nothing, or its upstream hears nothing of it: then its WAL sender is the most silent one.
         let [down, back] = self.link_faults(upstream, node);
-        let unheard =
-            upstream.senders().filter(|row| has_name(row, node.name.as_str())).filter_map(|r| r.reply_age_us);
+        let unheard = upstream.senders().filter(|row| has_name(row, node.name.as_str())).filter_map(|r| r.reply_age_us);
         let silent_us = own.last_msg_age_us.filter(|_| down.cut).max(unheard.max().filter(|_| back.cut)).unwrap_or(0);
         if silent_us > self.silence_threshold_us(upstream, node) {
             last_known(silent_us.unsigned_abs() / 1_000)
@@ -172,7 +172,8 @@ impl Model<'_> {
         let cut = back.cut || (down.cut && owes);
         // Behind a throttle, the WAL to confirm may be in transit for any time.
         let throttled = down.rate.is_some() || back.rate.is_some();
-        age > reply_due_us(upstream) || (age > SILENT_US && (cut || (owes && !throttled && self.has_heartbeat(upstream))))
+        age > reply_due_us(upstream)
+            || (age > SILENT_US && (cut || (owes && !throttled && self.has_heartbeat(upstream))))
     }
 
     /// The part of a silence reported by this node that came after replab itself was last stalled.
@@ -199,7 +200,8 @@ impl Model<'_> {
 
     /// Whether the heartbeat has reached a node for long enough that silence behind it means something.
     pub(in crate::model) fn has_heartbeat(self, node: &Node) -> bool {
-        let warm = self.shared.stage == LabStage::Live && self.shared.now.ms_since(self.heartbeat_since) > HEARTBEAT_WARMUP_MS;
+        let warm =
+            self.shared.stage == LabStage::Live && self.shared.now.ms_since(self.heartbeat_since) > HEARTBEAT_WARMUP_MS;
         self.heartbeat && warm && self.heartbeat_reaches(node)
     }
 
@@ -218,7 +220,8 @@ impl Model<'_> {
             let Some(up) = self.upstream_of(at).filter(|_| !at.is_primary()) else { return false };
             let row = self.sender_of(up, at).row();
             // By age alone: `is_silent` would recurse forever in a cycle of nodes.
-            let carries = row.is_some_and(|r| r.reply_age_us.is_none_or(|age| age <= self.silence_threshold_us(up, at)));
+            let carries =
+                row.is_some_and(|r| r.reply_age_us.is_none_or(|age| age <= self.silence_threshold_us(up, at)));
             if !carries || self.shared.links.between(&up.name, &at.name).cut {
                 return false;
             }

@@ -44,7 +44,9 @@ impl Model<'_> {
             // A node that answers has one of the rows that do; a silent node has the most silent one.
             SenderMatch::Ambiguous => match standing {
                 None | Some(CandidateState::Disconnected) => None,
-                Some(CandidateState::Healthy | CandidateState::Paused) => namesakes().min_by_key(|row| row.reply_age_us),
+                Some(CandidateState::Healthy | CandidateState::Paused) => {
+                    namesakes().min_by_key(|row| row.reply_age_us)
+                }
                 Some(_) => namesakes().max_by_key(|row| row.reply_age_us),
             },
         });
@@ -99,7 +101,11 @@ impl Model<'_> {
     fn candidate_state_for_commits(self, server: &Node, node: &Node) -> CandidateState {
         let paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
         let standing = self.candidate_state(server, node);
-        if standing == CandidateState::Healthy && paused && self.waits_for_replay() { CandidateState::Paused } else { standing }
+        if standing == CandidateState::Healthy && paused && self.waits_for_replay() {
+            CandidateState::Paused
+        } else {
+            standing
+        }
     }
 
     /// The replication status of any connection, by its WAL sender's row alone.

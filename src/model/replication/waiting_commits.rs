@@ -3,8 +3,8 @@
 //! A rule, the commits that wait under it and the standbys that they wait for belong to one server: the one that
 //! the clients write to ([`Group::serving`]). That is the primary, unless `target` keeps the clients elsewhere.
 
-use crate::model::basics::text::{singular_or_plural, plural};
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::basics::text::{plural, singular_or_plural};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::network::links::LinkEnd;
 use crate::model::nodes::sample::WaitingCommit;
 use crate::model::replication::sync_rule::{CandidateState, SyncCandidate, SyncRule};
@@ -138,7 +138,13 @@ impl Model<'_> {
                 None => format!("pid {}", commit.pid),
             };
             let age_us = commit.age_us.unsigned_abs();
-            let wait = BlockedCommit { client: who, age_us: age_us + since_us, listed: true, seq: None, query: commit.query.clone() };
+            let wait = BlockedCommit {
+                client: who,
+                age_us: age_us + since_us,
+                listed: true,
+                seq: None,
+                query: commit.query.clone(),
+            };
             all.push((wait, held || age_us > long_us));
         }
         let (blocked, since_us) = (self.clients_are_blocked(server), self.shared.now.us_since(self.writer.pulse_at));
@@ -153,7 +159,8 @@ impl Model<'_> {
                 all.push((BlockedCommit { client: who, age_us, listed: false, seq, query: String::new() }, is_shown));
             }
         }
-        let mut waits: Vec<BlockedCommit> = all.into_iter().filter(|(_, is_shown)| *is_shown).map(|(wait, _)| wait).collect();
+        let mut waits: Vec<BlockedCommit> =
+            all.into_iter().filter(|(_, is_shown)| *is_shown).map(|(wait, _)| wait).collect();
         waits.sort_by_key(|w| std::cmp::Reverse(w.age_us));
         waits
     }
@@ -162,7 +169,8 @@ impl Model<'_> {
     pub fn has_blocked_commits(self) -> bool {
         let Some(server) = self.serving_node() else { return false };
         let listed = still_waiting(server);
-        let (flights, long_us) = (&self.writer.pulse.waiting, BLOCKED_AFTER_US + self.shared.regions.farthest_us(&server.name));
+        let (flights, long_us) =
+            (&self.writer.pulse.waiting, BLOCKED_AFTER_US + self.shared.regions.farthest_us(&server.name));
         listed.iter().any(|commit| commit.age_us.unsigned_abs() > long_us)
             || flights.iter().any(|flight| flight.age_us > long_us)
             || (!flights.is_empty() && self.clients_are_blocked(server))

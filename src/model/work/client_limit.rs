@@ -1,9 +1,9 @@
 //! The lab's clients leave connections free for the lab's own sessions: a server without a free one can't be observed.
 
 use crate::model::basics::text::plural;
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, WriterPlan};
-use crate::model::{Lab, Model, LabStage};
+use crate::model::{Lab, LabStage, Model};
 
 /// Connections for the lab's own sessions, and those that PostgreSQL reserves for superusers by default.
 const RESERVED: u64 = 8;

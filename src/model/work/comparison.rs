@@ -138,7 +138,7 @@ pub struct ComparisonCase {
     /// The measurements. The first is the one that bars show.
     #[serde(with = "by_column")]
     #[serde(rename = "figures")]
-pub values: Vec<(ComparisonColumn, f64)>,
+    pub values: Vec<(ComparisonColumn, f64)>,
 }
 
 impl ComparisonCase {
@@ -216,7 +216,9 @@ impl ComparisonTable {
     pub fn lines(&self) -> Vec<String> {
         let columns = self.columns();
         let heads = once(String::new()).chain(columns.iter().map(|column| column.head().to_owned()));
-        let row = |case: &ComparisonCase| once(case.label.clone()).chain(columns.iter().map(|c| case.format_value(*c))).collect();
+        let row = |case: &ComparisonCase| {
+            once(case.label.clone()).chain(columns.iter().map(|c| case.format_value(*c))).collect()
+        };
         let rows: Vec<Vec<String>> = once(heads.collect()).chain(self.cases.iter().map(row)).collect();
         let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
         let widths: Vec<usize> = (0..=columns.len()).map(width).collect();
@@ -275,7 +277,10 @@ mod tests {
         replace_table(&mut all, newer);
         assert_eq!(all.len(), 1);
         let copy: NodeName = "copy".parse().unwrap();
-        assert_eq!((find_value(&all, &copy, ComparisonColumn::Trips), find_value(&all, &copy, ComparisonColumn::Lost)), (Some(4.0), None));
+        assert_eq!(
+            (find_value(&all, &copy, ComparisonColumn::Trips), find_value(&all, &copy, ComparisonColumn::Lost)),
+            (Some(4.0), None)
+        );
         for (subject, word) in ComparisonSubject::ALL.map(|subject| (subject, subject.word())) {
             assert_eq!((word.parse(), subject.to_string()), (Ok(subject), word.to_owned()));
         }

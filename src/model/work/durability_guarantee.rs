@@ -12,7 +12,7 @@ enum CoverageState {
     /// The active rule covers all guaranteed writes.
     #[default]
     #[serde(rename = "Firm")]
-Covered,
+    Covered,
     /// The rule has changed since the last sample of the primary.
     Changed,
     /// Covered again once every standby has flushed the WAL up to here, which was its end at the first sample after the change.

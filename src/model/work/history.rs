@@ -57,7 +57,7 @@ pub struct ChartHistory {
     halvings: u32,
     /// The next point of the whole run, and how many it stands for so far.
     #[serde(rename = "under_way")]
-pending: Option<(ChartPoint, u32)>,
+    pending: Option<(ChartPoint, u32)>,
 }
 
 impl ChartHistory {

@@ -121,17 +121,17 @@ pub struct Ledger {
     pub unknown: WriteIds,
     /// Acknowledged writes that a synchronous rule guarantees.
     #[serde(rename = "promised")]
-pub guaranteed: WriteIds,
+    pub guaranteed: WriteIds,
     /// Acknowledged since the last sample of the primary: the next one shows whether they were guaranteed.
     fresh: WriteIds,
     /// Acknowledged under a rule by a primary that was never sampled again: whether they were guaranteed can't be known.
     open: WriteIds,
     /// Writes that were, or may have been, guaranteed until an unsafe election; keyed by why it was unsafe.
     #[serde(rename = "ended")]
-pub voided: BTreeMap<String, WriteIds>,
+    pub voided: BTreeMap<String, WriteIds>,
     /// Whether a primary ever had a synchronous rule since the ledger began. If not, all commits were asynchronous.
     #[serde(rename = "ruled")]
-pub had_sync_rule: bool,
+    pub had_sync_rule: bool,
     counts: LedgerCounts,
 }
 

@@ -2,7 +2,7 @@
 //! is known to have it, "unknown" if it was never answered; what each node has and lacks; and why that breaks no durability guarantee.
 
 use crate::model::NodeName;
-use crate::model::basics::text::{capitalize, joined, singular_or_plural, plural};
+use crate::model::basics::text::{capitalize, joined, plural, singular_or_plural};
 use crate::model::work::verdict::{Verdict, Verification};
 
 /// The severity of a part of the description.
@@ -28,7 +28,8 @@ impl Verification {
         parts.extend(self.split_brain_costs().map(|text| (LossSeverity::Missing, text)));
         let (stranded, rest) = (self.stranded, self.lost.saturating_sub(self.stranded));
         if self.lost == 0 {
-            parts.push((LossSeverity::Intact, format!("every acknowledged write of the lab's clients is on {primary}")));
+            parts
+                .push((LossSeverity::Intact, format!("every acknowledged write of the lab's clients is on {primary}")));
         }
         let reports_stranded = stranded > 0 && !self.is_in_split_brain_costs(primary);
         // Only with the stranded ones it is the number that is missing on the primary.
@@ -48,7 +49,8 @@ impl Verification {
         }
         if self.lost_warned > 0 {
             let were = singular_or_plural(self.lost_warned, "was", "were");
-            parts.push((LossSeverity::Info, format!("{} of them {were} acknowledged with a warning", self.lost_warned)));
+            parts
+                .push((LossSeverity::Info, format!("{} of them {were} acknowledged with a warning", self.lost_warned)));
         }
         parts.extend(self.missing_wal.as_ref().map(|wal| (LossSeverity::Missing, wal.describe(primary))));
         parts.extend(self.unknown_outcomes().map(|text| (LossSeverity::Info, text)));
@@ -114,9 +116,18 @@ impl Verification {
         }
     }
 
+    /// The verdict without its full stop: the loss first, if there is one, then whether that was guaranteed.
+    pub fn headline(&self) -> String {
+        if self.lost == 0 {
+            return self.describe_guarantee();
+        }
+        format!("{}. {}", self.describe_losses(), self.describe_guarantee())
+    }
+
     /// Whether every guarantee held and no acknowledged write is known to be missing, whichever node is the primary or becomes it.
     pub fn is_healthy(&self) -> bool {
-        let missing = |(severity, _): (LossSeverity, String)| matches!(severity, LossSeverity::Missing | LossSeverity::Lost);
+        let missing =
+            |(severity, _): (LossSeverity, String)| matches!(severity, LossSeverity::Missing | LossSeverity::Lost);
         self.verdict == Verdict::Sound && !self.parts().into_iter().any(missing)
     }
 

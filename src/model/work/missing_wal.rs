@@ -15,7 +15,7 @@ pub struct MissingWal {
     pub bytes: u64,
     /// Whether its end was read; if not, there may be more.
     #[serde(rename = "is_all")]
-pub is_exact: bool,
+    pub is_exact: bool,
 }
 
 impl MissingWal {

@@ -2,8 +2,8 @@
 
 use crate::model::lab::messages::Effect;
 use crate::model::nodes::topology::RegionName;
-use crate::model::work::readers::{ReadTargets, ReaderPlan, ReadRoute};
-use crate::model::{Model, ModelMut, Node, NodeName, LabStage};
+use crate::model::work::readers::{ReadRoute, ReadTargets, ReaderPlan};
+use crate::model::{LabStage, Model, ModelMut, Node, NodeName};
 
 /// A standby that is fresher by no more than these bytes isn't worth a change: each sample finds another one ahead.
 const FRESHNESS_MARGIN_BYTES: u64 = 64 * 1024;
@@ -11,7 +11,9 @@ const FRESHNESS_MARGIN_BYTES: u64 = 64 * 1024;
 /// Sends the readers their targets, if those have changed.
 pub fn route_reads(model: &mut ModelMut) -> Vec<Effect> {
     let targets = match &model.readers.plan {
-        Some(plan) if model.shared.stage == LabStage::Live && !model.shared.is_resetting() => read_targets(model.view(), plan),
+        Some(plan) if model.shared.stage == LabStage::Live && !model.shared.is_resetting() => {
+            read_targets(model.view(), plan)
+        }
         _ => ReadTargets::default(),
     };
     if targets == model.readers.targets {

@@ -96,7 +96,7 @@ pub struct ReaderPlan {
     /// Where the clients are; None: where the writers are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "place")]
-pub region: Option<RegionName>,
+    pub region: Option<RegionName>,
 }
 
 impl fmt::Display for ReaderPlan {
@@ -137,7 +137,7 @@ impl FromStr for ReaderPlan {
 pub struct ReadTargets {
     /// Number of the plan. Metrics carry it, so that none counts for another plan.
     #[serde(rename = "asked")]
-pub generation: u64,
+    pub generation: u64,
     /// Number of clients.
     pub clients: u32,
     /// See [`ReaderPlan`].
@@ -151,7 +151,7 @@ pub generation: u64,
     /// Where the clients are, if not with the writers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "place")]
-pub region: Option<RegionName>,
+    pub region: Option<RegionName>,
 }
 
 /// What reads of one server lacked.
@@ -230,7 +230,7 @@ impl ReadStats {
 pub struct ReadPulse {
     /// See [`ReadTargets`].
     #[serde(rename = "asked")]
-pub generation: u64,
+    pub generation: u64,
     /// Length of the interval in microseconds.
     pub interval_us: u64,
     /// What the reads of each server lacked.
@@ -242,7 +242,7 @@ pub generation: u64,
     /// The last reason why a client couldn't read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "trouble")]
-pub last_error: Option<String>,
+    pub last_error: Option<String>,
 }
 
 /// The readers as the model sees them.
@@ -252,10 +252,10 @@ pub struct Readers {
     pub plan: Option<ReaderPlan>,
     /// Number of the plan.
     #[serde(rename = "asked")]
-pub generation: u64,
+    pub generation: u64,
     /// The last targets that were sent to them.
     #[serde(rename = "orders")]
-pub targets: ReadTargets,
+    pub targets: ReadTargets,
     /// What reads have lacked under this plan, by server.
     pub nodes: BTreeMap<NodeName, ReadStats>,
     /// Their latest metrics.
@@ -267,7 +267,12 @@ pub targets: ReadTargets,
 impl Readers {
     /// Sets a plan and drops all metrics of the last one.
     pub fn set_plan(&mut self, plan: Option<ReaderPlan>) {
-        *self = Self { plan, generation: self.generation + 1, targets: std::mem::take(&mut self.targets), ..Self::default() };
+        *self = Self {
+            plan,
+            generation: self.generation + 1,
+            targets: std::mem::take(&mut self.targets),
+            ..Self::default()
+        };
     }
 
     /// Records a metrics report.

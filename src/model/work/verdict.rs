@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{singular_or_plural, plural, pluralize};
+use crate::model::basics::text::{plural, pluralize, singular_or_plural};
 use crate::model::primaries::row_changes::WriterChanges;
-use crate::model::work::ledger::{WriteIds, Ledger, and, count, minus, or};
+use crate::model::work::ledger::{Ledger, WriteIds, and, count, minus, or};
 use crate::model::work::missing_wal::MissingWal;
-use crate::model::work::node_rows::{NodeReading, ClusterReading};
+use crate::model::work::node_rows::{ClusterReading, NodeReading};
 use crate::model::{NodeName, Stamp};
 
 /// The verdict on the durability guarantees.
@@ -59,7 +59,7 @@ pub struct NodeTally {
     pub unreadable: Option<String>,
     /// Rows that only this node or only the primary has; 0 if either couldn't be read.
     #[serde(rename = "apart")]
-pub differing: u64,
+    pub differing: u64,
 }
 
 /// The result of a verification.
@@ -105,14 +105,14 @@ pub struct Verification {
     pub pending: u64,
     /// Whether the primary's rows were read at all: if not, losses aren't known.
     #[serde(rename = "judged")]
-pub evaluated: bool,
+    pub evaluated: bool,
     /// Each side of a split brain, the lab's primary among them; empty otherwise.
     pub sides: BTreeMap<NodeName, SplitBrainSide>,
     /// Why elections didn't cover the guarantees of lost writes; empty if those had none.
     pub uncovered: Vec<String>,
     /// Lost writes that were guaranteed.
     #[serde(rename = "lost_promised")]
-pub lost_guaranteed: u64,
+    pub lost_guaranteed: u64,
     /// Whether no synchronous rule was ever seen active: all commits were asynchronous.
     pub asynchronous: bool,
     pub verdict: Verdict,
@@ -275,7 +275,8 @@ fn verdict(input: &VerificationInput<'_>, present: &WriteIds, lost: &WriteIds) -
         findings.push(format!("{writes} that failed {are} present anyway"));
     }
     if !input.ledger.is_consistent() {
-        findings.push("the ledger is inconsistent: tried is not acked + warned + failed + unknown + pending".to_owned());
+        findings
+            .push("the ledger is inconsistent: tried is not acked + warned + failed + unknown + pending".to_owned());
     }
     if !findings.is_empty() {
         Verdict::Broken(findings)

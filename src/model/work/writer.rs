@@ -35,7 +35,7 @@ pub struct Writer {
     pub guests: Option<GuestClients>,
     /// How many of the clients exceed the server's connection limit.
     #[serde(rename = "without_room")]
-pub over_limit: u32,
+    pub over_limit: u32,
     /// The node whose first acknowledgement arrived last. All answers from the target before it are in the ledger by then.
     pub arrived: Option<NodeName>,
     /// The latest metrics.

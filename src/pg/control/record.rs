@@ -101,7 +101,8 @@ mod tests {
             assert!(RecordFields::parse(text).is_err(), "{text}");
         }
         assert!(
-            RecordFields::parse("(x)").unwrap().required::<i32>().is_err() && RecordFields::parse("(x,)").unwrap().read::<i32>().is_err()
+            RecordFields::parse("(x)").unwrap().required::<i32>().is_err()
+                && RecordFields::parse("(x,)").unwrap().read::<i32>().is_err()
         );
     }
 

@@ -7,11 +7,13 @@ use tokio_postgres::Row;
 use tokio_postgres::types::{FromSql, PgLsn};
 
 use crate::model::basics::units::{self, Units};
-use crate::model::nodes::sample::{LockWait, NodeSettings, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit};
+use crate::model::nodes::sample::{
+    LockWait, NodeSettings, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit,
+};
 use crate::model::nodes::standby_settings::AT_LEAST;
 use crate::model::{Lsn, safe_text};
 use crate::pg::control::record::RecordFields;
-use crate::pg::control::session::{ServerIdentity, SenderNames, ControlSession};
+use crate::pg::control::session::{ControlSession, SenderNames, ServerIdentity};
 use crate::pg::control::{Control, ControlError};
 use crate::pg::sql;
 
@@ -135,8 +137,9 @@ pub(super) async fn identify(session: &ControlSession) -> Result<ServerIdentity,
 }
 
 fn get<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, ControlError> {
-    row.try_get(column)
-        .map_err(|error| ControlError::Malformed(format!("column {column} of a sample: {}", safe_text(&error.to_string()))))
+    row.try_get(column).map_err(|error| {
+        ControlError::Malformed(format!("column {column} of a sample: {}", safe_text(&error.to_string())))
+    })
 }
 
 /// A text, safe for a terminal.

@@ -50,7 +50,9 @@ impl ControlSession {
         let work = async {
             match Self::log_in(address, password, sql::DATABASE).await {
                 // 3D000: a server that wasn't created from the template has no database `lab`.
-                Err(error) if error.code() == Some("3D000") => Self::log_in(address, password, sql::MAINTENANCE_DATABASE).await,
+                Err(error) if error.code() == Some("3D000") => {
+                    Self::log_in(address, password, sql::MAINTENANCE_DATABASE).await
+                }
                 done => done,
             }
         };

@@ -66,7 +66,8 @@ mod tests {
 
     #[test]
     fn values_round_trip() {
-        let rows = RowSelection { table: "t".into(), columns: vec!["id".into(), "\"Ä\"".into()], condition: "id = 1".into() };
+        let rows =
+            RowSelection { table: "t".into(), columns: vec!["id".into(), "\"Ä\"".into()], condition: "id = 1".into() };
         assert!(rows.select().contains("(\"Ä\"::text, 'UTF8')") && rows.select().ends_with(" FROM t WHERE id = 1"));
         assert_eq!(read(&vec![vec![Some("YQli".into()), None]]), Some(vec![vec![Some("a\tb".to_owned()), None]]));
         assert_eq!(read(&vec![vec![Some("cut o…".into())]]), None);

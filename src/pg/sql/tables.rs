@@ -56,7 +56,13 @@ pub fn read(rows: &[Vec<Option<String>>]) -> BTreeMap<String, TableDefinition> {
             continue;
         };
         let (published, has_key, is_lesson_owned) = (published == "t", has_key == "t", lessons == "t");
-        let table = all.entry(table).or_insert(TableDefinition { published, has_key, is_lesson_owned, constraints, columns: Vec::new() });
+        let table = all.entry(table).or_insert(TableDefinition {
+            published,
+            has_key,
+            is_lesson_owned,
+            constraints,
+            columns: Vec::new(),
+        });
         table.columns.push(ColumnDefinition { name, number, is_required: needed == "t", has_default: filled == "t" });
     }
     all

@@ -90,7 +90,9 @@ impl fmt::Display for Command {
             Self::PauseReplay(node) => write!(f, "replay pause {node}"),
             Self::ResumeReplay(node) => write!(f, "replay resume {node}"),
             Self::Link(LinkFaultKind::Cut, LinkSelector::Of(end)) => write!(f, "isolate {end}"),
-            Self::Link(fault_kind @ (LinkFaultKind::Cut | LinkFaultKind::Refuse), which) => write!(f, "{} {which}", fault_kind.verb()),
+            Self::Link(fault_kind @ (LinkFaultKind::Cut | LinkFaultKind::Refuse), which) => {
+                write!(f, "{} {which}", fault_kind.verb())
+            }
             Self::Link(fault_kind, which) => write!(f, "{} {which} {}", fault_kind.verb(), fault_kind.amount()),
             Self::Heal(None) => f.write_str("heal"),
             Self::Heal(Some(which)) => write!(f, "heal {which}"),

@@ -33,7 +33,7 @@ pub(super) struct DesiredRelayState {
 pub(super) enum RelayUpstream {
     At(SocketAddr),
     #[serde(rename = "Nowhere")]
-Down,
+    Down,
 }
 
 /// From the helper.

@@ -17,9 +17,11 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use yamux::Mode;
 
 use crate::relay::dial::{DIAL_TIMEOUT, DialTarget, tcp};
-use crate::relay::helper::messages::{CONTROL_STREAM, HelperRequest, HelperReport, RelayUpstream, DesiredRelayState, send};
+use crate::relay::helper::messages::{
+    CONTROL_STREAM, DesiredRelayState, HelperReport, HelperRequest, RelayUpstream, send,
+};
 use crate::relay::streams::{Tunnel, multiplex};
-use crate::relay::{ListenAddress, RelayStats, Relay, thread};
+use crate::relay::{ListenAddress, Relay, RelayStats, thread};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 

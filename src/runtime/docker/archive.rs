@@ -223,7 +223,8 @@ mod tests {
         let file = NodeFile { path: NodePath::Data("conf.d/a.conf".into()), text };
         let generated = script(&[file]).expect("a script");
         assert!(
-            generated.starts_with("mkdir -p '/replab/data/conf.d' || exit 125\nprintf %s 'it'\\''s $HOME\nand `more`\n' >")
+            generated
+                .starts_with("mkdir -p '/replab/data/conf.d' || exit 125\nprintf %s 'it'\\''s $HOME\nand `more`\n' >")
         );
         assert!(generated.ends_with("\n: >/replab/laid\n"));
     }

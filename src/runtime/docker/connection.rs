@@ -244,7 +244,10 @@ mod tests {
         let containerd = "io.containerd.snapshotter.v1";
         assert_eq!(store_for("xfs", "/run/containerd/containerd.sock"), Path::new("/d"));
         assert_eq!(store_for(containerd, "/run/containerd/containerd.sock"), Path::new("/var/lib/containerd"));
-        assert_eq!(store_for(containerd, "/var/run/docker/containerd/containerd.sock"), Path::new("/d/containerd/daemon"));
+        assert_eq!(
+            store_for(containerd, "/var/run/docker/containerd/containerd.sock"),
+            Path::new("/d/containerd/daemon")
+        );
     }
 
     #[test]

@@ -70,7 +70,9 @@ pub(super) fn reason(err: &Error) -> String {
         Error::DockerStreamError { error } => error.trim().to_owned(),
         Error::RequestTimeoutError => "the engine doesn't answer in time".to_owned(),
         Error::SocketNotFoundError(path) => format!("there is no socket {path}"),
-        Error::IOError { .. } | Error::HyperResponseError { .. } | Error::HyperLegacyError { .. } => connection_error(err),
+        Error::IOError { .. } | Error::HyperResponseError { .. } | Error::HyperLegacyError { .. } => {
+            connection_error(err)
+        }
         other => other.to_string(),
     }
 }

@@ -66,7 +66,8 @@ impl Freezer {
 
 /// Why containers of this image can't be frozen, if so. Tests this on a temporary container.
 pub async fn no_freezer(engine: &Engine, image: &Image) -> Result<Option<String>> {
-    let body = confine::offline(&image.id, &image.volumes, &["sleep", SLEEP_SECONDS], &owner::current(owner::new_lab_id()));
+    let body =
+        confine::offline(&image.id, &image.volumes, &["sleep", SLEEP_SECONDS], &owner::current(owner::new_lab_id()));
     let container = Container::create(&engine.docker, body, OPERATION).await?;
     let tried = tokio::time::timeout(TIMEOUT, async {
         container.start().await?;

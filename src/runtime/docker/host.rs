@@ -90,7 +90,9 @@ fn parse(host: &str, source: &str, certificates: Option<PathBuf>) -> Result<Engi
         "unix" => Some(EngineHost::Socket(PathBuf::from(if rest.is_empty() { DEFAULT_SOCKET } else { rest }))),
         "ssh" => login(rest).map(EngineHost::Ssh),
         "tcp" => address(rest).map(|address| EngineHost::Tcp(address, certificates)),
-        "http" | "https" if !rest.is_empty() => Some(EngineHost::Tcp(rest.trim_end_matches('/').to_owned(), certificates)),
+        "http" | "https" if !rest.is_empty() => {
+            Some(EngineHost::Tcp(rest.trim_end_matches('/').to_owned(), certificates))
+        }
         _ => None,
     };
     found.ok_or_else(|| {

@@ -86,7 +86,8 @@ async fn check(docker: &Docker, name: String, found: ImageInspect) -> Result<Ima
         Some(major) => major,
         None => query_major(docker, &id, &volumes, &what).await?,
     };
-    let warning = versions::validate(major).map_err(|why| hinted(&what, why, "choose another version: --postgres 18"))?;
+    let warning =
+        versions::validate(major).map_err(|why| hinted(&what, why, "choose another version: --postgres 18"))?;
     Ok(Image { name, id, major, warning, volumes })
 }
 

@@ -11,7 +11,7 @@ use super::failure::hinted;
 use super::kept_container::KeptContainer;
 use super::text::{quoted, safe_lines};
 use crate::model::NodeName;
-use crate::runtime::{NodeJob, JobOutput, Result};
+use crate::runtime::{JobOutput, NodeJob, Result};
 
 /// The job file that the container's first process looks for.
 pub(super) const FILE: &str = "/replab/job";
@@ -164,7 +164,12 @@ mod tests {
 
     #[test]
     fn data_directory_is_replaced_only_on_success() {
-        let job = NodeJob { program: "pg_basebackup".into(), args: vec!["-D{data}".into()], replaces_data: true, ..NodeJob::default() };
+        let job = NodeJob {
+            program: "pg_basebackup".into(),
+            args: vec!["-D{data}".into()],
+            replaces_data: true,
+            ..NodeJob::default()
+        };
         for script in [script(&job).unwrap(), kept_script(&job).unwrap()] {
             let at = |part: &str| script.find(part).unwrap_or_else(|| panic!("{part} is not in {script}"));
             let (call, gone) =

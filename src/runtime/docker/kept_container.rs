@@ -194,7 +194,10 @@ mod tests {
         assert_eq!(next_phase(&mut buffer), None);
         buffer.push_str("37\nended 0\nfree\nended");
         let phases = [(); 4].map(|()| next_phase(&mut buffer));
-        assert_eq!(phases, [Some(ContainerPhase::Idle(137)), Some(ContainerPhase::Idle(0)), Some(ContainerPhase::Released), None]);
+        assert_eq!(
+            phases,
+            [Some(ContainerPhase::Idle(137)), Some(ContainerPhase::Idle(0)), Some(ContainerPhase::Released), None]
+        );
         assert_eq!(buffer, "ended");
     }
 }

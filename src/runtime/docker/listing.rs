@@ -42,7 +42,10 @@ mod tests {
     fn unknown_state_does_not_fail_listing() {
         let listed =
             r#"[{"Id": "a", "State": "running"}, {"Id": "b", "State": "stopped"}, {"Id": "c", "State": "napping"}]"#;
-        assert!(serde_json::from_str::<Vec<ContainerSummary>>(listed).is_err(), "bollard now parses this: remove this module");
+        assert!(
+            serde_json::from_str::<Vec<ContainerSummary>>(listed).is_err(),
+            "bollard now parses this: remove this module"
+        );
         let read = read(listed).unwrap();
         let states: Vec<_> = read.iter().map(|container| container.state).collect();
         assert_eq!(states, [Some(State::RUNNING), Some(State::EXITED), None]);

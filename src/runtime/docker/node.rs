@@ -19,7 +19,7 @@ use super::tunnel::TunnelListener;
 use super::{DockerRuntime, Prepared, confine, labels, network};
 use crate::model::NodeName;
 use crate::runtime::ports::is_free;
-use crate::runtime::{NodeFile, DataOrigin, Result};
+use crate::runtime::{DataOrigin, NodeFile, Result};
 
 /// Another program may take a node's port before the node starts. Then another port is tried, this often.
 const PORT_TRIES: usize = 5;
@@ -28,8 +28,15 @@ const HEAD_START: Duration = Duration::from_millis(300);
 
 impl DockerRuntime {
     /// Creates a node's container, with a port of its own. The node isn't in the table yet.
-    pub(super) async fn create_node(&self, prepared: &Prepared, name: &NodeName, origin: DataOrigin, what: &str) -> Result<ContainerNode> {
-        let tunnel = self.helper_for_all().map(|helper| TunnelListener::new(helper).map(Arc::new)).transpose().failed(what)?;
+    pub(super) async fn create_node(
+        &self,
+        prepared: &Prepared,
+        name: &NodeName,
+        origin: DataOrigin,
+        what: &str,
+    ) -> Result<ContainerNode> {
+        let tunnel =
+            self.helper_for_all().map(|helper| TunnelListener::new(helper).map(Arc::new)).transpose().failed(what)?;
         let port = tunnel.as_ref().map_or_else(|| self.nodes.claim_port(), |tunnel| Ok(tunnel.port()))?;
         let image = match origin {
             DataOrigin::Template(number) => prepared.images.get(number).unwrap_or(&prepared.template.id),

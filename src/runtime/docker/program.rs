@@ -82,8 +82,10 @@ fn parts(arch: &str, named: Option<&Path>) -> Result<ImageContents> {
     let arch = ARCHITECTURES.iter().find(|(theirs, _)| *theirs == arch).map_or(arch, |(_, ours)| ours);
     // Other programs are next to the file itself, not next to a link to it.
     let own = env::current_exe().and_then(fs::canonicalize).failed(OPERATION)?;
-    let alone =
-        |file: PathBuf| ImageContents { files: vec![("replab".to_owned(), file)], entrypoint: vec!["/replab".to_owned()] };
+    let alone = |file: PathBuf| ImageContents {
+        files: vec![("replab".to_owned(), file)],
+        entrypoint: vec!["/replab".to_owned()],
+    };
     // Release archives have them in the directory `relays`.
     let name = format!("replab-linux-{arch}");
     let candidates = [own.with_file_name(&name), own.with_file_name("relays").join(&name)];
@@ -100,8 +102,9 @@ fn parts(arch: &str, named: Option<&Path>) -> Result<ImageContents> {
 fn no_matching_binary(arch: &str) -> RuntimeError {
     let ours = format!("this replab is for {} on {}", env::consts::OS, env::consts::ARCH);
     let why = format!("a container must carry the links, and it needs a replab for Linux on {arch}; {ours}");
-    let hint =
-        format!("set {RELAY_VAR}=FILE to a static replab for Linux on {arch} (docs/platforms.md says how to build one)");
+    let hint = format!(
+        "set {RELAY_VAR}=FILE to a static replab for Linux on {arch} (docs/platforms.md says how to build one)"
+    );
     hinted(OPERATION, why, hint)
 }
 

@@ -11,7 +11,9 @@ use super::table::ContainerNode;
 use super::{DockerRuntime, Prepared, leftovers, template};
 use crate::model::NodeName;
 use crate::runtime::provision::is_own_failure;
-use crate::runtime::{NodeJob, JobOutput, NodeFile, NodePath, DataOrigin, ProgressSender, Provision, Result, TemplateSpec, locked};
+use crate::runtime::{
+    DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, ProgressSender, Provision, Result, TemplateSpec, locked,
+};
 
 /// Time for the engine to answer the requests that are still in progress.
 const TASKS_TIMEOUT: Duration = Duration::from_secs(20);
@@ -50,8 +52,9 @@ impl Provision for DockerRuntime {
             return Ok(());
         }
         let container = Container::new(&self.engine.docker, &created.id, &what);
-        let fill =
-            async { TarArchive::new(prepared.template.account).skeleton()?.first_files(files)?.upload(&container).await };
+        let fill = async {
+            TarArchive::new(prepared.template.account).skeleton()?.first_files(files)?.upload(&container).await
+        };
         if let Err(err) = fill.await {
             self.nodes.release_port(created.port);
             container.remove().await?;

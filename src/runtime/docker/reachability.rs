@@ -101,7 +101,8 @@ impl DockerRuntime {
         for (listen_address, name) in network.candidate_routes() {
             // The bridge may appear only with the network's first container, which is this one. If it appears on another host, no connection comes.
             if let Ok(listener) = listen_address.socket().and_then(|socket| socket.listen(16)) {
-                script += &format!("{CONNECT_COMMAND} -h {name} -p {} &\n", listener.local_addr().failed(OPERATION)?.port());
+                script +=
+                    &format!("{CONNECT_COMMAND} -h {name} -p {} &\n", listener.local_addr().failed(OPERATION)?.port());
                 listeners.push((listener, listen_address, name));
             }
         }
@@ -150,7 +151,9 @@ async fn run_probe(probe: &Container, network: &LabNetwork, listeners: Vec<Probe
     }
     let route = route.and_then(std::io::Result::ok);
     // A container that came through its network's own gateway shares that with this host, so ports are here too.
-    let gateway = route.as_ref().is_some_and(|(listen_address, _)| !listen_address.is_local_only() && !listen_address.address().ip().is_unspecified());
+    let gateway = route.as_ref().is_some_and(|(listen_address, _)| {
+        !listen_address.is_local_only() && !listen_address.address().ip().is_unspecified()
+    });
     let ports = match code {
         Some(EXIT_REACHED) => true,
         // If this host never tried to connect, nothing is known: a container that has ended by then has no port any more.
@@ -205,8 +208,13 @@ impl LabNetwork {
     fn candidate_routes(&self) -> Vec<(ListenAddress, String)> {
         let anywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         // On other systems than Linux, a firewall may ask the user about a program that listens at all addresses.
-        let listeners = [Some(ListenAddress::at(anywhere)), cfg!(target_os = "linux").then(|| ListenAddress::local_only(anywhere))];
-        let far = listeners.into_iter().flatten().filter(|_| !self.shared).map(|listen_address| (listen_address, HOST.to_owned()));
+        let listeners =
+            [Some(ListenAddress::at(anywhere)), cfg!(target_os = "linux").then(|| ListenAddress::local_only(anywhere))];
+        let far = listeners
+            .into_iter()
+            .flatten()
+            .filter(|_| !self.shared)
+            .map(|listen_address| (listen_address, HOST.to_owned()));
         self.listen_address().into_iter().chain(far).collect()
     }
 }
@@ -258,7 +266,10 @@ mod tests {
                 let ip = listen_address.address().ip();
                 let far = !shared && ip.is_unspecified();
                 assert!(
-                    far || gateway.is_some_and(|(at, subnet)| listen_address == ListenAddress::for_subnet((at, 0).into(), subnet)),
+                    far
+                        || gateway.is_some_and(
+                            |(at, subnet)| listen_address == ListenAddress::for_subnet((at, 0).into(), subnet)
+                        ),
                     "{listen_address:?}"
                 );
             }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::failure::{hinted, plain};
 use super::network::{self, PendingNetwork};
-use super::relay_container::{SidecarScope, RelayContainer};
+use super::relay_container::{RelayContainer, SidecarScope};
 use super::{DockerRuntime, program, reachability};
 use crate::relay::helper::RelayHelper;
 use crate::runtime::{Result, locked};

@@ -46,7 +46,11 @@ impl ScriptedEngine {
     }
 }
 
-fn answer(mut stream: &UnixStream, answers: &mut Vec<ScriptedResponse>, received: &Mutex<Vec<String>>) -> std::io::Result<()> {
+fn answer(
+    mut stream: &UnixStream,
+    answers: &mut Vec<ScriptedResponse>,
+    received: &Mutex<Vec<String>>,
+) -> std::io::Result<()> {
     let mut reader = BufReader::new(stream);
     let (mut request_line, mut length) = (String::new(), 0);
     reader.read_line(&mut request_line)?;

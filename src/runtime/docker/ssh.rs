@@ -161,7 +161,9 @@ fn is_abandoned(dir: &Path) -> bool {
     // There is no socket yet during the log-in, which doesn't take long.
     let socket = dir.join(SOCKET);
     let age = || fs::metadata(dir).ok()?.modified().ok()?.elapsed().ok();
-    named && ours && if socket.exists() { UnixStream::connect(socket).is_err() } else { age() > Some(2 * LOGIN_TIMEOUT) }
+    named
+        && ours
+        && if socket.exists() { UnixStream::connect(socket).is_err() } else { age() > Some(2 * LOGIN_TIMEOUT) }
 }
 
 /// Removes one after checking it again.
@@ -184,7 +186,10 @@ mod tests {
         assert_eq!(err.why, "Host key verification failed.");
         assert!(err.hint.is_some_and(|hint| hint.ends_with("ssh me@there")));
         assert!(refusal("x", "y", "").why.contains("said nothing"));
-        assert_eq!(login_timed_out("x", "y", "Welcome\nand wait\n").why, "ssh could not log in within 30 s (ssh: and wait)");
+        assert_eq!(
+            login_timed_out("x", "y", "Welcome\nand wait\n").why,
+            "ssh could not log in within 30 s (ssh: and wait)"
+        );
     }
 
     #[test]

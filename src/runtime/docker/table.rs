@@ -9,7 +9,7 @@ use super::kept_container::KeptContainer;
 use super::tunnel::TunnelListener;
 use crate::model::NodeName;
 use crate::runtime::ports::{Ports, until_free};
-use crate::runtime::{NodeFile, DataOrigin, Result, locked};
+use crate::runtime::{DataOrigin, NodeFile, Result, locked};
 
 #[derive(Clone, Debug)]
 pub(super) struct ContainerNode {

@@ -46,7 +46,11 @@ pub(super) struct TemplateImage {
 }
 
 /// Finds or builds the template. Tests whether containers can be frozen if that is unknown.
-pub(super) async fn ensure(runtime: &DockerRuntime, template: &TemplateSpec, progress: &ProgressSender) -> Result<TemplateImage> {
+pub(super) async fn ensure(
+    runtime: &DockerRuntime,
+    template: &TemplateSpec,
+    progress: &ProgressSender,
+) -> Result<TemplateImage> {
     let mut found = find_or_build(runtime, template, progress).await?;
     if found.freezer == Freezer::Unknown {
         let (engine, base) = (runtime.engine.clone(), runtime.image.clone());
@@ -62,7 +66,11 @@ pub(super) async fn ensure(runtime: &DockerRuntime, template: &TemplateSpec, pro
 
 /// The replab that creates the container of that name builds the template; others wait. All of it runs as a
 /// tracked task, so that the container is removed even if the caller is cancelled.
-async fn find_or_build(runtime: &DockerRuntime, template: &TemplateSpec, progress: &ProgressSender) -> Result<TemplateImage> {
+async fn find_or_build(
+    runtime: &DockerRuntime,
+    template: &TemplateSpec,
+    progress: &ProgressSender,
+) -> Result<TemplateImage> {
     let builder = TemplateBuilder {
         engine: runtime.engine.clone(),
         base: runtime.image.clone(),
@@ -229,7 +237,8 @@ fn account(passwd: &str) -> Option<Account> {
 /// is enough: a user who can create images controls the engine anyway.
 fn hash(base: &Image, template: &TemplateSpec) -> String {
     let recipe = RECIPE.to_string();
-    let mut parts = vec![recipe.as_str(), &base.id, BUILD_SCRIPT, NODE_SCRIPT, &template.conf, &template.hba, &template.sql];
+    let mut parts =
+        vec![recipe.as_str(), &base.id, BUILD_SCRIPT, NODE_SCRIPT, &template.conf, &template.hba, &template.sql];
     parts.extend(template.initdb.iter().map(String::as_str));
     let add = |sum: u64, part: &&str| fnv(fnv(sum, &(part.len() as u64).to_le_bytes()), part.as_bytes());
     format!("{:016x}{:016x}", parts.iter().fold(FNV_BASIS, add), parts.iter().fold(0x9e37_79b9_7f4a_7c15, add))

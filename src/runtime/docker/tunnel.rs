@@ -20,7 +20,8 @@ pub(super) struct TunnelListener {
 impl TunnelListener {
     pub(super) fn new(helper: RelayHelper) -> io::Result<Self> {
         let (target, targets) = watch::channel(Some(DialTarget::Down));
-        let relay = Relay::at(ListenAddress::at(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).close_when_down(), targets)?;
+        let relay =
+            Relay::at(ListenAddress::at(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).close_when_down(), targets)?;
         Ok(Self { helper, relay, target })
     }
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::directories::{self, LabFile, UNFINISHED_PREFIX, TEMPLATE_FILE};
+use super::directories::{self, LabFile, TEMPLATE_FILE, UNFINISHED_PREFIX};
 use super::{ProcessErrorContext, failed, fetch, template, tree};
 use crate::runtime::{Dirs, Leftover, Result, entries, owner};
 

@@ -34,7 +34,7 @@ pub struct LabFile {
     pub owner: Owner,
     /// The directory itself, so that a copy of the file proves nothing.
     #[serde(rename = "folder")]
-pub dir: PathBuf,
+    pub dir: PathBuf,
 }
 
 impl LabFile {
@@ -94,8 +94,10 @@ impl NodeDirs {
 
 /// Chooses and creates the directories: those requested, or one in /var/tmp if the servers' user can't reach them.
 pub fn choose(requested: &Dirs, account: &OsUser) -> Result<Dirs> {
-    let dirs =
-        Dirs { cache: reachable(&requested.cache, account, "cache")?, state: reachable(&requested.state, account, "state")? };
+    let dirs = Dirs {
+        cache: reachable(&requested.cache, account, "cache")?,
+        state: reachable(&requested.state, account, "state")?,
+    };
     for dir in [templates(&dirs), labs(&dirs)] {
         create_dirs(&dir, account.open_mode()).failed(format!("create {}", dir.display()))?;
         spread_below(&dir);

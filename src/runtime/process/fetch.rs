@@ -38,7 +38,7 @@ const REQUIRED_BYTES: u64 = 400 * 1024 * 1024;
 struct ProgramsFile {
     /// The directory with the programs, relative to the installation's directory.
     #[serde(rename = "folder")]
-dir: PathBuf,
+    dir: PathBuf,
     name: String,
 }
 
@@ -71,7 +71,9 @@ pub async fn fetch(
     }
     if free_bytes(&parent).is_ok_and(|free| free < REQUIRED_BYTES) {
         let why = format!("less than {} MB are free at {}", REQUIRED_BYTES / 1_000_000, parent.display());
-        return Err(failed(OPERATION, why).with_hint("free some disk space, or choose another directory: XDG_CACHE_HOME=DIR"));
+        return Err(
+            failed(OPERATION, why).with_hint("free some disk space, or choose another directory: XDG_CACHE_HOME=DIR")
+        );
     }
     refuse_noexec(&parent)?;
     let dir = parent.join(format!("{}-{:08x}", client.name, fastrand::u32(..)));
@@ -105,8 +107,9 @@ struct PendingInstallation {
 impl PendingInstallation {
     fn finish(&mut self, client: &PackageClient, bin: &Path, wanted: VersionRequirement) -> Result<Programs> {
         let dir = self.dir.join(bin);
-        let programs = Programs::find(Some(&dir), wanted)
-            .map_err(|why| failed(OPERATION, format!("{} fetched an unusable installation: {}", client.name, why.why)))?;
+        let programs = Programs::find(Some(&dir), wanted).map_err(|why| {
+            failed(OPERATION, format!("{} fetched an unusable installation: {}", client.name, why.why))
+        })?;
         for program in ["initdb", "psql"] {
             let tried = Command::new(programs.path(program)).arg("--version").envs(programs.environment()).output();
             let tried = tried.failed(OPERATION)?;

@@ -13,9 +13,9 @@ use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use super::{ProcessErrorContext, Machine, blocking, failed, tree};
+use super::{Machine, ProcessErrorContext, blocking, failed, tree};
 use crate::model::basics::text::safe_lines;
-use crate::runtime::{NodeJob, JobOutput, Result};
+use crate::runtime::{JobOutput, NodeJob, Result};
 
 /// Only the end of a longer output is kept.
 const OUTPUT_BYTES: usize = 64 * 1024;

@@ -19,11 +19,11 @@ use super::directories::{NodeDirs, create_private_dir, remove_tree, replace_dir}
 use super::job;
 use super::log::LineSplitter;
 use super::tree::{self, Process};
-use super::{ProcessErrorContext, Machine, ProcessRuntime, blocking, failed};
+use super::{Machine, ProcessErrorContext, ProcessRuntime, blocking, failed};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeState;
 use crate::runtime::events::EventSender;
-use crate::runtime::{NodeJob, JobOutput, Result, RuntimeEvent, locked, ports};
+use crate::runtime::{JobOutput, NodeJob, Result, RuntimeEvent, locked, ports};
 
 /// Time for SIGKILL, SIGSTOP and SIGCONT to take effect on a busy machine.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);

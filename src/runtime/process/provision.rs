@@ -11,7 +11,7 @@ use super::{ProcessErrorContext, ProcessRuntime, blocking, clean, copy, failed, 
 use crate::model::NodeName;
 use crate::runtime::provision::is_own_failure;
 use crate::runtime::{
-    NodeJob, JobOutput, NodeFile, NodePath, DataOrigin, Power, ProgressSender, Provision, Result, TemplateSpec, locked,
+    DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, Power, ProgressSender, Provision, Result, TemplateSpec, locked,
 };
 
 /// This many destroyed nodes stay until the end of the lab, because deleting files slows down creating new ones for minutes.

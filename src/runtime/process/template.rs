@@ -14,9 +14,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::copy::{DirSize, size_of};
-use super::directories::{self, LabFile, UNFINISHED_PREFIX, TEMPLATE_FILE, create_dir, create_private_dir, write_atomic};
+use super::directories::{
+    self, LabFile, TEMPLATE_FILE, UNFINISHED_PREFIX, create_dir, create_private_dir, write_atomic,
+};
 use super::os_user::OsUser;
-use super::{ProcessErrorContext, Machine, blocking, failed, job, node, tree};
+use super::{Machine, ProcessErrorContext, blocking, failed, job, node, tree};
 use crate::runtime::hash::{FNV_BASIS, fnv};
 use crate::runtime::{NodeJob, ProgressSender, Result, RuntimeError, TemplateSpec, owner};
 
@@ -86,7 +88,8 @@ fn few_workers(major: u32) -> &'static str {
 fn find(cache_path: &Path, wanted: &Recipe) -> Option<CachedTemplate> {
     let TemplateFile { recipe, boot_id, size } = directories::read_marker(cache_path, TEMPLATE_FILE)?;
     let data = cache_path.join("data");
-    (recipe == *wanted && boot_id == owner::boot_id() && size_of(&data).ok()? == size).then_some(CachedTemplate { data, size })
+    (recipe == *wanted && boot_id == owner::boot_id() && size_of(&data).ok()? == size)
+        .then_some(CachedTemplate { data, size })
 }
 
 /// "template for PostgreSQL 15.18", if this directory is a template of replab.

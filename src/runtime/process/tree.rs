@@ -66,13 +66,9 @@ fn send(pid: Pid, _process: &Process, signal: Signal) -> bool {
 /// All processes in this data directory and their descendants, the postmaster first.
 pub fn of(data: &Path) -> Vec<Process> {
     let all = if cfg!(target_os = "linux") { all_in_proc() } else { from_ps() };
-    let mut inside: BTreeSet<i32> = all
-        .iter()
-        .filter(|one| is_program(&one.stat.name) && works_in(one.pid, data))
-        .map(|one| one.pid)
-        .collect();
-    while let Some(child) = all.iter().find(|one| inside.contains(&one.stat.parent) && !inside.contains(&one.pid))
-    {
+    let mut inside: BTreeSet<i32> =
+        all.iter().filter(|one| is_program(&one.stat.name) && works_in(one.pid, data)).map(|one| one.pid).collect();
+    while let Some(child) = all.iter().find(|one| inside.contains(&one.stat.parent) && !inside.contains(&one.pid)) {
         inside.insert(child.pid);
     }
     let mut tree: Vec<Process> = all.into_iter().filter(|one| inside.contains(&one.pid)).collect();

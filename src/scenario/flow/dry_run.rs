@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use crate::model::commands::action::Action;
-use crate::model::commands::{Command, CommandFacts, ProcessEffect, NodeScope, PrimaryEffect, PowerAction, Sql};
+use crate::model::commands::{Command, CommandFacts, NodeScope, PowerAction, PrimaryEffect, ProcessEffect, Sql};
 use crate::model::failover::lineage::{Rejoined, RejoinedBy};
 use crate::model::lab::journal::Journal;
-use crate::model::lab::messages::{Effect, OpOutput, Msg, LabConfig, OpOutcome, Platform, Milestone, HandoverResult};
+use crate::model::lab::messages::{Effect, HandoverResult, LabConfig, Milestone, Msg, OpOutcome, OpOutput, Platform};
 use crate::model::lab::routing;
 use crate::model::lessons::condition::Condition;
 use crate::model::nodes::sample::{NodeState, Role, Sample};
@@ -83,7 +83,9 @@ impl DryRun {
             self.answer_all(effects);
         }
         self.sample_nodes();
-        if facts.observed_on == NodeScope::AllNodes && (facts.repoints || facts.primary_effect == PrimaryEffect::Changes) {
+        if facts.observed_on == NodeScope::AllNodes
+            && (facts.repoints || facts.primary_effect == PrimaryEffect::Changes)
+        {
             // A standby that is unreachable keeps its upstream for a while.
             self.nodes_mut().for_each(|node| node.upstream = None);
         }
@@ -187,18 +189,33 @@ impl DryRun {
                 self.nodes_mut().filter(may_step_down).for_each(|node| node.sample = None);
                 self.send(Msg::Reached(id, Milestone::Open(node)));
                 let names = String::new();
-                return OpOutput::HandedOver(HandoverResult { timeline: 1, fork: None, names, missed: Vec::new(), followed });
+                return OpOutput::HandedOver(HandoverResult {
+                    timeline: 1,
+                    fork: None,
+                    names,
+                    missed: Vec::new(),
+                    followed,
+                });
             }
             Action::Rejoin { node, source, .. } => {
                 self.set_replay(&node, false);
                 let (method, only) = (RejoinedBy::Straight, Ok(WriteIds::default()));
-                return OpOutput::Rejoined(Rejoined { source, method, only, fallback_reason: None, fork: None, end: None });
+                return OpOutput::Rejoined(Rejoined {
+                    source,
+                    method,
+                    only,
+                    fallback_reason: None,
+                    fork: None,
+                    end: None,
+                });
             }
             Action::Promote(node) => {
                 self.knows_primary = true;
                 self.set_replay(&node, false);
             }
-            Action::Power(PowerAction::Start | PowerAction::Restart, node) | Action::Raise { node, .. } => self.set_replay(&node, false),
+            Action::Power(PowerAction::Start | PowerAction::Restart, node) | Action::Raise { node, .. } => {
+                self.set_replay(&node, false)
+            }
             Action::File { node, file: "standby.signal", .. } => {
                 self.knows_primary &= self.lab.groups.iter().all(|group| group.primary.as_ref() != Some(&node));
                 self.change(&node, |node| node.sample = None);

@@ -3,7 +3,7 @@
 use super::dry_run::{DryRun, set_replay_paused, set_role};
 use crate::model::commands::admit::admit;
 use crate::model::commands::{Command, CommandFacts, NodeScope};
-use crate::model::network::links::{LinkEnd, LinkFaultKind, Links, LinkSelector};
+use crate::model::network::links::{LinkEnd, LinkFaultKind, LinkSelector, Links};
 use crate::model::nodes::sample::{NodeState, Role, SenderRow};
 use crate::model::nodes::standby_settings::Shortfall;
 use crate::model::{Lab, Node, NodeName};
@@ -91,7 +91,9 @@ fn guessed(run: &DryRun, facts: &CommandFacts, guess: &Guess<'_>) -> Lab {
         lab.shared.links = Links::default();
         // Any fault lets `heal` run, and this one hinders no other command.
         for name in group.names().filter(|_| !is_healthy) {
-            lab.shared.links.inject(LinkSelector::Of(LinkEnd::Node(name.clone())).pairs(group.names()), LinkFaultKind::Refuse);
+            lab.shared
+                .links
+                .inject(LinkSelector::Of(LinkEnd::Node(name.clone())).pairs(group.names()), LinkFaultKind::Refuse);
         }
     }
     lab

@@ -4,11 +4,11 @@ use crate::keys::{Intent, Key, QuitMode};
 use crate::model::commands::{Command, LinkCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::Playback;
-use crate::model::lessons::script::{StepProgress, Script, Step};
+use crate::model::lessons::script::{Script, Step, StepProgress};
 use crate::model::network::links::{LinkFaultKind, LinkSelector};
 use crate::model::nodes::sample::NodeState;
 use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Lab, Model, NodeName, LabStage};
+use crate::model::{Lab, LabStage, Model, NodeName};
 use crate::ui::lesson::sql_answers;
 use crate::ui::topology;
 use crate::ui::view::{KeyResult, Panel, View};
@@ -106,7 +106,8 @@ pub fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
 
 pub fn next_blocked_reason(model: Model) -> Option<String> {
     let Some(script) = &model.shared.script else { return script(model).err() };
-    if script.suspended_by(model.shared.now).is_some() || script.expected_command().is_some() || script.reread.is_some() {
+    if script.suspended_by(model.shared.now).is_some() || script.expected_command().is_some() || script.reread.is_some()
+    {
         return None;
     }
     let why = match script.progress {

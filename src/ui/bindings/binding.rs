@@ -4,7 +4,7 @@ use crate::keys::{Intent, Key};
 use crate::model::commands::Command;
 use crate::model::commands::admit::admit;
 use crate::model::{Lab, Model};
-use crate::ui::bindings::actions::{script, next_blocked_reason};
+use crate::ui::bindings::actions::{next_blocked_reason, script};
 use crate::ui::view::{KeyResult, View, Window};
 
 /// What a key does.
@@ -106,7 +106,9 @@ impl KeyBinding {
             KeyHandler::Action(make) => make(model, view).and_then(|c| admit(model, &c)).err(),
             KeyHandler::Open(make) => make(model, view).err(),
             KeyHandler::Send(_) if self.continues_lesson() => next_blocked_reason(model),
-            KeyHandler::Send(_) if self.keys.contains(&Key::Char('X')) && model.shared.suspended_script.is_some() => None,
+            KeyHandler::Send(_) if self.keys.contains(&Key::Char('X')) && model.shared.suspended_script.is_some() => {
+                None
+            }
             KeyHandler::Send(_) if self.group == KeyCategory::Lesson => script(model).err(),
             KeyHandler::Send(_) | KeyHandler::Navigate(_) => None,
         }

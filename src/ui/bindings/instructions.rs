@@ -4,7 +4,7 @@ use crate::keys::Key;
 use crate::model::commands::Command;
 use crate::model::{Model, NodeName};
 use crate::ui::bindings::TABLE;
-use crate::ui::bindings::binding::{KeyHandler, KeyCategory, KeyBinding};
+use crate::ui::bindings::binding::{KeyBinding, KeyCategory, KeyHandler};
 use crate::ui::view::View;
 
 /// Describes how to issue a command, with keys and typed text between backticks: "select s1 with the arrow keys and press `k`, or type `:kill s1`".
@@ -33,13 +33,15 @@ fn key_for(command: &Command, model: Model, view: &View) -> Option<String> {
     for node in selected.into_iter().chain(names().filter(|name| Some(*name) != selected)) {
         let seen = View { node: Some(node.clone()), group: view.group, ..View::default() };
         let is_it = |produced: Command| command.is_equivalent(&produced, names());
-        let produces_it = |row: &&KeyBinding| matches!(row.handler, KeyHandler::Action(make) if make(model, &seen).is_ok_and(is_it));
+        let produces_it =
+            |row: &&KeyBinding| matches!(row.handler, KeyHandler::Action(make) if make(model, &seen).is_ok_and(is_it));
         if let Some(row) = TABLE.iter().find(produces_it) {
             return Some(press(selected, Some(node), row.keys[0], ""));
         }
     }
     let row = window_for(plain)?;
-    let node = command.facts().names.into_iter().find(|name| row.group == KeyCategory::Node && model.node(name).is_some());
+    let node =
+        command.facts().names.into_iter().find(|name| row.group == KeyCategory::Node && model.node(name).is_some());
     Some(press(selected, node.as_ref(), row.keys[0], "choose it there"))
 }
 

@@ -5,10 +5,10 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use crate::model::commands::admit::admit;
-use crate::model::lessons::script::{StepProgress, Script, StepKind};
+use crate::model::lessons::script::{Script, StepKind, StepProgress};
 use crate::model::{Model, Stamp};
-use crate::ui::bindings::instructions::{instructions_for, binding_by_label};
 use crate::ui::bindings::binding::KeyCategory;
+use crate::ui::bindings::instructions::{binding_by_label, instructions_for};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Medium, View};
 use crate::ui::widgets::{self, spinner};
@@ -18,7 +18,10 @@ use crate::ui::{metrics, prose};
 pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let waits_for_keys = script.reread.is_some()
-        || matches!(script.progress, StepProgress::Reading(_) | StepProgress::Asking(_) | StepProgress::AwaitingLearner(_));
+        || matches!(
+            script.progress,
+            StepProgress::Reading(_) | StepProgress::Asking(_) | StepProgress::AwaitingLearner(_)
+        );
     if view.medium != Medium::Terminal && waits_for_keys {
         return Vec::new();
     }

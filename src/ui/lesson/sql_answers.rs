@@ -35,8 +35,10 @@ pub struct ExecutedSql {
 
 pub(super) fn executed(script: &Script, model: Model) -> Vec<ExecutedSql> {
     let answer = |answer: &NodeResult<'_>| (answer.node.to_string(), answer.text.clone(), answer.is_error);
-    let ran =
-        |row: StatementRow| ExecutedSql { statement: row.statement.trim().into(), answers: row.answers.iter().map(answer).collect() };
+    let ran = |row: StatementRow| ExecutedSql {
+        statement: row.statement.trim().into(),
+        answers: row.answers.iter().map(answer).collect(),
+    };
     rows(script, model).into_iter().map(ran).collect()
 }
 
@@ -57,7 +59,8 @@ fn rows<'a>(script: &'a Script, model: Model) -> Vec<StatementRow<'a>> {
             }
             None => continue,
         };
-        let same = |row: &&mut StatementRow<'_>| row.statement == statement && row.answers.iter().all(|a| a.node != node);
+        let same =
+            |row: &&mut StatementRow<'_>| row.statement == statement && row.answers.iter().all(|a| a.node != node);
         match rows.last_mut().filter(same) {
             Some(row) => row.answers.push(answer),
             None => {

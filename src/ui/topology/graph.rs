@@ -8,7 +8,7 @@ use ratatui::widgets::Widget;
 use crate::model::Stamp;
 use crate::ui::prose;
 use crate::ui::theme::Theme;
-use crate::ui::topology::{NodeCard, StreamState, NodeTree, fork_of};
+use crate::ui::topology::{NodeCard, NodeTree, StreamState, fork_of};
 use crate::ui::view::View;
 use crate::ui::widgets::{self, put};
 
@@ -155,8 +155,16 @@ fn links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], parent: 
         // Up to the next box's stem. A fault is worth a warning even where bytes still flow.
         let available = to_next_box(boxes, child).saturating_sub(4);
         let remark = tree.link_remark(child, available);
-        let style = if remark.is_none() || subscription == StreamState::Cut { subscription.style(theme) } else { theme.warn };
-        put(buf, area, x + 2, end - 1, &prose::clip(remark.as_deref().unwrap_or(subscription.word()), available), style);
+        let style =
+            if remark.is_none() || subscription == StreamState::Cut { subscription.style(theme) } else { theme.warn };
+        put(
+            buf,
+            area,
+            x + 2,
+            end - 1,
+            &prose::clip(remark.as_deref().unwrap_or(subscription.word()), available),
+            style,
+        );
         if subscription == StreamState::Live(true) {
             let down = (y..bus).map(|row| (from, row));
             let along = from_to(from, x).map(|x| (x, bus));

@@ -6,7 +6,7 @@ use ratatui::macros::{line, span};
 use ratatui::text::Span;
 
 use crate::ui::theme::Theme;
-use crate::ui::topology::{NodeCard, StreamState, NodeTree, fork_of};
+use crate::ui::topology::{NodeCard, NodeTree, StreamState, fork_of};
 use crate::ui::view::View;
 use crate::ui::{prose, widgets};
 
@@ -65,7 +65,8 @@ fn fitted(note: &str, available: usize, width: u16) -> String {
     let firsts = [", ", ": ", " · "].into_iter().filter_map(|end| note.split_once(end).map(|(first, _)| first));
     let fits = prose::first_fitting(std::iter::once(note).chain(firsts), available);
     // Half a word is useless.
-    let note = fits.map_or_else(|| if available < 8 { String::new() } else { prose::clip(note, available) }, str::to_owned);
+    let note =
+        fits.map_or_else(|| if available < 8 { String::new() } else { prose::clip(note, available) }, str::to_owned);
     // "idle, up to date" is "idle" where both don't fit.
     if width < 44 { note.split(',').next().unwrap_or_default().to_owned() } else { note }
 }

@@ -145,7 +145,9 @@ fn group(buf: &mut Buffer, part: &GroupArea, model: Model, view: &View) {
     list::render(buf, part.area, &tree, view, "");
     // Indented like the second line of a node, where it has a line of its own.
     let indent = if part.incoming.x == part.area.x { "   " } else { " " };
-    if let Some((text, style)) = incoming_in_words(model, part.incoming.width.saturating_sub(indent.len() as u16), theme) {
+    if let Some((text, style)) =
+        incoming_in_words(model, part.incoming.width.saturating_sub(indent.len() as u16), theme)
+    {
         widgets::line(buf, part.incoming, Line::styled(format!("{indent}{text}"), style));
     }
 }
@@ -162,8 +164,9 @@ fn inflow(model: Model, subscription: &SubscriptionStatus, theme: &Theme) -> Lin
 
 /// What a group gets: "gets b, c · misses d (cut)"; where that is too long, only what it misses.
 fn incoming_in_words(model: Model, available: u16, theme: &Theme) -> Option<(String, Style)> {
-    let arrows =
-        model.incoming().map(|subscription| (subscription.from.as_str(), SubscriptionArrow::of(model.shared, subscription, theme)));
+    let arrows = model
+        .incoming()
+        .map(|subscription| (subscription.from.as_str(), SubscriptionArrow::of(model.shared, subscription, theme)));
     let (healthy, unhealthy): (Vec<_>, Vec<_>) = arrows.partition(|(_, arrow)| arrow.is_healthy);
     let names: Vec<&str> = healthy.iter().map(|(from, _)| *from).collect();
     let gets = (!names.is_empty()).then(|| format!("gets {}", names.join(", ")));
@@ -171,8 +174,9 @@ fn incoming_in_words(model: Model, available: u16, theme: &Theme) -> Option<(Str
     let misses = (!unhealthy.is_empty()).then(|| format!("misses {}", each.join(", ")));
     let all = gets.iter().chain(&misses).cloned().collect::<Vec<_>>().join(" · ");
     let shown = if prose::width(&all) <= usize::from(available) { all } else { misses.or(gets)? };
-    (!shown.is_empty())
-        .then(|| (prose::clip(&shown, usize::from(available)), if unhealthy.is_empty() { theme.dim } else { theme.bad }))
+    (!shown.is_empty()).then(|| {
+        (prose::clip(&shown, usize::from(available)), if unhealthy.is_empty() { theme.dim } else { theme.bad })
+    })
 }
 
 /// The subscriptions of two groups, between the boxes of their primaries.

@@ -8,7 +8,7 @@ use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::{Lab, Model};
 use crate::ui::subscriptions::SubscriptionArrow;
 use crate::ui::theme::Theme;
-use crate::ui::topology::{StreamState, NodeTree, graph, side};
+use crate::ui::topology::{NodeTree, StreamState, graph, side};
 use crate::ui::view::View;
 use crate::ui::widgets::{self, put};
 use crate::ui::{node_badge, prose};

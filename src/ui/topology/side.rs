@@ -8,7 +8,7 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::Widget;
 
 use crate::ui::theme::Theme;
-use crate::ui::topology::{NodeCard, StreamState, NodeTree, fork_of, graph};
+use crate::ui::topology::{NodeCard, NodeTree, StreamState, fork_of, graph};
 use crate::ui::view::View;
 use crate::ui::widgets::{self, put};
 use crate::ui::{node_badge, prose};
@@ -80,7 +80,8 @@ fn clients(tree: &NodeTree, at: usize, available: usize, theme: &Theme) -> Optio
 fn remark(tree: &NodeTree, at: usize, available: usize, theme: &Theme) -> Option<(String, Style)> {
     if tree.branches[at].parent.is_none() {
         let is_cut_off = || tree.roots().any(|other| other != at && tree.is_cut(at, other));
-        return clients(tree, at, available, theme).or_else(|| is_cut_off().then(|| ("╳ cut off".to_owned(), theme.bad)));
+        return clients(tree, at, available, theme)
+            .or_else(|| is_cut_off().then(|| ("╳ cut off".to_owned(), theme.bad)));
     }
     if let Some(remark) = tree.link_remark(at, available) {
         return Some((
@@ -143,7 +144,9 @@ fn head(card: &NodeCard, available: usize) -> (String, bool) {
     let with_state = [&card.name, name].map(|name| format!("{glyph} {name} {word}"));
     match prose::first_fitting(with_state, available) {
         Some(text) => (text, true),
-        None => (prose::clip(&format!("{glyph} {name}"), available), matches!(word, "primary" | "standby" | "last known")),
+        None => {
+            (prose::clip(&format!("{glyph} {name}"), available), matches!(word, "primary" | "standby" | "last known"))
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use crate::model::Model;
 use crate::model::work::client_log::Exchange;
 use crate::model::work::ledger::Ack;
 use crate::ui::theme::Theme;
-use crate::ui::view::{WindowOutcome, View, Window};
+use crate::ui::view::{View, Window, WindowOutcome};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::scroll_up;
 use crate::ui::{metrics, prose};

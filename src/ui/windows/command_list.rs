@@ -7,7 +7,7 @@ use crate::keys::Key;
 use crate::model::Model;
 use crate::model::commands::Command;
 use crate::model::commands::admit::admit;
-use crate::ui::view::{WindowOutcome, View};
+use crate::ui::view::{View, WindowOutcome};
 use crate::ui::widgets::{self, Cell};
 use crate::ui::windows::cursor::{choose, wrapped_index};
 
@@ -25,7 +25,14 @@ pub struct CommandList {
 
 impl CommandList {
     /// Moves the cursor; Enter runs the command there and closes the window.
-    pub(super) fn key(&mut self, key: Key, all: &[CommandChoice], partners: usize, model: Model, view: &mut View) -> WindowOutcome {
+    pub(super) fn key(
+        &mut self,
+        key: Key,
+        all: &[CommandChoice],
+        partners: usize,
+        model: Model,
+        view: &mut View,
+    ) -> WindowOutcome {
         match key {
             Key::Tab => self.with = wrapped_index(self.with, 1, partners),
             Key::BackTab => self.with = wrapped_index(self.with, -1, partners),

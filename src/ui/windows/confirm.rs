@@ -7,9 +7,9 @@ use ratatui::text::Line;
 use crate::keys::{Intent, Key, QuitMode};
 use crate::model::commands::Command;
 use crate::model::commands::admit::{admit, consequence};
-use crate::model::{Model, LabStage};
+use crate::model::{LabStage, Model};
 use crate::ui::prose;
-use crate::ui::view::{WindowOutcome, View, Window};
+use crate::ui::view::{View, Window, WindowOutcome};
 use crate::ui::widgets::{self, badge, window};
 use crate::ui::windows::cursor::wrapped_index;
 

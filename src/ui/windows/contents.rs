@@ -11,7 +11,7 @@ use crate::model::Model;
 use crate::model::lab::messages::Playback;
 use crate::model::lessons::script::{Script, Step, StepKind};
 use crate::ui::theme::Theme;
-use crate::ui::view::{KeyResult, WindowOutcome, View, Window};
+use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
 use crate::ui::widgets::{self, Cell, window};
 use crate::ui::{metrics, prose};
 
@@ -97,7 +97,9 @@ impl Window for ContentsWindow {
             Key::PageDown => now + 10,
             Key::Home => 0,
             Key::End => listed.len(),
-            Key::Enter => return WindowOutcome::Close(self.selected.and_then(|to| to_step(script, to)).map(Intent::Play)),
+            Key::Enter => {
+                return WindowOutcome::Close(self.selected.and_then(|to| to_step(script, to)).map(Intent::Play));
+            }
             Key::Char('C' | 'q') => return WindowOutcome::Close(None),
             _ => return WindowOutcome::Stay(None),
         };

@@ -11,7 +11,7 @@ use crate::model::nodes::sql_result::SqlResult;
 use crate::model::{Model, NodeName};
 use crate::ui::prose;
 use crate::ui::theme::Theme;
-use crate::ui::view::{KeyResult, WindowOutcome, View, Window};
+use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::{next_node, scroll};
 

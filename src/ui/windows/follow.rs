@@ -6,7 +6,7 @@ use crate::keys::Key;
 use crate::model::commands::MemberCommand;
 use crate::model::{Model, Node, NodeName};
 use crate::ui::node_badge;
-use crate::ui::view::{KeyResult, WindowOutcome, View, Window};
+use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
 use crate::ui::widgets::{self, Cell, window};
 use crate::ui::windows::cursor::choose;
 

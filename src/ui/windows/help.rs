@@ -11,7 +11,7 @@ use crate::ui::bindings::binding::KeyBinding;
 use crate::ui::glossary::{self, Term};
 use crate::ui::past::{PAST, usable_keys};
 use crate::ui::theme::Theme;
-use crate::ui::view::{WindowOutcome, View, Window};
+use crate::ui::view::{View, Window, WindowOutcome};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::scroll;
 use crate::ui::windows::input_line::InputLine;
@@ -60,7 +60,8 @@ impl HelpWindow {
     fn entries(&self, model: Model, view: &View) -> Vec<HelpEntry> {
         let Some(past) = &view.past else {
             // On the start screen there is no lab yet in which a key could act.
-            let why_not = |row: &KeyBinding| if model.nodes.is_empty() { None } else { row.unavailable_reason(model, view) };
+            let why_not =
+                |row: &KeyBinding| if model.nodes.is_empty() { None } else { row.unavailable_reason(model, view) };
             return self.rows.iter().map(|row| entry(row, row.listed(Key::to_string), why_not(row))).collect();
         };
         let moves = PAST.iter().map(|row| HelpEntry {
@@ -70,7 +71,8 @@ impl HelpWindow {
             help: row.help,
             why: None,
         });
-        let others = self.rows.iter().map(|row| (row, usable_keys(row, past.live))).filter(|(_, keys)| !keys.is_empty());
+        let others =
+            self.rows.iter().map(|row| (row, usable_keys(row, past.live))).filter(|(_, keys)| !keys.is_empty());
         moves.chain(others.map(|(row, keys)| entry(row, names(&keys), None))).collect()
     }
 }

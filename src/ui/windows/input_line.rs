@@ -66,6 +66,10 @@ impl InputLine {
         let available = usize::from(area.width).saturating_sub(prose::width(mark) + 2);
         let mut rest = after.chars();
         let under = span!(Style::new().reversed(); "{}", rest.next().unwrap_or(' '));
-        widgets::line(buf, area, line![Span::styled(mark, theme.key), prose::tail(before, available), under, rest.as_str()]);
+        widgets::line(
+            buf,
+            area,
+            line![Span::styled(mark, theme.key), prose::tail(before, available), under, rest.as_str()],
+        );
     }
 }

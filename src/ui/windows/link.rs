@@ -5,11 +5,13 @@ use ratatui::text::Line;
 
 use crate::keys::Key;
 use crate::model::commands::{Command, LinkCommand};
-use crate::model::network::links::{LinkEnd, LinkFaultKind, LinkFault, DirectionTraffic, LinkDelay, Traffic, LinkSelector};
+use crate::model::network::links::{
+    DirectionTraffic, LinkDelay, LinkEnd, LinkFault, LinkFaultKind, LinkSelector, Traffic,
+};
 use crate::model::{Model, NodeName};
 use crate::ui::metrics;
 use crate::ui::theme::Theme;
-use crate::ui::view::{WindowOutcome, View, Window};
+use crate::ui::view::{View, Window, WindowOutcome};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::command_list::{CommandChoice, CommandList};
 
@@ -112,8 +114,10 @@ fn state(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Line<'static>
         model.shared.links.faults().iter().filter(here).map(|f| format!("{} {f}", f.kind.sign())).collect();
     let away = model.shared.regions.away(a, b).map_or(String::new(), |away| format!("{b} is {away} (round trip). "));
     if faults.is_empty() {
-        let has_sidecar =
-            model.shared.platform.sidecar_reason.is_some() && away.is_empty() && *a != LinkEnd::Client && *b != LinkEnd::Client;
+        let has_sidecar = model.shared.platform.sidecar_reason.is_some()
+            && away.is_empty()
+            && *a != LinkEnd::Client
+            && *b != LinkEnd::Client;
         let carried = if has_sidecar { " A sidecar container relays it." } else { "" };
         return Line::raw(format!("{away}The link is healthy.{carried}"));
     }

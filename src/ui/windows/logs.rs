@@ -8,7 +8,7 @@ use ratatui::text::Line;
 use crate::keys::Key;
 use crate::model::{LogEntry, Model, NodeName};
 use crate::ui::theme::Theme;
-use crate::ui::view::{WindowOutcome, View, Window};
+use crate::ui::view::{View, Window, WindowOutcome};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::{next_node, scroll_up};
 use crate::ui::windows::input_line::InputLine;

@@ -11,7 +11,7 @@ use crate::model::Model;
 use crate::model::commands::RuleCommand;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::ui::theme::Theme;
-use crate::ui::view::{WindowOutcome, View, Window};
+use crate::ui::view::{View, Window, WindowOutcome};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::choose;
 use crate::ui::{prose, rule_text};

@@ -13,7 +13,7 @@ use crate::ui::class::ClassStatus;
 use crate::ui::large_text::{LETTER, letters};
 use crate::ui::prose;
 use crate::ui::theme::Glyphs;
-use crate::ui::view::{WindowOutcome, View, Window};
+use crate::ui::view::{View, Window, WindowOutcome};
 use crate::ui::widgets::{self, below, window};
 use crate::ui::windows::cursor::scroll;
 
@@ -35,11 +35,15 @@ impl Window for ShareWindow {
 
     fn draw(&self, buf: &mut Buffer, _: Model, view: &View) {
         let foot = format!("Tab {}   o stops sharing   Esc closes", if self.shows_list { "address" } else { "pairs" });
-        let title =
-            view.audience.as_ref().map_or("Not shared".to_owned(), |audience| format!("{} · {}", audience.url, audience.summary()));
+        let title = view
+            .audience
+            .as_ref()
+            .map_or("Not shared".to_owned(), |audience| format!("{} · {}", audience.url, audience.summary()));
         let inner = window(buf, (100, 26), &title, &foot, &view.theme);
         match &view.audience {
-            Some(audience) if self.shows_list => widgets::page(buf, inner, list(audience, inner.width.into()), self.scroll),
+            Some(audience) if self.shows_list => {
+                widgets::page(buf, inner, list(audience, inner.width.into()), self.scroll)
+            }
             Some(audience) => address(buf, inner, &audience.url, view),
             None => {}
         }

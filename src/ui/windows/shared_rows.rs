@@ -7,7 +7,7 @@ use crate::model::Model;
 use crate::model::commands::{SharedRowsCommand, SubscriptionCommand};
 use crate::model::nodes::topology::GroupName;
 use crate::model::primaries::shared_rows::{ConflictKind, ConflictPolicy};
-use crate::ui::view::{KeyResult, WindowOutcome, View, Window};
+use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
 use crate::ui::widgets::window;
 use crate::ui::windows::command_list::{CommandChoice, CommandList};
 

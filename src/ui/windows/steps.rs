@@ -7,7 +7,7 @@ use ratatui::text::{Line, Span};
 use crate::keys::{Intent, Key};
 use crate::model::commands::steps::{as_commands, joined};
 use crate::model::{ExactStep, Model};
-use crate::ui::view::{WindowOutcome, View, Window};
+use crate::ui::view::{View, Window, WindowOutcome};
 use crate::ui::widgets::{self, window};
 use crate::ui::windows::cursor::scroll;
 use crate::ui::{metrics, prose};

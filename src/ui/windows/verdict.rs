@@ -13,7 +13,7 @@ use crate::model::primaries::row_changes;
 use crate::model::work::ledger::count;
 use crate::model::work::verdict::{Verdict, Verification};
 use crate::ui::theme::Theme;
-use crate::ui::view::{KeyResult, WindowOutcome, View, Window};
+use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
 use crate::ui::widgets::{self, window};
 use crate::ui::{metrics, prose};
 
@@ -48,8 +48,9 @@ impl Window for VerdictWindow {
             Verdict::Unknown(_) | Verdict::Broken(_) => theme.bad,
         };
         let width = 74.min(usize::from(buf.area.width).saturating_sub(6));
-        let mut summary = prose::wrap(&format!("{}.", v.describe_guarantee().trim_end_matches('.')), style, width);
-        summary.extend(prose::wrap(&format!("{}.", capitalize(v.describe_losses().trim_end_matches('.'))), style, width));
+        let sentences = [capitalize(&v.describe_losses()), v.describe_guarantee()];
+        let wrap = |text: &String| prose::wrap(&format!("{}.", text.trim_end_matches('.')), style, width);
+        let mut summary: Vec<_> = sentences.iter().flat_map(wrap).collect();
         let written = v.written.as_deref().unwrap_or_default();
         if let Some(text) = row_changes::describe_lost_changes(written) {
             let style = if written.iter().any(|of| of.lost > 0) { theme.warn } else { Style::new() };

@@ -7,7 +7,7 @@ use crate::model::Model;
 use crate::model::basics::terms::CommitLevel;
 use crate::model::commands::{Command, Rate, WorkloadCommand};
 use crate::ui::metrics;
-use crate::ui::view::{WindowOutcome, View, Window};
+use crate::ui::view::{View, Window, WindowOutcome};
 use crate::ui::widgets::{self, Cell, window};
 use crate::ui::windows::cursor::choose;
 

@@ -2,8 +2,8 @@
 
 use std::process::Stdio;
 
-use super::plain;
 use super::capture;
+use super::plain;
 use crate::support::env::Backend;
 use crate::support::env::TestEnv;
 

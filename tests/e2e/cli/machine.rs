@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 
-use super::{CliOutput, in_order, no_engine, replab, capture, short_lesson};
+use super::{CliOutput, capture, in_order, no_engine, replab, short_lesson};
 use crate::support::env::{Backend, TestEnv};
 
 #[test]

@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 
-use super::{in_order, no_engine, plain, replab, capture, short_lesson, until};
+use super::{capture, in_order, no_engine, plain, replab, short_lesson, until};
 use crate::support::empty_engine::EmptyEngine;
 use crate::support::env::{Backend, TestEnv, block_on};
 use crate::support::images::no_builds;
@@ -48,7 +48,8 @@ fn missing_image_is_pulled_or_built() {
         std::fs::write(&bash, recipe).unwrap();
         std::fs::set_permissions(&bash, std::fs::Permissions::from_mode(0o755)).unwrap();
         let host = format!("unix://{}", engine.socket().display());
-        let (runtime, err) = selected_runtime(&env, &["--runtime", "docker"], &[("DOCKER_HOST", &host), ("PATH", &path)]);
+        let (runtime, err) =
+            selected_runtime(&env, &["--runtime", "docker"], &[("DOCKER_HOST", &host), ("PATH", &path)]);
         in_order(&err, text);
         assert!(runtime == "docker" && err.contains("building") != pulls, "{runtime}: {err}");
     }

@@ -1,6 +1,6 @@
 //! However a lab exits, the terminal is restored and nothing is left.
 
-use super::{ExitMethod, SMALL, acked, is_starting, end, leave, sandbox};
+use super::{ExitMethod, SMALL, acked, end, is_starting, leave, sandbox};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::Terminal;
 
@@ -42,7 +42,12 @@ fn lab_is_evaluated_for_its_report_on_exit() {
     assert!(report(&env)["error"].is_string());
 }
 
-const ENDS: [ExitMethod; 4] = [ExitMethod::CtrlC, ExitMethod::Signal(Signal::TERM, 143), ExitMethod::Signal(Signal::HUP, 129), ExitMethod::Window];
+const ENDS: [ExitMethod; 4] = [
+    ExitMethod::CtrlC,
+    ExitMethod::Signal(Signal::TERM, 143),
+    ExitMethod::Signal(Signal::HUP, 129),
+    ExitMethod::Window,
+];
 
 /// Each exit method, during or after startup: one of the two here, both in the extended suite.
 fn check_every_exit(backend: Backend, both: bool) {

@@ -5,7 +5,7 @@ use super::{Lab, name, rows};
 use replab::model::basics::ids::OpId;
 use replab::model::commands::action::Action;
 use replab::model::commands::{Origin, PowerAction, Sql};
-use replab::model::lab::messages::{OpOutput, Msg};
+use replab::model::lab::messages::{Msg, OpOutput};
 use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab::model::nodes::sql_result::{SessionState, SqlResult};
 
@@ -246,7 +246,10 @@ fn commands_can_start_together() {
     let mut lab = Lab::live(steps, false);
     assert_eq!(
         lab.actions,
-        [(OpId(1), Action::Power(PowerAction::Freeze, name("p"))), (OpId(2), Action::Power(PowerAction::Freeze, name("s1")))]
+        [
+            (OpId(1), Action::Power(PowerAction::Freeze, name("p"))),
+            (OpId(2), Action::Power(PowerAction::Freeze, name("s1")))
+        ]
     );
     lab.done(OpId(2), Ok(OpOutput::Plain));
     assert_eq!(lab.script().at, 0);

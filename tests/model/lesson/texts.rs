@@ -2,7 +2,7 @@
 
 use super::{Lab, name};
 
-use replab::model::lab::messages::{OpOutput, Msg, Playback};
+use replab::model::lab::messages::{Msg, OpOutput, Playback};
 use replab::model::lessons::script::StepProgress;
 use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab::model::{self, Stamp, update};

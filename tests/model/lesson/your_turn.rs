@@ -3,7 +3,7 @@
 use replab::model::commands::action::Action;
 use replab::model::commands::{Command, Origin, PowerAction};
 use replab::model::lab::journal::Tone;
-use replab::model::lab::messages::{OpOutput, Msg, Playback};
+use replab::model::lab::messages::{Msg, OpOutput, Playback};
 use replab::model::lessons::script::StepProgress;
 use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab::model::work::verdict::Verification;
@@ -163,7 +163,10 @@ fn lab_performs_the_action_only_when_unblocked() {
     lab.asked("replay resume s1");
     lab.actions.clear();
     lab.key(Playback::Next);
-    assert_eq!(lab.actions.last().map(|(_, action)| action.clone()), Some(Action::Power(PowerAction::Freeze, name("s1"))));
+    assert_eq!(
+        lab.actions.last().map(|(_, action)| action.clone()),
+        Some(Action::Power(PowerAction::Freeze, name("s1")))
+    );
 }
 
 /// The lesson's own action may be refused for what the learner did before: that doesn't end the lesson either.
@@ -237,7 +240,10 @@ fn solution_skips_completed_steps() {
     lab.frozen("s1");
     lab.key(Playback::Hint);
     lab.key(Playback::Hint);
-    assert_eq!(lab.actions.last().map(|(_, action)| action.clone()), Some(Action::Power(PowerAction::Freeze, name("p"))));
+    assert_eq!(
+        lab.actions.last().map(|(_, action)| action.clone()),
+        Some(Action::Power(PowerAction::Freeze, name("p")))
+    );
     let text = lab.model.shared.journal.entries().find(|entry| entry.text.contains("goes on without `freeze s1`"));
     assert_eq!(text.map(|entry| entry.tone), Some(Tone::Plain));
 }

@@ -7,7 +7,7 @@ use replab::model::basics::ids::OpId;
 use replab::model::commands::action::Action;
 use replab::model::failover::detector::{FailoverCause, Probe};
 use replab::model::failover::handover::HandoverKind;
-use replab::model::lab::messages::{Effect, OpOutput, Msg, Milestone, HandoverResult};
+use replab::model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
 use replab::model::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role};
 use replab::model::{Lsn, NodeName, Stamp};
 
@@ -120,7 +120,10 @@ fn timed_from(story: &[&str], noticed: FailoverCause) -> Option<usize> {
     assert_eq!(handover.kind, HandoverKind::Failover(noticed), "{story:?}");
     let command = moments.iter().position(|at| *at == handover.started_at);
     assert_eq!(command.is_some(), handover.exact, "{story:?}: {:?} {moments:?}", handover.started_at);
-    assert!(handover.exact || Some(&handover.started_at) > moments.last(), "{story:?}: p was seen well after all of this");
+    assert!(
+        handover.exact || Some(&handover.started_at) > moments.last(),
+        "{story:?}: p was seen well after all of this"
+    );
     command
 }
 
@@ -220,7 +223,11 @@ fn a_primary_that_may_run_is_fenced_once_enough_have_answered() {
     assert_eq!(fenced(&refuses(&mut lab)), None);
     let id = lab.model.shared.next_op - 1;
     assert_eq!(fenced(&asked_s2(&mut lab, id)), None, "it waits, and leaves p alone");
-    assert!(lab.logged("the election waits for s1: only 1 of the 2 required standbys answered"), "{}", lab.last_message());
+    assert!(
+        lab.logged("the election waits for s1: only 1 of the 2 required standbys answered"),
+        "{}",
+        lab.last_message()
+    );
     let effects = asked_both(&mut lab, id, 90);
     assert_eq!(fenced(&effects), Some(name("p")));
     assert!(matches!(actions(&effects)[..], [Action::PollStandbys { after_ms: 0, .. }]));
@@ -295,7 +302,11 @@ fn manual_promotion_is_rejected_during_a_handover() {
         assert!(lab.last_message().contains(why), "{}", lab.last_message());
     };
     let mut lab = Lab::with(None);
-    assert!(matches!(actions(&lab.command("switchover s1"))[..], [Action::Switchover { .. }]), "{}", lab.last_message());
+    assert!(
+        matches!(actions(&lab.command("switchover s1"))[..], [Action::Switchover { .. }]),
+        "{}",
+        lab.last_message()
+    );
     refused(&mut lab, "`switchover s1` is under way");
     // An election that doesn't wait (any more).
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");

@@ -1,10 +1,10 @@
 //! Faults of links and nodes: what is refused, what adds up, and what `heal` undoes.
 
-use super::{brought_up, primary, last_faults};
+use super::{brought_up, last_faults, primary};
 use crate::support::simulated::{Lab, name};
 use replab::model::Fault;
 use replab::model::commands::action::Action;
-use replab::model::lab::messages::{Effect, OpOutput, Msg, Platform};
+use replab::model::lab::messages::{Effect, Msg, OpOutput, Platform};
 use replab::model::network::links::LinkEnd;
 use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab::model::replication::status::LinkStatus;
@@ -41,7 +41,10 @@ fn faults_of_links_add_up_before_the_first_is_done() {
     assert_eq!(last_faults(&lab.command("slow p s1 20ms ±5ms")), "p→s1 cut, p–s1 slow 20ms ±5ms");
     assert_eq!(last_faults(&lab.command("refuse s1 -> p")), "p→s1 cut, p–s1 slow 20ms ±5ms, s1→p refused");
     assert_eq!(last_faults(&lab.command("heal p -> s1")), "s1→p refused, s1→p slow 20ms ±5ms");
-    assert_eq!(last_faults(&lab.command("throttle client p 1MB/s")), "client–p 1MB/s, s1→p refused, s1→p slow 20ms ±5ms");
+    assert_eq!(
+        last_faults(&lab.command("throttle client p 1MB/s")),
+        "client–p 1MB/s, s1→p refused, s1→p slow 20ms ±5ms"
+    );
     assert_eq!(last_faults(&lab.command("heal s1")), "client–p 1MB/s");
     assert_eq!(last_faults(&lab.command("cut p | s1 s2")), "client–p 1MB/s, p–s1 cut, p–s2 cut");
     lab.command("remove s2");
@@ -73,7 +76,11 @@ fn slow_is_not_silent() {
         let mut sample = primary("", &[("s1", "async", 60), ("s2", "async", 100)], 0);
         sample.senders[0].reply_age_us = Some(1_100_000);
         lab.observe("p", sample);
-        assert_eq!(matches!(lab.model.first().replication_status()[0].link, LinkStatus::LastKnown { .. }), silent, "{command}");
+        assert_eq!(
+            matches!(lab.model.first().replication_status()[0].link, LinkStatus::LastKnown { .. }),
+            silent,
+            "{command}"
+        );
     }
 }
 

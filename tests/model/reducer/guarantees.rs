@@ -2,9 +2,9 @@
 
 use super::primary;
 use crate::support::simulated::{Lab, name};
-use replab::model::lab::messages::{OpOutput, Msg};
+use replab::model::lab::messages::{Msg, OpOutput};
 use replab::model::work::ledger::{Ack, IdRange};
-use replab::model::work::node_rows::{NodeReading, ClusterReading};
+use replab::model::work::node_rows::{ClusterReading, NodeReading};
 
 /// Writes acked under a rule are promised only between two samples that found it in force.
 #[test]

@@ -1,14 +1,14 @@
 //! What happens to guarantees and rows when another server takes over.
 
-use super::{BOTH, answer, present, primary, guaranteed, taken_over, verdict};
+use super::{BOTH, answer, guaranteed, present, primary, taken_over, verdict};
 use crate::support::simulated::{Lab, name, standby};
 use replab::model::Stamp;
 use replab::model::basics::ids::OpId;
 use replab::model::failover::lineage::{Rejoined, RejoinedBy};
-use replab::model::lab::messages::{OpOutput, Msg, Milestone, HandoverResult};
+use replab::model::lab::messages::{HandoverResult, Milestone, Msg, OpOutput};
 use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab::model::work::ledger::{Ack, IdRange};
-use replab::model::work::node_rows::{NodeReading, ClusterReading};
+use replab::model::work::node_rows::{ClusterReading, NodeReading};
 
 fn writes(lab: &mut Lab, first: u64, last: u64) {
     let range = IdRange { client: 1, first, last };
@@ -89,7 +89,8 @@ fn s1_takes_over_in_doubt(lab: &mut Lab, method: &str) {
             let id = lab.model.shared.next_op - 1;
             lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s1", 100)])));
             lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s1"))));
-            let taken = HandoverResult { timeline: 2, fork: None, names: names(), missed: vec![], followed: vec![name("s2")] };
+            let taken =
+                HandoverResult { timeline: 2, fork: None, names: names(), missed: vec![], followed: vec![name("s2")] };
             lab.done(id, Ok(OpOutput::HandedOver(taken)));
         }
     }
@@ -213,7 +214,10 @@ fn writes_discarded_by_rejoin_are_no_longer_stranded() {
         taken_over(&mut lab, "s1");
         lab.command("verify");
         let nodes = nodes.iter().map(|(n, r)| (name(n), r.clone())).collect();
-        lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Verified(ClusterReading { nodes, ..ClusterReading::default() })));
+        lab.done(
+            lab.model.shared.next_op - 1,
+            Ok(OpOutput::Verified(ClusterReading { nodes, ..ClusterReading::default() })),
+        );
         lab
     };
     let words = |lab: &Lab| lab.model.first().verification.as_ref().unwrap().describe_losses();

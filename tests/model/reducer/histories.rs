@@ -1,7 +1,7 @@
 //! Which history each node is on, when timeline IDs are ambiguous.
 
 use super::*;
-use replab::model::failover::lineage::{HistoryPair, Divergence, Rejoined, RejoinedBy};
+use replab::model::failover::lineage::{Divergence, HistoryPair, Rejoined, RejoinedBy};
 use replab::model::work::ledger::WriteIds;
 
 fn on(timeline: u32, sample: Sample) -> Sample {
@@ -16,7 +16,14 @@ fn promote(lab: &mut Lab, node: &str, timeline: u32) {
 }
 
 fn rejoined(lab: &mut Lab, node: &str, source: &str, route: RejoinedBy) {
-    let how = Rejoined { method: route, fallback_reason: None, source: name(source), fork: None, end: None, only: Ok(WriteIds::new()) };
+    let how = Rejoined {
+        method: route,
+        fallback_reason: None,
+        source: name(source),
+        fork: None,
+        end: None,
+        only: Ok(WriteIds::new()),
+    };
     lab.command(&format!("rejoin {node}"));
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Rejoined(how)));
 }
@@ -72,8 +79,14 @@ fn histories_with_one_timeline_id_are_distinguished_up_front() {
     let text = "s1 has diverged from s2: timeline 2 of s1 and timeline 2 of s2 are two histories with one number";
     assert!(lab.logged(text), "{}", lab.last_message());
     assert!(histories(&effects).divergence(2, 2).is_err(), "neither streamed nor rewound");
-    let how =
-        Rejoined { method: RejoinedBy::Rebuilt, fallback_reason: None, source: name("s2"), fork: None, end: None, only: Ok(WriteIds::new()) };
+    let how = Rejoined {
+        method: RejoinedBy::Rebuilt,
+        fallback_reason: None,
+        source: name("s2"),
+        fork: None,
+        end: None,
+        only: Ok(WriteIds::new()),
+    };
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Rejoined(how)));
     assert_eq!((line(&lab, "s1"), diverged(&lab, "s1")), ("1 of p, 2 of s2".to_owned(), false));
     let effects = lab.command("rejoin p");
@@ -271,7 +284,10 @@ fn history_is_known_after_dying_right_after_repointing() {
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
     lab.observe("s1", on(2, primary("", &[], 0)));
     let pair = histories(&lab.command("rejoin s2"));
-    assert_eq!((pair.divergence(2, 2), pair.divergence(1, 2)), (Ok(Divergence::Identical), Ok(Divergence::SourceSwitched(Some(Lsn(100))))));
+    assert_eq!(
+        (pair.divergence(2, 2), pair.divergence(1, 2)),
+        (Ok(Divergence::Identical), Ok(Divergence::SourceSwitched(Some(Lsn(100)))))
+    );
     assert!(pair.divergence(3, 2).is_err(), "nobody began a timeline 3");
     // Where two have that number nobody knows which of them it was.
     let mut lab = Lab::with(None);

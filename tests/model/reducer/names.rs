@@ -45,7 +45,9 @@ fn unknown_name_blocks_nothing_if_enough_others_confirm() {
     let mut lab = Lab::with(None);
     lab.command("sync any 1 (s1, nobody)");
     assert!(
-        lab.logged("no standby is called nobody: PostgreSQL accepts such a rule, and commits wait for the others alone")
+        lab.logged(
+            "no standby is called nobody: PostgreSQL accepts such a rule, and commits wait for the others alone"
+        )
     );
     lab.command("sync any 2 (s1, nobody)");
     assert!(lab.logged(
@@ -272,7 +274,11 @@ fn commits_return_when_an_external_receiver_confirms() {
     let mut p = fed("FIRST 1 (recv)", &[("recv", 99, "sync", 100)], SLOTS);
     p.senders[0].reply_age_us = Some(20_000_000);
     lab.observe("p", p);
-    assert!(commit_status(&lab).0.contains("recv is silent but still counts as connected, so commits wait"), "{}", commit_status(&lab).0);
+    assert!(
+        commit_status(&lab).0.contains("recv is silent but still counts as connected, so commits wait"),
+        "{}",
+        commit_status(&lab).0
+    );
 }
 
 /// PostgreSQL passes over a receiver that never says that it has flushed anything.
@@ -300,7 +306,11 @@ fn inactive_namesake_is_not_reported_but_voids_guarantees() {
     assert_eq!(guaranteed_between(&mut lab, [p(), p()], 1), 0);
     assert!(!commit_status(&lab).0.contains("called s1"), "{}", commit_status(&lab).0);
     lab.observe("p", fed("FIRST 1 (s1)", &[("s1", 11, "potential", 100), ("s1", 99, "sync", 100)], SLOTS));
-    assert!(commit_status(&lab).0.contains("A connection to p is called s1 and isn't the standby s1"), "{}", commit_status(&lab).0);
+    assert!(
+        commit_status(&lab).0.contains("A connection to p is called s1 and isn't the standby s1"),
+        "{}",
+        commit_status(&lab).0
+    );
 }
 
 /// PostgreSQL never counts a connection twice.

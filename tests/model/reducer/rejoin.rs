@@ -5,11 +5,11 @@ use crate::support::simulated::{Lab, name, standby};
 use replab::model::Lsn;
 use replab::model::basics::ids::OpId;
 use replab::model::failover::lineage::{Rejoined, RejoinedBy};
-use replab::model::lab::messages::{OpOutput, Msg, Milestone};
-use replab::model::network::links::{LinkEnd, DirectionTraffic, Traffic};
+use replab::model::lab::messages::{Milestone, Msg, OpOutput};
+use replab::model::network::links::{DirectionTraffic, LinkEnd, Traffic};
 use replab::model::nodes::sample::{Observation, Sample};
 use replab::model::work::ledger::{Ack, IdRange, WriteIds};
-use replab::model::work::node_rows::{NodeReading, ClusterReading};
+use replab::model::work::node_rows::{ClusterReading, NodeReading};
 use replab::report::Report;
 
 /// A node that returns with another system identifier is reported once and invalidates the run. This doesn't apply to a server that was always
@@ -63,7 +63,10 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
     let verified = |lab: &mut Lab| {
         let rows = NodeReading::Rows { present: WriteIds::new(), system_identifier: 7, marker: Some("lab".into()) };
         lab.command("verify");
-        lab.complete_last(OpOutput::Verified(ClusterReading { nodes: [(name("s1"), rows)].into(), ..ClusterReading::default() }));
+        lab.complete_last(OpOutput::Verified(ClusterReading {
+            nodes: [(name("s1"), rows)].into(),
+            ..ClusterReading::default()
+        }));
         lab.last_message()
     };
     let wrote = |programs| Traffic {
@@ -99,7 +102,14 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
     let mut lab = fails_over(100 + 48 * 1024, true);
     let (fork, end) = (Some(Lsn(100)), Some(Lsn(100 + 50 * 1024)));
     lab.command("rejoin p");
-    let how = Rejoined { method: RejoinedBy::Rewound, source: name("s1"), only: Ok(WriteIds::new()), fallback_reason: None, fork, end };
+    let how = Rejoined {
+        method: RejoinedBy::Rewound,
+        source: name("s1"),
+        only: Ok(WriteIds::new()),
+        fallback_reason: None,
+        fork,
+        end,
+    };
     lab.complete_last(OpOutput::Rejoined(how));
     let gone = "but no row of the writer; whatever other programs committed there is thrown away, too";
     assert!(lab.last_message().ends_with(gone), "{}", lab.last_message());
@@ -128,7 +138,10 @@ fn stranded_writes_are_reported_before_rejoin_completes() {
     assert!(!lab.model.shared.ops.is_empty() && lab.model.first().rejoins.is_empty(), "it is still on its way");
     let one: WriteIds = [(1, [(7, 7)].into_iter().collect())].into();
     let (route, source, only) = (RejoinedBy::Rewound, name("s1"), Ok(one.clone()));
-    lab.done(3, Ok(OpOutput::Rejoined(Rejoined { method: route, source, only, fallback_reason: None, fork: None, end: None })));
+    lab.done(
+        3,
+        Ok(OpOutput::Rejoined(Rejoined { method: route, source, only, fallback_reason: None, fork: None, end: None })),
+    );
     let end = lab.last_message();
     assert!(
         end.ends_with("; 1 row of the writer that only p had (1: 7) is thrown away, 1 of them acknowledged"),

@@ -5,11 +5,11 @@ use crate::support::simulated::{Lab, name, standby};
 use replab::model::basics::ids::OpId;
 use replab::model::commands::action::Action;
 use replab::model::failover::detector::Probe;
-use replab::model::lab::messages::{Effect, OpOutput, Msg, Milestone, HandoverResult};
+use replab::model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
 use replab::model::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
 use replab::model::replication::status::LinkStatus;
 use replab::model::work::ledger::{Ack, IdRange};
-use replab::model::work::node_rows::{NodeReading, ClusterReading};
+use replab::model::work::node_rows::{ClusterReading, NodeReading};
 use replab::model::{Fault, Lsn};
 
 /// p is dead, s1 elected and promoted; `followed` are those that were repointed.
@@ -117,7 +117,10 @@ fn split_brain_is_flagged_with_the_cost_of_each_choice() {
         marker: Some("lab".into()),
     };
     let nodes = [(name("p"), rows(&[(1, 15)])), (name("s1"), rows(&[(1, 10), (16, 20)]))].into();
-    lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Verified(ClusterReading { nodes, ..ClusterReading::default() })));
+    lab.done(
+        lab.model.shared.next_op - 1,
+        Ok(OpOutput::Verified(ClusterReading { nodes, ..ClusterReading::default() })),
+    );
     let words = lab.last_message();
     assert!(words.contains("two primaries. Keep p: 5 acknowledged writes of s1 are lost. Keep s1: 5 of p"), "{words}");
     assert!(

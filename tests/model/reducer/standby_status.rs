@@ -3,7 +3,7 @@
 use super::primary;
 use crate::support::simulated::{Lab, name, sample, standby};
 use replab::model::Lsn;
-use replab::model::lab::messages::{OpOutput, Msg};
+use replab::model::lab::messages::{Msg, OpOutput};
 use replab::model::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
 use replab::model::replication::status::LinkStatus;
 
@@ -155,6 +155,10 @@ fn throttled_is_not_silent() {
         lab.command(command);
         lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
         lab.observe("p", owes.clone());
-        assert_eq!(matches!(lab.model.first().replication_status()[0].link, LinkStatus::LastKnown { .. }), silent, "{command}");
+        assert_eq!(
+            matches!(lab.model.first().replication_status()[0].link, LinkStatus::LastKnown { .. }),
+            silent,
+            "{command}"
+        );
     }
 }

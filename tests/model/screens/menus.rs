@@ -127,7 +127,13 @@ fn menu() -> StartMenu {
     };
     StartMenu {
         entries: vec![
-            entry(MenuTarget::Sandbox, "Sandbox", None, "A primary and two standbys", "writes flow; break what you like"),
+            entry(
+                MenuTarget::Sandbox,
+                "Sandbox",
+                None,
+                "A primary and two standbys",
+                "writes flow; break what you like",
+            ),
             entry(
                 MenuTarget::Lesson("01".into()),
                 "Basics",

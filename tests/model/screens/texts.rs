@@ -4,7 +4,7 @@ use super::{buffer, flatten, picture, press, view};
 use crate::support::models::name;
 use replab::keys::{Intent, Key, KeyInput};
 use replab::model::commands::Command;
-use replab::model::lab::journal::{Tone, Actor};
+use replab::model::lab::journal::{Actor, Tone};
 use replab::ui::Glyphs;
 use replab::ui::bindings::TABLE;
 use replab::ui::view::{Panel, View};
@@ -43,7 +43,9 @@ fn refusal_is_shown_in_full() {
     let why = "failover failed: only 1 of the 2 required standbys answered. s1 is missing. `failover allow-loss` goes on \
                without, and then acknowledged writes that only s1 has are lost with its promotion, whoever asked for them";
     for size in [(60, 16), (80, 24), (160, 45)] {
-        for model in [crate::support::models::busy(), crate::support::models::split_brain(), crate::support::models::stale()] {
+        for model in
+            [crate::support::models::busy(), crate::support::models::split_brain(), crate::support::models::stale()]
+        {
             let mut view = view();
             view.notify(Tone::Warn, why);
             let drawn = flatten(&picture(&model, &view, size));
@@ -170,7 +172,11 @@ fn write_metrics_name_their_time_and_server() {
     use replab::model::work::verdict::SplitBrainSide;
     let mut model = crate::support::models::split_brain();
     let v = model.groups[0].verification.as_mut().unwrap();
-    v.sides = [(name("p"), SplitBrainSide::default()), (name("s1"), SplitBrainSide { acked_only: 7, ..SplitBrainSide::default() })].into();
+    v.sides = [
+        (name("p"), SplitBrainSide::default()),
+        (name("s1"), SplitBrainSide { acked_only: 7, ..SplitBrainSide::default() }),
+    ]
+    .into();
     let drawn = flatten(&picture(&model, &view(), (80, 24)));
     assert!(drawn.contains("Read at 03:12: Two primaries. Keep p: 7 acknowledged writes of s1 are lost"), "{drawn}");
     let drawn = picture(&crate::support::models::killed(), &view(), (80, 24));

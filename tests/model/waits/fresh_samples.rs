@@ -5,11 +5,11 @@ use crate::support::simulated::{Lab, name, primary_with_rule, sender, standby};
 use replab::model::basics::ids::OpId;
 use replab::model::commands::action::Action;
 use replab::model::failover::election::PollAnswer;
-use replab::model::lab::messages::{Effect, OpOutput, Msg, OpOutcome, Milestone, HandoverResult};
+use replab::model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOutcome, OpOutput};
 use replab::model::nodes::sample::{NodeState, Sample};
 use replab::model::nodes::sql_result::SqlResult;
 use replab::model::work::ledger::WriteIds;
-use replab::model::work::node_rows::{NodeReading, ClusterReading};
+use replab::model::work::node_rows::{ClusterReading, NodeReading};
 use replab::model::{ExactStep, Lsn};
 
 /// p has switched over to s1 and follows it, according to the operation's result; no sample has arrived since.
@@ -37,7 +37,8 @@ fn immediate_switchback_waits_for_a_sample() {
     assert!(lab.model.shared.ops.get(&OpId(begun)).is_some_and(|op| op.deferred), "{}", lab.last_message());
     lab.observe("p", Sample { timeline: 2, ..standby(100) });
     assert!(lab.model.shared.ops.contains_key(&OpId(begun)));
-    let s1 = Sample { timeline: 2, senders: vec![row("s2", "async", 1), row("p", "async", 1)], ..primary_with_rule("") };
+    let s1 =
+        Sample { timeline: 2, senders: vec![row("s2", "async", 1), row("p", "async", 1)], ..primary_with_rule("") };
     let effects = lab.observe("s1", s1);
     assert!(
         runs(
@@ -110,7 +111,11 @@ fn failover_right_after_a_cut_ignores_stale_samples() {
     let mut lab = Lab::live(2);
     assert!(lab.command("failover").is_empty() && lab.last_message().contains("p answers and s1 streams from it"));
     lab.command_ok("cut p | s1 s2");
-    assert!(runs(&lab.command("failover"), |action| matches!(action, Action::PollStandbys { .. })), "{}", lab.last_message());
+    assert!(
+        runs(&lab.command("failover"), |action| matches!(action, Action::PollStandbys { .. })),
+        "{}",
+        lab.last_message()
+    );
 }
 
 /// `heal` right after the action that it undoes.
@@ -118,7 +123,11 @@ fn failover_right_after_a_cut_ignores_stale_samples() {
 fn heal_undoes_a_recent_pause() {
     let mut lab = Lab::live(2);
     lab.command_ok("replay pause s1");
-    assert!(runs(&lab.command("heal"), |action| matches!(action, Action::Replay { pause: false, .. })), "{}", lab.last_message());
+    assert!(
+        runs(&lab.command("heal"), |action| matches!(action, Action::Replay { pause: false, .. })),
+        "{}",
+        lab.last_message()
+    );
 }
 
 /// "The others followed" is said where there are others.
@@ -136,7 +145,8 @@ fn repointing_is_not_reported_without_other_standbys() {
         lab.msg(Msg::Reached(OpId(id), Milestone::Followed));
         lab.msg(Msg::FirstAck(name("s1")));
         let followed = others.iter().map(|n| name(n)).collect();
-        let taken = HandoverResult { timeline: 2, fork: Some(Lsn(100)), names: String::new(), missed: vec![], followed };
+        let taken =
+            HandoverResult { timeline: 2, fork: Some(Lsn(100)), names: String::new(), missed: vec![], followed };
         lab.done(id, Ok(OpOutput::HandedOver(taken)));
         assert_eq!(lab.log_count("to the first acknowledged write"), 1, "{}", lab.last_message());
         assert_eq!(lab.logged("the others followed"), reported, "{others:?}");
@@ -163,7 +173,10 @@ fn deferred_command_is_not_in_progress() {
         let read = NodeReading::Rows { present: WriteIds::new(), system_identifier: 7, marker: Some("lab".into()) };
         (name(node), read)
     };
-    lab.complete_last(OpOutput::Verified(ClusterReading { nodes: [rows("p"), rows("s1"), rows("s2")].into(), ..ClusterReading::default() }));
+    lab.complete_last(OpOutput::Verified(ClusterReading {
+        nodes: [rows("p"), rows("s1"), rows("s2")].into(),
+        ..ClusterReading::default()
+    }));
     assert_eq!(lab.model.first().verification.as_ref().map(|v| v.verdict.word()), Some("sound"));
     // A node that goes down is treated as having failed on its own.
     let mut lab = put_off("rejoin p");
@@ -175,7 +188,11 @@ fn deferred_command_is_not_in_progress() {
     let mut lab = put_off("switchover p");
     lab.observe("s1", Sample { timeline: 2, senders: vec![row("s2", "async", 1)], ..primary_with_rule("") });
     lab.observe("s2", Sample { timeline: 2, ..standby(100) });
-    assert!(runs(&lab.command("switchover s2"), |action| matches!(action, Action::Switchover { .. })), "{}", lab.last_message());
+    assert!(
+        runs(&lab.command("switchover s2"), |action| matches!(action, Action::Switchover { .. })),
+        "{}",
+        lab.last_message()
+    );
     lab.observe("p", Sample { timeline: 2, ..standby(100) });
     assert!(lab.logged("switchover p: `switchover s2` is under way"), "{}", lab.last_message());
 }
@@ -197,8 +214,10 @@ fn of_two_primaries_the_one_that_runs_is_followed() {
 #[test]
 fn reads_move_to_the_freshest_standby() {
     let mut lab = Lab::live(2);
-    let seen =
-        |s1: u64| Sample { senders: vec![sender("s1", "async", s1, 10), sender("s2", "async", 100, 10)], ..primary_with_rule("") };
+    let seen = |s1: u64| Sample {
+        senders: vec![sender("s1", "async", s1, 10), sender("s2", "async", 100, 10)],
+        ..primary_with_rule("")
+    };
     lab.observe("p", seen(90));
     lab.observe("s1", standby(90));
     lab.observe("s2", standby(100));

@@ -149,6 +149,10 @@ fn stopped_or_frozen_primary_is_not_split_brain() {
         let mut lab = two_primaries();
         assert_eq!(lab.model.first().split_brain().map(|all| all.len()), Some(2));
         lab.command_ok(action);
-        assert_eq!((lab.model.first().split_brain(), lab.model.first().describe_split_brain()), (None, None), "{action}");
+        assert_eq!(
+            (lab.model.first().split_brain(), lab.model.first().describe_split_brain()),
+            (None, None),
+            "{action}"
+        );
     }
 }

@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use super::reconnect::behind_proxy;
-use super::{Lab, query, assert_confined, name};
+use super::{Lab, assert_confined, name, query};
 use crate::support::images::engine_or_skip;
 use replab::model::NodeName;
 use replab::model::nodes::sample::NodeState;
 use replab::runtime::docker::{self, ImageChoice};
-use replab::runtime::{NodeFile, NodePath, DataOrigin, Power as _, Provision as _, RuntimeEvent};
+use replab::runtime::{DataOrigin, NodeFile, NodePath, Power as _, Provision as _, RuntimeEvent};
 
 use tokio::sync::mpsc;
 

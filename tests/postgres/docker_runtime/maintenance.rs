@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use super::{Lab, TIMEOUT, query, job, name};
-use crate::support::images::engine_or_skip;
+use super::{Lab, TIMEOUT, job, name, query};
 use crate::support::engine_proxy::EngineProxy;
+use crate::support::images::engine_or_skip;
 use replab::model::NodeName;
 use replab::model::nodes::sample::NodeState;
 use replab::runtime::docker::{self, DockerRuntime, Engine};
-use replab::runtime::{NodeJob, NodeFile, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent};
+use replab::runtime::{NodeFile, NodeJob, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent};
 
 use bollard::query_parameters::KillContainerOptionsBuilder;
 use futures_util::StreamExt as _;
@@ -54,7 +54,8 @@ async fn maintenance_does_not_restart_the_container() {
         assert!(left.output.contains(round), "{}", left.output);
         let put = NodePath::Private("after".into());
         assert_eq!(lab.runtime.read(&p, &put).await.expect("read").as_deref(), Some("it's\ndone"));
-        let failing = NodeJob { after: vec![file("never", "")], args: vec!["-c".into(), "exit 3".into()], ..job_of("sh") };
+        let failing =
+            NodeJob { after: vec![file("never", "")], args: vec!["-c".into(), "exit 3".into()], ..job_of("sh") };
         assert_eq!(lab.runtime.run(&p, &failing).await.expect("an end").code, Some(3));
         assert_eq!(lab.runtime.read(&p, &NodePath::Private("never".into())).await.expect("read"), None);
         job(&lab, &p, "rm", &["{private}/after"]).await;

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use super::{Lab, name};
-use crate::support::images::engine_or_skip;
 use crate::support::engine_proxy::EngineProxy;
+use crate::support::images::engine_or_skip;
 use replab::model::NodeName;
 use replab::model::nodes::sample::NodeState;
 use replab::runtime::docker::{self, Engine};

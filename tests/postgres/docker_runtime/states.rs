@@ -1,7 +1,7 @@
 //! Node states and files in a container lab.
 
 use super::job;
-use super::{Lab, TIMEOUT, query, name};
+use super::{Lab, TIMEOUT, name, query};
 use replab::model::nodes::sample::NodeState;
 use replab::runtime::{NodeFile, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent};
 use std::time::Duration;

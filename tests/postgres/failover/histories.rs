@@ -1,6 +1,9 @@
 //! Two primaries, and two histories.
 
-use super::{assert_rejoined, fork_in, last_rejoin, assert_standby_of, catch_up, assert_refused, quiesce, steady, until_logged, wait_for_writes};
+use super::{
+    assert_refused, assert_rejoined, assert_standby_of, catch_up, fork_in, last_rejoin, quiesce, steady, until_logged,
+    wait_for_writes,
+};
 use crate::support::harness::{Harness, name};
 
 use replab::model::Model;
@@ -11,8 +14,8 @@ use replab::runtime::Runtime;
 everywhere! { steady();
     ;
     two_primaries
-    two_histories_of_one_number
-    what_other_programs_wrote_is_in_the_missing_wal
+    two_histories_with_one_timeline_id
+    missing_wal_includes_external_writes
 }
 
 /// A program's commit that only the old primary had: how much WAL is missing, by the servers' own positions.
@@ -99,8 +102,12 @@ async fn two_histories_with_one_timeline_id<R: Runtime>(mut harness: Harness<R>)
     harness.until_psql("c", own, "only s1").await;
     harness.until_psql("d", own, "only s2").await;
     assert_refused(&mut harness, "follow c s2", "c has diverged from s2: their histories have parted").await;
-    assert_refused(&mut harness, "rejoin c rewind", "timeline 2 of s1 and timeline 2 of s2 are two histories with one number")
-        .await;
+    assert_refused(
+        &mut harness,
+        "rejoin c rewind",
+        "timeline 2 of s1 and timeline 2 of s2 are two histories with one number",
+    )
+    .await;
     // Repointed outside the lab, it may stream, and is reported as diverged.
     harness.command("fence s1").await;
     harness.command("rejoin s1").await;
@@ -109,7 +116,10 @@ async fn two_histories_with_one_timeline_id<R: Runtime>(mut harness: Harness<R>)
         "s1 has diverged from s2: timeline 2 of s1 and timeline 2 of s2 are two histories with one number",
     )
     .await;
-    assert_eq!((last_rejoin(harness.model()).method, last_rejoin(harness.model()).only.as_ref().map(count)), (RejoinedBy::Rebuilt, Ok(0)));
+    assert_eq!(
+        (last_rejoin(harness.model()).method, last_rejoin(harness.model()).only.as_ref().map(count)),
+        (RejoinedBy::Rebuilt, Ok(0))
+    );
     assert_standby_of(&mut harness, "s1", "s2").await;
     harness.until_psql("s1", own, "only s2").await;
     until_logged(&mut harness, "c has diverged from s1: timeline 2 of s1 and timeline 2 of s2").await;

@@ -1,6 +1,6 @@
 //! How an old primary rejoins.
 
-use super::{ROWS, assert_rejoined, fork_in, last_rejoin, lost, assert_refused, quiesce, steady, wait_for_writes};
+use super::{ROWS, assert_refused, assert_rejoined, fork_in, last_rejoin, lost, quiesce, steady, wait_for_writes};
 use crate::support::harness::{Harness, name};
 use replab::model::Model;
 use replab::model::commands::Origin;
@@ -11,7 +11,7 @@ use replab::runtime::{NodePath, Runtime};
 everywhere! { steady();
     ;
     the_old_primary_is_rewound
-    what_a_rewind_cannot_mend_is_rebuilt
+    node_is_rebuilt_when_rewind_fails
 }
 
 /// p is cut off with writes of its own, dies, and s1 takes its place; how many rows only p has.
@@ -55,7 +55,10 @@ async fn the_old_primary_is_rewound<R: Runtime>(mut harness: Harness<R>) {
     harness.command("heal").await;
     rejoin_reports_first(&mut harness, only).await;
     let found = last_rejoin(harness.model()).clone();
-    assert_eq!((found.method, found.fallback_reason, found.only.as_ref().map(count)), (RejoinedBy::Rewound, None, Ok(only)));
+    assert_eq!(
+        (found.method, found.fallback_reason, found.only.as_ref().map(count)),
+        (RejoinedBy::Rewound, None, Ok(only))
+    );
     let acknowledged = replab::model::work::ledger::and(&found.only.unwrap(), &harness.model().ledger.acked);
     assert_eq!(count(&acknowledged), only, "they were all acknowledged");
     let fork = harness.psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')").await;
@@ -89,8 +92,12 @@ async fn node_is_rebuilt_when_rewind_fails<R: Runtime>(mut harness: Harness<R>) 
     harness.psql_in("postgres", "s1", &revoke, |_| ()).await.unwrap();
     // Nor may a base backup be made: p is left as pg_rewind left it, and nothing else is said of it.
     harness.psql("s1", "ALTER ROLE replab_repl NOREPLICATION").await;
-    assert_refused(&mut harness, "rejoin p", "pg_rewind was at the data of p before, so what p has now is not what it had")
-        .await;
+    assert_refused(
+        &mut harness,
+        "rejoin p",
+        "pg_rewind was at the data of p before, so what p has now is not what it had",
+    )
+    .await;
     harness.psql("s1", "ALTER ROLE replab_repl REPLICATION").await;
     assert_refused(&mut harness, "rejoin p rewind", "pg_rewind broke off in it").await;
     assert_refused(&mut harness, "rejoin p rewind", "`rejoin p rebuild` makes it anew").await;

@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use super::{ROWS, assert_rejoined, last_rejoin, assert_standby_of, catch_up, lost, quiesce, steady, until_logged, wait_for_writes};
+use super::{
+    ROWS, assert_rejoined, assert_standby_of, catch_up, last_rejoin, lost, quiesce, steady, until_logged,
+    wait_for_writes,
+};
 use crate::support::harness::{Harness, name};
 use replab::model::Model;
 use replab::model::basics::ids::OpId;
@@ -15,8 +18,8 @@ use replab::runtime::{NodePath, Nodes as _, Runtime};
 everywhere! { steady();
     promotion_overrides_what_holds_replay_back
     ;
-    what_no_wal_leads_back_to_is_rebuilt
-    a_standby_that_was_away_is_called_in
+    node_without_wal_for_rewind_is_rebuilt
+    absent_standby_is_repointed
     a_standby_that_is_ahead_cannot_follow
 }
 

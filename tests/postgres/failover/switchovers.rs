@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::{
-    ROWS, acked, check_timings, fork_in, last_rejoin, assert_standby_of, last_handover, lost, assert_refused, quiesce, steady, until_logged, wait_for_writes,
+    ROWS, acked, assert_refused, assert_standby_of, check_timings, fork_in, last_handover, last_rejoin, lost, quiesce,
+    steady, until_logged, wait_for_writes,
 };
 use crate::support::harness::{Harness, name};
 use replab::model::Model;
@@ -17,7 +18,7 @@ everywhere! { steady();
     switchover_loses_nothing
     ;
     switchover_waits_for_one_that_is_behind
-    a_switchover_that_would_lose_comes_to_nothing
+    lossy_switchover_is_aborted
     a_laggard_is_promoted_with_a_warning
 }
 
@@ -117,7 +118,8 @@ async fn a_laggard_is_promoted_with_a_warning<R: Runtime>(mut harness: Harness<R
     harness.command("kill p").await;
     harness.until_true("the lab to see it", |m| !m.ahead_of(&name("s1")).is_empty()).await;
     harness.command("promote s1").await;
-    until_logged(&mut harness, "more WAL than s1. If s1 is promoted, s1 lacks these changes, and s2 can't follow s1").await;
+    until_logged(&mut harness, "more WAL than s1. If s1 is promoted, s1 lacks these changes, and s2 can't follow s1")
+        .await;
     harness.command("follow all s1").await;
     until_logged(&mut harness, "s2 can't follow s1").await;
     let only = all.parse::<u64>().unwrap() - harness.psql("s1", ROWS).await.parse::<u64>().unwrap();
@@ -125,7 +127,10 @@ async fn a_laggard_is_promoted_with_a_warning<R: Runtime>(mut harness: Harness<R
     healthy_primary_is_not_replaced(&mut harness).await;
     // One that is ahead of the promoted one comes back by a rewind.
     harness.command("rejoin s2").await;
-    assert_eq!((last_rejoin(harness.model()).method, last_rejoin(harness.model()).only.as_ref().map(count)), (RejoinedBy::Rewound, Ok(only)));
+    assert_eq!(
+        (last_rejoin(harness.model()).method, last_rejoin(harness.model()).only.as_ref().map(count)),
+        (RejoinedBy::Rewound, Ok(only))
+    );
     assert_standby_of(&mut harness, "s2", "s1").await;
     assert_refused(&mut harness, "rejoin s2", "is a healthy standby").await;
     assert_refused(&mut harness, "rejoin s1", "is the only primary that runs").await;

@@ -12,7 +12,9 @@ fn logged(model: Model, text: &str) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn blocking_session_is_reported() {
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with(0), WriterPlan::default()).await else { return };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with(0), WriterPlan::default()).await else {
+        return;
+    };
     harness.command("sql p:report BEGIN; LOCK TABLE replab.writes").await;
     harness.until_true("a word of the lock", |m| logged(m, "wait for a lock on replab.writes")).await;
     let pid = harness.psql("p", "SELECT pid FROM pg_locks WHERE mode = 'AccessExclusiveLock' AND granted AND relation = 'replab.writes'::regclass");

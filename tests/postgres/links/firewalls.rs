@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{arrives, blocked};
-use crate::support::firewall::Firewall;
 use crate::support::env::raw_engine;
+use crate::support::firewall::Firewall;
 use crate::support::harness::{Harness, name};
 use replab::model::Model;
 use replab::model::lab::messages::WriterPlan;
@@ -21,7 +21,8 @@ async fn firewalled_containers_use_sidecar_relays() {
     if !Firewall::is_available() {
         return;
     }
-    let walled = Harness::in_docker_firewalled(18, RelayMode::Auto, Topology::primary_with(2), WriterPlan::default()).await;
+    let walled =
+        Harness::in_docker_firewalled(18, RelayMode::Auto, Topology::primary_with(2), WriterPlan::default()).await;
     let Some((mut harness, _proxy, _firewall)) = walled else { return };
     let why = harness.model().shared.platform.sidecar_reason.clone().expect("they are beside the nodes");
     assert!(why.contains("reaches this host at") && harness.model().shared.platform.direct_links.is_none(), "{why}");
@@ -49,7 +50,8 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
     if !Firewall::is_available() {
         return;
     }
-    let walled = Harness::in_docker_firewalled(17, RelayMode::Host, Topology::primary_with(2), WriterPlan::default()).await;
+    let walled =
+        Harness::in_docker_firewalled(17, RelayMode::Host, Topology::primary_with(2), WriterPlan::default()).await;
     let Some((mut harness, _proxy, firewall)) = walled else { return };
     let why = harness.model().shared.platform.direct_links.clone().expect("the links are direct");
     assert!(why.contains("reaches this host at") && why.contains("Allow TCP from the lab's network"), "{why}");
@@ -82,7 +84,9 @@ async fn late_firewall_is_reported() {
     if !Firewall::is_available() {
         return;
     }
-    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with(2), WriterPlan::default()).await else { return };
+    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with(2), WriterPlan::default()).await else {
+        return;
+    };
     let firewall = Firewall::around(&harness.model().shared.lab).await;
     harness.command("kill p").await;
     harness.command("failover").await;
@@ -97,7 +101,9 @@ async fn late_firewall_is_reported() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn frozen_upstream_is_not_a_firewall() {
-    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with(1), WriterPlan::default()).await else { return };
+    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with(1), WriterPlan::default()).await else {
+        return;
+    };
     harness.command("set wal_receiver_timeout 2s").await;
     let given_up = |m: Model| {
         let node = m.node(&name("s1"));

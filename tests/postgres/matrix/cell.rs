@@ -4,12 +4,12 @@ use std::cell::RefCell;
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
+use crate::support::engine_proxy::EngineProxy;
 use crate::support::env::Backend;
 use crate::support::harness::Harness;
-use crate::support::engine_proxy::EngineProxy;
 use replab::model::basics::terms::SyncState;
 use replab::model::commands::{Origin, Rate};
-use replab::model::lab::journal::{Tone, Actor};
+use replab::model::lab::journal::{Actor, Tone};
 use replab::model::lab::messages::WriterPlan;
 use replab::model::lessons::condition::Condition;
 use replab::model::nodes::sample::Role;
@@ -20,7 +20,7 @@ use replab::model::{Model, Stamp};
 use replab::runtime::Runtime;
 use serde::{Deserialize, Serialize};
 
-use super::faults::{MatrixFault, HEAL, Mode, Indication, Symptom, Injection, fault, mode};
+use super::faults::{HEAL, Indication, Injection, MatrixFault, Mode, Symptom, fault, mode};
 use super::page;
 
 const CLIENTS: u32 = 4;
@@ -45,9 +45,9 @@ pub struct Cell {
     pub fault: String,
     pub mode: String,
     #[serde(rename = "ground")]
-pub backend: String,
+    pub backend: String,
     #[serde(rename = "sight")]
-pub symptom: Symptom,
+    pub symptom: Symptom,
     /// The longest time without an acknowledgement while the clients were watched.
     pub silence_ms: u64,
     /// Acknowledged in all.
@@ -58,12 +58,12 @@ pub symptom: Symptom,
     pub lost: u64,
     /// The lab's messages before recovery, with numbers removed.
     #[serde(rename = "said")]
-pub messages: Vec<String>,
+    pub messages: Vec<String>,
     /// From the fault to its being shown.
     pub shown_ms: u64,
     /// From the first recovery command to streaming standbys and acknowledged writes.
     #[serde(rename = "mended_ms")]
-pub recovery_ms: u64,
+    pub recovery_ms: u64,
 }
 
 pub fn backend_name(backend: Backend) -> String {
@@ -137,8 +137,11 @@ impl CellRun {
 
         let said = warnings_since(harness.model(), began);
         let mended_ms = self.recover(&mut harness).await;
-        let lost =
-            if mode.has_masters() { self.verify_copies(&mut harness).await } else { self.verify(&mut harness, mode).await };
+        let lost = if mode.has_masters() {
+            self.verify_copies(&mut harness).await
+        } else {
+            self.verify(&mut harness, mode).await
+        };
         let counts = harness.model().ledger.counts();
         let cell = Cell {
             fault: self.row.key.to_owned(),
@@ -301,7 +304,10 @@ impl CellRun {
         let missing = acked.iter().filter(|id| !there.contains(*id)).count() as u64;
         assert_eq!(evaluated.lost, missing, "the lab and the reader differ");
         assert!(!mode.guarantees || evaluated.lost == 0, "{} lost under {}", evaluated.lost, mode.name);
-        assert!(mode.guarantees || !self.row.loses || evaluated.lost > 0, "acknowledged behind a cut, and nothing is lost");
+        assert!(
+            mode.guarantees || !self.row.loses || evaluated.lost > 0,
+            "acknowledged behind a cut, and nothing is lost"
+        );
         evaluated.lost
     }
 

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::cell::{Cell, backend_name};
-use super::faults::{FAULTS, MatrixFault, MODES, Mode, Symptom, Injection, fault};
+use super::faults::{FAULTS, Injection, MODES, MatrixFault, Mode, Symptom, fault};
 use crate::support::env::Backend;
 
 /// Where the matrix is played.

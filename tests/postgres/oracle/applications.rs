@@ -80,7 +80,8 @@ impl Application {
     /// Waits for more results of both kinds.
     async fn wait_for_progress<R: Runtime>(&self, harness: &mut Harness<R>) {
         let before = self.results();
-        let more = |now: &AppResults| now.rows.len() >= before.rows.len() + 5 && now.reads.len() >= before.reads.len() + 5;
+        let more =
+            |now: &AppResults| now.rows.len() >= before.rows.len() + 5 && now.reads.len() >= before.reads.len() + 5;
         harness.until_true("answers to the program", |_| more(&self.results())).await;
     }
 }
@@ -193,8 +194,9 @@ impl AppCapture {
         }
 
         // A connection that was dropped meanwhile has another backend now.
-        let sessions =
-            |answers: &BTreeMap<String, AppSnapshot>| answers.values().flat_map(|s| s.sessions.clone()).collect::<Vec<_>>();
+        let sessions = |answers: &BTreeMap<String, AppSnapshot>| {
+            answers.values().flat_map(|s| s.sessions.clone()).collect::<Vec<_>>()
+        };
         let (before, after) = (sessions(&self.before), sessions(&self.after));
         if before == after && !before.is_empty() {
             let [open, waiting, trips] = claims.programs.unwrap_or_default();

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::screen::{NodeClaims, Screen, SessionClaims, WaitClaims};
-use super::servers::{ServerSnapshot, Snapshots, Sender};
+use super::servers::{Sender, ServerSnapshot, Snapshots};
 
 /// A standby that owes a reply and has sent none for so long is silent; the lab says so after half a second.
 const SILENT_MS: f64 = 1_500.0;
@@ -198,13 +198,15 @@ fn role(node: &NodeClaims, pair: SnapshotPair) -> Option<Finding> {
 fn timeline(node: &NodeClaims, pair: SnapshotPair) -> Option<Finding> {
     let (reported, name) = (node.timeline?, &node.name);
     let truth: Vec<u32> = [&pair.before.timelines[..], &pair.after.timelines[..]].concat();
-    (!truth.contains(&reported)).then(|| finding("timeline", format!("{name}: timeline {reported}, and it has {truth:?}")))
+    (!truth.contains(&reported))
+        .then(|| finding("timeline", format!("{name}: timeline {reported}, and it has {truth:?}")))
 }
 
 fn stream(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<Finding> {
     let (name, reported) = (&node.name, node.link.as_deref()?);
     let rows = [row(upper.before, name), row(upper.after, name)];
-    let text = |truth: String| format!("{name} is said to be {reported} from {}; {truth}", node.upstream.as_ref().unwrap());
+    let text =
+        |truth: String| format!("{name} is said to be {reported} from {}; {truth}", node.upstream.as_ref().unwrap());
     match (reported, rows) {
         ("streaming" | "catchup", [None, None]) if pair.before.receiver.is_none() && pair.after.receiver.is_none() => {
             Some(finding("stream", text("no sender serves it".to_owned())))
@@ -286,18 +288,24 @@ fn is_responsive(before: &Sender, after: &Sender) -> bool {
 }
 
 fn slots(node: &NodeClaims, pair: SnapshotPair) -> Vec<Option<Finding>> {
-    let one = |truth: &oracle::servers::Slot| {
+    let one = |truth: &super::servers::Slot| {
         let steady = pair.after.slots.contains(truth);
         let reported = node.slots.iter().find(|s| s.name == truth.name);
         // One that lies idle may be taken for a moment by a standby that can't stream.
         let agrees = reported.is_some_and(|s| s.status == truth.status && (s.active || !truth.active));
         (steady && !agrees).then(|| {
-            finding("slot", format!("slot {} on {} is said to be {reported:?}, and is {truth:?}", truth.name, node.name))
+            finding(
+                "slot",
+                format!("slot {} on {} is said to be {reported:?}, and is {truth:?}", truth.name, node.name),
+            )
         })
     };
     let known = |name: &str| [pair.before, pair.after].iter().any(|a| a.slots.iter().any(|s| s.name == name));
     let invented = node.slots.iter().filter(|s| !known(&s.name)).map(|reported| {
-        Some(finding("slot", format!("slot {} on {} is said to be {reported:?}, and there is none", reported.name, node.name)))
+        Some(finding(
+            "slot",
+            format!("slot {} on {} is said to be {reported:?}, and there is none", reported.name, node.name),
+        ))
     });
     pair.before.slots.iter().map(one).chain(invented).collect()
 }

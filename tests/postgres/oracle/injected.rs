@@ -11,7 +11,7 @@ use replab::model::nodes::topology::Topology;
 use replab::runtime::Runtime;
 
 use super::play::{Capture, capture};
-use super::screen::{Screen, SlotClaims, BACKEND_QUERY, WaitClaims};
+use super::screen::{BACKEND_QUERY, Screen, SlotClaims, WaitClaims};
 
 const SYNC_WAITS: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
 const SILENT: &str =
@@ -22,7 +22,9 @@ async fn clean_capture<R: Runtime>(harness: &mut Harness<R>) -> Capture {
     for _ in 0..20 {
         let captured = capture(harness, &BTreeSet::new()).await;
         assert!(captured.findings().is_empty(), "{:?}\n{}", captured.findings(), harness.journal());
-        if captured.screen.nodes.iter().all(|n| n.answers && n.sampled_us >= captured.since) && captured.after.len() == 3 {
+        if captured.screen.nodes.iter().all(|n| n.answers && n.sampled_us >= captured.since)
+            && captured.after.len() == 3
+        {
             return captured;
         }
     }
@@ -97,7 +99,9 @@ async fn behind_a_cut<R: Runtime>(harness: &mut Harness<R>) {
     harness.until_psql("p", SYNC_WAITS, "2").await;
     harness.until_psql("p", SILENT, "t").await;
     harness
-        .until_true("waits on the screen", |m| m.blocked_commits().iter().filter(|w| w.listed && w.age_us > 1_000_000).count() == 2)
+        .until_true("waits on the screen", |m| {
+            m.blocked_commits().iter().filter(|w| w.listed && w.age_us > 1_000_000).count() == 2
+        })
         .await;
     let captured = clean_capture(harness).await;
     assert_eq!(captured.screen.waits.len(), 2, "{:?}", captured.screen);

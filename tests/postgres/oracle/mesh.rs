@@ -67,7 +67,8 @@ impl MeshCapture {
         let [a, b] = &self.servers;
         let keys = a.rows.keys().chain(b.rows.keys().filter(|key| !a.rows.contains_key(*key)));
         let (identical, differ): (Vec<_>, Vec<_>) = keys.partition(|key| a.rows.get(*key) == b.rows.get(*key));
-        let truth = (if differ.is_empty() { "converged" } else { "diverged" }, identical.len() as u64, differ.len() as u64);
+        let truth =
+            (if differ.is_empty() { "converged" } else { "diverged" }, identical.len() as u64, differ.len() as u64);
         let mut all = Vec::new();
         let mut find = |kind, text| all.push(Finding { kind, text });
         if self.copies != truth {
@@ -140,7 +141,12 @@ impl Mesh {
             )
         };
         let copies = (copies.word(), copies.identical, copies.differing);
-        MeshCapture { done, copies, subscriptions: model.shared.subscription_status.iter().map(flow).collect(), servers }
+        MeshCapture {
+            done,
+            copies,
+            subscriptions: model.shared.subscription_status.iter().map(flow).collect(),
+            servers,
+        }
     }
 
     async fn server(&mut self, node: &str) -> MeshSnapshot {

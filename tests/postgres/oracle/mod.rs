@@ -3,11 +3,11 @@
 
 #![allow(dead_code, reason = "each test program uses its part")]
 
-pub mod compare;
-pub mod mesh;
-pub mod injected;
-pub mod play;
 pub mod applications;
+pub mod compare;
+pub mod injected;
+pub mod mesh;
+pub mod play;
 pub mod readers;
 pub mod screen;
 pub mod servers;

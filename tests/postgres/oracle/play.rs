@@ -9,17 +9,19 @@ use crate::support::env::Backend;
 use crate::support::harness::Harness;
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
-use replab::chaos::{NodeRoles, Chaos, repair};
+use replab::chaos::{Chaos, NodeRoles, repair};
 use replab::model::commands::admit::admit;
-use replab::model::commands::{Command, HandoverCommand, NodeCommand, Origin, PowerAction, RuleCommand, WorkloadCommand};
+use replab::model::commands::{
+    Command, HandoverCommand, NodeCommand, Origin, PowerAction, RuleCommand, WorkloadCommand,
+};
 use replab::model::replication::sync_rule::SyncRule;
 use replab::model::{Model, Stamp};
 use replab::runtime::Runtime;
 
-use super::compare::{compare, Finding};
-use super::applications::{applications, Application};
+use super::applications::{self, Application};
+use super::compare::{self, Finding};
 use super::readers::{self, ROUTES};
-use super::screen::{Screen, BACKEND_QUERY};
+use super::screen::{BACKEND_QUERY, Screen};
 use super::servers::{self, Snapshots};
 
 const STANDBYS: u32 = 3;
@@ -47,7 +49,7 @@ pub struct OracleStats {
 
 /// Plays this many rounds; None where the backend is not there.
 pub async fn play(backend: Backend, seed: u64, rounds: u32) -> Option<OracleStats> {
-    let shape = (replab::app::chaos::topology(STANDBYS), replab::app::chaos::writer());
+    let shape = (replab::app::cmd::chaos::topology(STANDBYS), replab::app::cmd::chaos::writer());
     Some(match backend {
         Backend::Process => on(Harness::of_processes(shape.0, shape.1).await?, seed, rounds).await,
         Backend::Docker(major) => on(Harness::in_docker(major, shape.0, shape.1).await?, seed, rounds).await,
@@ -92,7 +94,9 @@ pub async fn capture<R: Runtime>(harness: &mut Harness<R>, ordered: &BTreeSet<St
     let before = servers::snapshot(harness).await;
     let since = harness.session.now();
     let end = Instant::now() + FRESH_WITHIN;
-    harness.until_true("fresh looks", |m| Instant::now() > end || before.keys().all(|name| sampled(m, name, since))).await;
+    harness
+        .until_true("fresh looks", |m| Instant::now() > end || before.keys().all(|name| sampled(m, name, since)))
+        .await;
     let window_ms = began.elapsed().as_millis() as u64;
     let screen = Screen::of(harness.model());
     let after = servers::snapshot(harness).await;
@@ -137,7 +141,9 @@ impl<R: Runtime> OracleRun<R> {
         for action in round.actions {
             self.pass(action.after_ms).await;
             let patience = Instant::now() + Duration::from_millis(action.retry_ms);
-            self.harness.until_true("admission", |m| Instant::now() >= patience || admit(m, &action.command).is_ok()).await;
+            self.harness
+                .until_true("admission", |m| Instant::now() >= patience || admit(m, &action.command).is_ok())
+                .await;
             self.send(&action.command);
             self.pass_some(400).await;
             self.check().await;
@@ -224,9 +230,10 @@ impl<R: Runtime> OracleRun<R> {
     /// One session that is idle in a transaction on the primary, one that is idle on a standby.
     async fn sessions(&mut self, cast: &NodeRoles, number: u32) {
         let standby = cast.standbys.first().unwrap_or(&cast.primary);
-        for text in
-            [format!("sql {}:open{number} BEGIN; {BACKEND_QUERY}", cast.primary), format!("sql {standby}:idle{number} {BACKEND_QUERY}")]
-        {
+        for text in [
+            format!("sql {}:open{number} BEGIN; {BACKEND_QUERY}", cast.primary),
+            format!("sql {standby}:idle{number} {BACKEND_QUERY}"),
+        ] {
             self.send(&text.parse().expect("a command"));
         }
         self.settled().await;
@@ -262,7 +269,8 @@ impl<R: Runtime> OracleRun<R> {
     async fn check(&mut self) {
         let captured = capture(&mut self.harness, &self.ordered).await;
         self.tally.captures += 1;
-        self.tally.evaluated += captured.screen.nodes.iter().filter(|n| n.answers && n.sampled_us >= captured.since).count();
+        self.tally.evaluated +=
+            captured.screen.nodes.iter().filter(|n| n.answers && n.sampled_us >= captured.since).count();
         self.record_findings(captured.findings(), &captured);
     }
 

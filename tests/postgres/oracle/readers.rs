@@ -188,7 +188,11 @@ impl ReadCapture {
                 wrong.push((kind, what.to_owned()));
             }
         };
-        find(reported.back > 0 && self.claims.nodes.len() == 1, "back", "the only server shows nothing less than before");
+        find(
+            reported.back > 0 && self.claims.nodes.len() == 1,
+            "back",
+            "the only server shows nothing less than before",
+        );
         let Some((serving, primary)) = self.primary() else { return wrong };
         let had = |client: &u32| server.before.writers.get(client).copied().unwrap_or_default();
         let has = |client: &u32| server.after.writers.get(client).copied().unwrap_or_default();
@@ -246,9 +250,14 @@ pub async fn injected_mismatches_are_detected() {
     harness.command("sync first 1 (s1, s2)").await;
     harness.command("commit remote_apply").await;
     harness.until_true("writes", |m| m.ledger.counts().acked >= 50).await;
-    assert_detected(&mut harness, "s1", &[("stale", |s| s.of("s1").stale = 1), ("back", |s| s.of("s1").back = 1)]).await;
-    assert_detected(&mut harness, "primary", &[("stale", |s| s.of("p").stale = 1), ("role", |s| *s.of("s2") = s.of("p").clone())])
+    assert_detected(&mut harness, "s1", &[("stale", |s| s.of("s1").stale = 1), ("back", |s| s.of("s1").back = 1)])
         .await;
+    assert_detected(
+        &mut harness,
+        "primary",
+        &[("stale", |s| s.of("p").stale = 1), ("role", |s| *s.of("s2") = s.of("p").clone())],
+    )
+    .await;
     // Such a commit is acknowledged before its WAL is written, and its client waits for it all the same.
     harness.command("commit off").await;
     assert_detected(&mut harness, "token", &[("own", |s| s.of("s1").own = 1), ("role", |s| s.of("p").reads = 1)]).await;

@@ -120,7 +120,10 @@ pub async fn snapshot<R: Runtime>(harness: &mut Harness<R>) -> Snapshots {
 }
 
 /// The same with another query, which answers with one JSON value.
-pub async fn snapshot_with<R: Runtime, T: DeserializeOwned>(harness: &mut Harness<R>, query: &str) -> BTreeMap<String, T> {
+pub async fn snapshot_with<R: Runtime, T: DeserializeOwned>(
+    harness: &mut Harness<R>,
+    query: &str,
+) -> BTreeMap<String, T> {
     let names: Vec<String> = harness.model().nodes.iter().map(|n| n.name.to_string()).collect();
     let reported = harness.psql_of_all(&names, query, TIMEOUT).await;
     let read = |(name, text): (String, String)| {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{ANY, TIMEOUT, QUIET, bytes, receives, connection, relay_to, send, slow};
+use super::{ANY, QUIET, TIMEOUT, bytes, connection, receives, relay_to, send, slow};
 
 use replab::model::network::links::DirectionFaults;
 use replab::relay::RelayFaults;
@@ -48,7 +48,10 @@ async fn close_during_a_cut_is_delivered_after_the_heal() {
 /// Behind a throttle or a cut, a server that was killed would continue sending from the relay.
 #[tokio::test]
 async fn data_in_flight_is_lost_on_hang_up() {
-    for lane in [DirectionFaults { rate: Some(1_000), ..DirectionFaults::default() }, DirectionFaults { cut: true, ..DirectionFaults::default() }] {
+    for lane in [
+        DirectionFaults { rate: Some(1_000), ..DirectionFaults::default() },
+        DirectionFaults { cut: true, ..DirectionFaults::default() },
+    ] {
         let (relay, mut near, mut far) = connection().await;
         relay.set(RelayFaults { up: DirectionFaults::default(), down: lane });
         far.write_all(&bytes(1, 60_000)).await.unwrap();
@@ -87,11 +90,17 @@ async fn one_way_is_cut_and_the_other_carries() {
 #[tokio::test]
 async fn close_propagates_only_in_the_open_direction() {
     let (relay, mut near, far) = connection().await;
-    relay.set(RelayFaults { up: DirectionFaults { cut: true, ..DirectionFaults::default() }, down: DirectionFaults::default() });
+    relay.set(RelayFaults {
+        up: DirectionFaults { cut: true, ..DirectionFaults::default() },
+        down: DirectionFaults::default(),
+    });
     drop(far);
     assert_eq!(timeout(TIMEOUT, near.read(&mut [0])).await.expect("the end comes").unwrap_or(0), 0);
     let (relay, near, mut far) = connection().await;
-    relay.set(RelayFaults { up: DirectionFaults { cut: true, ..DirectionFaults::default() }, down: DirectionFaults::default() });
+    relay.set(RelayFaults {
+        up: DirectionFaults { cut: true, ..DirectionFaults::default() },
+        down: DirectionFaults::default(),
+    });
     drop(near);
     assert!(timeout(QUIET, far.read(&mut [0])).await.is_err(), "the upstream heard of an end through a cut");
 }
@@ -214,7 +223,10 @@ async fn throttle_is_shared_by_all_connections() {
     const RATE: u64 = 1_000_000;
     let listener = TcpListener::bind(ANY).await.unwrap();
     let (relay, _tx) = relay_to(Some(listener.local_addr().unwrap()));
-    relay.set(RelayFaults { up: DirectionFaults { rate: Some(RATE), ..DirectionFaults::default() }, down: DirectionFaults::default() });
+    relay.set(RelayFaults {
+        up: DirectionFaults { rate: Some(RATE), ..DirectionFaults::default() },
+        down: DirectionFaults::default(),
+    });
     let mut work = tokio::task::JoinSet::new();
     let began = Instant::now();
     for seed in 0..2 {

@@ -84,8 +84,11 @@ fn after_a_kill(mut model: Lab, s1: u64, s2: u64) -> Lab {
         let node = node(&mut model, name);
         node.before = node.seen.map(|at| (Stamp(at.0 - 250_000), timeline, Lsn(wal)));
     }
-    model.groups[0].writer.pulse =
-        WriterPulse { interval_us: 250_000, last_error: Some("connection to p refused".into()), ..WriterPulse::default() };
+    model.groups[0].writer.pulse = WriterPulse {
+        interval_us: 250_000,
+        last_error: Some("connection to p refused".into()),
+        ..WriterPulse::default()
+    };
     fill_ledger(&mut model, ACKED, 8, 0);
     history(&mut model, 2.4, false);
     log(

@@ -7,27 +7,27 @@ use replab::model::basics::terms::{CommitLevel, SyncState};
 use replab::model::commands::{Origin, Rate};
 use replab::model::failover::detector::{AutoFailover, FailoverCause, Probe};
 use replab::model::failover::handover::{Handover, HandoverKind, Timeline};
-use replab::model::lab::journal::{JournalEntry, Tone, Actor};
+use replab::model::lab::journal::{Actor, JournalEntry, Tone};
 use replab::model::lab::messages::{InFlight, WriterPlan, WriterPulse};
-use replab::model::lessons::script::{StepProgress, QuizQuestion, Script, Step, StepKind, StepResult};
-use replab::model::network::links::{LinkEnd, LinkFaultKind, DirectionTraffic, LinkDelay, Traffic, LinkSelector};
+use replab::model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepProgress, StepResult};
+use replab::model::network::links::{DirectionTraffic, LinkDelay, LinkEnd, LinkFaultKind, LinkSelector, Traffic};
 use replab::model::nodes::sample::{
     LogLine, NodeSettings, NodeState, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit,
 };
 use replab::model::nodes::topology::Topology;
 use replab::model::replication::sync_rule::SyncRule;
 use replab::model::work::history::{ChartHistory, ChartPoint};
-use replab::model::work::ledger::{Ack, IdRange, WriteIds, Ledger};
+use replab::model::work::ledger::{Ack, IdRange, Ledger, WriteIds};
 use replab::model::work::verdict::{NodeTally, SplitBrainSide, Verification};
-use replab::model::{ExactStep, Group, Lab, LogEntry, Lsn, Node, NodeName, Op, LabStage, Stamp};
+use replab::model::{ExactStep, Group, Lab, LabStage, LogEntry, Lsn, Node, NodeName, Op, Stamp};
 
-mod files;
 mod failures;
+mod files;
 mod lessons;
 
+pub use failures::*;
 #[allow(unused_imports, reason = "not every test program needs them")]
 pub use files::*;
-pub use failures::*;
 #[allow(unused_imports, reason = "not every test program needs them")]
 pub use lessons::*;
 

@@ -6,7 +6,8 @@ use crate::model::{Model, Stamp};
 impl Condition {
     /// What is to be reached, and until then the present value if it is known: "a rule is set (now: off)".
     pub fn as_goal(&self, model: Model) -> String {
-        let (holds, value) = if self.metric.belongs_to(model) { self.check(model) } else { (false, QuantityValue::Unknown) };
+        let (holds, value) =
+            if self.metric.belongs_to(model) { self.check(model) } else { (false, QuantityValue::Unknown) };
         let wanted = self.metric.of_group(self.describe_target());
         let read_at = self.metric.read_at(model).map(Stamp::clock);
         if holds {

@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::nearest;
 use crate::model::basics::aliases::{recorded_spelling, standard_name};
+use crate::model::commands::nearest;
 use crate::model::lessons::condition::quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
 use crate::model::lessons::condition::{ConditionError, words};
 use crate::model::nodes::topology::GroupName;
@@ -107,7 +107,8 @@ impl FromStr for Metric {
             Some((name, rest)) => (name.trim(), Some(rest.strip_suffix(')').ok_or_else(syntax_error)?.trim())),
             None => (text.trim(), None),
         };
-        let quantity = QUANTITIES.iter().find(|q| q.name == standard_name(name)).ok_or_else(|| unknown_quantity(name))?;
+        let quantity =
+            QUANTITIES.iter().find(|q| q.name == standard_name(name)).ok_or_else(|| unknown_quantity(name))?;
         let named = |of: &str| of.parse::<NodeName>().map_err(|e| ConditionError(e.to_string()));
         let group = of.filter(|_| quantity.of == ArgumentKind::Lab).map(named).transpose()?;
         let of = match (quantity.of, of) {
@@ -119,7 +120,9 @@ impl FromStr for Metric {
             (ArgumentKind::Case, None) => {
                 return Err(ConditionError(format!("`{name}` needs a case that `compare` measures: {name}(copy)")));
             }
-            (ArgumentKind::Session, None) => return Err(ConditionError(format!("`{name}` needs a session: {name}(a)"))),
+            (ArgumentKind::Session, None) => {
+                return Err(ConditionError(format!("`{name}` needs a session: {name}(a)")));
+            }
         };
         Ok(Self { quantity, of, group })
     }

@@ -125,7 +125,9 @@ impl Quantity {
         let rounded = |n: f64| if n < 10.0 { (n * 10.0).round() / 10.0 } else { n.round() };
         match (value, self.dimension) {
             (QuantityValue::Number(ms), Dimension::Time) if *ms >= 1_000.0 => format!("{:.1} s", ms / 1e3),
-            (QuantityValue::Number(n), Dimension::Time | Dimension::Count) => self.format_value(&QuantityValue::Number(rounded(*n))),
+            (QuantityValue::Number(n), Dimension::Time | Dimension::Count) => {
+                self.format_value(&QuantityValue::Number(rounded(*n)))
+            }
             _ => self.format_value(value),
         }
     }
@@ -148,8 +150,12 @@ impl Quantity {
                 (None, "reachable") => yes_no(false),
                 (None, _) => QuantityValue::Unknown,
             },
-            ValueReader::Session(read) => of.and_then(|n| model.shared.sessions.get(n)).map_or(QuantityValue::Unknown, read),
-            ValueReader::Case(column) => number(of.and_then(|name| find_value(&model.shared.comparisons, name, column))),
+            ValueReader::Session(read) => {
+                of.and_then(|n| model.shared.sessions.get(n)).map_or(QuantityValue::Unknown, read)
+            }
+            ValueReader::Case(column) => {
+                number(of.and_then(|name| find_value(&model.shared.comparisons, name, column)))
+            }
         }
     }
 }
@@ -396,7 +402,8 @@ fn state_word(node: &Node) -> &'static str {
 /// Counts standbys of the server that the clients write to.
 fn standbys(model: Model, counts: fn(&StandbyStatus) -> bool) -> QuantityValue {
     let Some(server) = serving(model) else { return QuantityValue::Unknown };
-    count(model.replication_status().iter().filter(|r| r.upstream.as_ref() == Some(&server.name) && counts(r)).count() as u64)
+    count(model.replication_status().iter().filter(|r| r.upstream.as_ref() == Some(&server.name) && counts(r)).count()
+        as u64)
 }
 
 fn slot(model: Model, node: &Node) -> Option<Slot> {

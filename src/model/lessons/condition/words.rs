@@ -67,7 +67,9 @@ pub(super) fn session(text: &str) -> Result<NodeName, String> {
 pub(super) fn search(now: QuantityValue, has: bool, part: &str) -> (bool, QuantityValue) {
     let found = match &now {
         QuantityValue::Text(text) => text.contains(part).then(|| now.clone()),
-        QuantityValue::Lines(lines) => lines.iter().find(|l| l.contains(part)).map(|line| QuantityValue::Lines(vec![line.clone()])),
+        QuantityValue::Lines(lines) => {
+            lines.iter().find(|l| l.contains(part)).map(|line| QuantityValue::Lines(vec![line.clone()]))
+        }
         QuantityValue::Number(_) => None,
         QuantityValue::Unknown => return (false, now),
     };

@@ -2,7 +2,7 @@
 
 use crate::model::lessons::condition::{Condition, QuantityValue, log_line};
 use crate::model::lessons::playing::LessonRunner;
-use crate::model::lessons::script::{StepProgress, StepKind};
+use crate::model::lessons::script::{StepKind, StepProgress};
 use crate::model::work::verdict::Verification;
 use crate::model::{Node, NodeName, Stamp};
 
@@ -55,7 +55,8 @@ impl LessonRunner<'_> {
         // If some don't hold, only these are shown.
         let shown: Vec<_> =
             checked.into_iter().filter(|(_, (met, _))| *met == holds).map(|(c, (_, value))| (c, value)).collect();
-        let held = if let StepProgress::Watching { held: Some(held), .. } = self.script().progress { held } else { now };
+        let held =
+            if let StepProgress::Watching { held: Some(held), .. } = self.script().progress { held } else { now };
         let waited = now.ms_since(since);
         if holds && now.ms_since(held) >= during_ms {
             return WatchResult::Held(self.collect_evidence(&shown, waited, ""));
@@ -73,7 +74,9 @@ impl LessonRunner<'_> {
     fn collect_evidence(&self, values: &[(&Condition, QuantityValue)], waited_ms: u64, logged: &str) -> CheckEvidence {
         let both = |(condition, value): &(&Condition, QuantityValue)| match self.evidence(condition, value) {
             Some(evidence) => (evidence.clone(), evidence),
-            None => (format!("{condition}: it is {}", condition.format_value(value)), condition.metric().describe(value)),
+            None => {
+                (format!("{condition}: it is {}", condition.format_value(value)), condition.metric().describe(value))
+            }
         };
         let (details, wording): (Vec<_>, Vec<_>) = values.iter().map(both).unzip();
         let waited = if waited_ms < 10_000 { format!("{waited_ms} ms") } else { format!("{} s", waited_ms / 1_000) };
@@ -87,7 +90,7 @@ impl LessonRunner<'_> {
     fn evidence(&self, condition: &Condition, value: &QuantityValue) -> Option<String> {
         match condition.quantity() {
             "sql_value" => Some(format!("{} shows {}", self.lab.shared.sql.as_ref()?.0, condition.format_value(value))),
-            "verdict" => self.lab.first().verification.as_ref().map(Verification::describe_guarantee),
+            "verdict" => self.lab.first().verification.as_ref().map(Verification::headline),
             _ => None,
         }
     }
@@ -97,7 +100,8 @@ impl LessonRunner<'_> {
         let most = if name.is_some() { LAST_LINES } else { 1 };
         let of_node = |node: &Node| {
             let last = node.logs.iter().skip(node.logs.len().saturating_sub(most));
-            let lines: Vec<String> = last.filter(|logged| logged.at >= self.script().action_started_at).map(log_line).collect();
+            let lines: Vec<String> =
+                last.filter(|logged| logged.at >= self.script().action_started_at).map(log_line).collect();
             (!lines.is_empty()).then(|| format!("; {} logged last: {}", node.name, lines.join(" | ")))
         };
         self.nodes().filter(|node| name.is_none_or(|name| node.name == *name)).filter_map(of_node).collect()

@@ -2,10 +2,10 @@
 
 use crate::model::Lab;
 use crate::model::commands::Command;
-use crate::model::lab::journal::{Tone, Actor};
+use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, Playback};
 use crate::model::lessons::playing::LessonRunner;
-use crate::model::lessons::script::{Jump, StepProgress, Step};
+use crate::model::lessons::script::{Jump, Step, StepProgress};
 
 /// Handles a playback key.
 pub fn key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
@@ -36,7 +36,10 @@ fn resume(lab: &mut Lab) {
         // Repeated SQL restarts.
         StepProgress::Running { ops: None, .. } if is_sql => script.progress = StepProgress::NotStarted,
         StepProgress::Watching { since, held } => (*since, *held) = (now, None),
-        StepProgress::Running { since, .. } | StepProgress::Reading(since) | StepProgress::Asking(since) | StepProgress::AwaitingLearner(since) => {
+        StepProgress::Running { since, .. }
+        | StepProgress::Reading(since)
+        | StepProgress::Asking(since)
+        | StepProgress::AwaitingLearner(since) => {
             *since = now;
         }
         StepProgress::NotStarted => {}
@@ -59,7 +62,9 @@ impl LessonRunner<'_> {
             Playback::Jump(chapter) => self.jump_to_chapter(chapter),
             Playback::Step(at) => self.jump(at.min(self.script().steps.len().saturating_sub(1))),
             Playback::Restart => self.restart(),
-            Playback::Auto => self.script_mut().autoplay_since = self.script().autoplay_since.is_none().then_some(self.now()),
+            Playback::Auto => {
+                self.script_mut().autoplay_since = self.script().autoplay_since.is_none().then_some(self.now())
+            }
             Playback::Pace { faster } => self.script_mut().change_pace(faster),
         }
     }

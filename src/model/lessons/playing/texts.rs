@@ -3,7 +3,7 @@
 use crate::model::lessons::condition::Condition;
 use crate::model::lessons::playing::LessonRunner;
 use crate::model::lessons::playing::checks::WatchResult;
-use crate::model::lessons::script::{StepProgress, QuizQuestion};
+use crate::model::lessons::script::{QuizQuestion, StepProgress};
 
 /// The effect of an action must show within this time.
 const EFFECT_TIMEOUT_MS: u64 = 10_000;

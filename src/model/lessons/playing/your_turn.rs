@@ -15,7 +15,8 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
     if playing.script().expected_command().is_some_and(|wanted| wanted.is_equivalent(command, names)) {
         playing.start_action();
         playing.script_mut().record_sql(command, ops);
-        playing.script_mut().progress = StepProgress::Running { index: 0, ops: Some(ops.to_vec()), since: playing.now() };
+        playing.script_mut().progress =
+            StepProgress::Running { index: 0, ops: Some(ops.to_vec()), since: playing.now() };
     } else if !command.facts().read_only && command.sql().is_none() {
         // A read-only command doesn't disturb the lesson.
         playing.record_deviation(command, undo);
@@ -36,8 +37,7 @@ impl LessonRunner<'_> {
         }
         if let Some(wanted) = script.expected_command() {
             let back = undo.map_or(String::new(), |undo| format!("`{undo}` undoes yours, and "));
-            let text =
-                format!("the lesson asks for `{wanted}`, not for `{command}`: {back}`[` restarts the chapter");
+            let text = format!("the lesson asks for `{wanted}`, not for `{command}`: {back}`[` restarts the chapter");
             self.say(Tone::Plain, text);
         }
     }
@@ -45,7 +45,9 @@ impl LessonRunner<'_> {
     /// Whether the learner runs this step's command. With autoplay the lab runs it.
     fn is_learner_action(&self, at: usize) -> bool {
         let script = self.script();
-        script.steps.get(at).is_some_and(|step| step.by_learner) && script.autoplay_since.is_none() && script.is_interactive()
+        script.steps.get(at).is_some_and(|step| step.by_learner)
+            && script.autoplay_since.is_none()
+            && script.is_interactive()
     }
 
     /// Whether the next step is the learner's action: the text before it stays on the screen meanwhile.

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::model::commands::{Command, nearest};
-use crate::model::lessons::script::{StepProgress, Script, Step};
+use crate::model::lessons::script::{Script, Step, StepProgress};
 use crate::model::{NodeName, Stamp};
 
 /// A condition counts as ended only after this time: metrics flicker.
@@ -116,7 +116,11 @@ impl Script {
 
     /// The command that the lesson now leaves to the learner.
     pub fn expected_command(&self) -> Option<&Command> {
-        if let (StepProgress::AwaitingLearner(_), [wanted]) = (&self.progress, self.step()?.commands()) { Some(wanted) } else { None }
+        if let (StepProgress::AwaitingLearner(_), [wanted]) = (&self.progress, self.step()?.commands()) {
+            Some(wanted)
+        } else {
+            None
+        }
     }
 
     /// Whether the condition of the current text has ended while it is read.

@@ -1,7 +1,7 @@
 //! Autoplay: how long a text stays. Counted in model time, so that a recording shows the same.
 
 use crate::model::Stamp;
-use crate::model::lessons::script::{StepProgress, Script, StepKind};
+use crate::model::lessons::script::{Script, StepKind, StepProgress};
 
 /// The speeds of reading, as multiples of the usual pace.
 const SPEEDS: [f64; 7] = [0.5, 0.75, 1.0, 1.5, 2.0, 3.0, 4.0];

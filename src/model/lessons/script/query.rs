@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::commands::Sql;
-use crate::model::lessons::script::{StepProgress, Script, Step};
+use crate::model::lessons::script::{Script, Step, StepProgress};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::{OpId, Stamp};
 
@@ -17,7 +17,7 @@ pub struct LessonQuery {
     /// How long it is repeated until the result is right; None: it runs once.
     pub within_ms: Option<u64>,
     #[serde(rename = "wanted")]
-pub expected: ExpectedResult,
+    pub expected: ExpectedResult,
 }
 
 /// The expected result. None allows anything, but an error only if one is expected.

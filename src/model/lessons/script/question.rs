@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::lessons::script::{StepProgress, Script, Step, StepKind};
+use crate::model::lessons::script::{Script, Step, StepKind, StepProgress};
 
 /// A question to the learner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +65,8 @@ impl Script {
             Some(false) => "Not quite. ",
             None => "",
         };
-        self.question(step).map_or(String::new(), |question| format!("{feedback}The answer is: {}", question.correct_choice()))
+        self.question(step)
+            .map_or(String::new(), |question| format!("{feedback}The answer is: {}", question.correct_choice()))
     }
 
     /// Right answers and all answers, to the questions whose answer was shown.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::commands::Command;
 use crate::model::lessons::condition::{Condition, Metric};
-use crate::model::lessons::script::{LessonQuery, QuizQuestion, HighlightTarget, ExpectedResult};
+use crate::model::lessons::script::{ExpectedResult, HighlightTarget, LessonQuery, QuizQuestion};
 
 /// What a step does.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -13,7 +13,7 @@ pub enum StepKind {
     Say(String),
     /// What an action has done to the cluster (markdown). It stays until it was read.
     #[serde(rename = "Look")]
-Highlight(String),
+    Highlight(String),
     /// Commands, one after another.
     Do(Vec<Command>),
     /// Commands, all at once; the step is over when the last of them is done.
@@ -79,7 +79,7 @@ pub struct Step {
     /// For a `do` with one command: whether the learner runs it in an interactive lesson.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(rename = "you")]
-pub by_learner: bool,
+    pub by_learner: bool,
     /// For a text: the label of the key that it introduces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tool: Option<String>,
@@ -93,14 +93,14 @@ pub by_learner: bool,
     /// For a text: what to highlight.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "at")]
-pub highlights: Vec<HighlightTarget>,
+    pub highlights: Vec<HighlightTarget>,
     /// For a text: the metrics that it mentions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub show: Vec<Metric>,
     /// Whether it belongs to the lab's own solution of a task.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(rename = "solves")]
-pub is_solution: bool,
+    pub is_solution: bool,
     /// For a task: whether earlier journal entries stay hidden until its goal is reached.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hides_journal: bool,

@@ -62,7 +62,11 @@ impl Script {
         let is_listed = move |at: usize, step: &Step| {
             let waits = matches!(step.kind, StepKind::Wait { .. } | StepKind::Expect { .. });
             let gives_away = !step.is_text() && preparations.iter().any(|steps| steps.contains(&at));
-            if step.is_solution { self.showing_solution && at <= self.at } else { !gives_away && (!waits || at <= self.at) }
+            if step.is_solution {
+                self.showing_solution && at <= self.at
+            } else {
+                !gives_away && (!waits || at <= self.at)
+            }
         };
         self.steps.iter().enumerate().filter(move |(at, step)| is_listed(*at, step))
     }

@@ -7,7 +7,7 @@ use crate::model::NodeName;
 use crate::model::basics::ids::BadNodeName;
 use crate::model::basics::text::joined;
 use crate::model::basics::units::{self, SIZES, TIMES};
-use crate::model::network::links::{LinkEnd, LinkFaultKind, LinkFault, LinkDelay, LinkSelector};
+use crate::model::network::links::{LinkDelay, LinkEnd, LinkFault, LinkFaultKind, LinkSelector};
 
 /// The text names no links.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,7 +58,11 @@ impl FromStr for LinkSelector {
         let ends = |words: &[&str]| words.iter().map(end).collect::<Result<Vec<LinkEnd>, _>>();
         if let Some(bar) = words.iter().position(|w| *w == "|") {
             let (left, right) = (ends(&words[..bar])?, ends(&words[bar + 1..])?);
-            return if left.is_empty() || right.is_empty() { Err(LinkSyntaxError) } else { Ok(Self::Across(left, right)) };
+            return if left.is_empty() || right.is_empty() {
+                Err(LinkSyntaxError)
+            } else {
+                Ok(Self::Across(left, right))
+            };
         }
         match &words[..] {
             [a, "->", b] => Ok(Self::Toward(end(a)?, end(b)?)),

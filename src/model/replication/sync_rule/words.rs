@@ -1,7 +1,7 @@
 //! What a synchronous rule means now, as sentences for a learner.
 
 use crate::model::basics::terms::CommitLevel;
-use crate::model::basics::text::{joined, singular_or_plural, plural};
+use crate::model::basics::text::{joined, plural, singular_or_plural};
 use crate::model::replication::sync_rule::SyncRule;
 
 /// The replication status of a sync candidate, as seen from the server that has the rule.
@@ -137,7 +137,10 @@ fn blocked_by(counting: &[(&str, CandidateState)], wait: &str, server: &str) -> 
     Some(match standing {
         CandidateState::Paused => format!(" Replay on {name} is paused{wait}."),
         CandidateState::NoReplay => format!(" {name} replays nothing{wait}."),
-        CandidateState::Healthy | CandidateState::Silent | CandidateState::CatchingUp | CandidateState::Disconnected => {
+        CandidateState::Healthy
+        | CandidateState::Silent
+        | CandidateState::CatchingUp
+        | CandidateState::Disconnected => {
             format!(" {name} is silent but still counts as connected{wait} until {server} gives up on it.")
         }
     })
@@ -209,7 +212,8 @@ mod tests {
     #[test]
     fn rule_naming_only_its_own_server_lists_no_standby() {
         let nobody = "first 1 (p)".parse::<SyncRule>().unwrap().on("p");
-        let context = RuleContext { server: "p", level: CommitLevel::On, sync_candidates: &[], followed: true, others: &[] };
+        let context =
+            RuleContext { server: "p", level: CommitLevel::On, sync_candidates: &[], followed: true, others: &[] };
         let text = "The rule asks for 1 standby but lists none: no commit can ever return.";
         assert_eq!(explain(&nobody, &context), text);
     }
@@ -238,7 +242,7 @@ mod tests {
         assert_eq!(say("first 1 (s2)", &sync_candidates[1..]), format!("{text} {apart}"));
     }
 
-    use CandidateState::{Disconnected, CatchingUp, NoReplay, Paused, Silent, Healthy};
+    use CandidateState::{CatchingUp, Disconnected, Healthy, NoReplay, Paused, Silent};
 
     /// A rule, the writer's level, the states of s1 and s2, and part of the expected text.
     const CASES: &[(&str, &str, CandidateState, CandidateState, &str)] = &[

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::OPERATION;
 use crate::model::POSTGRES;
-use crate::runtime::process::{ProcessErrorContext, Programs, blocking, failed, directories};
+use crate::runtime::process::{ProcessErrorContext, Programs, blocking, directories, failed};
 use crate::runtime::versions::VersionRequirement;
 use crate::runtime::{Result, install};
 
@@ -49,7 +49,11 @@ impl PackageClient {
     pub fn find() -> Option<Self> {
         CLIENTS.into_iter().find_map(|(name, kind)| {
             let program = install::on_path(name)?;
-            (kind != PackageClientKind::Apt || install::on_path("dpkg-deb").is_some()).then_some(Self { name, program, kind })
+            (kind != PackageClientKind::Apt || install::on_path("dpkg-deb").is_some()).then_some(Self {
+                name,
+                program,
+                kind,
+            })
         })
     }
 

@@ -2,8 +2,8 @@
 
 use crate::keys::{EJECT, SHARE};
 use crate::model::Model;
-use crate::model::basics::terms::CommitLevel;
 use crate::model::basics::aliases::standard_name;
+use crate::model::basics::terms::CommitLevel;
 use crate::model::commands::{Command, CommandSpec, spellings};
 
 /// Words of the prompt that are no commands: the word, its help, and what Enter does.
@@ -75,7 +75,8 @@ fn verbs(typed: &str) -> Vec<Completion> {
     let others = OTHERS.iter().filter(|(word, ..)| word.starts_with(typed));
     found.extend(others.map(|(word, help, _)| offer(format!("{word} "), *help)));
     if !typed.is_empty() {
-        let inside = |s: &&CommandSpec| !s.verb.starts_with(typed) && (s.verb.contains(typed) || s.help.contains(typed));
+        let inside =
+            |s: &&CommandSpec| !s.verb.starts_with(typed) && (s.verb.contains(typed) || s.help.contains(typed));
         found.extend(spellings().filter(inside).map(verb));
     }
     found

@@ -3,7 +3,7 @@
 use color_eyre::eyre::Result;
 use serde_json::json;
 
-use crate::app::print::{print_message, print, print_json};
+use crate::app::print::{print, print_json, print_message};
 use crate::cli::{GlobalOptions, exit};
 use crate::model::safe_text;
 use crate::scenario::{self, Diagnostics, LoadError, Severity};

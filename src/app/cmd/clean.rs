@@ -6,8 +6,8 @@ use std::time::Duration;
 use color_eyre::eyre::Result;
 use tokio::time::sleep;
 
-use super::hint;
-use crate::app::print::{print_message, print, print_json};
+use crate::app::print::{print, print_json, print_message};
+use crate::app::setup::hint;
 use crate::app::{files, paths, socket};
 use crate::cli::{CleanArgs, GlobalOptions, UsageError, exit};
 use crate::model::safe_text;

@@ -3,8 +3,8 @@
 use color_eyre::eyre::Result;
 use serde_json::json;
 
-use crate::app::print::{print_message, print, print_json};
-use crate::app::setup::doctor;
+use crate::app::cmd::doctor;
+use crate::app::print::{print, print_json, print_message};
 use crate::app::{paths, progress, recorder};
 use crate::cli::{GlobalOptions, exit};
 use crate::model::basics::text::{capitalize, safe_prose};
@@ -36,7 +36,12 @@ pub fn list_recordings(common: &GlobalOptions) -> Result<u8> {
             Ok(header) => {
                 let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
                 let started = header.started.chars().take(16).collect::<String>().replace('T', " ");
-                all.push((name, title_of(&header), Some(started).filter(|started| !started.is_empty()), header.runtime));
+                all.push((
+                    name,
+                    title_of(&header),
+                    Some(started).filter(|started| !started.is_empty()),
+                    header.runtime,
+                ));
             }
             Err(why) => print_message(&format!("skipped {}: {why}", path.display()))?,
         }
@@ -74,8 +79,7 @@ pub fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result<u8> {
         };
         print_json(&lessons.iter().map(row).collect::<Vec<_>>())?;
     } else if only_progress {
-        let row =
-            |l: &Scenario| Some(format!("{}  {}: {}\n", &l.script.name[..2], l.script.title, done(l)?.summary()));
+        let row = |l: &Scenario| Some(format!("{}  {}: {}\n", &l.script.name[..2], l.script.title, done(l)?.summary()));
         let rows: Vec<String> = lessons.iter().filter_map(row).collect();
         print(&format!("{}{} of {} lessons played\n", rows.concat(), rows.len(), lessons.len()))?;
     } else {
@@ -101,7 +105,8 @@ fn own_recordings() -> impl Iterator<Item = MenuEntry> {
     let files = paths::recordings().map(|dir| recorder::recordings(&dir)).unwrap_or_default();
     files.into_iter().filter_map(|path| {
         let header = recorder::read_file_header(&path).ok()?;
-        let line = format!("Recorded {}, {}; nothing runs.", header.started.get(..16)?.replace('T', " "), header.runtime);
+        let line =
+            format!("Recorded {}, {}; nothing runs.", header.started.get(..16)?.replace('T', " "), header.runtime);
         Some(entry(MenuTarget::Recording(path.display().to_string()), "Recordings", title_of(&header), line))
     })
 }
@@ -145,7 +150,8 @@ pub async fn menu(common: &GlobalOptions, notices: Vec<(Tone, String)>) -> Resul
         entries.push(entry(MenuTarget::Leftovers, "Leftovers", title, names.join(", ")));
     }
     let problems = forecast.problems.into_iter().map(|why| format!("{why}; replab doctor says more"));
-    let notes = if notices.is_empty() { problems.chain(warning).map(|text| (Tone::Warn, text)).collect() } else { notices };
+    let notes =
+        if notices.is_empty() { problems.chain(warning).map(|text| (Tone::Warn, text)).collect() } else { notices };
     Ok(StartMenu { entries, notes, machine: forecast.machine, ..StartMenu::default() })
 }
 

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr};
 
-use crate::app::export::write_file;
-use crate::app::page::{self, html};
+use crate::app::cmd::export::write_file;
+use crate::app::cmd::replay::{self, Recording};
 use crate::app::headless::RunMode;
-use crate::app::replay::{self, Recording};
+use crate::app::page::{self, html};
 use crate::app::{LabSpec, open_one, print, recorder};
 use crate::cli::{GlobalOptions, exit};
 use crate::model::basics::text::capitalize;
@@ -33,7 +33,10 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
                 written.push(lesson);
             }
             _ => {
-                print::print_message(&format!("no page for {name}: {} is not a successful run of it", recording.display()))?;
+                print::print_message(&format!(
+                    "no page for {name}: {} is not a successful run of it",
+                    recording.display()
+                ))?;
                 worst = worst.max(code).max(exit::FAILED);
             }
         }
@@ -84,11 +87,7 @@ fn write_lesson(common: &GlobalOptions, dir: &Path, script: &Script, recorded: &
     body.open("span", &[]).prose(&how_to_play(script)).close();
     body.leaf("a", &[("href", &format!("./{}", recording_file_name(script)))], "Recording").close();
     body.append(page::player(&recorded.index, &recorded.bytes, page::SIZE, page::SHADES)?.0);
-    write_file(
-        common,
-        &dir.join(format!("{}.html", script.stem())),
-        &html::page(&script.title, &script.summary, body),
-    )
+    write_file(common, &dir.join(format!("{}.html", script.stem())), &html::page(&script.title, &script.summary, body))
 }
 
 fn how_to_play(script: &Script) -> String {

@@ -16,7 +16,7 @@ use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Lab, POSTGRES, safe_text};
 use crate::pg::Secret;
 use crate::pg::quote::is_setting_name;
-use crate::report::eject::{EjectedFile, EjectPlan};
+use crate::report::eject::{EjectPlan, EjectedFile};
 use crate::runtime::versions;
 
 /// Writes the files of a cluster that was never started.
@@ -54,7 +54,8 @@ fn write_all(dir: &Path, cluster: &ClusterSnapshot, major: u32, image: &str) -> 
     let secret = || Secret::random().map_err(|e| format!("can't generate passwords: {e}"));
     let (superuser, replication) = (secret()?, secret()?);
     let project = project_name(dir);
-    let plan = EjectPlan { cluster, project: &project, major, passwords: [superuser.reveal(), replication.reveal()], image };
+    let plan =
+        EjectPlan { cluster, project: &project, major, passwords: [superuser.reveal(), replication.reveal()], image };
     std::fs::create_dir_all(dir).map_err(|e| format!("can't create {name}: {e}"))?;
     for file in plan.files() {
         write(dir, &file).map_err(|e| format!("can't write {}: {e}", dir.join(&file.path).display()))?;

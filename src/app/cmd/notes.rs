@@ -6,11 +6,11 @@ use color_eyre::eyre::Result;
 use tokio::time::interval;
 
 use crate::app::print::{print, print_or_exit};
-use crate::app::screen::Screen;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::socket::{self, RequestBody};
 use crate::app::socket_client::{self, LabConnection};
-use crate::app::suspend;
+use crate::app::terminal::screen::Screen;
+use crate::app::terminal::suspend;
 use crate::cli::{GlobalOptions, exit};
 use crate::keys::{Key, KeyInput};
 use crate::model::safe_text;
@@ -39,7 +39,9 @@ fn request_for(input: KeyInput, notes: Option<&Notes>) -> Option<RequestBody> {
         Key::Char(digit @ '1'..='9') => command(&format!("answer {digit}")),
         Key::Char('[') => command(&format!("chapter {}", chapter.max(1))),
         Key::Char(']') => command(&format!("chapter {}", chapter + 1)),
-        Key::Char('Z' | 't' | 'J' | 'i' | 'N' | 'C' | 'U' | '?') | Key::Tab => Some(RequestBody::Press(key.to_string())),
+        Key::Char('Z' | 't' | 'J' | 'i' | 'N' | 'C' | 'U' | '?') | Key::Tab => {
+            Some(RequestBody::Press(key.to_string()))
+        }
         _ => None,
     }
 }

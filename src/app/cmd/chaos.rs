@@ -15,7 +15,7 @@ use crate::app::setup::RuntimeNeeds;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::{LabSpec, Purpose, close_lab, open};
 use crate::chaos::scenario::{COMMAND_TIMEOUT_MS, CommandLog};
-use crate::chaos::{NodeRoles, Chaos, invariants, repair, primaries, with_settings};
+use crate::chaos::{Chaos, NodeRoles, invariants, primaries, repair, with_settings};
 use crate::cli::{ChaosArgs, GlobalOptions, UsageError, exit};
 use crate::model::basics::text::plural;
 use crate::model::commands::admit::admit;
@@ -24,7 +24,7 @@ use crate::model::failover::lineage::RejoinedBy;
 use crate::model::lab::messages::WriterPlan;
 use crate::model::nodes::topology::Topology;
 use crate::model::work::ledger;
-use crate::model::{Model, Op, OpId, Shared, LabStage};
+use crate::model::{LabStage, Model, Op, OpId, Shared};
 use crate::report::Report;
 use crate::report::chaos::{ActionReport, ChaosReport, RoundReport};
 use crate::runtime::Runtime;
@@ -34,7 +34,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_millis(COMMAND_TIMEOUT_MS);
 const IN_PROGRESS: &str = "under way";
 
 /// The command-line options, with the seed and the file for a failed run's scenario resolved.
-pub(super) struct ChaosOptions {
+pub(in crate::app) struct ChaosOptions {
     pub chaos: Chaos,
     args: ChaosArgs,
     file: PathBuf,
@@ -49,7 +49,7 @@ pub fn writer() -> WriterPlan {
     WriterPlan { rate: Rate::PerSecond(100), paused: true, ..WriterPlan::default() }
 }
 
-pub(super) async fn run(common: &GlobalOptions, args: ChaosArgs) -> Result<u8> {
+pub(in crate::app) async fn run(common: &GlobalOptions, args: ChaosArgs) -> Result<u8> {
     if common.read_only {
         bail!(UsageError("chaos changes its lab, and --read-only refuses every action: omit --read-only".to_owned()));
     }
@@ -68,7 +68,8 @@ pub(super) async fn run(common: &GlobalOptions, args: ChaosArgs) -> Result<u8> {
     }
     let chaos = Chaos::new(seed, args.faults.clone());
     let links = chaos.kinds.iter().any(|kind| kind.faults_links());
-    let needs = RuntimeNeeds { links, freezer: chaos.kinds.iter().any(|kind| kind.freezes()), ..RuntimeNeeds::default() };
+    let needs =
+        RuntimeNeeds { links, freezer: chaos.kinds.iter().any(|kind| kind.freezes()), ..RuntimeNeeds::default() };
     let sandbox = LabSpec::sandbox(topology(args.standbys));
     let purpose = Purpose::Chaos(ChaosOptions { chaos, args, file });
     open(common, LabSpec { purpose, writer: writer(), needs, ..sandbox }, &mode).await
@@ -82,7 +83,7 @@ fn save_scenario(file: &Path, text: &str) -> Option<String> {
 }
 
 /// Runs rounds until the time is up or an invariant fails, closes the lab and returns the exit code.
-pub(super) async fn play<R: Runtime>(
+pub(in crate::app) async fn play<R: Runtime>(
     session: LabSession<R>,
     options: &ChaosOptions,
     mode: &RunMode,
@@ -161,7 +162,16 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
         };
         let command_log = CommandLog::new(chaos.seed, session.lab.shared.topology.settings.clone(), writer());
         let silent = mode.is_silent();
-        Self { session, options, silent, command_log, report, idle_since: Instant::now(), pending_repairs: Vec::new(), first_entry: 0 }
+        Self {
+            session,
+            options,
+            silent,
+            command_log,
+            report,
+            idle_since: Instant::now(),
+            pending_repairs: Vec::new(),
+            first_entry: 0,
+        }
     }
 
     /// A chaos lab has exactly one group.
@@ -259,8 +269,13 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
     }
 
     /// Like `command`, but returns the operations too, and doesn't wait for those in the background.
-    async fn issue(&mut self, command: &Command, is_background: fn(Model, &Op) -> bool) -> InvariantResult<(ActionReport, Vec<OpId>)> {
-        let mut done = ActionReport { at_ms: now_ms(&self.session), command: command.to_string(), ..ActionReport::default() };
+    async fn issue(
+        &mut self,
+        command: &Command,
+        is_background: fn(Model, &Op) -> bool,
+    ) -> InvariantResult<(ActionReport, Vec<OpId>)> {
+        let mut done =
+            ActionReport { at_ms: now_ms(&self.session), command: command.to_string(), ..ActionReport::default() };
         if let Err(why) = admit(self.model(), command) {
             return Ok((ActionReport { outcome: "refused".to_owned(), why: Some(why), ..done }, Vec::new()));
         }
@@ -274,7 +289,9 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
         self.session.submit(command.clone(), Origin::Script);
         let ids: Vec<OpId> = (first..self.model().shared.next_op).map(OpId).collect();
         if !self
-            .wait_until(COMMAND_TIMEOUT, |m| ids.iter().all(|id| m.shared.ops.get(id).is_none_or(|op| is_background(m, op))))
+            .wait_until(COMMAND_TIMEOUT, |m| {
+                ids.iter().all(|id| m.shared.ops.get(id).is_none_or(|op| is_background(m, op)))
+            })
             .await
         {
             return Err(format!("`{command}` has not finished after {} s", COMMAND_TIMEOUT.as_secs()));
@@ -313,7 +330,8 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
             if health.is_ok() && self.model().ledger.counts().acked <= acked {
                 health = Err("no write is acknowledged".to_owned());
             }
-            let rebuilt = self.model().rejoins.iter().skip(rejoins).any(|(_, _, how)| how.method == RejoinedBy::Rebuilt);
+            let rebuilt =
+                self.model().rejoins.iter().skip(rejoins).any(|(_, _, how)| how.method == RejoinedBy::Rebuilt);
             let (took, limit) = (started.elapsed(), self.options.args.within * if rebuilt { 2 } else { 1 });
             if health.is_ok() || took > limit {
                 self.command_log.expect_healthy(self.report.standbys, limit.as_millis() as u64);
@@ -379,11 +397,21 @@ fn update_report<R: Runtime>(action: &mut ActionReport, ids: &[OpId], session: &
 }
 
 /// Records how long the repair took. Fails unless the lab was healthy within the limit.
-fn evaluate_repair(round: &mut RoundReport, health: InvariantResult, rebuilt: bool, took: Duration, limit: Duration) -> InvariantResult {
+fn evaluate_repair(
+    round: &mut RoundReport,
+    health: InvariantResult,
+    rebuilt: bool,
+    took: Duration,
+    limit: Duration,
+) -> InvariantResult {
     let slowest = round.repairs.iter().max_by_key(|m| m.ms);
     let slowest = slowest.map(|m| format!(" (`{}` {} and took {:.1} s)", m.command, m.outcome, m.ms as f64 / 1e3));
     let (seconds, slowest) = (took.as_secs_f64(), slowest.unwrap_or_default());
     health.map_err(|why| format!("{seconds:.1} s after the heal {why}{slowest}"))?;
     (round.recovered_after_ms, round.rebuilt) = (Some(took.as_millis() as u64), rebuilt);
-    if took <= limit { Ok(()) } else { Err(format!("all standbys were streaming only {seconds:.1} s after the heal{slowest}")) }
+    if took <= limit {
+        Ok(())
+    } else {
+        Err(format!("all standbys were streaming only {seconds:.1} s after the heal{slowest}"))
+    }
 }

@@ -7,12 +7,12 @@ use color_eyre::eyre::{Result, bail};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::app::examiner::{self, LabHandle, ExamOptions, ExamAbort};
+use crate::app::examiner::{self, ExamAbort, ExamOptions, LabHandle};
 use crate::app::headless::RunMode;
-use crate::app::print::{print_message, print};
+use crate::app::print::{print, print_message};
 use crate::app::signals::ShutdownSignal;
 use crate::app::{LabSpec, Purpose, on_terminal, open_one, reports, resolve_topology};
-use crate::cli::{GlobalOptions, ExamArgs, UsageError, exit};
+use crate::cli::{ExamArgs, GlobalOptions, UsageError, exit};
 use crate::exam::{ExamReport, TrialReport, plan};
 use crate::model::nodes::topology::Topology;
 use crate::model::work::exam::{Grade, Trial};
@@ -45,7 +45,9 @@ impl Exam {
                     report.trials.push(trial);
                 });
             };
-            let Err(ExamAbort(code, why)) = examiner::examine(&cluster, &options, on_result).await else { return exit::OK };
+            let Err(ExamAbort(code, why)) = examiner::examine(&cluster, &options, on_result).await else {
+                return exit::OK;
+            };
             report.send_modify(|report| report.error = Some(why));
             code
         }));
@@ -75,14 +77,19 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     let (headless, print_results) = (!(args.watch && on_terminal()), !common.json && !common.quiet);
     let cuts = plan.iter().any(|(trial, _)| *trial == Trial::Cut);
     let options = ExamOptions { args: args.clone(), plan, schema };
-    let mut spec = LabSpec::for_program(topology, Purpose::Exam(Exam { options, report, print_results: print_results && headless }));
+    let mut spec = LabSpec::for_program(
+        topology,
+        Purpose::Exam(Exam { options, report, print_results: print_results && headless }),
+    );
     spec.needs.links |= cuts;
     let quiet = !(args.watch && print_results);
     let (code, _) = open_one(common, spec, &RunMode { quiet, headless, ..RunMode::default() }).await?;
 
     let mut report = result.borrow().clone();
     if report.trials.len() < planned {
-        report.error.get_or_insert(format!("the exam was interrupted after {} of {planned} trials", report.trials.len()));
+        report
+            .error
+            .get_or_insert(format!("the exam was interrupted after {} of {planned} trials", report.trials.len()));
     } else if report.count(Grade::Skipped) == planned {
         report.error = Some("no trial could be run".to_owned());
     }

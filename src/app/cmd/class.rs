@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use color_eyre::eyre::{Result, bail};
 
 use crate::app::headless::RunMode;
-use crate::app::{NextScreen, LabSpec, open_one, start_screen};
+use crate::app::{LabSpec, NextScreen, open_one, start_screen};
 use crate::cli::{GlobalOptions, UsageError, exit};
 use crate::scenario::{self, LoadError};
 use crate::ui::class::Schedule;

@@ -93,7 +93,11 @@ impl InputQueue {
 }
 
 /// Reads until `over` is cancelled or the terminal is gone. A burst in progress is read to its end.
-async fn read(mut events: impl Stream<Item = io::Result<Event>> + Unpin, queue: &InputQueue, cancel: &CancellationToken) {
+async fn read(
+    mut events: impl Stream<Item = io::Result<Event>> + Unpin,
+    queue: &InputQueue,
+    cancel: &CancellationToken,
+) {
     let mut timing = KeyTiming::default();
     while let Some(event) = cancel.run_until_cancelled(events.next()).await {
         let mut together = Vec::new();

@@ -14,12 +14,12 @@ use ratatui::backend::CrosstermBackend;
 use ratatui::layout::Rect;
 use ratatui::{Frame, Terminal};
 
-use crate::app::eject;
-use crate::app::inputs::{InputReader, InputEvent};
+use crate::app::cmd::eject;
 use crate::app::signals::{self, ShutdownSignal};
-use crate::app::suspend::{self, JobEvent, JobControl};
-use crate::app::tty::Tty;
-use crate::cli::{GlobalOptions, EarlyExit, exit};
+use crate::app::terminal::inputs::{InputEvent, InputReader};
+use crate::app::terminal::suspend::{self, JobControl, JobEvent};
+use crate::app::terminal::tty::Tty;
+use crate::cli::{EarlyExit, GlobalOptions, exit};
 use crate::keys::{self, Intent, KeyInput};
 use crate::model::Lab;
 use crate::model::lab::journal::Tone;
@@ -97,7 +97,10 @@ impl Screen {
             return Ok(());
         }
         self.suspended = true;
-        restore_terminal(&self.tty, &format!("replab is stopped: resume it with `fg` or `kill -CONT {}`\r\n", std::process::id()));
+        restore_terminal(
+            &self.tty,
+            &format!("replab is stopped: resume it with `fg` or `kill -CONT {}`\r\n", std::process::id()),
+        );
         suspend::stop()
     }
 

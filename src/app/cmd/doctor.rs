@@ -5,8 +5,11 @@ use serde::Serialize;
 use tokio_util::task::TaskTracker;
 
 use super::clean::{leftovers, orphans};
-use super::{LocalPrograms, RuntimeNeeds, Requirements, check_aborted, capacity, docker_runtime, no_freezer, progress_printer, find_local_programs};
 use crate::app::print::{print, print_json};
+use crate::app::setup::{
+    LocalPrograms, Requirements, RuntimeNeeds, capacity, check_aborted, docker_runtime, find_local_programs,
+    no_freezer, progress_printer,
+};
 use crate::app::{paths, signals};
 use crate::cli::{GlobalOptions, exit};
 use crate::model::safe_text;
@@ -19,7 +22,7 @@ struct DoctorCheck {
     ok: bool,
     found: String,
     #[serde(rename = "mend")]
-fix: Option<String>,
+    fix: Option<String>,
 }
 
 impl DoctorCheck {
@@ -50,7 +53,10 @@ pub async fn run(common: &GlobalOptions) -> Result<u8> {
 async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
     let required = Requirements::of(common, RuntimeNeeds::default())?;
     let engine = Engine::connect().await;
-    let mut checks = vec![DoctorCheck::from_result("docker engine", engine.clone().map(|e| format!("reachable at {}", e.address())))];
+    let mut checks = vec![DoctorCheck::from_result(
+        "docker engine",
+        engine.clone().map(|e| format!("reachable at {}", e.address())),
+    )];
     if let Ok(engine) = &engine {
         checks.extend(image_checks(&required, engine, probes).await);
     }
@@ -68,8 +74,14 @@ async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
         checks.push(DoctorCheck::from_result(what, written.map(|()| format!("{} (writable)", path.display()))));
     }
     let free = free_bytes(&dirs.state).map_or_else(|e| e.to_string(), |b| format!("{:.1} GB free", b as f64 / 1e9));
-    checks.push(DoctorCheck::from_result("disk", capacity::check_disk_space(&dirs.state, common.disk_floor).map(|()| free)));
-    checks.push(DoctorCheck::from_result("limits", capacity::check_limits(required.allows_process()).map(|()| "high enough".to_owned())));
+    checks.push(DoctorCheck::from_result(
+        "disk",
+        capacity::check_disk_space(&dirs.state, common.disk_floor).map(|()| free),
+    ));
+    checks.push(DoctorCheck::from_result(
+        "limits",
+        capacity::check_limits(required.allows_process()).map(|()| "high enough".to_owned()),
+    ));
     let left = orphans(&leftovers(engine.as_ref().ok()).await?).len();
     let fix = (left > 0).then(|| "replab clean".to_owned());
     checks.push(DoctorCheck { what: "leftovers", ok: left == 0, found: format!("{left} from earlier labs"), fix });
@@ -98,14 +110,21 @@ async fn image_checks(required: &Requirements<'_>, engine: &Engine, probes: &Tas
         Err(e) => return vec![DoctorCheck::failed("image", e.to_string(), e.hint)],
     };
     // In parallel: engines are slow to start a container.
-    let (freezer, reach) =
-        tokio::join!(freezer_check(engine, &image, probes), connectivity_checks(required.common, engine, &image, probes));
+    let (freezer, reach) = tokio::join!(
+        freezer_check(engine, &image, probes),
+        connectivity_checks(required.common, engine, &image, probes)
+    );
     let found = DoctorCheck::passed("image", format!("{} (PostgreSQL {})", image.name, image.major));
     [found, freezer].into_iter().chain(reach).collect()
 }
 
 /// Checks whether a container and this host can reach each other and, if not, whether sidecar relays work.
-async fn connectivity_checks(common: &GlobalOptions, engine: &Engine, image: &Image, probes: &TaskTracker) -> Vec<DoctorCheck> {
+async fn connectivity_checks(
+    common: &GlobalOptions,
+    engine: &Engine,
+    image: &Image,
+    probes: &TaskTracker,
+) -> Vec<DoctorCheck> {
     let runtime = docker_runtime(common, owner::new_lab_id(), engine.clone(), image.clone());
     let untried = runtime.forced_sidecar_reason();
     let examined = probes.spawn(async move {
@@ -115,7 +134,8 @@ async fn connectivity_checks(common: &GlobalOptions, engine: &Engine, image: &Im
         (found, sidecar, runtime.destroy_all().await)
     });
     let (tried, sidecar, cleanup) = examined.await.unwrap_or_else(|_| (Err(check_aborted()), None, Ok(())));
-    let check_route = |what, found: Result<(), RuntimeError>, direct: &str, via_sidecar: String| match (found, &sidecar) {
+    let check_route = |what, found: Result<(), RuntimeError>, direct: &str, via_sidecar: String| match (found, &sidecar)
+    {
         (Err(_), Some(Ok(()))) => DoctorCheck::passed(what, via_sidecar),
         (found, _) => DoctorCheck::from_result(what, found.map(|()| direct.to_owned())),
     };
@@ -270,7 +290,9 @@ mod tests {
 
     #[test]
     fn missing_image_is_shown_as_pending() {
-        let describe = |common: GlobalOptions| describe_missing_image(&Requirements::of(&common, RuntimeNeeds::default()).unwrap());
+        let describe = |common: GlobalOptions| {
+            describe_missing_image(&Requirements::of(&common, RuntimeNeeds::default()).unwrap())
+        };
         let open = GlobalOptions { postgres: Some(17), ..GlobalOptions::default() };
         assert_eq!(describe(open), "docker (fetches an image of PostgreSQL 17 first)");
         let named = GlobalOptions { image: Some("my/pg".into()), ..GlobalOptions::default() };

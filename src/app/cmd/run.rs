@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
-use crate::app::print::{print_message, print, print_error, print_json};
+use crate::app::print::{print, print_error, print_json, print_message};
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::socket::Reply;
 use crate::app::{setup, socket_client};
@@ -67,11 +67,11 @@ pub fn variables(all: &[(Endpoint, SocketAddr)], (user, database, passfile): (&s
     fixed.into_iter().map(|(name, value)| [name.to_owned(), value]).chain(own).collect()
 }
 
-pub(super) fn node_variable(node: &str) -> String {
+pub(in crate::app) fn node_variable(node: &str) -> String {
     format!("REPLAB_NODE_{}", node.to_uppercase().replace('-', "_"))
 }
 
-pub(super) fn value_of<'a>(variables: &'a [(String, String)], name: &str) -> Option<&'a str> {
+pub(in crate::app) fn value_of<'a>(variables: &'a [(String, String)], name: &str) -> Option<&'a str> {
     variables.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
 }
 
@@ -84,7 +84,7 @@ async fn request_ok(lab: Option<&str>, words: String) -> Result<Reply> {
     Ok(reply)
 }
 
-pub(super) async fn variables_and_journal(lab: Option<&str>) -> Result<(Vec<(String, String)>, Vec<String>)> {
+pub(in crate::app) async fn variables_and_journal(lab: Option<&str>) -> Result<(Vec<(String, String)>, Vec<String>)> {
     let Reply { journal, rows, .. } = request_ok(lab, "env".to_owned()).await?;
     let pair = |row: Vec<String>| <[String; 2]>::try_from(row).ok().map(|[name, value]| (name, value));
     Ok((rows.into_iter().filter_map(pair).collect(), journal))
@@ -104,7 +104,11 @@ pub async fn env(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
         print_json(&BTreeMap::from_iter(variables))?;
     } else {
         let line = |(name, value): &(String, String)| format!("export {name}='{}'\n", value.replace('\'', r"'\''"));
-        print(&format!("unset {}\n{}", CONFLICTING_VARIABLES.join(" "), variables.iter().map(line).collect::<String>()))?;
+        print(&format!(
+            "unset {}\n{}",
+            CONFLICTING_VARIABLES.join(" "),
+            variables.iter().map(line).collect::<String>()
+        ))?;
     }
     Ok(exit::OK)
 }
@@ -124,7 +128,12 @@ pub async fn run(common: &GlobalOptions, lab: Option<&str>, words: &[String]) ->
 }
 
 /// For a lab that serves one program: runs it and resolves to its exit code, or to that of a signal received during startup.
-pub fn run_until_exit(words: Vec<String>, lab: String, primary: NodeName, mut signals: ShutdownSignal) -> ShutdownSignal {
+pub fn run_until_exit(
+    words: Vec<String>,
+    lab: String,
+    primary: NodeName,
+    mut signals: ShutdownSignal,
+) -> ShutdownSignal {
     let prepared = async move {
         // The lab answers once its servers run.
         let (mut variables, _) = variables_and_journal(Some(&lab)).await?;
@@ -156,7 +165,7 @@ pub fn run_until_exit(words: Vec<String>, lab: String, primary: NodeName, mut si
 }
 
 /// Some drivers read only `DATABASE_URL`: the password goes there, for the program alone. It is never printed.
-pub(super) fn add_password(variables: &mut [(String, String)]) {
+pub(in crate::app) fn add_password(variables: &mut [(String, String)]) {
     let line =
         value_of(variables, "PGPASSFILE").and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
     let Some((_, password)) = line.trim().rsplit_once(':') else { return };
@@ -200,7 +209,7 @@ pub async fn psql(lab: Option<&str>, node: Option<&str>) -> Result<u8> {
 }
 
 /// Builds a command with these variables and with PostgreSQL's client programs on its `PATH`.
-pub(super) fn command(program: &str, args: &[String], variables: &[(String, String)]) -> Command {
+pub(in crate::app) fn command(program: &str, args: &[String], variables: &[(String, String)]) -> Command {
     let mut command = Command::new(program);
     for name in CONFLICTING_VARIABLES {
         command.env_remove(name);

@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
 
+use crate::app::cmd::list;
 use crate::app::headless::{ProgressPrinter, RunMode};
-use crate::app::{catalog, files, paths, print, recorder, reports, signals, terminal};
+use crate::app::{files, paths, print, recorder, reports, signals, terminal};
 use crate::cli::{GlobalOptions, UsageError, exit};
 use crate::model::Lab;
 use crate::recording::shipped::{self, SHIPPED};
-use crate::recording::{RecordingPlayer, RecordingIndex, format_1};
+use crate::recording::{RecordingIndex, RecordingPlayer, format_1};
 use crate::report::Report;
 use crate::runtime::owner;
 use crate::ui::start_menu::MenuTarget;
@@ -35,7 +36,7 @@ pub async fn run(common: &GlobalOptions, mut recording: Option<String>, mode: &R
     }
     let mut ended = signals::shutdown();
     if recording.is_none() && !mode.headless && recent_recordings()?.is_empty() {
-        let chosen = terminal::choose(common, catalog::recordings_menu(), &mut ended).await?;
+        let chosen = terminal::choose(common, list::recordings_menu(), &mut ended).await?;
         let Some(MenuTarget::Recording(name)) = chosen else { return Ok(exit::OK) };
         recording = Some(name);
     }
@@ -89,10 +90,9 @@ fn shipped_numbers() -> String {
     SHIPPED.iter().map(|(lesson, _)| &lesson[..2]).collect::<Vec<_>>().join(", ")
 }
 
-pub(super) fn from_file(path: &Path, named: bool) -> Result<Recording> {
+pub(in crate::app) fn from_file(path: &Path, named: bool) -> Result<Recording> {
     let (name, numbers) = (path.display().to_string(), shipped_numbers());
-    let unreadable =
-        |why| UsageError(format!("can't read {name}: {why}; the built-in recordings are {numbers}"));
+    let unreadable = |why| UsageError(format!("can't read {name}: {why}; the built-in recordings are {numbers}"));
     open(&name, named.then(|| path.to_owned()), files::read(path).map_err(unreadable)?)
 }
 

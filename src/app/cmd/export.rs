@@ -8,11 +8,11 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use serde_json::json;
 
+use crate::app::cmd::replay::{self, Recording};
 use crate::app::page::{self, page};
 use crate::app::playhead::{render_frame, view_for};
-use crate::app::print::{print_message, print};
-use crate::app::replay::{self, Recording};
-use crate::cli::{GlobalOptions, ExportArgs, UsageError, exit};
+use crate::app::print::{print, print_message};
+use crate::cli::{ExportArgs, GlobalOptions, UsageError, exit};
 use crate::model::Stamp;
 use crate::recording::{self, RecordingPlayer, as_scenario};
 use crate::scenario::draft::DraftStep;
@@ -31,9 +31,8 @@ const DEFAULT_SIZE: (u16, u16) = (100, 30);
 pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
     if args.out.is_some() && args.svg.len() > 1 && !args.moving {
         let count = args.svg.len();
-        let why = format!(
-            "-o names one file, and there are {count} --svg: omit it, export them one by one, or use --moving"
-        );
+        let why =
+            format!("-o names one file, and there are {count} --svg: omit it, export them one by one, or use --moving");
         bail!(UsageError(why));
     }
     let recorded = replay::find(args.recording.as_deref())?;
@@ -87,7 +86,7 @@ fn output_path(recorded: &Recording, named: Option<&Path>, suffix: &str) -> Resu
 }
 
 /// Writes a file, and prints its name.
-pub(super) fn write_file(common: &GlobalOptions, path: &Path, text: &str) -> Result<()> {
+pub(in crate::app) fn write_file(common: &GlobalOptions, path: &Path, text: &str) -> Result<()> {
     if path.as_os_str() == STANDARD_OUTPUT {
         return Ok(print(text)?);
     }
@@ -171,8 +170,8 @@ impl AsciicastWriter {
 fn scenario(recorded: &Recording) -> Result<String> {
     let refused = |why: String| UsageError(format!("{}: {why}", recorded.name));
     let header = &recorded.index.header;
-    let found =
-        as_scenario::scenario(header, recording::messages(&recorded.bytes[..recorded.index.valid_len])).map_err(refused)?;
+    let found = as_scenario::scenario(header, recording::messages(&recorded.bytes[..recorded.index.valid_len]))
+        .map_err(refused)?;
     let pauses = found.draft.entries.iter().map(|entry| if let DraftStep::Pause(ms) = entry { *ms } else { 0 });
     let pause_s = pauses.sum::<u64>() / 1_000;
     let (text, omitted) = found.draft.checked().map_err(refused)?;

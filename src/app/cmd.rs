@@ -1,0 +1,18 @@
+//! One module for each subcommand. `up` and `play` only open a lab, which `app` does itself; `run` also has `env` and `psql`.
+
+pub mod chaos;
+pub(super) mod check;
+pub(super) mod class;
+pub(super) mod clean;
+pub(super) mod course;
+pub(super) mod doctor;
+pub(super) mod eject;
+pub(super) mod exam;
+pub(super) mod export;
+pub(super) mod list;
+pub(super) mod man;
+pub(super) mod notes;
+pub(super) mod price;
+pub(super) mod replay;
+pub(super) mod run;
+pub(super) mod send;
