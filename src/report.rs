@@ -6,7 +6,6 @@ pub mod eject;
 pub mod exam;
 mod format;
 mod from_lab;
-pub mod handbook;
 pub(crate) mod html;
 mod junit;
 mod markdown;

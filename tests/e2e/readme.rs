@@ -1,12 +1,12 @@
-//! The commands of the README and of docs/commands.md, as they stand.
+//! The commands of the README, the tutorial and docs/commands.md, verbatim.
 
 use std::path::Path;
 use std::process::Command;
 
-use clap::Parser as _;
-use replab::cli::Cli;
+use rustix::process::Signal;
 
 use super::pty;
+use crate::support::background::BackgroundLab;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::Terminal;
 
@@ -56,7 +56,7 @@ fn readme_commands_run_verbatim() {
                 assert_eq!(terminal.exit(), 0);
             }
             Some("play") => {
-                terminal.until_text("Space  goes on");
+                terminal.until_text("Space  continues");
                 pty::leave(&env, &mut terminal);
             }
             Some("up") => {
@@ -81,8 +81,33 @@ fn documented_commands_parse() {
     let commands: Vec<&str> = printed.trim_end().split("\n\n").collect();
     assert_eq!(commands.len(), blocks.lines().filter(|line| !line.trim().is_empty()).count());
     for command in commands {
-        if let Err(why) = Cli::try_parse_from(command.lines()) {
+        if let Err(why) = replab::cli::definition().try_get_matches_from(command.lines()) {
             panic!("{command}: {why}");
         }
     }
+}
+
+#[test]
+fn tutorial_blocks_commits_then_loses_exactly_ten_writes() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let blocks = blocks("docs/tutorial.md");
+    let options = command(&blocks[0]).strip_prefix("replab up ").expect("the tutorial starts the sandbox");
+    let mut lab = BackgroundLab::start(&env, &options.split(' ').collect::<Vec<_>>());
+    let (mut query_rows, mut verdicts) = (Vec::new(), Vec::new());
+    for line in blocks[1..].iter().flat_map(|block| block.lines()).map(command) {
+        let text = line.strip_prefix("replab do ").unwrap_or_else(|| panic!("not a lab command: {line}"));
+        let text = text.trim_matches('"');
+        let output = Command::new(env!("CARGO_BIN_EXE_replab")).envs(env.env()).args(["do", "--json", text]).output().unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
+        let reply: replab::app::Reply = serde_json::from_slice(&output.stdout).unwrap();
+        if text == "verify" {
+            verdicts.push(reply.journal.join("\n"));
+        } else if text.contains("pg_stat_") {
+            query_rows.extend(reply.rows);
+        }
+    }
+    assert_eq!(query_rows, [vec!["s1", "sync"], vec!["4"]], "the synchronous standby, then the blocked commits");
+    assert!(verdicts[0].contains(", 0 missing"), "{verdicts:?}");
+    assert!(verdicts.last().unwrap().contains("10 acknowledged writes are lost"), "{verdicts:?}");
+    assert_eq!(lab.terminate(Signal::INT), Some(130));
 }

@@ -185,27 +185,45 @@ fn sql_is_only_in_pg() {
     }
 }
 
+/// Asserts that the table of a page whose first row starts with `first_cell` has these rows. `REPLAB_BLESS=1` writes them.
+fn assert_table(page: &str, first_cell: &str, rows: &str) {
+    let path = Path::new(ROOT).join(page);
+    let text = fs::read_to_string(&path).unwrap();
+    let start = text.find(&format!("\n{first_cell}")).unwrap_or_else(|| panic!("{page} has no row {first_cell}")) + 1;
+    let end = text[start..].find("\n\n").map_or(text.trim_end().len(), |length| start + length);
+    if std::env::var_os("REPLAB_BLESS").is_some() {
+        fs::write(path, format!("{}{}{}", &text[..start], rows.trim_end(), &text[end..])).unwrap();
+    } else {
+        assert_eq!(&text[start..end], rows.trim_end(), "{page}: REPLAB_BLESS=1 cargo test --test model docs_");
+    }
+}
+
 #[test]
 fn docs_list_every_command_quantity_field_and_key() {
-    let read = |name: &str| fs::read_to_string(Path::new(ROOT).join(name)).unwrap_or_else(|e| panic!("{name}: {e}"));
-    let format = read("docs/scenario-format.md");
-    for row in replab::model::commands::spellings() {
-        let line = format!("| `{}` | {} |", format!("{} {}", row.verb, row.usage).trim().replace('|', "\\|"), row.help);
-        assert!(format.contains(&line), "docs/scenario-format.md lacks:\n{line}");
+    use replab::scenario::fields::{ACTIONS, STEP};
+    let page = "docs/scenario-format.md";
+    let row = |name: &str, help: &str| format!("| `{}` | {help} |\n", name.trim().replace('|', "\\|"));
+    let commands = replab::model::commands::spellings().map(|c| row(&format!("{} {}", c.verb, c.usage), c.help));
+    assert_table(page, "| `sync off", &commands.collect::<String>());
+    let quantities = replab::model::lessons::condition::QUANTITIES.iter().map(|q| {
+        row(&q.of.word().map_or_else(|| q.name.to_owned(), |of| format!("{}({of})", q.name)), q.help)
+    });
+    assert_table(page, "| `state(node)`", &quantities.collect::<String>());
+    let (actions, others): (Vec<_>, Vec<_>) = STEP.fields.iter().partition(|field| ACTIONS.contains(&field.name));
+    assert_table(page, "| `say`", &actions.iter().map(|field| row(field.name, field.help)).collect::<String>());
+    let others = others.iter().map(|field| {
+        let with = if field.with.is_empty() { "all".to_owned() } else { field.with.join(", ") };
+        row(field.name, &format!("{with} | {}", field.help))
+    });
+    assert_table(page, "| `chapter`", &others.collect::<String>());
+    for (page, table) in [
+        ("docs/recordings.md", replab::ui::past::markdown_table()),
+        ("docs/keys.md", replab::ui::bindings::markdown_table()),
+    ] {
+        for table in table.split("\n\n") {
+            assert_table(page, table.lines().next().unwrap(), table);
+        }
     }
-    for q in replab::model::lessons::condition::QUANTITIES {
-        let name = q.of.word().map_or_else(|| q.name.to_owned(), |of| format!("{}({of})", q.name));
-        let line = format!("| `{name}` | {} |", q.help);
-        assert!(format.contains(&line), "docs/scenario-format.md lacks:\n{line}");
-    }
-    for field in replab::scenario::fields::STEP.fields {
-        let said = format.lines().any(|l| l.starts_with(&format!("| `{}` |", field.name)) && l.contains(field.help));
-        assert!(said, "docs/scenario-format.md lacks the field {}: {}", field.name, field.help);
-    }
-    let past = replab::ui::past::markdown_table();
-    assert!(read("docs/recordings.md").contains(&past), "docs/recordings.md lacks the present table of keys:\n{past}");
-    let keys = replab::ui::bindings::markdown_table();
-    assert!(read("docs/keys.md").contains(&keys), "docs/keys.md lacks the present table of keys:\n{keys}");
 }
 
 /// A file or folder in backticks, by the end of its path: `relay/faults.rs`, `model/commands/`.

@@ -3,8 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-use replab::report::handbook::{contents, page};
 use replab::scenario::{SHIPPED, parse};
+
+use pages::{contents, page};
+
+mod pages;
 
 #[test]
 fn handbook_is_up_to_date() {

@@ -1,5 +1,5 @@
-//! What was released works on: names that scripts, lessons and programs of others use. `tests/released/COMMIT` has all that a commit in use had, a
-//! line each, made from its sources. When one of them gets another name today, the old one becomes an alias.
+//! Released names, lesson fragments and recordings keep working. `tests/released/COMMIT` lists the names of a released commit, one on each line.
+//! When a name changes, the old one becomes an alias.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,28 +20,28 @@ use serde_json::{Value, json};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// Each released line of that kind must be there today.
-fn held(kind: &str, is_there: impl Fn(&str) -> bool) {
-    for commit in ["516ff45", "07995cf"] {
+/// Asserts that every released name of this kind still exists.
+fn assert_kept(kind: &str, exists: impl Fn(&str) -> bool) {
+    for commit in ["516ff45", "07995cf", "c484044b"] {
         let released = fs::read_to_string(format!("{ROOT}/tests/released/{commit}/{kind}.txt")).unwrap();
-        let gone: Vec<&str> = released.lines().filter(|line| !is_there(line)).collect();
+        let gone: Vec<&str> = released.lines().filter(|line| !exists(line)).collect();
         assert!(released.lines().count() > 20 && gone.is_empty(), "{kind} of {commit} that are gone: {gone:#?}");
     }
 }
 
 #[test]
 fn lessons_have_their_names() {
-    held("lessons", |name| scenario::load(name).is_ok());
+    assert_kept("lessons", |name| scenario::load(name).is_ok());
 }
 
 #[test]
 fn commands_are_read() {
-    held("commands", |text| text.parse::<Command>().is_ok());
+    assert_kept("commands", |text| text.parse::<Command>().is_ok());
 }
 
 #[test]
 fn conditions_are_read() {
-    held("conditions", |text| text.parse::<Condition>().is_ok());
+    assert_kept("conditions", |text| text.parse::<Condition>().is_ok());
 }
 
 /// Whether the command line knows `up`, `up --standbys`, `-q` or `--runtime=docker`.
@@ -67,7 +67,7 @@ fn is_known(line: &str) -> bool {
 
 #[test]
 fn the_command_line_knows_its_words() {
-    held("flags", is_known);
+    assert_kept("flags", is_known);
     assert!(!is_known("up --banana") && !is_known("banana") && !is_known("--runtime=banana"));
 }
 
@@ -85,7 +85,7 @@ fn fields(schema: &Value, before: &str, found: &mut BTreeSet<String>) {
 fn lesson_files_have_their_fields() {
     let mut today = BTreeSet::new();
     fields(&scenario::schema(), "", &mut today);
-    held("fields", |field| today.contains(field));
+    assert_kept("fields", |field| today.contains(field));
 }
 
 /// The fields of a value, those of objects in it after their own name.
@@ -136,5 +136,76 @@ fn json_has_its_fields() {
     ] {
         names(&value, name, &mut today);
     }
-    held("json", |field| today.contains(field));
+    assert_kept("json", |field| today.contains(field));
+}
+
+/// Lessons match parts of messages. Today's lessons and cases, which are played on real servers, must still match each released part.
+/// Parts of the server log aren't listed: PostgreSQL writes those.
+#[test]
+fn released_text_fragments_are_still_played() {
+    let files = ["scenarios", "tests/cases"].into_iter().flat_map(|dir| fs::read_dir(format!("{ROOT}/{dir}")).unwrap());
+    let played: String = files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
+    let fragments = fs::read_to_string(format!("{ROOT}/tests/released/fragments.txt")).unwrap();
+    let missing: Vec<&str> = fragments.lines().filter(|fragment| !played.contains(fragment)).collect();
+    assert!(fragments.lines().count() > 10 && missing.is_empty(), "{missing:#?}");
+}
+
+#[test]
+fn lessons_with_released_field_names_parse_identically() {
+    let mut renamed = BTreeSet::new();
+    for (name, text) in scenario::SHIPPED {
+        let mut released = (*text).to_owned();
+        for (alias, standard) in scenario::fields::ALIASES {
+            if text.contains(&format!("\n{standard} = ")) {
+                renamed.insert(alias);
+            }
+            released = released.replace(&format!("\n{standard} = "), &format!("\n{alias} = "));
+        }
+        if released != *text {
+            let [old, new] = [released.as_str(), text].map(|text| scenario::parse(name, text).unwrap());
+            assert!(old.script.steps == new.script.steps && old.topology == new.topology, "{name}");
+        }
+    }
+    assert_eq!(renamed.len(), scenario::fields::ALIASES.len(), "{renamed:?}");
+}
+
+#[test]
+fn a_field_next_to_its_alias_is_an_error() {
+    let lesson = "title = 't'\nsummary = 's'\n[[step]]\nobserve = 'New'\n";
+    assert!(scenario::parse("one", lesson).is_ok());
+    assert!(scenario::parse("both", &format!("{lesson}look = 'Old'\n")).is_err());
+}
+
+#[test]
+fn recordings_keep_the_released_spelling() {
+    let command: Command = "conflict-policy last-writer".parse().unwrap();
+    assert_eq!("settle last-writer".parse(), Ok(command.clone()));
+    assert_eq!((command.to_string().as_str(), json!(command)), ("conflict-policy last-writer", json!("settle last-writer")));
+    let condition: Condition = "rejoin_method(p) = rewound".parse().unwrap();
+    assert_eq!(json!(condition), json!("came_back(p) = rewound"));
+}
+
+/// The numbers and booleans of a JSON value, by path.
+fn numbers(value: &Value, path: &str, found: &mut BTreeMap<String, Value>) {
+    match value {
+        Value::Array(items) => items.iter().enumerate().for_each(|(i, item)| numbers(item, &format!("{path}/{i}"), found)),
+        Value::Object(fields) => fields.iter().for_each(|(name, field)| numbers(field, &format!("{path}/{name}"), found)),
+        Value::Number(_) | Value::Bool(_) => drop(found.insert(path.to_owned(), value.clone())),
+        Value::Null | Value::String(_) => {}
+    }
+}
+
+/// Each recording in `tests/recordings/format-2` lies next to the report that its release wrote for it.
+#[test]
+fn released_recordings_give_the_same_numbers() {
+    for name in ["by-hand", "lesson-08", "lesson-24", "lesson-28", "lesson-08-learner", "sandbox-expire-failover"] {
+        let released = fs::read(format!("{ROOT}/tests/recordings/format-2/{name}.json")).unwrap();
+        let released: Value = serde_json::from_slice(&released).unwrap();
+        let today = report(&format!("format-2/{name}"));
+        let mut expected = BTreeMap::new();
+        numbers(&released, "", &mut expected);
+        let changed: Vec<_> = expected.iter().filter(|(path, value)| today.pointer(path) != Some(value)).collect();
+        assert!(expected.len() > 10 && changed.is_empty(), "{name}: {changed:#?}");
+        assert_eq!(today["verdict"], released["verdict"], "{name}");
+    }
 }

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use crate::model::basics::text::capitalize;
-use crate::model::lessons::script::{LessonQuery, QuizQuestion, Script, Step, StepKind};
-use crate::scenario::Scenario;
+use replab::model::basics::text::capitalize;
+use replab::model::lessons::script::{LessonQuery, QuizQuestion, Script, Step, StepKind};
+use replab::scenario::Scenario;
 
 /// The list of all pages.
 pub fn contents(lessons: &[Scenario]) -> String {
